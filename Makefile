@@ -28,7 +28,7 @@ DURATION ?= 10m
 TIMES ?= 10
 MESSAGES ?= 1000000
 # make upgrade: the commit of the last release.
-LAST_RELEASE ?= 0dc13c3
+LAST_RELEASE ?= 5636643
 # make limits: all, or short.
 PLAY ?= all
 # make released: the name of the release that BINARY is of.

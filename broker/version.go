@@ -8,13 +8,13 @@ import (
 )
 
 // inWork is the version that the source is on the way to. Builds of a release have its tag.
-const inWork = "0.2.0-dev"
+const inWork = "0.3.0-dev"
 
 // modulePath is that of go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
 // Version is MirrorMQ's version, as clients, the HTTP API and metrics see it: that of a release,
-// or the one in work with the commit behind it (0.2.0-dev+86c43418ed5e, and .dirty if files had
+// or the one in work with the commit behind it (0.3.0-dev+86c43418ed5e, and .dirty if files had
 // been changed). A program that contains a broker may set it before the first one starts.
 //
 // Revision is the commit that was built, "" where the build doesn't tell.

@@ -11,7 +11,8 @@ import "encoding/binary"
 // whatever the level is.
 //
 //	0   release 0.1.0
-//	1   gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence; detours between
+//	1   release 0.2.0:
+//	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence; detours between
 //	    brokers (backbone.kindDetour, and a byte more in hellos); the level itself, and the
 //	    members: see Members; AppendForgetTransient, and cluster.Phase; log.Log.Forget;
 //	    queue.Restored, gateway.MsgCopy and MsgCopied; AppendMoveQueue, queue.Adopt to
@@ -19,7 +20,8 @@ import "encoding/binary"
 //	    AppendPutParameter, AppendPutTopicPermission, gateway.MsgAdopt to MsgAnswer,
 //	    other hashes of passwords, AppendNoteDefinitions, AppendKeepSessionKey; beats of
 //	    quiescent groups, along with hellos (backbone.kindBeat)
-const FormatLevel = 1
+//	2   release 0.3.0
+const FormatLevel = 2
 
 // FormatLevel is the level whose formats the cluster writes.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
