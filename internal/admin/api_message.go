@@ -129,7 +129,11 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request, args []string) {
 	if _, ok := s.shownExchange(w, r, args); !ok {
 		return
 	}
-	queues := s.config.Source.Route(args[0], exchangeIn(args[1]), asked.RoutingKey, asked.Headers)
+	queues, err := s.config.Source.Route(args[0], exchangeIn(args[1]), asked.RoutingKey, asked.Headers)
+	if err != nil {
+		badRequest(w, err.Error())
+		return
+	}
 	writeJSON(w, httpapi.Route{Queues: notNil(queues)})
 }
 

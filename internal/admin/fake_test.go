@@ -89,8 +89,8 @@ func (f *fakeSource) Connect(net.Addr, string) (net.Conn, error) {
 }
 
 func (f *fakeSource) Exchanges() []Exchange { return append([]Exchange(nil), f.exchangeList...) }
-func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) []string {
-	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}
+func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) ([]string, error) {
+	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}, nil
 }
 func (f *fakeSource) Bindings() []Binding   { return append([]Binding(nil), f.bindingList...) }
 func (f *fakeSource) Channels() []Channel   { return append([]Channel(nil), f.channelList...) }

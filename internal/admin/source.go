@@ -96,7 +96,8 @@ type Source interface {
 	Holders(vhost, queue string) []Holder
 	Exchanges() []Exchange
 	// Route finds the queues that a message would go to, in the order of their names.
-	Route(vhost, exchange, key string, headers map[string]any) []string
+	// It returns an error for a CC or BCC header that is not a list.
+	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
 	Bindings() []Binding
 	// Connect opens an AMQP connection to the broker for a client of the HTTP side, which has let the user in.
 	Connect(client net.Addr, user string) (net.Conn, error)

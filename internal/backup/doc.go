@@ -16,6 +16,7 @@
 //	     3 messages  some messages of one group, in the order in which its queues have them
 //	     4 end       messages(v) | bytes(v): how many there were, and the size of their contents
 //	     5 broken    text: why there is no more; in place of the end
+//	   128 BCC       size(v) | entry.Keys, for each message of the next section, if any has keys
 //
 //	message = copies(v) | copy… | size(v) | content
 //	copy    = queue(8) | flags(1) | deliveries(v) | milliseconds left(v), if it expires
@@ -24,7 +25,7 @@
 // (n) is a little-endian integer of n bytes, (v) an unsigned varint. A sum is the CRC-32C of all
 // that lies before it, sums left out. There is one head, then the topology, then messages. The
 // topology has the queues by which messages name them. A message of a queue that it lacks was
-// deleted while the backup was made. Content is an encoded entry.Content.
+// deleted while the backup was made. Content is an encoded entry.Content without BCC keys.
 //
 // Later versions read this one. A kind, a flag or a field of the head that is added needs a new
 // version only if a reader must not pass over it: kinds from 128 on may be skipped.

@@ -18,6 +18,7 @@ type Reader struct {
 
 	sections sectionReader
 	rest     []byte // messages of the section that was read last
+	bcc      []byte // their BCC keys, if any of them has some
 	counts   counts
 	err      error // what Next returns from now on
 }
@@ -70,17 +71,23 @@ func (r *Reader) Next(m *Message) error {
 		}
 	}
 	var err error
-	if r.rest, err = cutMessage(r.rest, m); err != nil {
+	if r.rest, err = cutMessage(r.rest, m); err == nil {
+		r.counts.add(m)
+		r.bcc, err = joinBCC(r.bcc, m)
+	}
+	if err != nil {
 		r.err = r.sections.damaged(r.sections.at, "before it is "+err.Error())
 		return r.err
 	}
-	r.counts.add(m)
 	return nil
 }
 
-// next returns the next section that is known here.
+// next returns the next section that is known here. It keeps the BCC keys that precede it.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
+		if k == kindBCC {
+			r.bcc = bytes.Clone(payload)
+		}
 		k, payload, err = r.sections.next()
 	}
 	if err == nil && k == kindBroken {

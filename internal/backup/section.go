@@ -31,6 +31,7 @@ const (
 	kindBroken   kind = 5
 	// kindsToSkip is the first of those that a reader may pass over.
 	kindsToSkip kind = 128
+	kindBCC     kind = 128
 )
 
 var (

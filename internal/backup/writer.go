@@ -62,12 +62,21 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 // Messages writes encoded messages of one group, which follow those that were written of it before.
 func (w *Writer) Messages(encoded []byte) error {
 	var m Message
+	hasBCC := false
 	for rest := encoded; len(rest) > 0; {
 		var err error
 		if rest, err = cutMessage(rest, &m); err != nil {
 			return fmt.Errorf("backup: %w", err)
 		}
+		hasBCC = m.CutBCC() != nil || hasBCC
 		w.counts.add(&m)
+	}
+	if hasBCC {
+		var keys []byte
+		encoded, keys = splitBCC(encoded)
+		if err := w.sections.write(kindBCC, keys); err != nil {
+			return err
+		}
 	}
 	return w.sections.write(kindMessages, encoded)
 }

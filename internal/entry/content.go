@@ -14,11 +14,18 @@ import (
 //
 //	exchange length | exchange | key length | routing key |
 //	properties length | properties | body (the rest)
+//
+// From format level 2 on, the properties field of a message with BCC keys is:
+//
+//	0x00 0x01 | keys length | keys | properties
 type Content struct {
 	Exchange   []byte
 	RoutingKey []byte
 	Properties []byte
 	Body       []byte
+	// BCC are the routing keys of the publisher's BCC header. They route the message's dead
+	// letter, and no client may see them.
+	BCC Keys
 }
 
 // ErrContent is returned for bytes that are not an encoded Content.
@@ -37,6 +44,11 @@ func AppendContentHead(dst, exchange, key, properties []byte) []byte {
 	return appendBytes(dst, properties)
 }
 
+// Append appends the content's encoding.
+func (c *Content) Append(dst []byte) []byte {
+	return append(AppendContentHead(dst, c.Exchange, c.RoutingKey, WithBCC(c.Properties, c.BCC)), c.Body...)
+}
+
 // ParseContent decodes b without copying: the result aliases b.
 func ParseContent(b []byte) (Content, error) {
 	var c Content
@@ -49,6 +61,11 @@ func ParseContent(b []byte) (Content, error) {
 	}
 	if c.Properties, b, ok = cutBytes(b); !ok {
 		return Content{}, fmt.Errorf("%w: properties", ErrContent)
+	}
+	if hasBCC(c.Properties) {
+		if c.Properties, c.BCC = CutBCC(c.Properties); len(c.BCC) == 0 {
+			return Content{}, fmt.Errorf("%w: BCC keys", ErrContent)
+		}
 	}
 	c.Body = b
 	return c, nil

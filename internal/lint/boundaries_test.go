@@ -30,7 +30,7 @@ var below = map[string][]string{
 	"broker/internal/backups":     {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/definitions": {"metadata", "queueargs", "raftgroup"},
-	"broker/internal/management":  {"amqpserver", "backups", "cluster", "definitions", "gateway", "messages", "metadata", "queuegroup", "raftgroup"},
+	"broker/internal/management":  {"amqpserver", "backups", "cluster", "definitions", "gateway", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
 }
 
 func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {

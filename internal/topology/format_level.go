@@ -20,7 +20,8 @@ import "encoding/binary"
 //	    AppendPutParameter, AppendPutTopicPermission, gateway.MsgAdopt to MsgAnswer,
 //	    other hashes of passwords, AppendNoteDefinitions, AppendKeepSessionKey; beats of
 //	    quiescent groups, along with hellos (backbone.kindBeat)
-//	2   release 0.3.0
+//	2   release 0.3.0:
+//	    BCC keys in the content of a message (entry.WithBCC)
 const FormatLevel = 2
 
 // FormatLevel is the level whose formats the cluster writes.

@@ -81,6 +81,12 @@ func (l *leaf) visit(w *walk) {
 	if l.empty() {
 		return
 	}
+	if w.seen != nil {
+		if w.seen[l] {
+			return
+		}
+		w.seen[l] = true
+	}
 	w.leaves++
 	for i := range l.queues {
 		w.dst = append(w.dst, l.queues[i].queue)

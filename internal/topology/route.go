@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -10,6 +9,7 @@ import (
 // walk is the state of routing one message.
 type walk struct {
 	key     []byte
+	more    []string // further keys, of CC and BCC
 	headers func() amqp.Table
 	table   amqp.Table
 	parsed  bool // headers has been called
@@ -18,6 +18,9 @@ type walk struct {
 	// leaves counts the leaves that added destinations. After one leaf dst is sorted
 	// and has no duplicates.
 	leaves int
+	// seen are those leaves, if the message has several keys. Without it, each key that
+	// matches a leaf would add the leaf's queues to dst again.
+	seen map[*leaf]bool
 	// exchanges are those reached so far. Each is visited once, so that a cycle ends.
 	exchanges smallSet[*exchange]
 }
@@ -39,35 +42,54 @@ func (w *walk) headersTable() amqp.Table {
 // reached; nil means no headers. The error is a NoSuchExchange. For a publish call
 // CheckPublish too.
 //
-// Nothing is allocated if dst has enough capacity and the message reaches few exchanges
-// and has no long header.
-func (s *State) Route(vhost string, name, key []byte, headers func() amqp.Table, dst []*Queue) ([]*Queue, error) {
+// more are the keys of the message's CC and BCC headers. At every exchange on the way, a
+// binding matches if any of the message's keys matches it.
+//
+// Nothing is allocated if dst has enough capacity and the message has one key, reaches few
+// exchanges and has no long header.
+func (s *State) Route(vhost string, name, key []byte, headers func() amqp.Table, dst []*Queue, more ...string) ([]*Queue, error) {
 	v := s.vhosts[vhost]
 	if v == nil {
 		return dst, NoSuchVhost(vhost)
 	}
+	before := len(dst)
 	if len(name) == 0 {
 		if q := v.queues[string(key)]; q != nil {
 			dst = append(dst, q)
 		}
-		return dst, nil
+		for _, key := range more {
+			if q := v.queues[key]; q != nil {
+				dst = append(dst, q)
+			}
+		}
+		return sortUnique(dst, before), nil
 	}
 	x := v.exchanges[string(name)]
 	if x == nil {
 		return dst, NoSuchExchange(vhost, string(name))
 	}
-	before := len(dst)
-	w := walk{key: key, headers: headers, dst: dst}
+	w := walk{key: key, more: more, headers: headers, dst: dst}
+	if len(more) > 0 {
+		w.seen = make(map[*leaf]bool)
+	}
 	w.push(x)
 	for i := 0; i < w.exchanges.len(); i++ {
 		v.visit(w.exchanges.at(i), &w)
 	}
 	if w.leaves > 1 {
-		found := w.dst[before:]
-		slices.SortFunc(found, func(a, b *Queue) int { return cmp.Compare(a.ordinal, b.ordinal) })
-		w.dst = w.dst[:before+len(slices.Compact(found))]
+		return sortUnique(w.dst, before), nil
 	}
 	return w.dst, nil
+}
+
+// sortUnique sorts queues[from:] in the order of their declaration, and removes duplicates there.
+func sortUnique(queues []*Queue, from int) []*Queue {
+	found := queues[from:]
+	if len(found) < 2 {
+		return queues
+	}
+	slices.SortFunc(found, compareOrdinals)
+	return queues[:from+len(slices.Compact(found))]
 }
 
 // visit adds the destinations to which x routes the message.
@@ -78,10 +100,18 @@ func (v *vhost) visit(x *exchange, w *walk) {
 		if l := x.direct[string(w.key)]; l != nil {
 			l.visit(w)
 		}
+		for _, key := range w.more {
+			if l := x.direct[key]; l != nil {
+				l.visit(w)
+			}
+		}
 	case fanout:
 		x.fanout.visit(w)
 	case topic:
-		x.topic.match(w)
+		x.topic.match(w.key, w)
+		for _, key := range w.more {
+			x.topic.match([]byte(key), w)
+		}
 	case headers:
 		x.headers.match(w)
 	}

@@ -111,21 +111,21 @@ func (n *topicNode) bare() bool {
 	return n.empty() && len(n.words) == 0 && n.star == nil && n.hash == nil
 }
 
-// match visits the leaf of every pattern that matches the walk's key.
+// match visits the leaf of every pattern that matches key.
 //
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
 // patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the
 // set, and can be reached again with each word; these nodes have a set of their own.
 // Any other node is reached once at most, from its only parent.
-func (n *topicNode) match(w *walk) {
+func (n *topicNode) match(key []byte, w *walk) {
 	var few, more [16]*topicNode
 	current, following := append(few[:0], n), more[:0]
 	var hashes smallSet[*topicNode]
 	if n.hash != nil {
 		hashes.add(n.hash)
 	}
-	for rest, left := w.key, len(w.key) > 0; left && len(current)+hashes.len() > 0; {
+	for rest, left := key, len(key) > 0; left && len(current)+hashes.len() > 0; {
 		var word []byte
 		word, rest, left = bytes.Cut(rest, dot)
 		following = following[:0]

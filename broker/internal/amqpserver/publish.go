@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 const (
@@ -31,7 +32,7 @@ type incoming struct {
 	mandatory bool
 	route     *route
 	options   queueargs.PublishOptions // of the headers; the memory of Producer is reused
-	// properties is copied from the header's frame; its memory is reused.
+	// properties is copied from the header's frame, with the BCC keys (withBCC); its memory is reused.
 	properties []byte
 	size, got  uint64 // bytes of the body: announced, and arrived
 
@@ -147,9 +148,9 @@ func (ch *channel) contentHeader(payload []byte) error {
 		return err
 	}
 	in.keepOptions(options)
-	var more []string
+	var more, bcc []string
 	if options.Rewrites {
-		if properties, more, err = rewriteHeaders(properties); err != nil {
+		if properties, more, bcc, err = rewriteHeaders(properties); err != nil {
 			return err
 		}
 	}
@@ -158,6 +159,7 @@ func (ch *channel) contentHeader(payload []byte) error {
 			return err
 		}
 		in.routed = in.route.size()
+		properties = c.withBCC(properties, bcc)
 	}
 	in.size, in.got = size, 0
 	if size == 0 {
@@ -371,6 +373,7 @@ func (ch *channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 
 // appendReturn appends basic.return with its content.
 func (c *connection) appendReturn(dst []byte, channel uint16, r *route, properties, body []byte) []byte {
+	properties, _ = entry.CutBCC(properties)
 	dst = amqp.AppendReturn(dst, channel, amqp.CodeNoRoute, amqp.ReplyName(amqp.CodeNoRoute), r.exchange, r.key)
 	return amqp.AppendContent(dst, channel, c.frameMax, properties, body)
 }

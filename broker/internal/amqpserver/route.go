@@ -2,7 +2,6 @@ package amqpserver
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -161,22 +160,13 @@ func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() a
 		if refusal := cmp.Or(topology.CheckPublish(x), s.CheckTopics(c.user, topology.Write, x, string(key), more...)); refusal != nil {
 			return refusal
 		}
-		rc.queues, routing = s.Route(c.vhost, []byte(name), key, headers, rc.queues[:0])
-		for _, other := range more {
-			if routing == nil {
-				rc.queues, routing = s.Route(c.vhost, []byte(name), []byte(other), headers, rc.queues)
-			}
-		}
+		rc.queues, routing = s.Route(c.vhost, []byte(name), key, headers, rc.queues[:0], more...)
 		return nil
 	})
 	if err = cmp.Or(err, routing); err != nil {
 		return nil, err
 	}
 	defer clear(rc.queues)
-	if len(more) > 0 { // Two keys may lead to the same queue.
-		slices.SortFunc(rc.queues, func(a, b *topology.Queue) int { return cmp.Compare(a.ID, b.ID) })
-		rc.queues = slices.Compact(rc.queues)
-	}
 	if r.byHeaders {
 		return r, nil
 	}

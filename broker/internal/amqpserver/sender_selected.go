@@ -3,24 +3,30 @@ package amqpserver
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // rewriteHeaders returns a publish's properties without BCC, and with the deaths marked that a
-// client copied from another message; keys are those of CC and BCC. Few publishes have any of
-// these headers.
-func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, keys []string, err error) {
+// client copied from another message. more are the keys of CC and BCC, bcc those of BCC alone.
+// Few publishes have any of these headers.
+func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
 	var p amqp.Properties
 	if err := p.Parse(properties); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	for _, name := range [...]string{queueargs.CC, queueargs.BCC} {
-		more, err := queueargs.MoreKeys(p.Headers, name)
-		if err != nil {
-			return nil, nil, err
-		}
-		keys = append(keys, more...)
+	if more, bcc, err = queueargs.TakeKeys(p.Headers); err != nil {
+		return nil, nil, nil, err
 	}
-	delete(p.Headers, queueargs.BCC)
 	queueargs.MarkDeaths(p.Headers)
-	return p.Append(nil), keys, nil
+	return p.Append(nil), more, bcc, nil
+}
+
+// withBCC returns the properties as the log keeps them: with the BCC keys, which route the
+// message's dead letter. It leaves the keys out while the cluster has a broker of release
+// 0.2.0, which would send them to consumers.
+func (c *connection) withBCC(properties []byte, bcc []string) []byte {
+	if len(bcc) == 0 || c.server.metadata.FormatLevel() < 2 {
+		return properties
+	}
+	return entry.WithBCC(properties, entry.EncodeKeys(bcc))
 }

@@ -120,6 +120,9 @@ func (e *enqueuer) add(m *backup.Message) error {
 	if int64(len(content.Body)) > e.MaxMessageSize {
 		return fmt.Errorf("a message of %d bytes is above --max-message-size %d", len(content.Body), e.MaxMessageSize)
 	}
+	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
+		m.CutBCC() // A broker of release 0.2.0 would send the keys to consumers.
+	}
 	priority := amqp.RawProperties(content.Properties).Priority()
 	for i := range m.Copies {
 		first := m.Copies[i]

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -71,7 +72,7 @@ func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 	headers["x-last-death-queue"] = d.queue
 	headers["x-last-death-exchange"] = d.exchange
 
-	var entry amqp.Table
+	var latest amqp.Table
 	var others []any
 	// A client may have put anything there. What is no table is dropped.
 	events, _ := before.([]any)
@@ -81,19 +82,19 @@ func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 		case !ok:
 		case table["queue"] != d.queue || table["reason"] != string(d.reason):
 			others = append(others, table)
-		case entry == nil:
+		case latest == nil:
 			count, _ := amqp.Integer(table["count"])
 			table["count"] = count + 1
-			entry = table
+			latest = table
 		}
 	}
-	if entry == nil {
-		entry = d.table(headers)
+	if latest == nil {
+		latest = d.table(headers)
 		if expires {
-			entry["original-expiration"] = expiration
+			latest["original-expiration"] = expiration
 		}
 	}
-	headers["x-death"] = append([]any{entry}, others...)
+	headers["x-death"] = append([]any{latest}, others...)
 }
 
 // table returns the death as a table of x-death.
@@ -136,7 +137,8 @@ func moreKeys(headers amqp.Table, name string) []string {
 	return keys
 }
 
-// routingKeys returns all keys by which a message is routed.
-func routingKeys(key string, headers amqp.Table) []string {
-	return slices.Concat([]string{key}, moreKeys(headers, queueargs.CC), moreKeys(headers, queueargs.BCC))
+// routingKeys returns all keys by which a message is routed. Only a message that release 0.1.0
+// stored has BCC among its headers.
+func routingKeys(key string, headers amqp.Table, bcc entry.Keys) []string {
+	return slices.Concat([]string{key}, moreKeys(headers, queueargs.CC), moreKeys(headers, queueargs.BCC), bcc.Strings())
 }

@@ -65,9 +65,10 @@ func (w *Worker) add(d *deadLetters, m queue.Message) (*blocker, error) {
 		return nil, err
 	}
 	keys := []string{key}
+	var bcc entry.Keys
 	if !keyed {
-		key = string(content.RoutingKey)
-		keys = routingKeys(key, p.Headers)
+		key, bcc = string(content.RoutingKey), content.BCC
+		keys = routingKeys(key, p.Headers, bcc)
 	}
 	died := death{
 		queue: j.record.Name, exchange: string(content.Exchange), reason: j.Reason, key: string(content.RoutingKey), at: w.config.Now(),
@@ -90,7 +91,7 @@ func (w *Worker) add(d *deadLetters, m queue.Message) (*blocker, error) {
 	if err := w.address(d, queues); err != nil {
 		return nil, err
 	}
-	d.append(exchange, key, p.Append(nil), content.Body)
+	d.append(exchange, key, entry.WithBCC(p.Append(nil), bcc), content.Body)
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }) {
 		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)
 	} else {
@@ -149,13 +150,7 @@ func (w *Worker) fullWindow(j *Job, queues []*topology.Queue) *blocker {
 // missing. No permissions are checked: those of the client that declared the queue were.
 func (w *Worker) route(vhost, exchange string, keys []string, headers amqp.Table) (queues []*topology.Queue) {
 	w.config.View(func(s *topology.State) {
-		for _, key := range keys {
-			before := len(queues)
-			queues, _ = s.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return headers }, queues)
-			seen := queues[:before]
-			added := slices.DeleteFunc(queues[before:], func(q *topology.Queue) bool { return slices.Contains(seen, q) })
-			queues = queues[:before+len(added)]
-		}
+		queues, _ = s.Route(vhost, []byte(exchange), []byte(keys[0]), func() amqp.Table { return headers }, nil, keys[1:]...)
 	})
 	return queues
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -27,15 +28,20 @@ func (s *Source) Bindings() (bindings []admin.Binding) {
 	return bindings
 }
 
-func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (names []string) {
+func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (names []string, err error) {
+	table := tableOf(headers)
+	more, _, err := queueargs.TakeKeys(table)
+	if err != nil {
+		return nil, err
+	}
 	s.topology(func(state *topology.State) {
-		queues, _ := state.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return tableOf(headers) }, nil)
+		queues, _ := state.Route(vhost, []byte(exchange), []byte(key), func() amqp.Table { return table }, nil, more...)
 		for _, q := range amqpserver.WithoutReplyQueues(queues) {
 			names = append(names, q.Name)
 		}
 	})
 	slices.Sort(names)
-	return slices.Compact(names)
+	return names, nil
 }
 
 // tableOf has the tables and lists that came over HTTP as messages have them.

@@ -47,6 +47,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 		queueargs.MarkDeaths(p.Headers) // Who has it moved publishes it again: it may die the same death.
 		l.properties = p.Append(nil)
 	}
+	l.properties = entry.WithBCC(l.properties, c.BCC)
 	return l
 }
 

@@ -122,7 +122,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 		}
 		if !m.Unacked {
 			ids = entry.AppendID(ids, m.ID)
-			size += len(content.Body) + len(content.Properties)
+			size += len(content.Body) + len(content.Properties) + len(content.BCC)
 		}
 		return entry.Count(ids) < mostMoved && size < partBytes
 	})

@@ -10,10 +10,12 @@ import (
 )
 
 // AppendPublish appends the op that enqueues a message in queues of one group, without the
-// message's body: the caller appends that, body bytes long.
+// message's body: the caller appends that, body bytes long. properties may include BCC keys
+// (entry.WithBCC).
 func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
-	return entry.AppendContentHead(appendEnqueue(ops, queues, properties, size), exchange, key, properties)
+	visible, _ := entry.CutBCC(properties)
+	return entry.AppendContentHead(appendEnqueue(ops, queues, visible, size), exchange, key, properties)
 }
 
 // appendEnqueue appends an enqueue op without its content of size bytes, and with the priority

@@ -12,6 +12,19 @@ const (
 	BCC = "BCC"
 )
 
+// TakeKeys removes BCC from the headers of a publish. It returns the keys of CC and BCC
+// together, and those of BCC alone. The error is as for MoreKeys.
+func TakeKeys(headers amqp.Table) (more, bcc []string, err error) {
+	if more, err = MoreKeys(headers, CC); err != nil {
+		return nil, nil, err
+	}
+	if bcc, err = MoreKeys(headers, BCC); err != nil {
+		return nil, nil, err
+	}
+	delete(headers, BCC)
+	return append(more, bcc...), bcc, nil
+}
+
 // MoreKeys returns the routing keys that a header names, CC or BCC. The error is a 406 for one
 // that is no array. What is no string in it is passed over.
 func MoreKeys(headers amqp.Table, name string) (keys []string, err error) {

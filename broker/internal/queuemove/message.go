@@ -15,11 +15,12 @@ func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, 
 	if priority := amqp.RawProperties(m.Properties).Priority(); priority > 0 {
 		ops = queue.AppendPriority(ops, priority)
 	}
-	size, queues := entry.ContentSize(len(m.Exchange), len(m.RoutingKey), len(m.Properties), len(m.Body)), []entry.QueueID{q}
+	properties := entry.WithBCC(m.Properties, m.BCC)
+	size, queues := entry.ContentSize(len(m.Exchange), len(m.RoutingKey), len(properties), len(m.Body)), []entry.QueueID{q}
 	if left > 0 {
 		ops = queue.AppendEnqueueExpiring(ops, time.Duration(left-1)*time.Millisecond, queues, size)
 	} else {
 		ops = queue.AppendEnqueue(ops, queues, size)
 	}
-	return append(entry.AppendContentHead(ops, m.Exchange, m.RoutingKey, m.Properties), m.Body...)
+	return append(entry.AppendContentHead(ops, m.Exchange, m.RoutingKey, properties), m.Body...)
 }

@@ -31,8 +31,7 @@ type asked struct {
 func start(t testing.TB) asked {
 	t.Helper()
 	if !*onRabbitMQ {
-		s := mirrormqtest.Start(t, mirrormqtest.HTTP())
-		return asked{t, s.HTTPURL(), s.URL()}
+		return startMirrorMQ(t)
 	}
 	dir, err := os.MkdirTemp("", "beside-")
 	if err != nil {
@@ -49,6 +48,19 @@ func start(t testing.TB) asked {
 		_ = os.RemoveAll(dir) // What is left of a temporary directory harms nobody.
 	})
 	return asked{t, fmt.Sprintf("http://127.0.0.1:%d", b.Config.HTTPPort), b.URL()}
+}
+
+func startMirrorMQ(t testing.TB) asked {
+	t.Helper()
+	s := mirrormqtest.Start(t, mirrormqtest.HTTP())
+	return asked{t, s.HTTPURL(), s.URL()}
+}
+
+func (a asked) must(err error) {
+	a.Helper()
+	if err != nil {
+		a.Fatal(err)
+	}
 }
 
 func (a asked) ask(method, path, body string) (code int, answer string) {

@@ -1,0 +1,54 @@
+package backup
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// BCC keys are kept in a section of their own, which release 0.2.0 skips. If they stayed in the
+// contents, that release would restore them and send them to consumers.
+
+// CutBCC removes the BCC keys from the message's content, and returns them.
+func (m *Message) CutBCC() (keys entry.Keys) {
+	c, err := entry.ParseContent(m.Content)
+	if err != nil || len(c.BCC) == 0 {
+		return nil
+	}
+	keys, c.BCC = c.BCC, nil
+	m.Content = c.Append(nil)
+	return keys
+}
+
+// splitBCC returns encoded messages without their BCC keys, and the section with those keys.
+// REQUIRES: cutMessage accepts the messages.
+func splitBCC(encoded []byte) (messages, section []byte) {
+	var m Message
+	for len(encoded) > 0 {
+		encoded, _ = cutMessage(encoded, &m)
+		keys := m.CutBCC()
+		section = append(binary.AppendUvarint(section, uint64(len(keys))), keys...)
+		messages = AppendMessage(messages, &m)
+	}
+	return messages, section
+}
+
+// joinBCC puts the first keys of a section back into m, and returns the rest of the section.
+func joinBCC(section []byte, m *Message) (rest []byte, err error) {
+	if len(section) == 0 {
+		return nil, nil
+	}
+	size, w := binary.Uvarint(section)
+	if w <= 0 || size > uint64(len(section)-w) {
+		return nil, errMessage
+	}
+	if section = section[w:]; size > 0 {
+		c, err := entry.ParseContent(m.Content)
+		if err != nil {
+			return nil, errMessage
+		}
+		c.BCC = section[:size]
+		m.Content = c.Append(nil)
+	}
+	return section[size:], nil
+}

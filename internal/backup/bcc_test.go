@@ -1,0 +1,50 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+func TestBCCKeysAreKeptInASectionThatOlderReleasesSkip(t *testing.T) {
+	var out bytes.Buffer
+	w, err := NewWriter(&out, Head{}, withQueues(t, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var contents [][]byte
+	for _, section := range [][][]string{{nil, {"secret", ""}, nil}, {nil}, {{"secret too"}}} {
+		var encoded []byte
+		for _, keys := range section {
+			c := entry.Content{Properties: []byte{0, 0}, Body: []byte("m"), BCC: entry.EncodeKeys(keys)}
+			contents = append(contents, c.Append(nil))
+			encoded = AppendMessage(encoded, &Message{Copies: []Copy{{Queue: 1}}, Content: c.Append(nil)})
+		}
+		err = errors.Join(err, w.Messages(encoded))
+	}
+	sections := sectionReader{r: &out}
+	if err := errors.Join(err, w.End()); err != nil {
+		t.Fatal(err)
+	}
+	r, err := NewReader(bytes.NewReader(out.Bytes()))
+	if err := errors.Join(err, sections.begin()); err != nil {
+		t.Fatal(err)
+	}
+	var m Message
+	for i, want := range contents {
+		if err := r.Next(&m); err != nil || !bytes.Equal(m.Content, want) {
+			t.Errorf("message %d is %q (%v), want %q", i, m.Content, err, want)
+		}
+	}
+	if err := r.Next(&m); !errors.Is(err, io.EOF) {
+		t.Errorf("after the last message: %v, want the end", err)
+	}
+	for k, payload, err := sections.next(); err == nil; k, payload, err = sections.next() {
+		if k < kindsToSkip && bytes.Contains(payload, []byte("secret")) {
+			t.Errorf("a section of kind %d has BCC keys, want them only in kinds from %d on", k, kindsToSkip)
+		}
+	}
+}

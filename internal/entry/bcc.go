@@ -1,0 +1,47 @@
+package entry
+
+// bccMark begins the properties field of a content that has BCC keys. No client's properties
+// begin so: as property flags, the bytes would announce a second word of flags, which brokers
+// refuse.
+const bccMark = "\x00\x01"
+
+// Keys is an encoded list of routing keys, each preceded by its length as a uvarint.
+type Keys []byte
+
+// EncodeKeys encodes a list of routing keys.
+func EncodeKeys(list []string) (keys Keys) {
+	for _, key := range list {
+		keys = appendBytes(keys, []byte(key))
+	}
+	return keys
+}
+
+// Strings decodes the keys.
+func (k Keys) Strings() (list []string) {
+	for key, rest, ok := cutBytes(k); ok; key, rest, ok = cutBytes(rest) {
+		list = append(list, string(key))
+	}
+	return list
+}
+
+// WithBCC returns the properties field of a content with these properties and BCC keys. Without
+// keys it returns properties itself. REQUIRES: the format level is 2 or more if there are keys.
+func WithBCC(properties []byte, bcc Keys) []byte {
+	if len(bcc) == 0 {
+		return properties
+	}
+	return append(appendBytes([]byte(bccMark), bcc), properties...)
+}
+
+// CutBCC is the reverse of WithBCC. Its results alias field, and are nil if it is malformed.
+func CutBCC(field []byte) (properties []byte, bcc Keys) {
+	if !hasBCC(field) {
+		return field, nil
+	}
+	bcc, properties, _ = cutBytes(field[len(bccMark):])
+	return properties, bcc
+}
+
+func hasBCC(field []byte) bool {
+	return len(field) >= len(bccMark) && string(field[:len(bccMark)]) == bccMark
+}
