@@ -17,6 +17,9 @@ import (
 // patience is how long anything may take that a broker does by itself.
 const patience = time.Minute
 
+// secret is shared by the brokers of a cluster.
+const secret = "the secret of this test"
+
 // cluster is where clients reach the brokers: host:port of each.
 type cluster struct{ amqp, http []string }
 
@@ -28,7 +31,12 @@ func dial(address, vhost, name, password string) (*amqp091.Connection, error) {
 // connect returns a channel of a connection of its own, closed when the test ends.
 func connect(t *testing.T, address, vhost string) *amqp091.Channel {
 	t.Helper()
-	connection, err := dial(address, vhost, "guest", "guest")
+	return connectAs(t, address, vhost, "guest", "guest")
+}
+
+func connectAs(t *testing.T, address, vhost, name, password string) *amqp091.Channel {
+	t.Helper()
+	connection, err := dial(address, vhost, name, password)
 	if err != nil {
 		t.Fatal(err)
 	}

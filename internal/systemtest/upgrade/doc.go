@@ -6,11 +6,11 @@
 //	testdata/RELEASE/NAME.tar.gz   b1/…, b2/…, b3/… as in serve --data
 //	testdata/RELEASE/NAME.json     the manifest: see there
 //
-// The test opens each with this version and compares every message, route, user
-// and producer. Who changes a format on disk first writes a data set with the
-// binary of the last release, which has the old one, and commits it:
+// The test opens each with this version and compares every message, route, user,
+// producer and setting. After a release, add its new formats to the scenario, write
+// its data sets with its binary, and commit them:
 //
-//	make released BINARY=/path/of/mirrormq RELEASE=v0.1.0
+//	make released BINARY=/path/of/mirrormq RELEASE=5636643
 //
 // Its clients are the scenario's. What they expect follows from what they published
 // and were told, never from what a broker read back; the binary itself has to open

@@ -28,8 +28,25 @@ type manifest struct {
 	Later     []queueState `json:"later"`
 	Routes    []route      `json:"routes"`
 	Producers []producer   `json:"producers"`
-	// Gone are the queues that went with their broker.
+	// Gone are the queues that went with their broker, or were deleted.
 	Gone []string `json:"gone"`
+
+	// The data sets of release 0.1.0 have none of the following.
+	Settings []setting `json:"settings"`
+	// FullVhosts have as many queues as their limit allows.
+	FullVhosts []string `json:"full_vhosts"`
+	// SessionKey is a hash of the key that signs sessions.
+	SessionKey string `json:"session_key"`
+	// Definitions is the text of the file that the brokers load at each start.
+	Definitions string `json:"definitions"`
+}
+
+// user returns the user of that name, or nil.
+func (m *manifest) user(name string) *user {
+	if i := slices.IndexFunc(m.Users, func(u user) bool { return u.Name == name }); i >= 0 {
+		return &m.Users[i]
+	}
+	return nil
 }
 
 const (
@@ -65,6 +82,8 @@ type queueState struct {
 	Name      string    `json:"name"`
 	Arguments arguments `json:"arguments"`
 	Messages  []message `json:"messages"`
+	// PolicyLength is the max-length that a policy sets, 0 for none.
+	PolicyLength int `json:"policy_length,omitempty"`
 }
 
 func (q *queueState) isQuorum() bool { return q.Arguments["x-queue-type"] == "quorum" }
@@ -81,6 +100,7 @@ type route struct {
 // producer is an idempotent producer of a queue: a publish with one of the sequences
 // in Had is confirmed and dropped, in New enqueued, and in TooOld nacked.
 type producer struct {
+	User   string  `json:"user,omitempty"` // guest if empty
 	Vhost  string  `json:"vhost"`
 	Queue  string  `json:"queue"`
 	Name   string  `json:"name"`

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -13,6 +14,8 @@ import (
 type queue struct {
 	vhost, name string
 	arguments   arguments
+	// policyLength is the max-length that a policy sets, 0 for none.
+	policyLength int
 	// letters is where its dead letters end up, nil for nowhere.
 	letters  *queue
 	messages []*stored
@@ -37,6 +40,12 @@ func (q *queue) number(argument string) (n int, given bool) {
 	return n, given
 }
 
+// maxLength is the limit of the queue's length, 0 for none.
+func (q *queue) maxLength() int {
+	own, _ := q.number("x-max-length")
+	return cmp.Or(own, q.policyLength)
+}
+
 // put enqueues a message where its priority has it, and makes room for it.
 func (q *queue) put(m *stored, now time.Time) {
 	if ttl, given := q.number("x-message-ttl"); given {
@@ -55,7 +64,7 @@ func (q *queue) put(m *stored, now time.Time) {
 		}
 	}
 	q.messages = slices.Insert(q.messages, place, m)
-	if most, given := q.number("x-max-length"); given && len(q.messages) > most {
+	if most := q.maxLength(); most > 0 && len(q.messages) > most {
 		q.die(0, "maxlen", now)
 	}
 }
@@ -67,8 +76,9 @@ func (q *queue) die(i int, reason string, now time.Time) {
 	if q.letters == nil {
 		return
 	}
+	cc, _ := m.Headers["CC"].([]any)
 	death := amqp091.Table{
-		"count": int64(1), "reason": reason, "queue": q.name, "exchange": m.exchange, "routing-keys": []any{m.key}, "time": now,
+		"count": int64(1), "reason": reason, "queue": q.name, "exchange": m.exchange, "routing-keys": append([]any{m.key}, cc...), "time": now,
 	}
 	if m.Expiration != "" {
 		death["original-expiration"] = m.Expiration
@@ -89,6 +99,7 @@ func (q *queue) die(i int, reason string, now time.Time) {
 	m.exchange = q.arguments["x-dead-letter-exchange"].(string)
 	if key, given := q.arguments["x-dead-letter-routing-key"].(string); given {
 		m.key = key
+		delete(m.Headers, "CC")
 	}
 	m.redelivered, m.returns, m.held, m.expires = false, 0, false, time.Time{}
 	q.letters.put(&m, now)
@@ -104,7 +115,7 @@ func (q *queue) expire(now time.Time) {
 // state is what the manifest says of the queue. killed says that the brokers did not
 // stop in an orderly way: then nobody knows how much a consumer had.
 func (q *queue) state(killed bool) queueState {
-	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}}
+	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}
 	for _, m := range q.messages {
 		one := described(m.exchange, m.key, m.Publishing)
 		one.Returns = m.returns

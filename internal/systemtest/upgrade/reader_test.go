@@ -156,7 +156,7 @@ func (r *reader) declareAgain() {
 		_, err := r.channel(0, "/").QueueDeclarePassive(name, false, false, false, false, nil)
 		var refused *amqp091.Error
 		if !errors.As(err, &refused) || refused.Code != amqp091.NotFound {
-			r.t.Errorf("queue %q was in memory, and is not gone: %v", name, err)
+			r.t.Errorf("queue %q: %v, want it to be gone", name, err)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func (r *reader) logIn() {
 func (r *reader) retry() {
 	r.t.Helper()
 	for i, p := range r.manifest.Producers {
-		ch, q := r.confirming(i%len(r.amqp), p.Vhost), r.queue(p.Vhost, p.Queue)
+		ch, q := p.connect(r.t, r.manifest, r.amqp[i%len(r.amqp)]), r.queue(p.Vhost, p.Queue)
 		for _, sequence := range p.Had {
 			if !publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
 				r.t.Errorf("%d of %s, which is there, was nacked", sequence, p.Name)
@@ -246,7 +246,7 @@ func (r *reader) use() {
 			if publish(r.t, ch, "", q.Name, p) {
 				r.t.Errorf("queue %s is full, and took a message", q.Name)
 			}
-		case shortened:
+		case shortened, q.PolicyLength > 0:
 			publish(r.t, ch, "", q.Name, p)
 			q.Messages = append(q.Messages[1:], described("", q.Name, p))
 		case q.Arguments["x-max-priority"] != nil:

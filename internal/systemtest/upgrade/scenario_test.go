@@ -2,11 +2,13 @@ package upgrade
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"net/url"
 	"path/filepath"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
@@ -16,7 +18,7 @@ import (
 
 const (
 	// shortTTL is over when a data set is opened, and must not be when its brokers end.
-	shortTTL = 20_000
+	shortTTL = 45_000
 	longTTL  = 3_600_000
 	// longestTTL is the highest expiration that a message can have, in milliseconds.
 	longestTTL = 1<<32 - 1
@@ -30,10 +32,16 @@ func (w *writer) fill(life string) {
 	w.priorities(life + ".priorities")
 	w.deadLetters(life)
 	w.lengths(life)
-	w.producer(life+".produced", life+"-producer")
 	w.consumers(life)
 	w.routes(life)
+	w.furtherKeys(life)
 	w.users(life)
+	w.importedUsers(life)
+	w.producers(life)
+	w.settings(life)
+	w.policies(life)
+	w.moved(life + ".moved")
+	w.restored(life + ".restored")
 	w.expirations(life)
 }
 
@@ -41,9 +49,8 @@ func (w *writer) fill(life string) {
 func (w *writer) goOn() {
 	w.t.Helper()
 	for _, q := range slices.Clone(w.queues) {
-		_, short := q.arguments["x-max-length"]
 		_, full := q.arguments["x-overflow"]
-		if !short && !full && !q.expiring {
+		if q.maxLength() == 0 && !full && !q.expiring {
 			w.publish("", q.name, amqp091.Publishing{Body: []byte("one more"), Priority: 2}, q)
 		}
 	}
@@ -230,16 +237,33 @@ func (w *writer) lengths(life string) {
 	}
 }
 
-func (w *writer) producer(queueName, name string) {
-	q := w.declare("/", queueName, arguments{}, nil)
+// producers has idempotent producers publish. Two of them have the same name and different users.
+func (w *writer) producers(life string) {
+	q, name := w.declare("/", life+".produced", arguments{}, nil), life+"-producer"
 	p := producer{Vhost: q.vhost, Queue: q.name, Name: name, Had: []int64{3, 1, 2, 5, 70, 200}, New: []int64{4, 71, 201}}
 	far := producer{Vhost: q.vhost, Queue: q.name, Name: name + "-far", Had: []int64{20_000}, New: []int64{19_999}, TooOld: []int64{1}}
-	for _, one := range []producer{p, far} {
+	namesake := producer{User: life + "-root", Vhost: q.vhost, Queue: q.name, Name: name, Had: []int64{1, 4}, New: []int64{2}}
+	for _, one := range []producer{p, far, namesake} {
+		ch := one.connect(w.t, &w.manifest, w.channelAddress())
 		for _, sequence := range one.Had {
-			w.publish("", q.name, one.numbered(sequence), q)
+			if !publish(w.t, ch, "", q.name, one.numbered(sequence)) {
+				w.t.Fatalf("%d of %s was nacked, want a confirm", sequence, one.Name)
+			}
+			q.put(&stored{Publishing: one.numbered(sequence), key: q.name}, time.Now())
 		}
 		w.manifest.Producers = append(w.manifest.Producers, one)
 	}
+}
+
+// connect returns a channel of the producer's user, in confirm mode.
+func (p producer) connect(t *testing.T, m *manifest, address string) *amqp091.Channel {
+	t.Helper()
+	u := m.user(cmp.Or(p.User, "guest"))
+	ch := connectAs(t, address, p.Vhost, u.Name, u.Password)
+	if err := ch.Confirm(false); err != nil {
+		t.Fatal(err)
+	}
+	return ch
 }
 
 func (p producer) numbered(sequence int64) amqp091.Publishing {
@@ -250,8 +274,10 @@ func (p producer) numbered(sequence int64) amqp091.Publishing {
 }
 
 func (w *writer) consumers(life string) {
+	// The locator keeps the queue in its group: after a move its consumer would hold more messages.
+	locators := map[string]string{"classic": "x-queue-master-locator", "quorum": "x-queue-leader-locator"}
 	for _, kind := range []string{"classic", "quorum"} {
-		q := w.declare("/", life+".consumed."+kind, arguments{"x-queue-type": kind}, nil)
+		q := w.declare("/", life+".consumed."+kind, arguments{"x-queue-type": kind, locators[kind]: "client-local"}, nil)
 		w.publishSome(q, 8)
 		w.ack(q, 2)
 		w.hold(q, 3)
@@ -332,6 +358,17 @@ func (w *writer) routes(life string) {
 	}
 }
 
+// furtherKeys routes a message by CC and BCC. Consumers see CC only.
+func (w *writer) furtherKeys(life string) {
+	var to []*queue
+	for _, way := range []string{"key", "cc", "bcc"} {
+		to = append(to, w.declare("/", life+".by."+way, arguments{}, nil))
+	}
+	headers := amqp091.Table{"CC": []any{to[1].name}, "BCC": []any{to[2].name}}
+	w.publish("", to[0].name, amqp091.Publishing{Headers: headers, Body: []byte("for three")}, to...)
+	delete(headers, "BCC") // The expected messages share this table.
+}
+
 // probe is a message that takes the route.
 func (r route) probe() amqp091.Publishing {
 	p := amqp091.Publishing{Body: fmt.Appendf(nil, "by %s with %q", r.Exchange, r.Key)}
@@ -362,11 +399,10 @@ func (w *writer) users(life string) {
 		for vhost, p := range u.Permissions {
 			call(w.t, "PUT", api, "/api/permissions/"+url.PathEscape(vhost)+"/"+u.Name, p, nil)
 		}
-		known := slices.IndexFunc(w.manifest.Users, func(k user) bool { return k.Name == u.Name })
-		if known < 0 {
+		if known := w.manifest.user(u.Name); known == nil {
 			w.manifest.Users = append(w.manifest.Users, u)
 		} else {
-			maps.Copy(w.manifest.Users[known].Permissions, u.Permissions)
+			maps.Copy(known.Permissions, u.Permissions)
 		}
 	}
 	w.publishSome(w.declare(vhost, life+".orders", arguments{}, nil), 2)
@@ -387,6 +423,7 @@ func (w *writer) expirations(life string) {
 			one.expiring = true
 		}
 		w.publishSome(q, 3)
+		w.publish("", q.name, amqp091.Publishing{Headers: amqp091.Table{"CC": []any{"nowhere"}}, Body: []byte("dies with CC")}, q)
 		for i := range 2 {
 			w.publish("", own.name, amqp091.Publishing{Expiration: fmt.Sprint(ttl.ms), Body: fmt.Appendf(nil, "own %d", i)}, own)
 		}

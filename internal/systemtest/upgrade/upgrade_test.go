@@ -45,6 +45,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.compare()
 	r.declareAgain()
 	r.logIn()
+	r.compareSettings()
 	r.retry()
 	r.follow()
 	stop()
@@ -57,6 +58,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.compare()
 	r.declareAgain()
 	r.logIn()
+	r.compareSettings()
 	r.use()
 	stop()
 }
@@ -77,9 +79,10 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	members := make(map[string]string)
 	if len(m.Brokers) > 1 {
 		for i, name := range m.Brokers {
-			members[name] = addresses[i] // Others than before: the data has names only.
+			members[name] = addresses[i] // Others than before.
 		}
 	}
+	definitions := writeFile(t, m.Definitions)
 	brokers := make([]*broker.Broker, len(m.Brokers))
 	each := func(f func(ctx context.Context, i int) error) {
 		t.Helper()
@@ -108,7 +111,7 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	each(func(ctx context.Context, i int) (err error) {
 		brokers[i], err = broker.Start(ctx, broker.Config{
 			Name: m.Brokers[i], Data: filepath.Join(dir, m.Brokers[i]), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0",
-			Cluster: members, ClusterSecret: "of this test", DiskFreeLimit: 1, Fsync: "never",
+			Cluster: members, ClusterSecret: secret, LoadDefinitions: definitions, DiskFreeLimit: 1, Fsync: "never",
 			Clock:  func() time.Time { return at.Add(time.Since(began)) },
 			Logger: slog.New(slog.NewTextHandler(out, nil)).With("broker", m.Brokers[i]),
 		})

@@ -40,11 +40,14 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.start()
 		w.pass("more", 10)
 		w.stop(0)
+		w.mustHaveCheckpoints()
 		w.keep("stopped", false)
 		w.start()
 		w.goOn()
 		w.fill("second")
+		w.agree()
 		w.kill()
+		w.mustHaveCheckpoints()
 		w.keep("killed", true)
 	})
 	t.Run("cluster", func(t *testing.T) {
@@ -61,8 +64,20 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.fill("second")
 		w.stop(2)
 		w.goOn() // What the third broker has to catch up with.
+		w.agree()
 		w.kill()
+		w.mustHaveCheckpoints()
 		w.keep("cluster", true)
+	})
+	t.Run("grown", func(t *testing.T) {
+		w := newWriter(t, 1)
+		w.users("alone")
+		w.producers("alone")
+		w.grow()
+		w.moved("grown.moved")
+		w.goOn()
+		w.killWithDeadLetters()
+		w.keep("grown", true)
 	})
 }
 
@@ -86,8 +101,10 @@ func newWriter(t *testing.T, brokers int) *writer {
 	w := &writer{t: t, dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+	w.manifest.Definitions = definitions
+	config := launch.Config{Dir: w.dir, Args: []string{"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions)}}
 	var err error
-	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: *binary}, launch.Config{Dir: w.dir}, brokers)
+	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: *binary}, config, brokers)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,6 +113,8 @@ func newWriter(t *testing.T, brokers int) *writer {
 		w.running = append(w.running, i)
 		w.manifest.Brokers = append(w.manifest.Brokers, fmt.Sprintf("b%d", i+1))
 	}
+	w.deleteDefined()
+	w.manifest.SessionKey = signIn(t, w.http(0))
 	return w
 }
 
@@ -166,8 +185,6 @@ func (w *writer) stop(brokers ...int) {
 
 // kill kills all brokers that run.
 func (w *writer) kill() {
-	w.t.Helper()
-	w.agree()
 	w.brokers.Kill()
 	w.ended, w.running = time.Now(), nil
 	clear(w.channels)
@@ -243,7 +260,7 @@ func (w *writer) agree() {
 // the manifest says.
 func (w *writer) keep(name string, killed bool) {
 	w.t.Helper()
-	if !w.ended.Before(w.outlived) {
+	if !w.outlived.IsZero() && !w.ended.Before(w.outlived) {
 		w.t.Fatalf("messages had expired %v before the end: this machine is too busy", w.ended.Sub(w.outlived))
 	}
 	w.manifest.Ended = w.ended.UTC()
@@ -255,7 +272,6 @@ func (w *writer) keep(name string, killed bool) {
 			w.t.Fatal(err)
 		}
 	}
-	w.mustHaveCheckpoints(data)
 	packed := filepath.Join(w.t.TempDir(), name+".tar.gz")
 	if err := pack(packed, data); err != nil {
 		w.t.Fatal(err)
@@ -313,14 +329,14 @@ func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 }
 
 // mustHaveCheckpoints makes sure that a data set has what a restart reads.
-func (w *writer) mustHaveCheckpoints(data string) {
+func (w *writer) mustHaveCheckpoints() {
 	w.t.Helper()
 	for _, pattern := range []string{
 		"log/incarnation", "log/wal/*", "log/index/*", "members",
 		"log/checkpoints/0000000000-*", "log/checkpoints/0000000001-*", // of the topology and of queues
 	} {
-		for _, b := range w.manifest.Brokers {
-			if found, err := filepath.Glob(filepath.Join(data, b, pattern)); err != nil || len(found) == 0 {
+		for i, b := range w.manifest.Brokers {
+			if found, err := filepath.Glob(filepath.Join(w.brokers.Brokers[i].Config.DataDir(), pattern)); err != nil || len(found) == 0 {
 				w.t.Errorf("%s has no %s: %v", b, pattern, err)
 			}
 		}

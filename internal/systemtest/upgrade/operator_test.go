@@ -1,0 +1,101 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/launch"
+)
+
+// command runs a command of the released binary against the first broker that runs.
+func (w *writer) command(args ...string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	defer cancel()
+	c := exec.CommandContext(ctx, *binary, args...)
+	c.Env = append(os.Environ(), "MIRRORMQ_API=http://"+w.http(w.running[0]))
+	if out, err := c.CombinedOutput(); err != nil {
+		w.t.Fatalf("mirrormq %q: %v\n%s", args, err, out)
+	}
+}
+
+// moved moves a queue with messages to another group.
+func (w *writer) moved(name string) {
+	q := w.declare("/", name, arguments{}, nil)
+	w.publishSome(q, 4)
+	var at struct{ Group int }
+	call(w.t, "GET", w.http(w.running[0]), "/api/queues/%2F/"+name, nil, &at)
+	w.command("move", "queue", name, fmt.Sprint(at.Group%2+1))
+	w.publishSome(q, 1)
+}
+
+// restored deletes a queue and restores it from a backup.
+func (w *writer) restored(name string) {
+	w.publishSome(w.declare("/", name, arguments{}, nil), 3)
+	file := filepath.Join(w.t.TempDir(), "backup")
+	w.command("backup", "--queue", name, file)
+	call(w.t, "DELETE", w.http(w.running[0]), "/api/queues/%2F/"+name, nil, nil)
+	w.command("restore", file)
+}
+
+func (w *writer) freeAddress() string {
+	w.t.Helper()
+	addresses, err := freeport.Addresses(1)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return addresses[0]
+}
+
+// join starts a broker that joins the cluster at a backbone address.
+func (w *writer) join(name, backbone string) *launch.Broker {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	defer cancel()
+	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: *binary}, launch.Config{
+		Dir: w.t.TempDir(), Args: []string{"--name", name, "--join", backbone, "--backbone", w.freeAddress(), "--cluster-secret", secret},
+	})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(b.Kill)
+	w.command("set", "copies", "2") // This changes nothing, and waits until the groups have moved.
+	return b
+}
+
+// grow turns a single broker into a cluster of three, with two copies of each group: group 1 on b1
+// and b2, group 2 on b3 and b2. On the way a fourth broker joins, takes group 2, and is removed.
+func (w *writer) grow() {
+	backbone := w.freeAddress()
+	w.command("cluster", "open", "--backbone", backbone, "--cluster-secret-file", writeFile(w.t, secret), "--copies", "2")
+	for i := 1; i < 3; i++ {
+		name := fmt.Sprintf("b%d", i+1)
+		w.brokers.Brokers = append(w.brokers.Brokers, w.join(name, backbone))
+		w.running, w.manifest.Brokers = append(w.running, i), append(w.manifest.Brokers, name)
+	}
+	w.command("move", "group", "1", "b1", "b2")
+	w.join("b4", backbone)
+	w.command("move", "group", "2", "b4", "b3")
+	w.command("remove", "b4")
+	w.command("move", "group", "2", "b3", "b2")
+}
+
+// killWithDeadLetters kills the brokers of grow while dead letters wait for a group that has no leader.
+func (w *writer) killWithDeadLetters() {
+	letters := w.declare("/", "letters.awaited", arguments{}, nil)
+	q := w.declare("/", "letters.waiting", arguments{"x-max-length": 2}, letters)
+	w.command("move", "queue", q.name, "1")
+	w.command("move", "queue", letters.name, "2")
+	w.publishSome(q, 3)
+	w.agree()
+	w.brokers.Brokers[2].Kill()
+	w.running = slices.Delete(w.running, 2, 3)
+	w.publishSome(q, 3)
+	letters.consumed = true // A later release can't know whether they were published, and may flag them.
+	w.kill()
+}

@@ -1,0 +1,165 @@
+package upgrade
+
+import (
+	"crypto/md5"
+	"crypto/sha512"
+	"errors"
+	"hash"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"testing"
+
+	"github.com/rabbitmq/amqp091-go"
+)
+
+// object is a JSON object.
+type object = map[string]any
+
+// setting is something that an operator has set: a GET of Path answers with these fields, in an
+// object or in a list of one.
+type setting struct {
+	Path   string `json:"path"`
+	Fields object `json:"fields"`
+}
+
+// set makes a setting that is read back at the same path.
+func (w *writer) set(path string, fields object) {
+	w.t.Helper()
+	call(w.t, "PUT", w.http(w.running[0]), path, fields, nil)
+	w.manifest.Settings = append(w.manifest.Settings, setting{path, fields})
+}
+
+// policies limits the length of one queue by a policy, and of another by an operator's policy.
+func (w *writer) policies(life string) {
+	policy := func(q *queue, definition object) object {
+		return object{"pattern": `^(?!amq\.)` + regexp.QuoteMeta(q.name) + "$", "apply-to": "queues", "priority": 3, "definition": definition}
+	}
+	for _, kind := range []string{"policies", "operator-policies"} {
+		letters := w.declare("/", life+".too-many."+kind, arguments{}, nil)
+		q := w.declare("/", life+".shortened."+kind, arguments{}, letters)
+		w.set("/api/"+kind+"/%2F/"+life, policy(q, object{"max-length": 2}))
+		q.policyLength = 2
+		w.publishSome(q, 3)
+		awaitReady(w.t, w.channel("/"), letters.name, 1)
+	}
+	freed := w.declare("/", life+".policy-deleted", arguments{}, nil)
+	api, path := w.http(w.running[0]), "/api/policies/%2F/deleted"
+	call(w.t, "PUT", api, path, policy(freed, object{"max-length": 2}), nil)
+	call(w.t, "DELETE", api, path, nil, nil)
+	w.publishSome(freed, 2) // The deletion takes effect a moment later: goOn exceeds the limit.
+}
+
+// settings sets limits, topic permissions and parameters for the vhost and users of writer.users.
+func (w *writer) settings(life string) {
+	vhost, name := url.PathEscape(life+"/shop"), life+"-shop"
+	limit := func(path, kind string, value int) {
+		call(w.t, "PUT", w.http(w.running[0]), path+"/"+kind, object{"value": value}, nil)
+		w.manifest.Settings = append(w.manifest.Settings, setting{path, object{"value": object{kind: value}}})
+	}
+	limit("/api/user-limits/"+name, "max-channels", 7)
+	limit("/api/vhost-limits/"+vhost, "max-queues", 1)
+	w.manifest.FullVhosts = append(w.manifest.FullVhosts, life+"/shop")
+
+	w.set("/api/topic-permissions/"+vhost+"/"+name, object{"exchange": "amq.topic", "write": `^{username}\.`, "read": "^news"})
+	w.set("/api/parameters/federation-upstream/"+vhost+"/upstream", object{"value": object{"uri": "amqp://upstream.invalid", "expires": 60_000}})
+	w.set("/api/global-parameters/"+life, object{"value": []any{"ä", 1, true}})
+	w.set("/api/vhosts/"+life+"-typed", object{"description": "has quorum queues", "tags": []string{"a", "b"}, "default_queue_type": "quorum"})
+	all := permission{".*", ".*", ".*"}
+	call(w.t, "PUT", w.http(w.running[0]), "/api/permissions/"+life+"-typed/guest", all, nil)
+	w.manifest.user("guest").Permissions[life+"-typed"] = all
+}
+
+// importedUsers imports users with RabbitMQ's other password hashes, and a lookahead in their permissions.
+func (w *writer) importedUsers(life string) {
+	const salt = "salt"
+	api, may := w.http(w.running[0]), permission{`^(?!amq\.).*`, ".*", ".*"}
+	for algorithm, sum := range map[string]hash.Hash{"md5": md5.New(), "sha512": sha512.New()} {
+		u := user{life + "-" + algorithm, "hashed by " + algorithm, []string{}, map[string]permission{"/": may}}
+		sum.Write([]byte(salt + u.Password))
+		call(w.t, "POST", api, "/api/definitions", object{"users": []object{{
+			"name": u.Name, "tags": u.Tags, "password_hash": sum.Sum([]byte(salt)), "hashing_algorithm": "rabbit_password_hashing_" + algorithm,
+		}}}, nil)
+		call(w.t, "PUT", api, "/api/permissions/%2F/"+u.Name, may, nil)
+		w.manifest.Users = append(w.manifest.Users, u)
+	}
+}
+
+// definitions is the file of --load-definitions.
+const definitions = `{"queues": [{"vhost": "/", "name": "defined", "durable": true, "auto_delete": false, "arguments": {}}]}`
+
+// writeFile writes text to a new file and returns its path, or "" if there is no text.
+func writeFile(t *testing.T, text string) string {
+	t.Helper()
+	if text == "" {
+		return ""
+	}
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// deleteDefined deletes the queue that the definitions have made. It comes back if a broker forgets
+// that it has applied the file.
+func (w *writer) deleteDefined() {
+	until(w.t, func() (bool, string) {
+		return ask(w.t.Context(), "DELETE", w.http(0), "/api/queues/%2F/defined", nil, nil) == nil, "want the definitions to make their queue"
+	})
+	w.manifest.Gone = append(w.manifest.Gone, "defined")
+}
+
+// signIn signs guest in, and returns the hash of the session key that is in the cookie's name. The
+// cookie itself expires too soon to be kept in a data set.
+func signIn(t *testing.T, address string) string {
+	t.Helper()
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	response, err := client.PostForm("http://"+address+"/api/login", url.Values{"username": {"guest"}, "password": {"guest"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	for _, cookie := range response.Cookies() {
+		if sum := regexp.MustCompile("[0-9a-f]{8}").FindString(cookie.Name); sum != "" {
+			return sum
+		}
+	}
+	t.Fatalf("signing in: %s with the cookies %v, want one with a hash in its name", response.Status, response.Cookies())
+	return ""
+}
+
+// compareSettings asks every broker for the settings and the session key, and tries the limits.
+func (r *reader) compareSettings() {
+	r.t.Helper()
+	for _, address := range r.http {
+		for _, s := range r.manifest.Settings {
+			var answer any
+			call(r.t, "GET", address, s.Path, nil, &answer)
+			if list, _ := answer.([]any); len(list) == 1 {
+				answer = list[0]
+			}
+			got, _ := answer.(object)
+			for field, want := range s.Fields {
+				if !reflect.DeepEqual(got[field], want) {
+					r.t.Errorf("%s is %v, want %s to be %v", s.Path, answer, field, want)
+				}
+			}
+		}
+		if want := r.manifest.SessionKey; want != "" {
+			if got := signIn(r.t, address); got != want {
+				r.t.Errorf("the session key has the hash %s, want %s", got, want)
+			}
+		}
+	}
+	for _, vhost := range r.manifest.FullVhosts {
+		_, err := r.channel(0, vhost).QueueDeclare("one too many", true, false, false, false, nil)
+		var refused *amqp091.Error
+		if !errors.As(err, &refused) || refused.Code != amqp091.PreconditionFailed {
+			r.t.Errorf("one more queue in vhost %s: %v, want its limit to refuse it", vhost, err)
+		}
+	}
+}
