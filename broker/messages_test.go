@@ -142,6 +142,39 @@ func TestDeadLettersGoBack(t *testing.T) {
 	}
 }
 
+// Any publisher can write an x-death, so it must not give more rights than publishing does.
+func TestRetryingNeedsTheRightToPublish(t *testing.T) {
+	b, address := startBroker(t, overHTTP)
+	ch := openChannel(t, dial(t, address))
+	must(t, ch.Confirm(false))
+	for _, name := range []string{"dead", "q2"} {
+		valueOf[amqp091.Queue](t)(ch.QueueDeclare(name, true, false, false, false, nil))
+	}
+	for _, key := range []string{"paid", strings.Repeat("k", 256)} {
+		death := amqp091.Table{"queue": "q2", "reason": "rejected", "count": int64(1), "exchange": "amq.topic", "routing-keys": []any{key}}
+		confirm, err := ch.PublishWithDeferredConfirm("", "dead", true, false, amqp091.Publishing{Headers: amqp091.Table{"x-death": []any{death}}})
+		if err != nil || !confirm.Wait() {
+			t.Fatalf("want a confirm, got %v", err)
+		}
+	}
+	for _, c := range []struct {
+		exchanges, topics string
+		code              int
+		want              string
+	}{
+		{"amq.default", ".*", 401, "write access to exchange 'amq.topic'"},
+		{"amq.default|amq.topic", "^own", 401, "access to topic 'paid'"},
+		{"amq.default|amq.topic", "^paid", 200, `"moved":1,"without_queue":1`},
+	} {
+		addUser(t, b, "", c.exchanges, "dead", "management")
+		order(t, b, asGuest, "PUT", "topic-permissions/%2f/u", fmt.Sprintf(`{"exchange":"amq.topic","write":%q,"read":""}`, c.topics), 201)
+		if text := order(t, b, "u:u", "POST", "queues/%2f/dead/messages/retry", `{}`, c.code); !strings.Contains(text, c.want) {
+			t.Errorf("with exchanges %q and topics %q: got %s, want %s", c.exchanges, c.topics, text, c.want)
+		}
+		order(t, b, asGuest, "DELETE", "topic-permissions/%2f/u", "", 204)
+	}
+}
+
 // What can't go to a queue stays where it is, and nothing is there twice.
 func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 	c := startCluster(t, 1, overHTTP)

@@ -23,8 +23,8 @@ routing key that it had there. One without such a queue stays, and so do those t
 consumers of QUEUE have just now. With --to all go to one queue.
 
 Each message is there once, also if the command is interrupted or a broker is lost, and
-then run again within a day. Whoever runs it needs to read from QUEUE, and to write to the default
-exchange.
+then run again within a day. The user needs permission to read from QUEUE and to write to
+the default exchange; without --to also to publish to each message's exchange with its key.
 
 Examples:
    mirrormq retry orders.dead

@@ -65,7 +65,7 @@ func (s *Source) Browse(ctx context.Context, b admin.Browsing) (found admin.Brow
 }
 
 // MoveMessages implements admin.Messages. As with any other client, a user needs to read from the queue, and to write to
-// the default exchange.
+// the default exchange. Package messages checks the exchange and the key of each retried message.
 func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved admin.MovedMessages, err error) {
 	_, err = s.readable(m.User, m.Vhost, m.Queue)
 	if err == nil {
@@ -87,7 +87,8 @@ func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved a
 		return moved, fmt.Errorf("%w: the messages are in queue '%s' already", admin.ErrInvalid, m.To)
 	}
 	move := messages.Move{
-		Vhost: m.Vhost, From: m.Queue, To: m.To, Selection: messages.Selection{After: entry.MessageID(m.After), Match: m.Match}, Until: entry.MessageID(m.Until),
+		User: m.User, Vhost: m.Vhost, From: m.Queue, To: m.To,
+		Selection: messages.Selection{After: entry.MessageID(m.After), Match: m.Match}, Until: entry.MessageID(m.Until),
 	}
 	for _, id := range slices.Sorted(slices.Values(m.IDs)) {
 		move.IDs = append(move.IDs, entry.MessageID(id))
@@ -100,7 +101,9 @@ func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved a
 
 // messagesError translates an error of package messages into those of package admin.
 func messagesError(err error) error {
-	for _, known := range []struct{ from, to error }{{messages.ErrNotFound, admin.ErrNotFound}, {messages.ErrRefused, admin.ErrRefused}} {
+	for _, known := range []struct{ from, to error }{
+		{messages.ErrNotFound, admin.ErrNotFound}, {messages.ErrRefused, admin.ErrRefused}, {messages.ErrForbidden, admin.ErrForbidden},
+	} {
 		if errors.Is(err, known.from) {
 			return fmt.Errorf("%w: %s", known.to, err.Error()[len(known.from.Error())+len(": "):])
 		}

@@ -2,6 +2,7 @@ package messages
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -41,6 +42,9 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 		l.exchange, l.key = publishedTo(death, c)
 	}
 	if l.to == nil || l.to.ID == from.ID || l.to.Exclusive {
+		return nil
+	}
+	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death: no delivery has room for it.
 		return nil
 	}
 	if p.Headers != nil {

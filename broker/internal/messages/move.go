@@ -25,11 +25,14 @@ var (
 	ErrNotFound = errors.New("messages: not found")
 	// ErrRefused is that of what can't be done as things are.
 	ErrRefused = errors.New("messages: refused")
-	errLate    = errors.New("the queues that messages go to don't confirm them: they are on their way still")
+	// ErrForbidden is returned when the user may not publish a message with the exchange and the key of its x-death.
+	ErrForbidden = errors.New("messages: forbidden")
+	errLate      = errors.New("the queues that messages go to don't confirm them: they are on their way still")
 )
 
 // Move is which messages are to go where.
 type Move struct {
+	User        string // "" for an operator of the machine, who needs no permissions
 	Vhost, From string
 	Selection
 	Until entry.MessageID   // the last one that is meant; 0 for the last that there is
@@ -57,7 +60,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if err := s.Metadata.Learn(ctx); err != nil { // The queues here may be gone, and there be others.
 		return done, err
 	}
-	o := &order{Store: s}
+	o := &order{Store: s, user: move.User}
 	s.Metadata.View(func(state *topology.State) {
 		o.from, o.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
 	})

@@ -1,13 +1,16 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -20,6 +23,7 @@ import (
 // or consumers would get messages that are on their way.
 type order struct {
 	*Store
+	user     string // see Move.User
 	group    *queuegroup.Group
 	from, to *topology.Queue // to is nil for where each came from
 	claimed  []entry.Range
@@ -170,6 +174,9 @@ func (o *order) address() (map[entry.GroupID]*batch, error) {
 			continue
 		}
 		l.id = m.ID
+		if err := o.checkRetry(l); err != nil {
+			return nil, err
+		}
 		b := batches[l.to.Group]
 		if b == nil {
 			b = &batch{submission: raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumMajority}}
@@ -180,4 +187,24 @@ func (o *order) address() (map[entry.GroupID]*batch, error) {
 		b.letters = append(b.letters, &letter{id: l.id, to: l.to})
 	}
 	return batches, nil
+}
+
+// checkRetry returns ErrForbidden unless the user may publish to the exchange, and with the key, that a retried message
+// gets. Both come from x-death, which any publisher can write. A message that moves to a named queue keeps its own.
+func (o *order) checkRetry(l *letter) error {
+	if o.to != nil || o.user == "" {
+		return nil
+	}
+	vhost, exchange := o.from.Vhost, string(l.exchange)
+	var refusal *amqp.Error
+	o.Metadata.View(func(state *topology.State) {
+		refusal = cmp.Or(
+			state.CheckAccess(o.user, vhost, topology.Write, topology.ExchangeKind, exchange),
+			state.CheckTopics(o.user, topology.Write, state.Exchange(vhost, exchange), string(l.key)),
+		)
+	})
+	if refusal != nil {
+		return fmt.Errorf("%w: message %d: %s", ErrForbidden, l.id, refusal.Text)
+	}
+	return nil
 }
