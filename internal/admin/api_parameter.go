@@ -38,9 +38,11 @@ func (s *Server) parameterRoutes() []route {
 		{"global-parameters/*", policymaking, map[string]handler{
 			http.MethodGet: s.globalParameter, http.MethodPut: s.putGlobalParameter, http.MethodDelete: s.deleteGlobalParameter,
 		}},
-		{"shovels", managing, map[string]handler{http.MethodGet: s.shovels}},
-		{"shovels/*", managing, map[string]handler{http.MethodGet: s.shovels}},
-		{"shovels/vhost/*/*", managing, map[string]handler{http.MethodGet: s.shovel, http.MethodDelete: s.deleteShovel}},
+		{"shovels", monitoring, map[string]handler{http.MethodGet: s.shovels}},
+		{"shovels/*", monitoring, map[string]handler{http.MethodGet: s.shovels}},
+		{"shovels/vhost/*/*", managing, map[string]handler{
+			http.MethodGet: s.only(monitoring, s.shovel), http.MethodDelete: s.only(policymaking, s.deleteShovel),
+		}},
 	}
 }
 
@@ -315,9 +317,5 @@ func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
 }
 
 func (s *Server) deleteShovel(w http.ResponseWriter, r *http.Request, args []string) {
-	if !viewerOf(r).has(policymaking) {
-		refuse(w, refusals[policymaking])
-		return
-	}
 	s.deleteParameter(w, r, []string{shovels, args[0], args[1]})
 }

@@ -124,7 +124,7 @@ func (s *Server) resources() []route {
 		{"queues/detailed", managing, get(s.queues)}, // The same: no list is short here.
 		{"queues/*", managing, get(s.queuesOf)},
 		{"queues/*/*", managing, managed(s.queue, s.putQueue, s.deleteQueue)},
-		{"queues/*/*/actions", managing, post(s.queueAction)},
+		{"queues/*/*/actions", administrating, post(s.queueAction)},
 		{"queues/quorum/*/*/status", managing, get(s.queueMembers)},
 		{"queues/*/*/contents", managing, map[string]handler{http.MethodDelete: s.purgeQueue}},
 		{"queues/*/*/get", managing, post(s.places.gets.inTurn(s.get))},

@@ -7,6 +7,8 @@ func TestWhoMayChangeRules(t *testing.T) {
 	f.users = append(f.users, User{Name: "maker", Tags: []string{"policymaker"}}, User{Name: "looker", Tags: []string{"management"}})
 	f.vhosts = append(f.vhosts, Vhost{Name: "other"})
 	f.permissions = append(f.permissions, Permission{User: "maker", Vhost: "/"}, Permission{User: "looker", Vhost: "/"})
+	f.users = append(f.users, User{Name: "monitor", Tags: []string{"monitoring"}})
+	f.permissions = append(f.permissions, Permission{User: "monitor", Vhost: "/"})
 	s := newServer(f)
 	const shovel = `{"value":{"src-uri":"amqp://"}}`
 	play(t, s, "guest", []exchange{
@@ -27,8 +29,15 @@ func TestWhoMayChangeRules(t *testing.T) {
 		{"GET", "parameters/shovel", "", 200, `[{"value":{"src-uri":"amqp://"},"vhost":"/","component":"shovel","name":"s"}]`},
 		{"GET", "topic-permissions", "", 401, "Not administrator user"},
 	})
-	play(t, s, "looker", []exchange{
+	play(t, s, "monitor", []exchange{
 		{"GET", "shovels", "", 200, `"name":"s","type":"dynamic","state":"terminated"`},
+		{"DELETE", "shovels/vhost/%2f/s", "", 401, "Not policymaker user"},
+		{"POST", "queues/%2f/q/actions", `{"action":"sync"}`, 401, "Not administrator user"},
+	})
+	play(t, s, "looker", []exchange{
+		{"GET", "shovels", "", 401, "Not monitor user"},
+		{"GET", "shovels/%2f", "", 401, "Not monitor user"},
+		{"GET", "shovels/vhost/%2f/s", "", 401, "Not monitor user"},
 		{"GET", "parameters", "", 401, "Not policymaker user"},
 		{"GET", "global-parameters", "", 401, "Not policymaker user"},
 		{"GET", "user-limits/looker", "", 200, "[]"},
