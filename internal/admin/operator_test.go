@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -44,5 +45,18 @@ func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 	r.Header.Set("Authorization", "Bearer secret")
 	if list := decoded[[]object](t, serve(s, r)); len(list) != 3 {
 		t.Errorf("%d connections", len(list))
+	}
+}
+
+// A login over AMQP would fail, and count as a wrong password from this machine.
+func TestTheTokenIsRefusedWithoutALoginOverAMQP(t *testing.T) {
+	s := newServer(newFake())
+	s.config.Token = "secret"
+	for _, r := range []*http.Request{withBody(request("PUT", "/api/queues/%2f/new"), `{}`), request("GET", "/api/aliveness-test/%2f")} {
+		r.Header.Set("Authorization", "Bearer secret")
+		w := serve(s, r)
+		if text := body(w); w.Code != 401 || !strings.Contains(text, "needs a user") {
+			t.Errorf("%s: got %d %s, want 401 because it needs a user", r.URL, w.Code, text)
+		}
 	}
 }
