@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -82,28 +81,7 @@ func (s *Server) isOperator(r *http.Request, token string) bool {
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	from := remote.Addr().Unmap()
-	return from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from
-}
-
-// remoteAddr is the client's address. An address that can't be parsed (a test's
-// or a proxy's) becomes one that is not loopback, so that it grants nothing. So
-// does loopback where this broker was called by a name that is not loopback's: a
-// browser here may have been told, by who owns the name, that it means this machine
-// (DNS rebinding), and then takes anybody's page for the broker's own.
-func remoteAddr(r *http.Request) net.Addr {
-	ap, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || ap.Addr().Unmap().IsLoopback() && !namesLoopback(r.Host) {
-		return &net.TCPAddr{IP: net.IPv4zero}
-	}
-	return net.TCPAddrFromAddrPort(ap)
-}
-
-// namesLoopback reports whether a Host header, with a port or without, is one that
-// means the client's own machine whatever a name server says.
-func namesLoopback(host string) bool {
-	host = (&url.URL{Host: host}).Hostname()
-	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
+	return !forwardedFromElsewhere(r) && (from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from)
 }
 
 // ownOrigin refuses what a browser sends for another site's page, if it may change

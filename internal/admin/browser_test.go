@@ -57,3 +57,32 @@ func TestGuestIsLetInByALoopbackNameOnly(t *testing.T) {
 		}
 	}
 }
+
+func TestAProxyOnThisMachineMakesNobodyLocal(t *testing.T) {
+	s := newServer(newFake())
+	s.config.Token = "token"
+	for headers, code := range map[string]int{
+		"X-Forwarded-For: 127.0.0.1, ::1":                          200,
+		`Forwarded: for="[::1]:4711";host=localhost;by=192.0.2.1`:  200,
+		"X-Forwarded-For: 192.0.2.7":                               401,
+		"X-Forwarded-For: 127.0.0.1, 192.0.2.7":                    401,
+		"X-Forwarded-For: 127.0.0.1\nX-Forwarded-For: 192.0.2.7":   401,
+		"X-Forwarded-Host: mq.example":                             401,
+		"X-Real-IP: 2001:db8::1":                                   401,
+		`Forwarded: for=127.0.0.1, proto=http;For="[2001:db8::1]"`: 401,
+		"Forwarded: for=unknown":                                   401,
+	} {
+		r := request("GET", "/api/whoami")
+		for line := range strings.SplitSeq(headers, "\n") {
+			name, value, _ := strings.Cut(line, ": ")
+			r.Header.Add(name, value)
+		}
+		guest := serve(s, r).Code
+		r.Header.Set("Authorization", "Bearer token")
+		token := serve(s, r).Code
+		r.SetBasicAuth("admin", "secret")
+		if got, want := [3]int{guest, token, serve(s, r).Code}, [3]int{code, code, 200}; got != want {
+			t.Errorf("%q: guest, the token and admin get %v, want %v", headers, got, want)
+		}
+	}
+}

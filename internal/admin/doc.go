@@ -13,6 +13,7 @@
 //	router.go   the table of API paths: one line for each resource and method
 //	auth.go     HTTP basic authentication in front of everything but health
 //	session.go  in place of the password: a signed cookie, for browsers
+//	remote.go   where a request comes from, also through a proxy
 //	api_*.go    one file for each family of resources
 //	api_lacking.go  what RabbitMQ has and MirrorMQ doesn't
 //	client.go   what is done over AMQP, as the user who asks

@@ -28,9 +28,23 @@ const (
 )
 
 // cookieName tells clusters on one host from one another: browsers send a host's cookies to all of its ports.
-func cookieName(key string) string {
+// HTTPS has a name of its own, because browsers don't let HTTP overwrite a Secure cookie.
+func cookieName(key string, secure bool) string {
 	sum := sha256.Sum256([]byte(key))
-	return "mirrormq-" + hex.EncodeToString(sum[:4])
+	name := "mirrormq-" + hex.EncodeToString(sum[:4])
+	if secure {
+		name += "-https"
+	}
+	return name
+}
+
+// setCookie sends the session's cookie. A negative lifetime deletes it.
+func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lifetime time.Duration) {
+	secure := overHTTPS(r)
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName(key, secure), Value: value, Path: "/", Expires: time.Now().Add(lifetime), MaxAge: int(lifetime / time.Second),
+		Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	})
 }
 
 func sign(key string, u *User, ends int64) []byte {
@@ -39,14 +53,11 @@ func sign(key string, u *User, ends int64) []byte {
 	return mac.Sum(nil)
 }
 
-// newSession is a user's cookie.
-func newSession(key string, u *User, now time.Time) *http.Cookie {
-	ends := now.Add(sessionTime)
+// newSession returns the value of a user's cookie.
+func newSession(key string, u *User, now time.Time) string {
+	ends := now.Add(sessionTime).Unix()
 	text := base64.RawURLEncoding.EncodeToString
-	return &http.Cookie{
-		Name: cookieName(key), Value: text([]byte(u.Name)) + "." + strconv.FormatInt(ends.Unix(), 10) + "." + text(sign(key, u, ends.Unix())),
-		Path: "/", Expires: ends, MaxAge: int(sessionTime / time.Second), HttpOnly: true, SameSite: http.SameSiteStrictMode,
-	}
+	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, ends))
 }
 
 // sessionOf is the user whose session a request belongs to.
@@ -58,7 +69,7 @@ func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 	if err != nil || key == "" {
 		return "", false
 	}
-	cookie, err := r.Cookie(cookieName(key))
+	cookie, err := r.Cookie(cookieName(key, overHTTPS(r)))
 	if err != nil {
 		return "", false
 	}
@@ -86,7 +97,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	case http.MethodPost:
 	case http.MethodDelete:
 		if key, err := s.config.Authenticator.SessionKey(r.Context(), false); err == nil && key != "" {
-			http.SetCookie(w, &http.Cookie{Name: cookieName(key), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode})
+			setCookie(w, r, key, "", -sessionTime)
 		}
 		w.WriteHeader(http.StatusNoContent)
 		return
@@ -123,9 +134,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		s.refuseLogin(w, r, given.Username, errors.New("the user was deleted meanwhile"))
 		return
 	}
-	cookie := newSession(key, &u, time.Now())
-	cookie.Secure = r.TLS != nil
-	http.SetCookie(w, cookie)
+	setCookie(w, r, key, newSession(key, &u, time.Now()), sessionTime)
 	s.whoami(w, r, nil)
 }
 

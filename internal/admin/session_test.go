@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -67,9 +68,9 @@ func TestASessionEnds(t *testing.T) {
 		"other tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },
 		"a deleted user":   func(f *fakeSource, _ *http.Cookie) { f.users = f.users[:1] },
 		"after its time": func(f *fakeSource, c *http.Cookie) {
-			c.Value = newSession("key", &f.users[1], time.Now().Add(-sessionTime)).Value
+			c.Value = newSession("key", &f.users[1], time.Now().Add(-sessionTime))
 		},
-		"with another key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], time.Now()).Value },
+		"with another key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], time.Now()) },
 		"with a later end":  func(_ *fakeSource, c *http.Cookie) { c.Value = strings.Replace(c.Value, ".1", ".2", 1) },
 		"for somebody else": func(_ *fakeSource, c *http.Cookie) { c.Value = "Z3Vlc3Q" + c.Value[strings.Index(c.Value, "."):] },
 		"without a part":    func(_ *fakeSource, c *http.Cookie) { c.Value = c.Value[:strings.LastIndex(c.Value, ".")] },
@@ -86,8 +87,33 @@ func TestASessionEnds(t *testing.T) {
 		}
 	}
 	f := newFake()
-	guest := newSession("key", &f.users[0], time.Now())
+	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], time.Now())}
 	if w := serve(newServer(f), with(guest, "GET", "/api/whoami")); w.Code != 401 {
 		t.Errorf("guest's, from elsewhere: %d", w.Code)
+	}
+}
+
+// Browsers don't let HTTP overwrite a Secure cookie of the same name.
+func TestHTTPSHasACookieOfItsOwn(t *testing.T) {
+	s := newServer(newFake())
+	plain := signIn(s, "application/json", signingIn).Result().Cookies()[0]
+	for name, secure := range map[string]func(*http.Request){
+		"TLS":     func(r *http.Request) { r.TLS = &tls.ConnectionState{} },
+		"a proxy": func(r *http.Request) { r.Header.Set("X-Forwarded-Proto", "https") },
+	} {
+		send := func(r *http.Request) *httptest.ResponseRecorder {
+			secure(r)
+			return serve(s, r)
+		}
+		cookie := send(withBody(request("POST", "/api/login"), signingIn)).Result().Cookies()[0]
+		if cookie.Name == plain.Name || !cookie.Secure || plain.Secure {
+			t.Errorf("%s: got %v beside %v, want another name, and only the first one Secure", name, cookie, plain)
+		}
+		if w := send(with(cookie, "GET", "/api/whoami")); w.Code != 200 {
+			t.Errorf("%s: got %d with the cookie, want 200", name, w.Code)
+		}
+		if gone := send(with(cookie, "DELETE", "/api/login")).Result().Cookies()[0]; gone.Name != cookie.Name || gone.MaxAge >= 0 {
+			t.Errorf("%s: signing out sets %v, want %s deleted", name, gone, cookie.Name)
+		}
 	}
 }

@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// Any client can send the headers of a proxy. So they only take rights away, and never replace the client's address:
+// a guesser would name another one for each password.
+
+// remoteAddr returns the client's address. It returns 0.0.0.0, which grants nothing, for an address that can't be
+// parsed, and for loopback if the request may come from elsewhere: a proxy says so, or the broker was called by a name
+// that is not loopback's. The owner of such a name can point it to this machine (DNS rebinding), and a browser then
+// takes the owner's page for the broker's.
+func remoteAddr(r *http.Request) net.Addr {
+	ap, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || forwardedFromElsewhere(r)) {
+		return &net.TCPAddr{IP: net.IPv4zero}
+	}
+	return net.TCPAddrFromAddrPort(ap)
+}
+
+// namesLoopback reports whether a host, with a port or without, means the client's own machine whatever a name server
+// says.
+func namesLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host) // Proxies write IPv6 addresses without brackets.
+	if err != nil {
+		host = (&url.URL{Host: host}).Hostname()
+		ip, err = netip.ParseAddr(host)
+	}
+	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
+}
+
+// forwardedFromElsewhere reports whether a proxy names any client or host other than loopback.
+func forwardedFromElsewhere(r *http.Request) bool {
+	named := slices.Concat(forwarded(r, "for"), forwarded(r, "host"), headerItems(r, "X-Real-IP"))
+	return slices.ContainsFunc(named, func(host string) bool { return !namesLoopback(host) })
+}
+
+// overHTTPS reports whether the client uses TLS, to the broker or to a proxy.
+func overHTTPS(r *http.Request) bool {
+	if protocols := forwarded(r, "proto"); len(protocols) > 0 {
+		return strings.EqualFold(protocols[0], "https")
+	}
+	return r.TLS != nil
+}
+
+// forwarded returns the values of X-Forwarded-NAME, and of the parameter NAME in Forwarded (RFC 7239).
+func forwarded(r *http.Request, name string) []string {
+	values := headerItems(r, "X-Forwarded-"+name)
+	for _, item := range headerItems(r, "Forwarded") {
+		if key, value, _ := strings.Cut(item, "="); strings.EqualFold(key, name) {
+			values = append(values, strings.Trim(value, `"`))
+		}
+	}
+	return values
+}
+
+// headerItems splits all lines of a header at commas, semicolons and blanks.
+func headerItems(r *http.Request, name string) []string {
+	return strings.FieldsFunc(strings.Join(r.Header.Values(name), ","), func(c rune) bool { return strings.ContainsRune(",; \t", c) })
+}
