@@ -41,7 +41,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		if err := s.config.Authenticator.Authenticate(user, password, remoteAddr(r)); err != nil {
+		if err := s.config.Authenticator.Authenticate(r.Context(), user, password, remoteAddr(r)); err != nil {
 			s.refuseLogin(w, r, user, err)
 			return
 		}
@@ -58,7 +58,8 @@ func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string
 	if !base.IsLogged(err) {
 		s.config.Logger.Warn("http login refused", "user", user, "remote", r.RemoteAddr, "host", r.Host, "error", err)
 	}
-	if errors.Is(err, ErrManyGuesses) {
+	if errors.Is(err, base.ErrLoginUnchecked) {
+		w.Header().Set("Retry-After", "1")
 		writeError(w, http.StatusTooManyRequests, "too_many_requests", "Too many wrong passwords from your address: try again later")
 		return
 	}

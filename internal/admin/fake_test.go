@@ -140,7 +140,7 @@ func (f *fakeSource) CloseConnection(name, reason string) error {
 // guestOnly lets guest in from loopback, and others from anywhere.
 type guestOnly struct{}
 
-func (guestOnly) Authenticate(user, password string, remote net.Addr) error {
+func (guestOnly) Authenticate(_ context.Context, user, password string, remote net.Addr) error {
 	switch {
 	case user != "guest" && password == "secret":
 		return nil

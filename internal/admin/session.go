@@ -114,7 +114,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u, there := s.config.Source.User(given.Username) // With what the password is compared: who changes it meanwhile ends the session.
-	if err := s.config.Authenticator.Authenticate(given.Username, given.Password, remoteAddr(r)); err != nil {
+	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
 		s.refuseLogin(w, r, given.Username, err)
 		return
 	}

@@ -13,10 +13,6 @@ var ErrNotFound = errors.New("admin: not found")
 // ErrRefused is what a Source wraps for what can't be done as things are.
 var ErrRefused = errors.New("admin: refused")
 
-// ErrManyGuesses is what an Authenticator wraps for a password that it has not looked at,
-// since too many wrong ones come from the same address.
-var ErrManyGuesses = errors.New("admin: too many wrong passwords")
-
 // ErrNotReady is what an Authenticator wraps with the reason while it can't know who may enter.
 var ErrNotReady = errors.New("admin: not ready")
 
@@ -25,8 +21,9 @@ type Authenticator interface {
 	// Authenticate returns nil if the password is the user's and the user may
 	// come from remote (guest may from loopback only). The error's text is for
 	// the log, never for the client, and there already if it is base.Logged. It is
-	// called once a request, from many goroutines, and may wait for a moment.
-	Authenticate(user, password string, remote net.Addr) error
+	// called once a request, from many goroutines, and may wait until ctx ends. It wraps
+	// base.ErrLoginUnchecked if the password may be right.
+	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// Admit returns nil if the user may come from there.
 	Admit(user string, remote net.Addr) error
 	// SessionKey is what all brokers sign sessions with, "" if there is none. With create one is made then.

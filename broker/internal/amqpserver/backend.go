@@ -15,8 +15,9 @@ import (
 // goroutine. Those with a context may wait for other brokers.
 type Metadata interface {
 	// Authenticate checks a user's password, and that the user guest connects from
-	// loopback. The error's text is for the log, not for the client.
-	Authenticate(user, password string, remote net.Addr) error
+	// loopback. The error's text is for the log, not for the client. It wraps
+	// base.ErrLoginUnchecked if the password may be right.
+	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// View runs f with the topology under a read lock. f must neither block nor keep
 	// what it reads, except *topology.Queue and *topology.Exchange records, which are
 	// immutable.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -134,7 +135,7 @@ func (c *connection) handshake(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := c.authenticate(); err != nil {
+	if err := c.authenticate(ctx); err != nil {
 		return err
 	}
 	if err := c.tune(); err != nil {
@@ -206,7 +207,7 @@ func (c *connection) awaitClose() {
 }
 
 // authenticate sends connection.start and checks the credentials of start-ok.
-func (c *connection) authenticate() error {
+func (c *connection) authenticate(ctx context.Context) error {
 	start := &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.server.propertiesFor(c.socket.RemoteAddr()),
 		Mechanisms: mechanisms, Locales: "en_US",
@@ -227,8 +228,11 @@ func (c *connection) authenticate() error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", ok.Mechanism, err)
 	}
-	if err := c.admit(user, password); err != nil {
-		if s.can.authFailure {
+	err = c.admit(ctx, user, password)
+	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited for its turn.
+	if err != nil {
+		// Clients give up after a 403, and connect again after a closed socket.
+		if s.can.authFailure && !errors.Is(err, base.ErrLoginUnchecked) {
 			c.refuse(amqp.AccessRefused("Login was refused using authentication mechanism %s. For details see the broker logfile.", ok.Mechanism).OnConnection())
 		}
 		return fmt.Errorf("user %q: %w", user, err)
@@ -238,11 +242,11 @@ func (c *connection) authenticate() error {
 }
 
 // admit checks who connects. The HTTP API has done so for its clients.
-func (c *connection) admit(user, password string) error {
+func (c *connection) admit(ctx context.Context, user, password string) error {
 	if inside, is := c.socket.(inside); is && inside.user != "" && inside.user == user {
 		return nil
 	}
-	return c.server.metadata.Authenticate(user, password, c.socket.RemoteAddr())
+	return c.server.metadata.Authenticate(ctx, user, password, c.socket.RemoteAddr())
 }
 
 // tune agrees on the limits of the connection.

@@ -20,11 +20,11 @@ type fakeBackend struct {
 	topology *topology.State
 }
 
-func (b *fakeBackend) Authenticate(string, string, net.Addr) error { return nil }
-func (b *fakeBackend) Moves() uint64                               { return 0 }
-func (b *fakeBackend) View(f func(*topology.State))                { f(b.topology) }
-func (b *fakeBackend) Version() uint64                             { return 1 }
-func (b *fakeBackend) FormatLevel() uint64                         { return topology.FormatLevel }
+func (b *fakeBackend) Authenticate(context.Context, string, string, net.Addr) error { return nil }
+func (b *fakeBackend) Moves() uint64                                                { return 0 }
+func (b *fakeBackend) View(f func(*topology.State))                                 { f(b.topology) }
+func (b *fakeBackend) Version() uint64                                              { return 1 }
+func (b *fakeBackend) FormatLevel() uint64                                          { return topology.FormatLevel }
 
 // withQueue is a topology with one durable queue, in group 1.
 func withQueue(t testing.TB, name string) *topology.State {

@@ -120,15 +120,12 @@ func (s *Source) Opened() error {
 }
 
 // Authenticate implements admin.Authenticator.
-func (s *Source) Authenticate(user, password string, remote net.Addr) error {
+func (s *Source) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
 	if err := s.Opened(); err != nil {
 		return err
 	}
-	err := s.Metadata.Authenticate(user, password, remote)
-	switch {
-	case errors.Is(err, metadata.ErrManyGuesses):
-		return fmt.Errorf("%w: %w", admin.ErrManyGuesses, err)
-	case err != nil && s.notServing() != nil: // The users of here may be those of long ago.
+	err := s.Metadata.Authenticate(ctx, user, password, remote)
+	if err != nil && s.notServing() != nil { // The users of here may be those of long ago.
 		return fmt.Errorf("%w: %w", admin.ErrNotReady, cmp.Or(s.notServing(), err))
 	}
 	return err

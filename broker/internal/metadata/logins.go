@@ -16,14 +16,18 @@ import (
 )
 
 const (
-	// An address may send so many wrong passwords, and one more each second. Beyond that
-	// every login from there waits for guessPause before it is looked at, right or wrong:
-	// who guesses learns nothing from an answer that is late. Of those that wait at a time
-	// maxGuesses are looked at, and the rest refused; beyond maxWaiting they are at once.
+	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that
+	// each login from there waits for one of maxGuesses turns. A right password ends its turn
+	// at once, a wrong one after guessPause. Right passwords can't skip the wait: a guesser
+	// would take a late answer for a refusal, and try the next password.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
-	maxWaiting  = 512
+	// These bound the logins that wait: with one name from one address, from one address, and
+	// at the broker.
+	maxWaitingByName    = 512
+	maxWaitingByAddress = 1024
+	maxWaiting          = 4096
 	// Of an address's refusals the first few have a line in the log each, and then there is
 	// one in so long a time.
 	freeLines    = 5
@@ -35,31 +39,45 @@ const (
 var (
 	errPassword = errors.New("no such user, or another password")
 	errLoopback = errors.New("guest is let in from loopback only")
-	// ErrManyGuesses is of a login that was not looked at: too many of its address wait.
-	ErrManyGuesses = errors.New("too many wrong passwords have come from there")
 )
 
 // guesser is an address that has sent a wrong password.
 type guesser struct {
 	guesses, lines *rate.Limiter
-	waiting        int // logins
-	tried          int // those that will be looked at
+	turns          chan struct{}         // holds an element for each turn in use
+	names          map[string]*namesakes // of the logins that wait
+	waiting        int
 	unsaid         int // refusals since the last line
+}
+
+// namesakes are an address's waiting logins with one user name. Only one of them at a time
+// asks for a turn, so that many wrong passwords for one user don't hold up the other users.
+type namesakes struct {
+	asking  chan struct{} // holds an element while one asks
+	waiting int
 }
 
 // logins knows the addresses that wrong passwords come from.
 type logins struct {
 	mu       sync.Mutex
 	guessers map[netip.Prefix]*guesser
+	waiting  int
 }
 
 // Authenticate checks a user's password, and that guest comes from loopback. It waits where
-// too many wrong ones have come from the address. An error is base.Logged.
-func (m *Store) Authenticate(user, password string, remote net.Addr) error {
+// too many wrong ones have come from the address, until ctx ends at most. An error is
+// base.Logged, and wraps base.ErrLoginUnchecked if the password may be right.
+func (m *Store) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
 	from := networkOf(remote)
-	err := m.logins.slowDown(m.Context, from)
+	endTurn, err := m.logins.awaitTurn(ctx, from, user)
 	if err == nil {
 		err = m.verify(user, password, remote)
+	}
+	if endTurn != nil {
+		if err != nil {
+			_ = base.Sleep(m.Context, guessPause) // Not ctx: hanging up must not shorten the turn.
+		}
+		endTurn()
 	}
 	if err == nil {
 		return nil
@@ -102,33 +120,58 @@ func networkOf(remote net.Addr) netip.Prefix {
 	return network
 }
 
-// slowDown returns at once unless wrong passwords come from an address all the time.
-func (l *logins) slowDown(ctx context.Context, from netip.Prefix) error {
-	l.mu.Lock()
-	g := l.guessers[from]
-	if g == nil || g.guesses.Tokens() >= 1 {
-		l.mu.Unlock()
-		return nil
+// awaitTurn waits until a password may be checked. It returns the function that ends the
+// turn, or nil if the address needs no turns.
+func (l *logins) awaitTurn(ctx context.Context, from netip.Prefix, user string) (end func(), err error) {
+	g, same, err := l.beginWaiting(from, user)
+	if g == nil {
+		return nil, err
 	}
-	if g.waiting == maxWaiting {
-		l.mu.Unlock()
-		return ErrManyGuesses
+	defer l.endWaiting(g, user)
+	select {
+	case same.asking <- struct{}{}:
+		defer func() { <-same.asking }()
+	case <-ctx.Done():
+		return nil, base.ErrLoginUnchecked
 	}
-	g.waiting++
-	tried := g.tried < maxGuesses
-	if tried {
-		g.tried++
+	select {
+	case g.turns <- struct{}{}:
+		return func() { <-g.turns }, nil
+	case <-ctx.Done():
+		return nil, base.ErrLoginUnchecked
 	}
-	l.mu.Unlock()
-	err := base.Sleep(ctx, guessPause)
+}
+
+// beginWaiting counts a login that has to wait. It returns no guesser for one that doesn't.
+func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *namesakes, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g.waiting--
-	if !tried {
-		return ErrManyGuesses
+	g := l.guessers[from]
+	if g == nil || g.guesses.Tokens() >= 1 {
+		return nil, nil, nil
 	}
-	g.tried--
-	return err
+	same := g.names[user]
+	if same == nil {
+		same = &namesakes{asking: make(chan struct{}, 1)}
+	}
+	if same.waiting == maxWaitingByName || g.waiting == maxWaitingByAddress || l.waiting == maxWaiting {
+		return nil, nil, base.ErrLoginUnchecked
+	}
+	g.names[user] = same
+	same.waiting++
+	g.waiting++
+	l.waiting++
+	return g, same, nil
+}
+
+func (l *logins) endWaiting(g *guesser, user string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting--
+	g.waiting--
+	if g.names[user].waiting--; g.names[user].waiting == 0 {
+		delete(g.names, user)
+	}
 }
 
 // refused counts a refusal, and says whether the log is to have it, and how many it has not.
@@ -138,7 +181,10 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	g := l.guessers[from]
 	if g == nil {
 		l.makeRoom()
-		g = &guesser{guesses: rate.NewLimiter(1, freeGuesses), lines: rate.NewLimiter(rate.Every(lineInterval), freeLines)}
+		g = &guesser{
+			guesses: rate.NewLimiter(1, freeGuesses), lines: rate.NewLimiter(rate.Every(lineInterval), freeLines),
+			turns: make(chan struct{}, maxGuesses), names: make(map[string]*namesakes),
+		}
 		l.guessers[from] = g
 	}
 	g.guesses.Allow()

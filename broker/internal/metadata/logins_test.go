@@ -2,9 +2,11 @@ package metadata
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"net"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,40 +27,97 @@ func from(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 4
 func TestGuessesAreSlowedAndNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, lines := loginStore(t)
-		var guesses, untried atomic.Int64
+		var guesses atomic.Int64
 		ended := time.Now().Add(10 * time.Second)
 		var guessing sync.WaitGroup
 		for range 200 {
 			guessing.Go(func() {
 				for time.Now().Before(ended) {
-					err := m.Authenticate("guest", "wrong", from("127.0.0.1"))
-					if errors.Is(err, ErrManyGuesses) {
-						untried.Add(1)
-						continue
-					}
+					err := m.Authenticate(t.Context(), "guest", "wrong", from("127.0.0.1"))
 					if !errors.Is(err, errPassword) {
 						t.Error(err)
 					}
-					guesses.Add(1)
+					if time.Now().Before(ended) {
+						guesses.Add(1)
+					}
 				}
 			})
 		}
 		_ = base.Sleep(t.Context(), 5*time.Second)
 		began := time.Now()
-		if err := m.Authenticate("guest", "guest", from("127.0.0.2")); err != nil || time.Since(began) > 0 {
+		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.2")); err != nil || time.Since(began) > 0 {
 			t.Errorf("a right login from elsewhere: %v after %v", err, time.Since(began))
 		}
 		guessing.Wait()
-		if n := guesses.Load(); n > freeGuesses+11*(maxGuesses+1) || n < 100 || untried.Load() == 0 {
-			t.Errorf("%d guesses in 10 s, %d untried", n, untried.Load())
+		if n := guesses.Load(); n > freeGuesses+11*(maxGuesses+1) || n < 100 {
+			t.Errorf("%d guesses in 10 s, want about %d a second", n, maxGuesses)
 		}
 		if n := bytes.Count(lines.Bytes(), []byte("\n")); n < freeLines || n > freeLines+2 {
 			t.Errorf("%d lines in the log", n)
 		}
 		_ = base.Sleep(t.Context(), 30*time.Second)
 		began = time.Now()
-		if err := m.Authenticate("guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
+		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
 			t.Errorf("a right login from there, later: %v after %v", err, time.Since(began))
+		}
+	})
+}
+
+// guess sends n wrong passwords at a time from 127.0.0.1, after the free ones. It returns when
+// all are answered or wait.
+func guess(ctx context.Context, m *Store, n int, user func(int) string) *sync.WaitGroup {
+	for range freeGuesses {
+		_ = m.Authenticate(ctx, "nobody", "wrong", from("127.0.0.1"))
+	}
+	guessing := new(sync.WaitGroup)
+	for i := range n {
+		guessing.Go(func() { _ = m.Authenticate(ctx, user(i), "wrong", from("127.0.0.1")) })
+	}
+	synctest.Wait()
+	return guessing
+}
+
+func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
+	guest, app := func(int) string { return "guest" }, func(int) string { return "app" }
+	for _, c := range []struct {
+		name    string
+		guesses int
+		user    func(int) string
+		wait    time.Duration // at most
+		want    error
+	}{
+		{"fewer guesses than turns", maxGuesses - 1, guest, 0, nil},
+		{"60 for the same user", 60, guest, guessPause, nil},
+		{"400 for the same user", 400, guest, 12 * guessPause, nil},
+		{"400 for many users", 400, strconv.Itoa, 12 * guessPause, nil},
+		{"any number for another user", 2000, app, 2 * guessPause, nil},
+		{"more than may wait for the user", 2000, guest, 0, base.ErrLoginUnchecked},
+		{"more than may wait at the address", 2000, strconv.Itoa, 0, base.ErrLoginUnchecked},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, _ := loginStore(t)
+			all, began := guess(t.Context(), m, c.guesses, c.user), time.Now()
+			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); !errors.Is(err, c.want) || time.Since(began) > c.wait {
+				t.Errorf("%s: got %v after %v, want %v within %v", c.name, err, time.Since(began), c.want, c.wait)
+			}
+			all.Wait()
+			if g := m.logins.guessers[networkOf(from("127.0.0.1"))]; m.logins.waiting+g.waiting+len(g.names)+len(g.turns) != 0 {
+				t.Errorf("%s: want no waiting logins at the end, got %d and %+v", c.name, m.logins.waiting, g)
+			}
+		})
+	}
+}
+
+func TestHangingUpEndsTheWaitButNotTheTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := loginStore(t)
+		ctx, hangUp := context.WithCancel(t.Context())
+		defer guess(ctx, m, 400, strconv.Itoa).Wait()
+		hangUp()
+		synctest.Wait()
+		began := time.Now()
+		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) != guessPause {
+			t.Errorf("got %v after %v, want a login after %v", err, time.Since(began), guessPause)
 		}
 	})
 }
@@ -67,9 +126,9 @@ func TestAFewWrongPasswordsSlowNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := loginStore(t)
 		for range 60 { // A client that has the wrong password and tries again.
-			_ = m.Authenticate("app", "old", from("127.0.0.1"))
+			_ = m.Authenticate(t.Context(), "app", "old", from("127.0.0.1"))
 			began := time.Now()
-			if err := m.Authenticate("guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
+			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
 				t.Fatalf("%v after %v", err, time.Since(began))
 			}
 			_ = base.Sleep(t.Context(), time.Second)
