@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // A session that one broker has given is good at all, for what is done over AMQP too, and ends at all.
@@ -38,11 +40,29 @@ func TestASessionIsGoodAtEveryBroker(t *testing.T) {
 	if a := request(b2, "PUT", "queues/%2f/other", `{"durable":true}`, session...); a.StatusCode != http.StatusUnauthorized {
 		t.Errorf("a queue that may not be made: %s", a.Status)
 	}
-	order(t, b1, asGuest, "PUT", "users/anna", `{"password":"after","tags":"management"}`, 204)
-	for name, b := range c.brokers {
-		if a := request(b, "GET", "whoami", "", session...); a.StatusCode != http.StatusUnauthorized {
-			t.Errorf("at %s after the password has changed: %s", name, a.Status)
+	c.eventually("session epochs", func() bool { return b2.metadata.FormatLevel() >= topology.SessionEpochLevel })
+	exported := order(t, b1, asGuest, "GET", "definitions", "", 200)
+	for how, end := range map[string]func(){
+		"signing out":      func() { request(b2, "DELETE", "login", "", session...) },
+		"another password": func() { order(t, b1, asGuest, "PUT", "users/anna", `{"password":"after","tags":"management"}`, 204) },
+		"other tags": func() {
+			order(t, b1, asGuest, "POST", "definitions", strings.Replace(exported, `"management"`, `"none"`, 1), 204)
+		},
+		"deleting the user": func() { order(t, b1, asGuest, "DELETE", "users/anna", "", 204) },
+	} {
+		everywhere := func(when string, want int) {
+			for name, b := range c.brokers {
+				if a := request(b, "GET", "whoami", "", session...); a.StatusCode != want {
+					t.Errorf("at %s %s %s: got %s, want %d", name, when, how, a.Status, want)
+				}
+			}
 		}
+		session = request(b1, "POST", "login", credentials).Cookies()
+		everywhere("before", http.StatusOK)
+		end()
+		everywhere("after", http.StatusUnauthorized)
+		order(t, b1, asGuest, "POST", "definitions", exported, 204)
+		everywhere("with the user imported again after", http.StatusUnauthorized)
 	}
 	if text := order(t, b1, asGuest, "GET", "definitions", "", 200); strings.Contains(text, "session") {
 		t.Error("the key leaves the cluster")

@@ -159,6 +159,8 @@ func (guestOnly) Admit(user string, remote net.Addr) error {
 
 func (guestOnly) SessionKey(context.Context, bool) (string, error) { return "key", nil }
 
+func (guestOnly) EndSessions(context.Context, string) error { return nil }
+
 func (guestOnly) Opened() error { return nil }
 
 const peer = "127.0.0.1:54084 -> 127.0.0.1:5672"

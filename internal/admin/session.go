@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"mime"
 	"net/http"
 	"strconv"
@@ -16,7 +17,7 @@ import (
 )
 
 // A session is a cookie that says who has signed in, and until when, with a signature that every broker of the cluster
-// can check. The user's password hash and tags are part of what is signed: who changes them ends the session.
+// can check. The signature covers the user's password hash, tags and session epoch, so a change of any ends the session.
 
 const (
 	loginPath = apiPrefix + "login"
@@ -49,7 +50,11 @@ func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lifeti
 
 func sign(key string, u *User, ends int64) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
-	mac.Write(marshal([]any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}))
+	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
+	if u.SessionEpoch > 0 { // Brokers of release 0.2.0 sign without it.
+		signed = append(signed, u.SessionEpoch)
+	}
+	mac.Write(marshal(signed))
 	return mac.Sum(nil)
 }
 
@@ -96,10 +101,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodPost:
 	case http.MethodDelete:
-		if key, err := s.config.Authenticator.SessionKey(r.Context(), false); err == nil && key != "" {
-			setCookie(w, r, key, "", -sessionTime)
-		}
-		w.WriteHeader(http.StatusNoContent)
+		s.signOut(w, r)
 		return
 	default:
 		w.Header().Set("Allow", "DELETE, POST")
@@ -136,6 +138,28 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	}
 	setCookie(w, r, key, newSession(key, &u, time.Now()), sessionTime)
 	s.whoami(w, r, nil)
+}
+
+// signOut ends all of the user's sessions, because copies of a cookie can't be told apart. The browser loses its cookie
+// even if the cluster has no majority for that.
+func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	key, err := s.config.Authenticator.SessionKey(ctx, false)
+	if err != nil {
+		s.refuseLogin(w, r, "", err)
+		return
+	}
+	if key != "" {
+		setCookie(w, r, key, "", -sessionTime)
+	}
+	if user, ok := s.sessionOf(r); ok {
+		if err := s.config.Authenticator.EndSessions(ctx, user); err != nil {
+			writeFailure(w, fmt.Errorf("the cookie is deleted here, but copies of it may still work: %w", err))
+			return
+		}
+	}
+	w.WriteHeader(http.StatusNoContent)
 }
 
 // ownPermission is what the user may do in a vhost.

@@ -28,6 +28,8 @@ type Authenticator interface {
 	Admit(user string, remote net.Addr) error
 	// SessionKey is what all brokers sign sessions with, "" if there is none. With create one is made then.
 	SessionKey(ctx context.Context, create bool) (string, error)
+	// EndSessions ends all of a user's sessions, at all brokers.
+	EndSessions(ctx context.Context, user string) error
 	// Opened is ErrNotReady with the reason while nothing is known yet, nil after that.
 	Opened() error
 }

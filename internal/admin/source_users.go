@@ -75,6 +75,8 @@ type User struct {
 	Password *string
 	Tags     []string
 	Limits   map[string]int64 // PutUser leaves them as they are
+	// SessionEpoch rises whenever the user's sessions end. PutUser ignores it.
+	SessionEpoch uint64
 }
 
 // Permission is what a user may do in a vhost, each a regular expression for

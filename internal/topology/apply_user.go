@@ -1,5 +1,7 @@
 package topology
 
+import "slices"
+
 // maxPattern bounds a permission's regular expression, in bytes, and that of a new one in the
 // steps that it becomes too: every broker has them in memory.
 const maxPattern = 4096
@@ -23,8 +25,14 @@ func (o putUser) apply(s *State, _ *Effects) OpResult {
 	s.access++
 	// What reads have handed out stays as it is: a new one takes its place.
 	u := &user{User: o.user, permissions: make(map[string]*permission)}
+	if s.formatLevel >= SessionEpochLevel {
+		u.sessionEpoch = s.applied
+	}
 	if old := s.users[o.user.Name]; old != nil {
 		u.permissions, u.topics, u.limits = old.permissions, old.topics, old.limits
+		if slices.Equal(u.PasswordHash, old.PasswordHash) && u.Hashing == old.Hashing && slices.Equal(u.Tags, old.Tags) {
+			u.sessionEpoch = old.sessionEpoch
+		}
 	}
 	s.users[o.user.Name] = u
 	return OpResult{}

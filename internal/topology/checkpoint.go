@@ -132,6 +132,10 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 	for _, u := range s.Users() {
 		b = AppendPutUser(b[:0], *u)
 		w.record(b, nil)
+		if epoch := s.SessionEpoch(u.Name); epoch > 0 {
+			b = AppendRaiseSessionEpoch(b[:0], u.Name, epoch)
+			w.record(b, nil)
+		}
 	}
 	for _, p := range s.Permissions() {
 		b = AppendPutPermission(b[:0], p)
@@ -189,7 +193,6 @@ func Restore(from io.Reader) (*State, error) {
 		return nil, badNumber(err)
 	}
 	s := empty()
-	s.applied = applied
 	fx := new(Effects)
 	var record bytes.Buffer
 	for n := uint64(0); ; n++ {
@@ -223,6 +226,7 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
+	s.applied = applied // Only now, or putUser would take it for each user's session epoch.
 	return s, nil
 }
 
@@ -252,7 +256,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.done()
 	}
 	switch kind {
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey:
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

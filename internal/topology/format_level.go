@@ -22,6 +22,7 @@ import "encoding/binary"
 //	    quiescent groups, along with hellos (backbone.kindBeat)
 //	2   release 0.3.0:
 //	    BCC keys in the content of a message (entry.WithBCC)
+//	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 const FormatLevel = 2
 
 // FormatLevel is the level whose formats the cluster writes.

@@ -26,6 +26,7 @@ func sampleOps(t testing.TB) []byte {
 	b = AppendPutLimit(AppendPutLimit(b, LimitOf{Name: "v"}, MaxQueues, 9), LimitOf{true, "u"}, MaxChannels, -1)
 	b = AppendPutParameter(AppendPutParameter(b, Parameter{Name: "g", Value: "1"}), Parameter{"v", "shovel", "s", "{}"})
 	b = AppendNoteDefinitions(AppendPutUser(b, User{Name: "m", PasswordHash: MD5.hash([]byte("salt"), "p"), Hashing: MD5}), "hash")
+	b = AppendRaiseSessionEpoch(b, "u", 1)
 	b = AppendPutTopicPermission(AppendKeepSessionKey(b, "key"), TopicPermission{"u", "v", "amq.topic", "^{username}", ""})
 	return AppendPutMembers(AppendRaiseFormatLevel(b, 1), sampleMembers(7))
 }

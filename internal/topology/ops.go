@@ -42,6 +42,7 @@ const (
 	opPutHashedUser      opCode = 31
 	opNoteDefinitions    opCode = 32
 	opKeepSessionKey     opCode = 33
+	opRaiseSessionEpoch  opCode = 34
 )
 
 // op is one change, decoded.
@@ -132,6 +133,8 @@ func parseRule(code opCode, r *reader) op {
 		return noteDefinitions{r.string("hash of definitions")}
 	case opKeepSessionKey:
 		return keepSessionKey{r.string("session key")}
+	case opRaiseSessionEpoch:
+		return raiseSessionEpoch{r.string("user"), r.uvarint("session epoch")}
 	}
 	r.fail("unknown op")
 	return nil

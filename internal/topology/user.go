@@ -63,9 +63,10 @@ func (a Action) String() string {
 // user is a User with the permissions.
 type user struct {
 	User
-	permissions map[string]*permission // by vhost
-	topics      map[topicKey]*topicPermission
-	limits      Limits
+	permissions  map[string]*permission // by vhost
+	topics       map[topicKey]*topicPermission
+	limits       Limits
+	sessionEpoch uint64 // see State.SessionEpoch
 }
 
 type permission struct {

@@ -31,3 +31,13 @@ func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err e
 	}
 	return key, err
 }
+
+// EndSessions implements admin.Authenticator. It does nothing while a broker of release 0.2.0 may be there.
+func (s *Source) EndSessions(ctx context.Context, user string) error {
+	if s.Metadata.FormatLevel() < topology.SessionEpochLevel {
+		return nil
+	}
+	var epoch uint64
+	s.topology(func(state *topology.State) { epoch = state.SessionEpoch(user) })
+	return s.order(ctx, false, topology.AppendRaiseSessionEpoch(raftgroup.TakeOps(), user, epoch+1), nil)
+}

@@ -19,6 +19,7 @@ var errLastAdministrator = errors.New("nobody would be left who may manage users
 func describeUser(state *topology.State, u *topology.User) admin.User {
 	return admin.User{
 		Name: u.Name, PasswordHash: slices.Clone(u.PasswordHash), Hashing: string(u.Hashing), Tags: slices.Clone(u.Tags), Limits: state.LimitsOf(topology.LimitOf{User: true, Name: u.Name}),
+		SessionEpoch: state.SessionEpoch(u.Name),
 	}
 }
 

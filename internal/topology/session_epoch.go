@@ -1,0 +1,40 @@
+package topology
+
+import "encoding/binary"
+
+// SessionEpochLevel is the format level from which users have session epochs.
+const SessionEpochLevel = 2
+
+// SessionEpoch returns a number that brokers sign with a user's sessions on the operator's page. It rises whenever the
+// sessions must end. It is 0 below SessionEpochLevel, and is in neither definitions nor backups.
+//
+// A new or changed user gets the index of the entry. So a user who is deleted and made again never gets a former epoch,
+// and the state keeps nothing about deleted users.
+func (s *State) SessionEpoch(name string) uint64 {
+	if u := s.users[name]; u != nil {
+		return u.sessionEpoch
+	}
+	return 0
+}
+
+type raiseSessionEpoch struct {
+	user  string
+	epoch uint64
+}
+
+func (raiseSessionEpoch) code() opCode { return opRaiseSessionEpoch }
+
+func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
+	u := s.users[o.user]
+	if u == nil || o.epoch <= u.sessionEpoch { // The sessions have ended already.
+		return OpResult{Code: Exists, Name: o.user}
+	}
+	u.sessionEpoch = o.epoch
+	return OpResult{}
+}
+
+// AppendRaiseSessionEpoch ends a user's sessions of lower epochs. REQUIRES: the format level is SessionEpochLevel or
+// higher, and epoch is at most one above the user's, so that it never passes the index of the entry.
+func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
+	return binary.AppendUvarint(appendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
+}

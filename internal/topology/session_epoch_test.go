@@ -1,0 +1,34 @@
+package topology
+
+import "testing"
+
+func TestASessionEpochOnlyRises(t *testing.T) {
+	d := newDriver(t)
+	put := func(before []byte, password string, tags ...string) []byte {
+		return AppendPutUser(before, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), password), Tags: tags})
+	}
+	for _, step := range []struct {
+		name  string
+		ops   []byte
+		rises bool
+	}{
+		{"a new user at level 1", put(AppendRaiseFormatLevel(nil, 1), "p"), false},
+		{"level 2", AppendRaiseFormatLevel(nil, 2), false},
+		{"signing out", AppendRaiseSessionEpoch(nil, "u", 1), true},
+		{"the same user again", put(nil, "p"), false},
+		{"other tags and back", put(put(nil, "p", "management"), "p"), true},
+		{"another password and back", put(put(nil, "other"), "p"), true},
+		{"deleted and made again", put(AppendDeleteUser(nil, "u"), "p"), true},
+		{"signing out of an old session", AppendRaiseSessionEpoch(nil, "u", 2), false},
+	} {
+		before := d.state.SessionEpoch("u")
+		d.do(step.ops)
+		d.restart()
+		if after := d.state.SessionEpoch("u"); after < before || after > before != step.rises {
+			t.Errorf("%s: the epoch went from %d to %d, want a rise: %v", step.name, before, after, step.rises)
+		}
+	}
+	if backup, _ := d.state.Extract(Selection{}); backup.SessionEpoch("u") != 0 {
+		t.Error("a backup has a session epoch, want none")
+	}
+}
