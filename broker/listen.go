@@ -71,19 +71,28 @@ func (b *Broker) listenForPrometheus() {
 }
 
 // giveAccess has those who may read the data directory manage the broker. It does without where that can't be written.
-func (b *Broker) giveAccess() (token string) {
+func (b *Broker) giveAccess() *localaccess.Access {
 	access := localaccess.New(b.config.Name, address(b.httpListener))
 	if err := access.Write(b.config.Data); err != nil {
 		b.logger.Warn("rabbitmqctl can't log in", "err", err)
 	}
-	return access.Token
+	return access
+}
+
+// stopHTTP deletes the access before another program can take the port. REQUIRES: the data directory is still locked.
+func (b *Broker) stopHTTP(ctx context.Context) error {
+	if err := localaccess.Remove(b.config.Data); err != nil {
+		b.logger.Warn("the file for rabbitmqctl can't be deleted", "err", err)
+	}
+	return b.http.Close(ctx)
 }
 
 func (b *Broker) startHTTP() {
 	b.management = management.New(b.managementConfig())
+	access := b.giveAccess()
 	b.http = admin.New(admin.Config{
 		Source: b.management, Authenticator: b.management, Metrics: b.metrics, Version: Version,
-		OpenMetrics: true, MaxSockets: b.sockets.http, Logger: b.logger, Token: b.giveAccess(),
+		OpenMetrics: true, MaxSockets: b.sockets.http, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
 	var listeners []net.Listener
 	for _, l := range []net.Listener{b.httpListener, b.httpsListener} {

@@ -56,7 +56,7 @@ func (b *Broker) stop(ctx context.Context) error {
 		errs = append(errs, b.cluster.Stop(ctx))
 	}
 	if b.http != nil {
-		errs = append(errs, b.http.Close(ctx))
+		errs = append(errs, b.stopHTTP(ctx))
 	}
 	for _, l := range []net.Listener{b.amqpListener, b.amqpsListener, b.httpListener, b.httpsListener, b.prometheusListener} {
 		if l != nil {

@@ -240,7 +240,7 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 				return ctlFail(ctlUnavailable, "%s serves no HTTP without TLS: say where it is, and who you are, in MIRRORMQ_API", access.Broker)
 			}
 			if x.api, err = newAPI(access.API); err == nil {
-				x.api.token = access.Token
+				x.api.useAccess(access)
 				return x.checkNode()
 			}
 		}

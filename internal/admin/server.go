@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/mirrormq/mirrormq/internal/localaccess"
 	webpage "github.com/mirrormq/mirrormq/internal/page"
 )
 
@@ -36,6 +37,8 @@ type Config struct {
 	OpenMetrics bool
 	// Token lets those of this machine who have it do everything, without a user; "" nobody.
 	Token string
+	// Prove shows commands that this is the broker, before they send the Token; nil for no proof.
+	Prove http.HandlerFunc
 	// MaxSockets bounds the connections; 0 is DefaultMaxSockets.
 	MaxSockets int
 	Logger     *slog.Logger // nil: discarded
@@ -111,6 +114,9 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
 	mux.Handle("GET /metrics", metrics)
+	if s.config.Prove != nil {
+		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
+	}
 	router := newRouter(s.routes(true))
 	api, login := ownOrigin(s.authenticated(router)), ownOrigin(http.HandlerFunc(s.login))
 	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))

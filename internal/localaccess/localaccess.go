@@ -1,10 +1,12 @@
 // Package localaccess lets whoever may read a broker's data directory manage the broker, without a password: the
-// broker writes there, anew at each start, where its HTTP API is and a token for it.
+// broker writes there, anew at each start, where its HTTP API is and a token for it. It deletes the file when it stops.
+// A crash leaves the file behind, so commands ask the listener for a proof before they send a secret: see Access.Dial.
 package localaccess
 
 import (
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -20,11 +22,13 @@ type Access struct {
 	Broker string `json:"broker"` // its name
 	API    string `json:"api"`    // its URL, "" if there is none without TLS
 	Token  string `json:"token"`
+	// Key is the secret with which the broker proves itself. It is never sent. Release 0.2.0 has none.
+	Key string `json:"key"`
 }
 
-// New makes an access with a new token. http is where the broker listens, nil if it doesn't.
+// New makes an access with a new token and key. http is where the broker listens, nil if it doesn't.
 func New(broker string, http net.Addr) *Access {
-	a := &Access{Broker: broker, Token: rand.Text()}
+	a := &Access{Broker: broker, Token: rand.Text(), Key: rand.Text()}
 	if tcp, is := http.(*net.TCPAddr); is {
 		at := *tcp
 		if at.IP.IsUnspecified() {
@@ -56,6 +60,14 @@ func (a *Access) Write(data string) error {
 		_ = os.Remove(file.Name()) // It is of no use, and harms nobody.
 	}
 	return err
+}
+
+// Remove deletes the access from a data directory, if there is one.
+func Remove(data string) error {
+	if err := os.Remove(filepath.Join(data, fileName)); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // Read reads the access of the broker that has a data directory. It refuses a file that others may have written: they

@@ -1,0 +1,85 @@
+package localaccess
+
+import (
+	"bufio"
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+)
+
+const (
+	// ProofPath is where the broker serves Access.Prove.
+	ProofPath = "/local-access"
+
+	challengeHeader = "X-Challenge"
+	proofHeader     = "X-Proof"
+	// proofTime and maxAnswer (in bytes) bound the listener's answer.
+	proofTime = 30 * time.Second
+	maxAnswer = 4096
+)
+
+// ErrNotTheBroker is returned when another program listens at the broker's address.
+var ErrNotTheBroker = errors.New("the program that listens there is not the broker of this data directory")
+
+// proof covers the client's address, so that a program between client and broker can't pass it on.
+func (a *Access) proof(client, challenge string) string {
+	mac := hmac.New(sha256.New, []byte(a.Key))
+	mac.Write([]byte(client + " " + challenge))
+	return hex.EncodeToString(mac.Sum(nil))
+}
+
+// Prove answers the challenge of Dial. It needs no login, since the answer reveals nothing.
+func (a *Access) Prove(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(proofHeader, a.proof(r.RemoteAddr, r.Header.Get(challengeHeader)))
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// Dial is a DialContext for http.Transport. It returns a connection on which the listener has proved that it knows the
+// key. Each connection needs its own proof, because the broker may crash between two requests.
+func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, proofTime)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil || a.Key == "" { // A broker of release 0.2.0 runs on while its package is upgraded.
+		return conn, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	err = a.challenge(conn)
+	if !stop() {
+		return nil, ctx.Err()
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+func (a *Access) challenge(conn net.Conn) error {
+	r, err := http.NewRequest(http.MethodHead, a.API+ProofPath, nil)
+	if err != nil {
+		return err
+	}
+	challenge := rand.Text()
+	r.Header.Set(challengeHeader, challenge)
+	if err := r.Write(conn); err != nil {
+		return err
+	}
+	answer, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), r)
+	if err != nil {
+		return fmt.Errorf("reading the broker's proof: %w", err)
+	}
+	defer func() { _ = answer.Body.Close() }()
+	if !hmac.Equal([]byte(answer.Header.Get(proofHeader)), []byte(a.proof(conn.LocalAddr().String(), challenge))) {
+		return ErrNotTheBroker
+	}
+	return nil
+}
