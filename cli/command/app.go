@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench"
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
 // run executes one command line and returns its exit code. ctx ends when the
@@ -34,7 +35,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if f.err == errSilent {
 		return f.code
 	}
-	said := f.Error()
+	said := redact.URIs(f.Error())
 	if f.code == exitUsage {
 		said = asTyped(said)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
 // envName is the variable of a flag of serve.
@@ -255,7 +256,7 @@ func newLogger(c *cli.Context) (*slog.Logger, error) {
 	if err := oneOf("log-format", word(c, "log-format"), "text", "json"); err != nil {
 		return nil, err
 	}
-	options := &slog.HandlerOptions{Level: level}
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact.Attr}
 	if word(c, "log-format") == "json" {
 		return slog.New(adjustable{slog.NewJSONHandler(c.App.ErrWriter, options), level}), nil
 	}

@@ -155,10 +155,11 @@ func (p *Parameter) upstreamProblem() string {
 	if !isList {
 		list = []any{value.URI}
 	}
-	for _, one := range list {
+	for i, one := range list {
 		text, isText := one.(string)
 		if u, err := url.Parse(text); !isText || err != nil || u.Scheme != "amqp" && u.Scheme != "amqps" {
-			return invalid("uri should be an AMQP URI, or a list of some, actually was " + shown(value.URI))
+			// The text is left out: in a malformed URI any part may be the password.
+			return invalid(fmt.Sprintf("uri should be an AMQP URI (amqp://… or amqps://…), or a list of some: number %d is not", i+1))
 		}
 	}
 	return ""

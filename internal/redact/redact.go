@@ -1,0 +1,42 @@
+// Package redact removes the credentials of URIs from log lines and error messages.
+package redact
+
+import (
+	"log/slog"
+	"regexp"
+	"strings"
+)
+
+// The patterns don't parse URIs, because errors quote the malformed ones. They hide the user too: NATS has its token
+// there. RabbitMQ's URIs have the password of a key file in the query.
+var (
+	userInfo      = regexp.MustCompile(`://\S*@`)
+	queryPassword = regexp.MustCompile(`([?&]password=)[^\s&"]+`)
+)
+
+// example is how messages explain the form of a URI.
+const example = "://user:password@"
+
+// URIs returns text with *** in place of the credentials of its URIs, whatever their scheme.
+func URIs(text string) string {
+	if !strings.Contains(text, "://") {
+		return text
+	}
+	return userInfo.ReplaceAllStringFunc(queryPassword.ReplaceAllString(text, "$1***"), func(found string) string {
+		if strings.EqualFold(found, example) {
+			return found
+		}
+		return "://***@"
+	})
+}
+
+// Attr applies URIs to a value in the log. It is a ReplaceAttr for slog.HandlerOptions.
+func Attr(_ []string, a slog.Attr) slog.Attr {
+	if kind := a.Value.Kind(); kind == slog.KindString || kind == slog.KindAny {
+		text := a.Value.String()
+		if redacted := URIs(text); redacted != text {
+			return slog.String(a.Key, redacted)
+		}
+	}
+	return a
+}
