@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -67,4 +68,40 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	if got := source.Totals(nil).Counters; got != want {
 		t.Errorf("after the channel's end: %+v", got)
 	}
+}
+
+func TestAQueuesTotalsOutlastItsLeaderAndItsGroup(t *testing.T) {
+	c := startCluster(t, 3, func(c *Config) { c.Groups = 2 })
+	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
+	_, err := connectTo(t, c.address("b1")).QueueDeclare("q", true, false, false, false, nil)
+	must(t, err)
+	shows := func(name string, want uint64) {
+		t.Helper()
+		c.eventually(fmt.Sprintf("%d publishes, deliveries and acks at %s", want, name), func() bool {
+			q, _, err := sourceOf(c.brokers[name]).Queue("/", "q")
+			return err == nil && !q.Stale && q.Ready+q.Unacked == 0 && q.Publish == want && q.Deliver == want && q.Ack == want
+		})
+	}
+	passMessage := func(total uint64) {
+		t.Helper()
+		ch := connectTo(t, c.address(c.running()[0]))
+		deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+		must(t, err)
+		must(t, ch.Publish("", "q", false, false, amqp091.Publishing{}))
+		must(t, next(t, deliveries).Ack(false))
+		must(t, ch.Close())
+		for _, name := range c.running() {
+			shows(name, total)
+		}
+	}
+	from := c.brokers["b1"].metadata.Queue("/", "q").Group
+	to := from%2 + 1
+	c.lasting(from)
+	leader := c.lasting(to)
+	passMessage(1)
+	c.moveQueue("b1", "q", to)
+	passMessage(2)
+	c.stop(leader)
+	c.leader(to, leader)
+	passMessage(3)
 }

@@ -77,9 +77,17 @@ func queues(ctx context.Context, c *cli.Context, a *api) error {
 		rows = append(rows, []string{
 			printableName(q.Vhost), printableName(q.Name), q.Type, q.State, thousands(q.Ready), thousands(q.Unacked),
 			bytesize.Format(int64(q.Bytes)), fmt.Sprint(q.Consumers),
-			fmt.Sprintf("%.0f", q.MessageStats.Publish.Rate), fmt.Sprintf("%.0f", q.MessageStats.DeliverGet.Rate), fmt.Sprintf("%.0f", q.MessageStats.Ack.Rate), orDash(q.Node),
+			rateCell(q.MessageStats.Publish.Rate), rateCell(q.MessageStats.DeliverGet.Rate), rateCell(q.MessageStats.Ack.Rate), orDash(q.Node),
 		})
 	}
 	return table(c.App.Writer,
 		[]string{"VHOST", "NAME", "TYPE", "STATE", "READY", "UNACKED", "SIZE", "CONSUMERS", "PUBLISH/S", "DELIVER/S", "ACK/S", "LEADER"}, rows)
+}
+
+// rateCell prints a rate for a table, or a dash if it is unknown.
+func rateCell(r httpapi.Rate) string {
+	if !r.Known() {
+		return "-"
+	}
+	return fmt.Sprintf("%.0f", r)
 }

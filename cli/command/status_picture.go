@@ -157,7 +157,7 @@ func (v *watchedStatus) queuesBlock() block {
 		}
 		b.rows = append(b.rows, []string{
 			name, thousands(q.Ready), thousands(q.Unacked), fmt.Sprint(q.Consumers),
-			fmt.Sprintf("%.0f", q.MessageStats.Publish.Rate), fmt.Sprintf("%.0f", q.MessageStats.DeliverGet.Rate), orDash(q.Node),
+			rateCell(q.MessageStats.Publish.Rate), rateCell(q.MessageStats.DeliverGet.Rate), orDash(q.Node),
 		})
 	}
 	return b

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -53,30 +54,31 @@ func (s *Server) totals() Totals {
 	if len(source.QueueNames()) < manyQueues {
 		return source.Totals(source.Queues())
 	}
-	sampled := s.rates.total().after
 	totals := source.Totals(nil)
-	totals.Queues, totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes = sampled.Queues, sampled.MessagesReady, sampled.MessagesUnacked, sampled.MessagesBytes
+	totals.setQueues(s.rates.total().after)
 	return totals
+}
+
+// setQueues copies the numbers that are sums over queues.
+func (t *Totals) setQueues(from Totals) {
+	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
 }
 
 // addOthers makes an overview of what this broker knows one of the cluster.
 func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Overview) {
 	v.Brokers = []string{s.self()}
-	path := "overview?" + windowsQuery(r)
-	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others(), counts: true}) {
+	if ownOnly(r) {
+		return
+	}
+	path, asked := "overview?"+windowsQuery(r), time.Now()
+	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()}) {
 		var other httpapi.Overview
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
 			continue
 		}
-		if a.old {
-			other.MessageStats.Stop()
-			other.ChurnRates.Stop()
-		}
+		s.peerTotals.take(a.broker, asked, &other)
 		v.MessageStats.Add(&other.MessageStats)
 		v.ChurnRates.Add(&other.ChurnRates)
-		if a.old {
-			continue
-		}
 		v.Brokers = append(v.Brokers, a.broker)
 		v.ObjectTotals.Connections += other.ObjectTotals.Connections
 		v.ObjectTotals.Channels += other.ObjectTotals.Channels
@@ -87,6 +89,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 			*v.Listeners = append(*v.Listeners, *other.Listeners...)
 		}
 	}
+	s.peerTotals.addTo(v)
 }
 
 // narrow counts again what there is, for one who is not to see all of it, and returns the rates

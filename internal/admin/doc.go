@@ -3,9 +3,9 @@
 // management plugin uses, so that its tools work here unchanged.
 //
 // What it shows comes from a [Source], which the broker implements; admin
-// keeps no state of its own but the samples that rates are computed from. It
-// knows neither queues nor logs nor connections, only the plain structs of
-// source.go.
+// keeps no state of its own but the samples that rates are computed from, and
+// the totals of other brokers. It knows neither queues nor logs nor
+// connections, only the plain structs of source.go.
 //
 // The ways through the package:
 //
@@ -21,6 +21,7 @@
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorting lists by a field, and showing some fields only
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"
+//	peer_totals.go  keeps the overview's totals when other brokers stop
 //	metrics.go  counters and histograms that the broker's rooms feed
 //	collect.go  the Prometheus collector over Source
 //

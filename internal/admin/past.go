@@ -23,14 +23,14 @@ const (
 	maxNumbers = 1_000_000
 )
 
-// pastRow is the counters of a queueSample, and behind them its ready and its unacked messages.
-type pastRow [13]uint64
+// pastRow is the counters of a queueSample, its ready and its unacked messages, and 1 if it is stale.
+type pastRow [14]uint64
 
 func newPastRow(s *queueSample) pastRow {
 	c := &s.Counters
 	return pastRow{
 		c.Publish, c.Confirm, c.ReturnUnroutable, c.DropUnroutable, c.Deliver, c.DeliverNoAck, c.Get, c.GetNoAck, c.GetEmpty, c.Redeliver, c.Ack,
-		s.ready, s.unacked,
+		s.ready, s.unacked, uint64(boolean(s.stale)),
 	}
 }
 
@@ -38,7 +38,7 @@ func (r *pastRow) sample() queueSample {
 	return queueSample{Counters: Counters{
 		Publish: r[0], Confirm: r[1], ReturnUnroutable: r[2], DropUnroutable: r[3], Deliver: r[4], DeliverNoAck: r[5],
 		Get: r[6], GetNoAck: r[7], GetEmpty: r[8], Redeliver: r[9], Ack: r[10],
-	}, ready: r[11], unacked: r[12]}
+	}, ready: r[11], unacked: r[12], stale: r[13] != 0}
 }
 
 // past is what a sampled thing was. Without a series it has not changed.
@@ -151,7 +151,11 @@ func (r *rates) recentOf(s *sampled[queueSample], w windows) recent {
 
 // length is how many of something there are, with how fast that changes.
 func (r *recent) length(get func(*queueSample) uint64) httpapi.Details {
-	return detailed(r.change(get).Rate, r.lengths, false, get)
+	d := detailed(r.change(get).Rate, r.lengths, false, get)
+	if r.after.known == noRates {
+		d.Rate = httpapi.UnknownRate()
+	}
+	return d
 }
 
 func (r *recent) ready() httpapi.Details {
@@ -180,7 +184,13 @@ func (r *recent) capacity(now *Queue) float64 {
 
 // stats are counters, now what they are at this moment.
 func (r *recent) stats(now *Counters) httpapi.MessageStats {
-	return newMessageStats(now, partOf(&r.rate, func(q *queueSample) Counters { return q.Counters }), r.counted)
+	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) Counters { return q.Counters }), r.counted)
+	for _, c := range messageCounters {
+		if r.after.known == noRates || r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm" {
+			c.in(&stats).Rate = httpapi.UnknownRate()
+		}
+	}
+	return stats
 }
 
 // points are the samples in a window, the newest first. All brokers have those of the same times. REQUIRES: mu held.
@@ -197,7 +207,9 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest wanted.
 	add := func(row *pastRow) {
-		points = append(points, point{time.Unix(0, next*int64(r.interval)), row.sample()})
+		if sample := row.sample(); !sample.stale { // A chart would show a stall and then a spike.
+			points = append(points, point{time.Unix(0, next*int64(r.interval)), sample})
+		}
 		next += step
 	}
 	if s.series != nil {
@@ -220,8 +232,8 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	return points
 }
 
-// detailed is a rate with the samples that it was. Of a counter only the rises count: it begins anew with a new leader.
-func detailed(rate float64, points []point, isCounter bool, get func(*queueSample) uint64) httpapi.Details {
+// detailed is a rate with the samples that it was. Of a counter only the rises count: a queue may be declared anew.
+func detailed(rate httpapi.Rate, points []point, isCounter bool, get func(*queueSample) uint64) httpapi.Details {
 	d := httpapi.Details{Rate: rate}
 	if len(points) == 0 {
 		return d

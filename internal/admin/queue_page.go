@@ -89,7 +89,7 @@ func queueOrder(path []string) *sampleKey {
 		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(get(&r.after)) }}
 	}
 	change := func(get func(*queueSample) uint64) *sampleKey {
-		return &sampleKey{number: func(r *rate[queueSample]) float64 { return r.change(get).Rate }}
+		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(r.change(get).Rate) }}
 	}
 	lengths := map[string]func(*queueSample) uint64{
 		"messages":       func(q *queueSample) uint64 { return q.ready + q.unacked },

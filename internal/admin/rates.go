@@ -49,12 +49,12 @@ type rate[T any] struct {
 
 // of is the rate a second of one of T's counters: 0 without two samples, or
 // where the counter went back (a queue deleted and declared again).
-func (r *rate[T]) of(get func(*T) uint64) float64 {
+func (r *rate[T]) of(get func(*T) uint64) httpapi.Rate {
 	before, after := get(&r.before), get(&r.after)
 	if r.seconds <= 0 || after < before {
 		return 0
 	}
-	return float64(after-before) / r.seconds
+	return httpapi.Rate(float64(after-before) / r.seconds)
 }
 
 func (r *rate[T]) sample(now T, seconds float64) {
@@ -112,12 +112,22 @@ func newRates(s Source, interval time.Duration) *rates {
 	return r
 }
 
+// readyPoll is how often a starting broker tries to take its first sample. It needs the totals of queues before it
+// leads them again.
+const readyPoll = 100 * time.Millisecond
+
 // run samples until ctx ends, at the times at which all brokers do: what they were can be added up.
 func (r *rates) run(ctx context.Context) {
 	for {
 		now := time.Now()
 		r.sample(now)
-		timer := time.NewTimer(now.Truncate(r.interval).Add(r.interval).Sub(now))
+		wait := time.Until(now.Truncate(r.interval).Add(r.interval))
+		if !r.begun {
+			wait = readyPoll
+		} else if wait <= 0 { // A slow round is not followed by another at once.
+			wait = r.interval
+		}
+		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -133,14 +143,15 @@ func (r *rates) sample(now time.Time) {
 		return
 	}
 	r.begun = true
-	queues, connections := r.source.Queues(), r.source.Connections()
-	total := r.source.Totals(queues)
+	total, connections := r.source.Totals(nil), r.source.Connections()
 	var exchanges []Exchange
 	var channels []Channel
 	if r.asked.Load() > 0 {
 		r.asked.Add(-1)
 		exchanges, channels = r.source.Exchanges(), r.source.Channels()
 	}
+	queues := r.source.Queues() // They come last: a silent leader delays them, which would distort the other rates.
+	total.setQueues(r.source.Totals(queues))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := &r.mu
@@ -158,6 +169,7 @@ func (r *rates) sample(now time.Time) {
 		sample := newQueueSample(q)
 		sample.needs = attentionOf(q, now)
 		s := sampleInto(m.queues, QueueName{q.Vhost, q.Name}, sample, seconds, m.round)
+		s.after.known = knownRatesOf(&s.rate, m.round == 1 && len(q.Members) > 1 && q.Publish > 0)
 		if s.trend.add(now, q.Ready) {
 			s.after.needs |= growing
 		}
@@ -188,6 +200,30 @@ type queueSample struct {
 	bytes, consumers uint64 // have no past
 	oldest           time.Time
 	needs            attention
+	stale            bool       // see Queue.Stale
+	known            knownRates // since the sample before
+	epoch            uint64
+}
+
+// knownRates says which rates of a queue two samples give. Higher values give fewer.
+type knownRates uint8
+
+const (
+	allRates        knownRates = iota
+	replicatedRates            // lengths and publishes, but not deliveries and acks
+	noRates
+)
+
+// knownRatesOf compares a queue's last two samples. A new queue's rates are 0 until it has two; joined is set for the
+// first sample of a queue that other brokers may have served before this one started.
+func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
+	switch {
+	case joined, r.before.stale, r.after.stale:
+		return noRates
+	case r.seconds > 0 && r.before.epoch != r.after.epoch:
+		return replicatedRates
+	}
+	return allRates
 }
 
 // age is how long the oldest message has been there.
@@ -203,6 +239,7 @@ func (s *queueSample) add(other queueSample) {
 	s.Counters.Add(&other.Counters)
 	s.ready, s.unacked = s.ready+other.ready, s.unacked+other.unacked
 	s.bytes, s.consumers = s.bytes+other.bytes, s.consumers+other.consumers
+	s.known = max(s.known, other.known)
 }
 
 // vhosts adds up the queues of each.
@@ -222,7 +259,10 @@ func (r *rates) vhosts() map[string]rate[queueSample] {
 }
 
 func newQueueSample(q *Queue) queueSample {
-	return queueSample{Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, bytes: q.ReadyBytes + q.UnackedBytes, consumers: uint64(q.Consumers), oldest: q.Oldest}
+	return queueSample{
+		Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, bytes: q.ReadyBytes + q.UnackedBytes, consumers: uint64(q.Consumers), oldest: q.Oldest,
+		stale: q.Stale, epoch: q.Epoch,
+	}
 }
 
 // change is how fast one of T's numbers rises a second, below 0 where it falls.
@@ -230,7 +270,7 @@ func (r *rate[T]) change(get func(*T) uint64) httpapi.Details {
 	if r.seconds <= 0 {
 		return httpapi.Details{}
 	}
-	return httpapi.Details{Rate: float64(int64(get(&r.after)-get(&r.before))) / r.seconds}
+	return httpapi.Details{Rate: httpapi.Rate(float64(int64(get(&r.after)-get(&r.before))) / r.seconds)}
 }
 
 // partOf is the rate of a part of T.

@@ -236,6 +236,10 @@ type Queue struct {
 	ReadyBytes, UnackedBytes uint64 // bytes of their bodies and properties
 	Consumers                int
 	Counters
+	// Stale is set if the leader did not answer: the Counters are the last known ones.
+	Stale bool
+	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
+	Epoch uint64
 }
 
 // Consumer is one consumer of a queue.

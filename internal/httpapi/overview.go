@@ -65,11 +65,15 @@ func (c *ChurnRates) counters() [7]struct {
 	}
 }
 
-// Stop has nothing counted any more, as far as is known.
-func (c *ChurnRates) Stop() {
-	for _, counter := range c.counters() {
-		counter.details.Rate = 0
+// Totals returns the overview's counters of messages and of churn, always in the same order.
+func (o *Overview) Totals() (totals []*uint64) {
+	for _, n := range o.MessageStats.named() {
+		totals = append(totals, &n.counter.Total)
 	}
+	for _, counter := range o.ChurnRates.counters() {
+		totals = append(totals, counter.total)
+	}
+	return totals
 }
 
 // Add adds what another broker has counted.

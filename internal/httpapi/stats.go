@@ -2,12 +2,25 @@ package httpapi
 
 import (
 	"encoding/json"
+	"math"
 	"strconv"
 )
 
+// Rate is a change per second. An unknown rate is NaN, so a sum that includes it is unknown too. JSON leaves it out.
+type Rate float64
+
+// UnknownRate returns the rate of a counter that could not be measured.
+func UnknownRate() Rate { return Rate(math.NaN()) }
+
+// Known reports whether the rate was measured.
+func (r Rate) Known() bool { return !math.IsNaN(float64(r)) }
+
+// IsZero makes the JSON option omitzero leave out an unknown rate, and keep a rate of 0.
+func (r Rate) IsZero() bool { return !r.Known() }
+
 // Details is RabbitMQ's "…_details" object.
 type Details struct {
-	Rate float64 `json:"rate"`
+	Rate Rate `json:"rate,omitzero"`
 	// What it was, the newest first, for those who ask for it.
 	Samples     []Sample `json:"samples,omitempty"`
 	Average     *float64 `json:"avg,omitempty"`
@@ -76,13 +89,6 @@ func (m *MessageStats) named() [12]namedCounter {
 	}
 }
 
-// Stop has nothing counted any more, as far as is known.
-func (m *MessageStats) Stop() {
-	for _, n := range m.named() {
-		n.counter.Rate = 0
-	}
-}
-
 // Add adds another broker's counters and rates.
 func (m *MessageStats) Add(other *MessageStats) {
 	to := m.named()
@@ -105,14 +111,14 @@ func (m MessageStats) MarshalJSON() ([]byte, error) {
 		b = append(b, `,"`...)
 		b = append(b, n.name...)
 		b = append(b, `_details":`...)
-		if n.counter.Samples != nil {
+		if n.counter.Samples != nil || !n.counter.Rate.Known() {
 			details, err := json.Marshal(n.counter.Details)
 			if err != nil {
 				return nil, err
 			}
 			b = append(b, details...)
 		} else {
-			b = strconv.AppendFloat(append(b, `{"rate":`...), n.counter.Rate, 'f', 1, 64)
+			b = strconv.AppendFloat(append(b, `{"rate":`...), float64(n.counter.Rate), 'f', 1, 64)
 			b = append(b, '}')
 		}
 		separator = ','
@@ -134,6 +140,7 @@ func (m *MessageStats) UnmarshalJSON(text []byte) error {
 			}
 		}
 		if details, ok := fields[n.name+"_details"]; ok {
+			n.counter.Rate = UnknownRate()
 			if err := json.Unmarshal(details, &n.counter.Details); err != nil {
 				return err
 			}

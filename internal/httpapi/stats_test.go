@@ -10,7 +10,7 @@ import (
 func TestMessageStatsAreReadAsTheyWereWritten(t *testing.T) {
 	var want MessageStats
 	for i, n := range want.named() {
-		*n.counter = Counter{Total: math.MaxUint64 - uint64(i), Details: Details{Rate: float64(i) + 0.5}}
+		*n.counter = Counter{Total: math.MaxUint64 - uint64(i), Details: Details{Rate: Rate(i) + 0.5}}
 	}
 	want.Get.Samples = []Sample{{2, 10_000}, {1, 5_000}}
 	text, err := json.Marshal(want)

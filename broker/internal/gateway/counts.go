@@ -2,8 +2,8 @@ package gateway
 
 import "fmt"
 
-// QueueTraffic counts what consumers did with a queue since this broker began to lead its
-// group.
+// QueueTraffic counts what consumers did with a queue. A new leader starts from the totals
+// that its broker has recorded.
 type QueueTraffic struct {
 	Delivered, DeliveredNoAck, Redelivered, Got, Acked, GotNoAck uint64
 }

@@ -55,7 +55,7 @@ func tableOf(headers map[string]any) amqp.Table {
 
 func (s *Source) Totals(queues []admin.Queue) admin.Totals {
 	totals := admin.Totals{}
-	if !s.IsReady() {
+	if !s.hasServer.Load() { // A broker that is stopping keeps its totals.
 		return totals
 	}
 	for i := range queues {

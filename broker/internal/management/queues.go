@@ -20,6 +20,9 @@ import (
 func (s *Source) Queues() []admin.Queue {
 	var records []*topology.Queue
 	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
+	if s.IsReady() {
+		s.Counters.Totals.KeepOnly(records)
+	}
 	return s.describe(amqpserver.WithoutReplyQueues(records))
 }
 
@@ -116,8 +119,10 @@ func (s *Source) describe(records []*topology.Queue) []admin.Queue {
 			q.Node, q.State, q.Members = leader, state, slices.Clone(members)
 		}
 		asking.Go(func() {
-			for i, c := range s.counts(id, ids, leader, slices.Contains(living, leader)) {
+			counts, term := s.counts(id, ids, living)
+			for i, c := range counts {
 				q := &queues[places[i]]
+				q.Stale, q.Epoch = term == 0, s.Counters.Totals.Record(records[places[i]], term, &c)
 				q.Ready, q.Unacked, q.Consumers = c.Ready, c.Unacked, c.Consumers
 				q.ReadyBytes, q.UnackedBytes = splitBytes(c)
 				q.Oldest = older(q.Oldest, c.Oldest)
@@ -147,8 +152,8 @@ func (s *Source) addLeft(records []*topology.Queue, queues []admin.Queue) {
 		for i, place := range in {
 			ids[i] = records[place].ID
 		}
-		leader, _ := s.home(id)
-		for i, c := range s.counts(id, ids, leader, slices.Contains(living, leader)) {
+		counts, _ := s.counts(id, ids, living)
+		for i, c := range counts {
 			q := &queues[in[i]]
 			ready, unacked := splitBytes(c)
 			q.Ready, q.Unacked, q.ReadyBytes, q.UnackedBytes = q.Ready+c.Ready, q.Unacked+c.Unacked, q.ReadyBytes+ready, q.UnackedBytes+unacked
@@ -194,31 +199,50 @@ func stateOf(leader string, members, living []string) string {
 	return "down"
 }
 
-// counts asks a group's leader for the counts of queues. Where it does not
-// answer, the own copy tells how many messages there are, but not who has them.
-// It returns nil when nobody knows.
-func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, leader string, up bool) []gateway.QueueCounts {
-	if w := s.Gateways.Get(id); w != nil && up && leader != s.Name {
-		ctx, cancel := context.WithTimeout(s.Context, answerTime)
-		defer cancel()
-		if counts, err := w.CountNow(ctx, ids); err == nil {
-			return counts
-		}
-	}
-	g := s.QueueGroups.Get(id)
-	if g == nil {
-		return nil
+// counts returns the counts of queues from their group's leader, and its term. The term is 0 if no leader answered, or
+// if it changed meanwhile.
+func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
+	leader, _ := s.home(id)
+	w := s.Gateways.Get(id)
+	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
+		return s.ownCounts(id, ids)
 	}
 	ctx, cancel := context.WithTimeout(s.Context, answerTime)
 	defer cancel()
-	counts, _ := raftgroup.Look(ctx, g.Loop(), func() []gateway.QueueCounts {
-		counts := make([]gateway.QueueCounts, len(ids))
-		for i, q := range ids {
-			counts[i] = g.Count(q)
-		}
-		return counts
-	})
-	return counts
+	_, term = w.Known()
+	counts, err := w.CountNow(ctx, ids)
+	if err != nil {
+		return s.ownCounts(id, ids)
+	}
+	if _, after := w.Known(); after != term {
+		term = 0
+	}
+	return counts, term
+}
+
+// ownCounts is counts from this broker's copy. A mirror knows how many messages there are, but not which are unacked.
+// Without a copy all counts are zero.
+func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID) (counts []gateway.QueueCounts, term uint64) {
+	type reading struct {
+		counts []gateway.QueueCounts
+		term   uint64
+	}
+	var own reading
+	if g := s.QueueGroups.Get(id); g != nil {
+		ctx, cancel := context.WithTimeout(s.Context, answerTime)
+		defer cancel()
+		own, _ = raftgroup.Look(ctx, g.Loop(), func() reading {
+			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}
+			for i, q := range ids {
+				r.counts[i] = g.Count(q)
+			}
+			return r
+		})
+	}
+	if own.counts == nil {
+		return make([]gateway.QueueCounts, len(ids)), 0
+	}
+	return own.counts, own.term
 }
 
 // splitBytes divides a queue's bytes between ready and unacked messages by

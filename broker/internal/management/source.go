@@ -89,14 +89,15 @@ type Components struct {
 }
 
 // Source implements admin.Source and admin.Authenticator. HTTP is served while the
-// broker starts: the components are not looked at before Open, nor server before IsReady.
+// broker starts: the components are not looked at before Open, nor server before Serve.
 type Source struct {
 	Config
 	Components
-	isOpen atomic.Bool
-	names  atomic.Pointer[queueNames]
-	server *amqpserver.Server
-	ownKey string // see SessionKey
+	isOpen    atomic.Bool
+	hasServer atomic.Bool
+	names     atomic.Pointer[queueNames]
+	server    *amqpserver.Server
+	ownKey    string // see SessionKey
 }
 
 // New returns a source without components.
@@ -109,7 +110,10 @@ func (s *Source) Open(c Components) {
 }
 
 // Serve gives the source the AMQP server, before IsReady reports true.
-func (s *Source) Serve(server *amqpserver.Server) { s.server = server }
+func (s *Source) Serve(server *amqpserver.Server) {
+	s.server = server
+	s.hasServer.Store(true)
+}
 
 // Opened implements admin.Authenticator.
 func (s *Source) Opened() error {

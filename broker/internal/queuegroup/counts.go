@@ -14,6 +14,8 @@ type Counters struct {
 	// Duplicates and TooOld are publishes of producers (x-producer) that were not enqueued.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
+	// Totals cover all queues, whichever broker leads them.
+	Totals Totals
 }
 
 // countAcked counts what clients ack: not what they reject, nor what they had without acks.
@@ -37,11 +39,19 @@ func (g *Group) countDuplicates(fx *queue.Effects) {
 	}
 }
 
+// resumeCounting adds what other leaders have counted since this broker last led.
+func (g *Group) resumeCounting() {
+	for q, t := range g.traffic {
+		g.config.Counters.Totals.raise(q, t)
+	}
+}
+
 func (g *Group) trafficOf(q entry.QueueID) *gateway.QueueTraffic {
 	t := g.traffic[q]
 	if t == nil {
 		t = &gateway.QueueTraffic{}
 		if _, there := g.state.Queue(q); there {
+			g.config.Counters.Totals.raise(q, t)
 			g.traffic[q] = t
 		}
 	}

@@ -78,6 +78,7 @@ func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.releaseBodies()
 	g.startTTL()
+	g.resumeCounting()
 	if g.config.OnLead != nil {
 		g.config.OnLead(g)
 	}

@@ -6,6 +6,7 @@ const short = new Intl.NumberFormat(undefined, { notation: "compact", maximumFra
 export const count = (n: number): string => (Math.abs(n) < 1e6 ? whole.format(n) : short.format(n));
 
 export function rate(perSecond: number | undefined): string {
+  if (perSecond === undefined) return "–";
   if (!perSecond) return "0/s";
   const n = Math.abs(perSecond);
   return `${n >= 10_000 ? short.format(perSecond) : n < 10 ? perSecond.toFixed(1) : whole.format(perSecond)}/s`;

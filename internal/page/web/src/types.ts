@@ -6,7 +6,8 @@ export interface Sample {
 }
 
 export interface Details {
-  rate: number;
+  /** rate is absent while a queue changes its leader. */
+  rate?: number;
   samples?: Sample[];
 }
 
@@ -110,8 +111,8 @@ export interface Connection {
   peer_port: number;
   recv_oct: number;
   send_oct: number;
-  recv_oct_details: Details;
-  send_oct_details: Details;
+  recv_oct_details: { rate: number };
+  send_oct_details: { rate: number };
   client_properties: Table;
 }
 

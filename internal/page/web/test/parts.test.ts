@@ -31,8 +31,8 @@ test("numbers are read by people", () => {
   ]);
   assert.deepEqual([0, 999, 1536, 5 * 2 ** 30].map(size), ["0 B", "999 B", "1.5 KiB", "5.0 GiB"]);
   assert.deepEqual(
-    [rate(undefined), rate(0.25), rate(120), change(-3), change(3)],
-    ["0/s", "0.3/s", "120/s", "−3.0/s", "+3.0/s"],
+    [rate(undefined), rate(0), rate(0.25), rate(120), change(-3), change(3)],
+    ["–", "0/s", "0.3/s", "120/s", "−3.0/s", "+3.0/s"],
   );
   assert.deepEqual([0, 1, 3, 7, 11, 100, 101].map(ceiling), [1, 1, 5, 10, 20, 100, 200]);
 });

@@ -22,7 +22,7 @@ let chosen: Window = "10 minutes";
 const lengths = (d: Details | undefined): Line["points"] =>
   (d?.samples ?? []).map((s): [number, number] => [s.timestamp, s.sample]).reverse();
 
-/** rates are those between the samples of a counter. It begins anew with a new leader. */
+/** rates are those between the samples of a counter. It restarts when its queue is declared anew. */
 export function rates(d: Details | undefined): Line["points"] {
   const points = lengths(d);
   return points.slice(1).map(([time, n], i) => {

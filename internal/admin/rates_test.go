@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"testing"
+	"time"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+func TestAQueuesRateIsRightOrAbsent(t *testing.T) {
+	f := newFake()
+	f.queueList = f.queueList[:1]
+	s, q := newServer(f), &f.queueList[0]
+	q.Members = []string{"b1", "b2", "b3"}
+	for i, step := range []struct {
+		name                 string
+		published, acked     uint64
+		stale                bool
+		epoch                uint64
+		publishRate, ackRate string
+	}{
+		{"the broker has just started", 50, 50, false, 1, "", ""},
+		{"a second sample", 100, 100, false, 1, "10.0", "10.0"},
+		{"the leader does not answer", 100, 100, true, 1, "", ""},
+		{"it answers again", 200, 200, false, 1, "", ""},
+		{"it goes on", 250, 250, false, 1, "10.0", "10.0"},
+		{"a new leader", 300, 260, false, 2, "10.0", ""},
+		{"the new leader goes on", 350, 310, false, 2, "10.0", "10.0"},
+	} {
+		q.Publish, q.Ack, q.Stale, q.Epoch = step.published, step.acked, step.stale, step.epoch
+		s.rates.sample(time.Unix(1000+5*int64(i), 0))
+		for _, path := range []string{"/api/queues/%2f/q2", "/api/vhosts/%2f"} {
+			stats := gjson.Get(body(serve(s, request("GET", path))), "message_stats")
+			publish, ack := stats.Get("publish_details.rate").Raw, stats.Get("ack_details.rate").Raw
+			if !stats.Exists() || publish != step.publishRate || ack != step.ackRate {
+				t.Errorf("%s, %s: rates %q and %q, want %q and %q", step.name, path, publish, ack, step.publishRate, step.ackRate)
+			}
+		}
+		if rate := get[httpapi.Queue](t, s, "/api/queues/%2f/q2").MessageStats.Ack.Rate; rate.Known() != (step.ackRate != "") {
+			t.Errorf("%s: a client reads the rate %v, want %q", step.name, rate, step.ackRate)
+		}
+	}
+	past := body(serve(s, request("GET", "/api/queues/%2f/q2?msg_rates_age=60&msg_rates_incr=5")))
+	if got, want := gjson.Get(past, "message_stats.publish_details.samples.#.sample").Raw, "[350,300,250,200,100,50]"; got != want {
+		t.Errorf("samples %s, want %s, without the stale one", got, want)
+	}
+}
+
+func TestTheOverviewsTotalsOutlastOtherBrokers(t *testing.T) {
+	s, fakes := brokersOf()
+	check := func(when, query string, want uint64) {
+		t.Helper()
+		if got := get[httpapi.Overview](t, s, "/api/overview"+query).MessageStats.Publish.Total; got != want {
+			t.Errorf("%s: %d published, want %d", when, got, want)
+		}
+	}
+	check("with all brokers", "", 30)
+	s.peerTotals.take("b2", time.Now().Add(-time.Hour), &httpapi.Overview{})
+	check("after an overtaken answer", "", 30)
+	b2 := fakes[0].others["b2"]
+	delete(fakes[0].others, "b2")
+	check("with b2 down", "", 30)
+	fakes[0].others["b2"], fakes[1].totals.Publish = b2, 3
+	check("after b2's restart", "", 33)
+	check("for b1 alone", "?own=true", 10)
+}
