@@ -59,7 +59,14 @@ func failed(reason string, more ...any) object {
 	return answer
 }
 
+// wrongParameter is the answer of a check that can't read its parameters. It says nothing about the broker's health.
+func wrongParameter(reason string) object { return object{"error": reason} }
+
 func writeCheck(w http.ResponseWriter, answer object) {
+	if reason, wrong := answer["error"].(string); wrong {
+		badRequest(w, reason)
+		return
+	}
 	if answer == nil {
 		answer = object{}
 	}
@@ -99,7 +106,7 @@ func (s *Server) checkPort(args []string) object {
 		ports = append(ports, newListenerView("", l).Port)
 	}
 	if err != nil {
-		return failed("want a port's number")
+		return wrongParameter("want a port's number")
 	}
 	if !slices.Contains(ports, wanted) {
 		return failed("No active listener", "missing", wanted, "ports", ports)
@@ -128,9 +135,9 @@ func (s *Server) checkProtocol(args []string) object {
 
 func (s *Server) checkCertificates(args []string) object {
 	number, err := strconv.Atoi(args[0])
-	days := map[string]int{"day": 1, "week": 7, "month": 30, "year": 365}[strings.TrimSuffix(args[1], "s")]
+	days := map[string]int{"day": 1, "week": 7, "month": 30, "year": 365}[strings.TrimSuffix(strings.ToLower(args[1]), "s")]
 	if err != nil || number < 0 || days == 0 {
-		return failed("want a number and days, weeks, months or years")
+		return wrongParameter("want a number and days, weeks, months or years")
 	}
 	ends := s.config.Source.Node().CertificateEnds
 	if ends.IsZero() || ends.After(time.Now().AddDate(0, 0, number*days)) {

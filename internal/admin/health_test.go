@@ -27,6 +27,10 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"protocol-listener/stomp,amqp", 200, `"protocol":"amqp"`)
 	check(checks+"protocol-listener/amqps", 503, `"missing":"amqps","protocols":["amqp"]`)
 	check(checks+"certificate-expiration/1/months", 200, "ok")
+	check(checks+"certificate-expiration/1/Months", 200, "ok")
+	check(checks+"certificate-expiration/1/ages", 400, "bad_request")
+	check(checks+"certificate-expiration/x/days", 400, "bad_request")
+	check(checks+"port-listener/x", 400, "bad_request")
 	check(checks+"is-in-service", 200, "ok")
 	check(checks+"below-node-connection-limit", 200, `{"connections":1,"limit":0,"status":"ok"}`)
 	f.node.SocketsMax = 1
