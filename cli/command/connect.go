@@ -213,7 +213,7 @@ func whileAtWork(w io.Writer) func(format string, args ...any) {
 	if isTerminal(w) {
 		begin = "\r" + clearLine // There may be a line of progress.
 	}
-	return func(format string, args ...any) { _, _ = fmt.Fprintf(w, begin+format+"\n", args...) }
+	return func(format string, args ...any) { _, _ = fmt.Fprintln(w, begin+visible(fmt.Sprintf(format, args...))) }
 }
 
 // tellStates tells of what a user should know at once, until the client is

@@ -206,18 +206,9 @@ func table(w io.Writer, header []string, rows [][]string) error {
 
 // printJSON prints v indented.
 func printJSON(w io.Writer, v any) error {
-	var text strings.Builder
-	e := json.NewEncoder(&text)
+	e := json.NewEncoder(escaping(w))
 	e.SetIndent("", "  ")
-	if err := e.Encode(v); err != nil {
-		return err
-	}
-	if forTerminal(w) {
-		_, err := io.WriteString(w, visible(text.String()))
-		return err
-	}
-	_, err := io.WriteString(w, text.String())
-	return err
+	return e.Encode(v)
 }
 
 // thousands prints n as 1,234,567.

@@ -79,6 +79,10 @@ func (p *prefixed) flush() {
 func (p *prefixed) line() {
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()
-	_, _ = fmt.Fprintf(p.to.out, "%s%s\n", p.prefix, p.held)
+	text := string(p.held)
+	if forTerminal(p.to.out) {
+		text = visible(text)
+	}
+	_, _ = fmt.Fprintf(p.to.out, "%s%s\n", p.prefix, text)
 	p.held = p.held[:0]
 }

@@ -138,7 +138,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 		if n := len(empty) - shown; n > 0 {
 			more = fmt.Sprintf(" and %d more", n)
 		}
-		p.line("%s has no copy of these queues, which will be empty: %s%s", s.Broker, strings.Join(empty[:min(len(empty), shown)], ", "), more)
+		p.line("%s has no copy of these queues, which will be empty: %s%s", s.Broker, visibleCell(strings.Join(empty[:min(len(empty), shown)], ", ")), more)
 	}
 	for _, o := range others {
 		if lacks, _ := s.Lacks(o); len(lacks) > 0 {

@@ -258,7 +258,7 @@ func newLogger(c *cli.Context) (*slog.Logger, error) {
 	}
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact.Attr}
 	if word(c, "log-format") == "json" {
-		return slog.New(adjustable{slog.NewJSONHandler(c.App.ErrWriter, options), level}), nil
+		return slog.New(adjustable{slog.NewJSONHandler(escaping(c.App.ErrWriter), options), level}), nil
 	}
 	return slog.New(adjustable{slog.NewTextHandler(c.App.ErrWriter, options), level}), nil
 }

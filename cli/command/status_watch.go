@@ -43,7 +43,7 @@ func watchStatus(c *cli.Context) error {
 		case err != nil && first && f.Len() == 0:
 			return err
 		case err != nil:
-			f.WriteString(classify(err).Error() + "\nasking again every second\n")
+			f.WriteString(visible(classify(err).Error()) + "\nasking again every second\n")
 		}
 		f.WriteByte('\n') // An empty line parts the pictures.
 		if _, err := c.App.Writer.Write(f.Bytes()); err != nil {

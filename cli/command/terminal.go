@@ -52,3 +52,21 @@ func visible(text string) string {
 func visibleCell(text string) string {
 	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(visible(text))
 }
+
+// escaping returns a writer that applies visible if w is a terminal, and w itself otherwise. Each write must hold
+// whole characters.
+func escaping(w io.Writer) io.Writer {
+	if forTerminal(w) {
+		return escaper{w}
+	}
+	return w
+}
+
+type escaper struct{ terminal io.Writer }
+
+func (e escaper) Write(text []byte) (int, error) {
+	if _, err := io.WriteString(e.terminal, visible(string(text))); err != nil {
+		return 0, err
+	}
+	return len(text), nil
+}

@@ -52,7 +52,7 @@ func declareCommand() *cli.Command {
 
 // say tells a person what was done.
 func say(c *cli.Context, format string, args ...any) {
-	_, _ = fmt.Fprintf(c.App.ErrWriter, asTyped(format)+"\n", args...)
+	_, _ = fmt.Fprintf(escaping(c.App.ErrWriter), asTyped(format)+"\n", args...)
 }
 
 func declareQueue(c *cli.Context) error {
@@ -82,7 +82,7 @@ func declareQueue(c *cli.Context) error {
 			return err
 		}
 		if args[0] == "" && !c.Bool("json") { // The broker made a name up: that is the result.
-			_, err := fmt.Fprintln(c.App.Writer, q.Name)
+			_, err := fmt.Fprintln(escaping(c.App.Writer), q.Name)
 			return err
 		}
 		tellBlanksAround(c, args[0])
