@@ -63,7 +63,8 @@ type ctl struct {
 	broker         string // its name
 	api            *api
 	in             io.Reader
-	out, err       io.Writer
+	out, err       io.Writer // escape what a terminal would obey
+	styled         io.Writer // out without escaping, for bold titles
 	options        map[string]string
 	quiet, headers bool
 }
@@ -110,6 +111,7 @@ func ctlOptions(args []string) (options map[string]string, rest []string, err er
 
 // rabbitmqctl runs one command of RabbitMQ's tools.
 func rabbitmqctl(ctx context.Context, name string, args []string, in io.Reader, out, errOut io.Writer) int {
+	errOut = escaping(errOut)
 	options, rest, err := ctlOptions(args)
 	if err != nil {
 		return ctlRefuse(errOut, name, nil, args, err)
@@ -143,7 +145,7 @@ func rabbitmqctl(ctx context.Context, name string, args []string, in io.Reader, 
 		return ctlRefuse(errOut, name, command, args, err)
 	}
 	x := &ctl{
-		name: name, in: in, out: out, err: errOut, options: options,
+		name: name, in: in, out: escaping(out), styled: out, err: errOut, options: options,
 		quiet: options["quiet"]+options["silent"] != "" || options["formatter"] == "json" || options["formatter"] == "csv", headers: options["silent"]+options["no-table-headers"] == "",
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -189,9 +191,6 @@ func (x *ctl) finish(ctx context.Context, c *ctlCommand, args []string, timeout 
 		told = &ctlError{code: ctlFailed, text: err.Error()}
 	}
 	text := told.text
-	if forTerminal(x.err) {
-		text = visible(text)
-	}
 	if !told.bare {
 		text = "Error:\n" + text
 	}
@@ -211,24 +210,15 @@ func ctlRefuse(w io.Writer, name string, c *ctlCommand, args []string, err error
 func ctlHelp(w io.Writer, name string) {
 	fmt.Fprintf(w, "\nUsage\n\n%s [--node <node>] [--timeout <timeout>] [--longnames] [--quiet] <command> [<command options>]\n\nAvailable commands:\n\n", name)
 	for _, c := range ctlCommands {
-		fmt.Fprintf(w, "   %-25s %s\n", c.name, c.help)
+		fmt.Fprintf(w, "   %-28s %s\n", c.name, c.help)
 	}
 }
 
 // connect finds the broker: that of MIRRORMQ_API, or the one that has this machine's data directory. It waits for one
 // that starts if it is to.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
-	if address := os.Getenv("MIRRORMQ_API"); address != "" {
-		address, _, _ = strings.Cut(address, ",")
-		a, err := newAPI(address)
-		if err != nil {
-			return err
-		}
-		x.api = a
-		var o httpapi.Overview
-		_ = a.get(ctx, "overview?own=true", &o) // It may be starting, which the command sees.
-		x.broker = cmp.Or(o.Node, a.base.Host)
-		return x.checkNode()
+	if list := os.Getenv("MIRRORMQ_API"); list != "" {
+		return x.connectToAny(ctx, strings.Split(list, ","))
 	}
 	poll := time.NewTicker(leaderPoll)
 	defer poll.Stop()
@@ -253,6 +243,35 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 			return err
 		}
 	}
+}
+
+// ctlAnswerTime is how long one of several brokers may take to answer before the next one is asked.
+const ctlAnswerTime = 5 * time.Second
+
+// connectToAny chooses the first broker that answers and fits --node, or else the last one: the command then reports
+// what is wrong with it. The command itself is never repeated, because it may have taken effect.
+func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
+	for i, address := range addresses {
+		a, err := newAPI(strings.TrimSpace(address))
+		if err != nil {
+			return err
+		}
+		deadline, _ := ctx.Deadline() // Every command has one.
+		wait := time.Until(deadline)
+		if left := len(addresses) - i; left > 1 {
+			wait = min(ctlAnswerTime, wait/time.Duration(left))
+		}
+		asking, cancel := context.WithTimeout(ctx, wait)
+		var o httpapi.Overview
+		err = a.get(asking, "overview?own=true", &o)
+		cancel()
+		a.client.CloseIdleConnections()
+		x.api, x.broker = a, cmp.Or(o.Node, a.base.Host)
+		if (err == nil || classify(err).code == exitRefused) && x.checkNode() == nil {
+			break
+		}
+	}
+	return x.checkNode()
 }
 
 // checkNode refuses a --node that is another one. RabbitMQ's are called rabbit@HOST unless told otherwise.

@@ -67,6 +67,10 @@ func init() { // ctlHelp lists them.
 		{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists who may do what in a vhost", 0, 0, 0, false, ctlListPermissions},
 		{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "says what a user may do in a vhost", 4, 4, 0, false, ctlSetPermissions},
 		{"clear_permissions", "[--vhost <vhost>] <username>", "takes all permissions in a vhost from a user", 1, 1, 0, false, ctlClearPermissions},
+		{"list_topic_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the topic permissions in a vhost", 0, 0, 0, false, ctlListTopicPermissions},
+		{"list_user_topic_permissions", "[--no-table-headers] <username>", "lists the topic permissions of a user", 1, 1, 0, false, ctlListUserTopicPermissions},
+		{"set_topic_permissions", "[--vhost <vhost>] <username> <exchange> <write> <read>", "limits a user's routing keys at a topic exchange", 4, 4, 0, false, ctlSetTopicPermissions},
+		{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes these limits, at one exchange or at all", 1, 2, 0, false, ctlClearTopicPermissions},
 		{"list_policies", "[--vhost <vhost>] [--no-table-headers]", "lists the policies of a vhost", 0, 0, 0, false, ctlListPolicies},
 		{"set_policy", "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>", "makes or changes a policy", 3, 3, 0, false, ctlSetPolicy},
 		{"clear_policy", "[--vhost <vhost>] <name>", "deletes a policy", 1, 1, 0, false, ctlClearPolicy},
@@ -191,18 +195,6 @@ func ctlDeleteUser(ctx context.Context, x *ctl, args []string) error {
 	return noUser(args[0], x.remove(ctx, userPath(args[0])))
 }
 
-func ctlSetPermissions(ctx context.Context, x *ctl, args []string) error {
-	x.say("Setting permissions for user %q in vhost %q ...", args[0], x.vhost())
-	p := httpapi.Permission{User: args[0], Vhost: x.vhost(), Configure: args[1], Write: args[2], Read: args[3]}
-	if there, err := x.api.has(ctx, vhostPath(x.vhost())); err != nil || !there {
-		return cmp.Or(err, ctlFail(ctlUnavailable, "Virtual host %s does not exist", x.vhost()))
-	}
-	if there, err := x.api.has(ctx, userPath(args[0])); err != nil || !there {
-		return cmp.Or(err, ctlFail(ctlNoUser, "User %s does not exist", args[0]))
-	}
-	return ctlInvalid(x.put(ctx, permissionPath(x.vhost(), args[0]), p))
-}
-
 // ctlInvalid is the error of what the broker finds wrong.
 func ctlInvalid(err error) error {
 	var f *failure
@@ -210,17 +202,6 @@ func ctlInvalid(err error) error {
 		return ctlFail(ctlUnavailable, "%v", f.err)
 	}
 	return err
-}
-
-func ctlClearPermissions(ctx context.Context, x *ctl, args []string) error {
-	x.say("Clearing permissions for user %q in vhost %q ...", args[0], x.vhost())
-	if there, err := x.api.has(ctx, userPath(args[0])); err != nil || !there {
-		return cmp.Or(err, ctlFail(ctlNoUser, "User %s does not exist", args[0]))
-	}
-	if err := x.remove(ctx, permissionPath(x.vhost(), args[0])); !isMissing(err) {
-		return err
-	}
-	return nil
 }
 
 func policyPath(vhost, name string) string {

@@ -218,6 +218,16 @@ func ctlListPermissions(ctx context.Context, x *ctl, _ []string) error {
 	return x.listOfVhost(ctx, vhostPath(x.vhost())+"/permissions", ctlColumns("user configure write read"))
 }
 
+func ctlListTopicPermissions(ctx context.Context, x *ctl, _ []string) error {
+	x.say("Listing topic permissions for vhost %q ...", x.vhost())
+	return x.listOfVhost(ctx, vhostPath(x.vhost())+"/topic-permissions", ctlColumns("user exchange write read"))
+}
+
+func ctlListUserTopicPermissions(ctx context.Context, x *ctl, args []string) error {
+	x.say("Listing topic permissions for user %q ...", args[0])
+	return noUser(args[0], x.list(ctx, userPath(args[0])+"/topic-permissions", ctlColumns("vhost exchange write read")))
+}
+
 func ctlListPolicies(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Listing policies for vhost %q ...", x.vhost())
 	var raw json.RawMessage

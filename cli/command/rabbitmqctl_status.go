@@ -56,7 +56,7 @@ func (x *ctl) probe(ctx context.Context, path string) error {
 func ctlRunning(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Checking if RabbitMQ is running on node %s ...", x.broker)
 	if err := x.ready(ctx); err != nil {
-		return ctlFail(ctlFailed, "RabbitMQ on node %s is not running or has not fully booted yet: %v", x.broker, err)
+		return ctlFail(ctlUnavailable, "RabbitMQ on node %s is not running or has not fully booted yet: %v", x.broker, err)
 	}
 	fmt.Fprintf(x.out, "RabbitMQ on node %s is fully booted and running\n", x.broker)
 	return nil
@@ -134,7 +134,7 @@ func ctlLocalAlarms(ctx context.Context, x *ctl, _ []string) error {
 		return err
 	}
 	if alarms := alarmsOf(nodes[:1]); len(alarms) > 0 {
-		return ctlFail(ctlFailed, "Node %s reported local alarms:\n\n%s", x.broker, strings.Join(alarmTexts(alarms), "\n"))
+		return ctlFail(ctlUnavailable, "Node %s reported local alarms:\n\n%s", x.broker, strings.Join(alarmTexts(alarms), "\n"))
 	}
 	x.say("Node %s reported no local alarms", x.broker)
 	return nil
@@ -147,7 +147,7 @@ func ctlAlarms(ctx context.Context, x *ctl, _ []string) error {
 		return err
 	}
 	if alarms := alarmsOf(nodes); len(alarms) > 0 {
-		return ctlFail(ctlFailed, "Alarms in the cluster:\n\n%s", strings.Join(alarmTexts(alarms), "\n"))
+		return ctlFail(ctlUnavailable, "Alarms in the cluster:\n\n%s", strings.Join(alarmTexts(alarms), "\n"))
 	}
 	x.say("Node %s reported no alarms, local or clusterwide", x.broker)
 	return nil
@@ -217,7 +217,7 @@ type section struct {
 }
 
 func (x *ctl) writeSections(sections []section) {
-	s := styleOf(x.out)
+	s := styleOf(x.styled)
 	for i, part := range sections {
 		if i > 0 {
 			fmt.Fprintln(x.out)
@@ -225,7 +225,8 @@ func (x *ctl) writeSections(sections []section) {
 		if len(part.lines) == 0 {
 			part.lines = []string{"(none)"}
 		}
-		fmt.Fprintf(x.out, "%s\n\n%s\n", s.bold(part.title), strings.Join(part.lines, "\n"))
+		fmt.Fprintln(x.styled, s.bold(part.title))
+		fmt.Fprintf(x.out, "\n%s\n", strings.Join(part.lines, "\n"))
 	}
 }
 

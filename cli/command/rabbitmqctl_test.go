@@ -1,6 +1,9 @@
 package command
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -46,6 +49,16 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"authenticate_user -q app other", 0, "Success\n", ""}, // The tags have left it.
 		{"authenticate_user -q app secret", 65, "", "Error:\nfailed to authenticate user \"app\"\n"},
 		{"list_user_permissions -q app", 0, "vhost\tconfigure\twrite\tread\nshop\t.*\t^$\t^a\n", ""},
+		{"list_user_topic_permissions app --formatter json", 0, "[\n]\n", ""},
+		{"set_topic_permissions -p shop app a/b ^w ^r", 0, "Setting topic permissions on \"a/b\" for user \"app\" in vhost \"shop\" ...\n", ""},
+		{"set_topic_permissions -q -p shop app logs .* ^$", 0, "", ""},
+		{"set_topic_permissions -q nobody logs .* .*", 67, "", "Error:\nUser nobody does not exist\n"},
+		{"list_user_topic_permissions -q app", 0, "vhost\texchange\twrite\tread\nshop\ta/b\t^w\t^r\nshop\tlogs\t.*\t^$\n", ""},
+		{"clear_topic_permissions -q -p shop app a/b", 0, "", ""},
+		{"list_topic_permissions -q -p shop", 0, "user\texchange\twrite\tread\napp\tlogs\t.*\t^$\n", ""},
+		{"clear_topic_permissions -p shop app", 0, "Clearing topic permissions for user \"app\" in vhost \"shop\" ...\n", ""},
+		{"clear_topic_permissions -q -p shop app", 0, "", ""},
+		{"list_topic_permissions -q -p shop", 0, "", ""},
 		{"clear_password -q app", 0, "", ""},
 		{"authenticate_user -q app other", 65, "", "Error:\nfailed to authenticate user \"app\"\n"},
 		{"set_permissions --vhost= app .* .* .*", 64, "", "Error (argument validation): --vhost is empty\n…"},
@@ -93,6 +106,47 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 	}
 	s.end(t)
 	command(t, "", "rabbitmqctl", "-q", "ping").want(t, ctlUnavailable)
+}
+
+func TestFailedChecksEndWith69(t *testing.T) {
+	t.Setenv("MIRRORMQ_API", fakeAPI(t, map[string]string{"/api/nodes": `[{"name":"b1","mem_alarm":true}]`}))
+	for check, text := range map[string]string{"check_running": "not running", "check_alarms": "Memory alarm", "check_local_alarms": "Memory alarm"} {
+		command(t, "", "rabbitmq-diagnostics", check).want(t, 69, text)
+	}
+}
+
+func TestRabbitmqctlAsksTheNextURL(t *testing.T) {
+	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer broken.Close()
+	named := func(name string) string {
+		return fakeAPI(t, map[string]string{"/api/overview": `{"node":"` + name + `"}`, "/api/vhosts": `[{"name":"at ` + name + `"}]`})
+	}
+	t.Setenv("MIRRORMQ_API", broken.URL+", "+named("b2")+","+named("b3"))
+	command(t, "", "rabbitmqctl", "-s", "list_vhosts").want(t, exitOK).wantOut(t, "at b2\n")
+	command(t, "", "rabbitmqctl", "-s", "-n", "b3", "-t", "infinity", "list_vhosts").want(t, exitOK).wantOut(t, "at b3\n")
+	t.Setenv("MIRRORMQ_API", broken.URL+","+broken.URL)
+	command(t, "", "rabbitmqctl", "list_vhosts").want(t, ctlUnavailable, "cannot reach")
+}
+
+func TestNamesAreEscapedOnTerminalsOnly(t *testing.T) {
+	name, _ := json.Marshal("\x1b[2J\u009b\u202e")
+	list := `[{"name":` + string(name) + `}]`
+	t.Setenv("MIRRORMQ_API", fakeAPI(t, map[string]string{
+		"/api/vhosts": list, "/api/definitions": `{"vhosts":` + list + `}`, "/api/nodes": `[{"name":"b1"}]`, "/api/overview": `{"cluster_name":` + string(name) + `}`,
+	}))
+	for _, line := range []string{
+		"rabbitmqctl list_vhosts --formatter csv", "rabbitmqctl list_vhosts --formatter json", "rabbitmqctl export_definitions -",
+		"rabbitmqctl cluster_status", "rabbitmqctl cluster_status --formatter json", "vhost list --json", "definitions export",
+	} {
+		terminal := &frame{}
+		run(t.Context(), strings.Fields("mirrormq "+line), nil, terminal, terminal)
+		if want := `\u001b[2J\u009b\u202e`; !strings.Contains(terminal.String(), want) {
+			t.Errorf("%s on a terminal: %q, want %s", line, terminal.String(), want)
+		}
+		if piped := command(t, "", strings.Fields(line)...).stdout; !strings.Contains(piped, "\u009b\u202e") {
+			t.Errorf("%s into a pipe: %q, want the name unchanged", line, piped)
+		}
+	}
 }
 
 func begins(text, want string) bool {
