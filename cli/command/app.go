@@ -39,12 +39,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if f.code == exitUsage {
 		said = asTyped(said)
 	}
-	if forTerminal(stderr) {
-		said = visible(said) // Brokers' answers are in it.
-	}
+	stderr = escaping(stderr) // Errors and hints quote brokers' answers.
 	_, _ = fmt.Fprintf(stderr, "mirrormq: %s\n", said)
 	if flag := spacedBool(app, args); f.code == exitUsage && flag != "" {
 		f.hint = "write " + flag
+	}
+	if hint, noted := app.Metadata[notFoundHint].(string); noted && f.code == exitNotFound {
+		f.hint = hint
 	}
 	if f.hint != "" {
 		_, _ = fmt.Fprintf(stderr, "hint: %s\n", asTyped(f.hint))
@@ -246,6 +247,9 @@ func takesValue(command *cli.Command, arg string) bool {
 // positional returns the command's arguments if there are as many as names.
 func positional(c *cli.Context, names ...string) ([]string, error) {
 	args := c.Args().Slice()
+	if err := checkNamedArguments(c, len(names)); err != nil {
+		return nil, err
+	}
 	if len(args) < len(names) {
 		return nil, fail(exitUsage, "write "+c.Command.HelpName+" "+c.Command.ArgsUsage+"; see mirrormq "+strings.TrimPrefix(c.Command.HelpName, "mirrormq ")+" --help",
 			"%s needs %s", c.Command.HelpName, strings.Join(names[len(args):], " and "))

@@ -76,6 +76,35 @@ func noCommand(c *cli.Context, given string, list []*cli.Command) error {
 	return usage("no command %q", given)
 }
 
+// notFoundHint is the key in the app's Metadata of the hint to show if the command does not find what it names.
+const notFoundHint = "hint if not found"
+
+// checkNamedArguments recognizes rabbitmqadmin's name=x among the arguments of a command that takes so many. name=x is a
+// valid name, so only commands that would create it refuse it, unless it follows "--". Others give a hint if it is missing.
+func checkNamedArguments(c *cli.Context, takes int) error {
+	args := c.Args().Slice()
+	var named, values []string
+	for _, key := range []string{"name=", "queue=", "source=", "destination="} {
+		if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, key) }); i >= 0 {
+			named, values = append(named, args[i]), append(values, shellWord(args[i][len(key):]))
+		}
+	}
+	given, _ := c.App.Metadata[givenArgs].([]string)
+	if len(named) == 0 || len(named) != takes || slices.Contains(given, "--") {
+		return nil
+	}
+	question := "did you mean " + c.Command.HelpName + " " + strings.Join(values, " ") + "?"
+	creates := c.Command.Name == "add" || strings.Contains(c.Command.HelpName, " declare") && !c.Bool("passive")
+	switch {
+	case len(args) > takes:
+		return usage("unexpected argument %q; %s", named[0], question)
+	case creates:
+		return fail(exitUsage, "if that is the whole name, write -- before it", "unexpected argument %q; %s", named[0], question)
+	}
+	c.App.Metadata[notFoundHint] = question
+	return nil
+}
+
 // noFlag is the error of a flag that a command doesn't have.
 func noFlag(c *cli.Context, name string) error {
 	given := dashed(name)

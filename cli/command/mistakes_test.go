@@ -96,3 +96,26 @@ func TestReadingABodyEndsWithTheCommand(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 }
+
+func TestRabbitmqadminsArgumentsGetAHint(t *testing.T) {
+	s := serveAt(t, t.TempDir())
+	defer s.end(t)
+	t.Setenv("MIRRORMQ_URL", s.amqp)
+	t.Setenv("MIRRORMQ_API", fakeAPI(t, nil))
+	for _, c := range []struct {
+		line string
+		code int
+		text string
+	}{
+		{"declare queue name=x", exitUsage, "did you mean mirrormq declare queue x?"},
+		{"exchange declare type=topic name=x", exitUsage, "did you mean mirrormq exchange declare x?"},
+		{"vhost add name=x", exitUsage, "did you mean mirrormq vhost add x?"},
+		{"purge queue name=x", exitUsage, "did you mean mirrormq purge x?"},
+		{"delete queue name=x", exitNotFound, "did you mean mirrormq delete queue x?"},
+		{"bind destination=x source=e", exitNotFound, "did you mean mirrormq bind e x?"},
+		{"declare queue -- name=x", exitOK, `"name=x"`},
+		{"delete queue name=x", exitOK, `"name=x"`},
+	} {
+		command(t, "", strings.Fields(c.line)...).want(t, c.code, c.text)
+	}
+}
