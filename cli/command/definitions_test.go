@@ -49,3 +49,11 @@ func TestARabbitmqConfIsTranslated(t *testing.T) {
 	}
 	command(t, "[{rabbit, []}].", "translate", "-").want(t, exitUsage, "Erlang terms")
 }
+
+func TestAWeakerTranslationMustBeConfirmed(t *testing.T) {
+	const conf, warning = "loopback_users.admin = true\n", "line 1, loopback_users.admin: LESS SECURE"
+	command(t, conf, "translate", "-").want(t, exitUsage, warning, "--allow-weaker").wantOut(t, "")
+	if yaml := command(t, conf, "translate", "-", "--allow-weaker").want(t, exitOK, warning).stdout; !strings.Contains(yaml, warning) {
+		t.Errorf("got %s, want a comment with %q", yaml, warning)
+	}
+}

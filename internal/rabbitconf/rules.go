@@ -1,5 +1,11 @@
 package rabbitconf
 
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
 // rule says what a key means here, or all that begin with it where it ends in ".*".
 type rule struct {
 	key  string
@@ -7,6 +13,32 @@ type rule struct {
 	into func(value string) (as string, problem string) // nil for the value as it is
 	why  string                                         // why there is none, or what is to be known of the flag
 	do   func(*translator, Setting)                     // in place of the others
+	// risky reports whether leaving the setting out weakens security; nil if it never does.
+	risky func(*translator, Setting) bool
+}
+
+// unless marks a setting as risky unless it has one of the harmless values.
+func unless(harmless ...string) func(*translator, Setting) bool {
+	return func(_ *translator, s Setting) bool { return !slices.Contains(harmless, s.Value) }
+}
+
+func forbidsPasswords(t *translator, _ Setting) bool {
+	return !t.lists("auth_mechanisms.", "PLAIN", "AMQPLAIN")
+}
+
+// bypassesOwnUsers reports whether no backend lets RabbitMQ's own users both log in and use their permissions.
+func bypassesOwnUsers(t *translator, _ Setting) bool {
+	for key, value := range t.values {
+		if strings.HasPrefix(key, "auth_backends.") && strings.Count(key, ".") == 1 && strings.TrimPrefix(value, "rabbit_auth_backend_") == "internal" {
+			return false
+		}
+	}
+	return true
+}
+
+func shortensSessions(_ *translator, s Setting) bool {
+	minutes, _ := strconv.Atoi(s.Value)
+	return minutes < 8*60
 }
 
 // Why there is no counterpart to several settings.
@@ -16,7 +48,6 @@ const (
 	noPlugin = "there are no plugins"
 	perVhost = "it is a setting of a vhost, which the HTTP API and definitions change"
 	onStderr = "the log goes to standard error: who starts the broker keeps it"
-	goTLS    = "TLS 1.2 and 1.3 with the safe ciphers of Go are spoken"
 )
 
 // rules are in order: the first that fits counts.
@@ -27,44 +58,32 @@ var rules = []rule{
 	{key: "listeners.ssl.*", do: listener("amqps")},
 	{key: "management.tcp.port", do: part("http", "15672")},
 	{key: "management.tcp.ip", do: part("http", "15672")},
-	{key: "management.listener.ssl", why: "", do: func(*translator, Setting) {}}, // See Translate.
-	{key: "management.listener.port", do: part("http", "15672")},
-	{key: "management.listener.ip", do: part("http", "15672")},
-	{key: "management.listener.ssl_opts.certfile", flag: "tls-cert"},
-	{key: "management.listener.ssl_opts.keyfile", flag: "tls-key"},
-	{key: "management.listener.ssl_opts.*", why: goTLS},
+	{key: "management.listener.ssl", do: func(*translator, Setting) {}}, // See olderListener.
+	{key: "management.listener.port", do: olderListener},
+	{key: "management.listener.ip", do: olderListener},
+	{key: "management.listener.ssl_opts.*", do: deferTLS},
 	{key: "management.ssl.port", do: part("https", "15671")},
 	{key: "management.ssl.ip", do: part("https", "15671")},
-	{key: "ssl_options.certfile", flag: "tls-cert"},
-	{key: "ssl_options.keyfile", flag: "tls-key"},
-	{key: "management.ssl.certfile", flag: "tls-cert"},
-	{key: "management.ssl.keyfile", flag: "tls-key"},
-	{key: "ssl_options.fail_if_no_peer_cert", do: func(t *translator, s Setting) {
-		if s.Value == "true" {
-			t.leave(s, "name the authority of the clients' certificates with tls-client-ca")
-		} else {
-			t.leave(s, "so it is without tls-client-ca")
-		}
-	}},
-	{key: "ssl_options.cacertfile", why: "the file of tls-cert has the whole chain; with tls-client-ca, clients have to show a certificate of that authority"},
-	{key: "ssl_options.verify", why: "clients are asked for a certificate where tls-client-ca is set"},
-	{key: "ssl_options.password", why: "the key has to be readable as it is"},
-	{key: "ssl_options.*", why: goTLS},
-	{key: "management.ssl.*", why: goTLS},
+	{key: "management.ssl.*", do: deferTLS},
+	{key: "ssl_options.*", do: deferTLS},
+	{key: "include", why: "no file matches, so its settings are missing", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
 	{key: "default_user", do: func(t *translator, s Setting) { t.user = s }},
 	{key: "default_pass", do: func(t *translator, s Setting) { t.password = s }},
 	{key: "default_vhost", why: "/ is there from the beginning; definitions make others"},
+	{key: "default_user_tags.administrator", why: "the first user is an administrator", risky: unless("true")},
 	{key: "default_user_tags.*", why: "the first user is an administrator"},
-	{key: "default_permissions.*", why: "the first user may do everything"},
+	{key: "default_permissions.*", why: "the first user may do everything", risky: unless(".*")},
 	{key: "default_users.*", why: "definitions make users"},
 	{key: "default_limits.*", why: perVhost},
 	{key: "default_policies.*", why: "an operator's policy does it, once the vhost is there"},
 	{key: "default_queue_type", why: perVhost},
 	{key: "loopback_users", why: "guest is let in from loopback only: make another user"},
-	{key: "loopback_users.*", why: "guest is let in from loopback only: make another user"},
+	{key: "loopback_users.guest", why: "guest is let in from loopback only: make another user"},
+	{key: "loopback_users.*", why: "every user but guest can log in from other machines", risky: unless("false")},
 	{key: "load_definitions", flag: "load-definitions"},
 	{key: "management.load_definitions", flag: "load-definitions"},
 	{key: "definitions.local.path", flag: "load-definitions", why: "a file, not a directory"},
+	{key: "definitions.https.url", why: "the broker starts with guest, not with these users: save the file and name it in load-definitions", risky: unless()},
 	{key: "definitions.*", why: "load-definitions names a file"},
 	{key: "heartbeat", flag: "heartbeat", into: seconds},
 	{key: "frame_max", flag: "frame-max", into: limit},
@@ -100,26 +119,34 @@ var rules = []rule{
 	{key: "collect_statistics_interval", why: "what is shown is of the moment"},
 	{key: "management_agent.*", why: always},
 	{key: "management.rates_mode", why: always},
+	{key: "management.disable_basic_auth", why: "the HTTP API accepts passwords", risky: unless("false")},
+	{key: "management.oauth_enabled", why: "the page accepts passwords, and has no OAuth", risky: unless("false")},
+	{key: "management.login_session_timeout", why: "a session lasts 8 hours", risky: shortensSessions},
+	{key: "management.restrictions.*", why: "administrators can make these changes over HTTP", risky: unless("false")},
+	{key: "management.hsts.policy", why: "the broker does not send this header", risky: unless()},
 	{key: "management.*", why: "there is no such setting of the HTTP API"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
 	{key: "prometheus.return_per_object_metrics", why: "/metrics/per-object has those"},
+	{key: "prometheus.tcp.listener", do: listener("prometheus")},
+	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
+	{key: "prometheus.ssl.port", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
-	{key: "auth_backends.*", why: "users are those of the cluster"},
-	{key: "auth_mechanisms.*", why: "PLAIN and AMQPLAIN are there, always, and no others"},
+	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions decide", risky: bypassesOwnUsers},
+	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},
 	{key: "auth_ldap.*", why: "users are those of the cluster"},
 	{key: "auth_http.*", why: "users are those of the cluster"},
 	{key: "auth_oauth2.*", why: "users are those of the cluster"},
 	{key: "ssl_cert_login_from", why: "a certificate lets a client connect, and says nothing of its user"},
-	{key: "credential_validator.*", why: "any password that is not empty will do"},
-	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; hashes of SHA-512 and MD5 are taken over"},
+	{key: "credential_validator.*", why: "any password that is not empty will do", risky: unless("rabbit_credential_validator_accept_everything")},
+	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; hashes of SHA-512 and MD5 are taken over", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},
 	{key: "tcp_listen_options.*", why: tuned},
 	{key: "num_acceptors.*", why: tuned},
 	{key: "raft.*", why: tuned},
 	{key: "quorum_queue.*", why: tuned},
 	{key: "msg_store_file_size_limit", why: tuned},
 	{key: "queue_index_embed_msgs_below", why: tuned},
-	{key: "proxy_protocol", why: "clients' addresses are those of their sockets"},
+	{key: "proxy_protocol", why: "clients have the proxy's address, so guest gets in through a proxy on the same machine", risky: unless("false")},
 	{key: "mqtt.*", why: noPlugin}, {key: "stomp.*", why: noPlugin}, {key: "stream.*", why: noPlugin},
 	{key: "web_mqtt.*", why: noPlugin}, {key: "web_stomp.*", why: noPlugin}, {key: "shovel.*", why: noPlugin}, {key: "federation.*", why: noPlugin},
 }

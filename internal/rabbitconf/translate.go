@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,38 +27,59 @@ type Flag struct {
 // Left is a setting without a counterpart.
 type Left struct {
 	Setting
-	Why string
+	Why  string
+	Loss Loss
 }
+
+// Loss says how much it matters that a setting is left out.
+type Loss int
+
+const (
+	Harmless Loss = iota
+	Notable       // the operator should be told
+	Risky         // it weakens security
+)
 
 // Translate says what settings mean.
 func Translate(settings []Setting) Translation {
-	t := &translator{}
+	t := &translator{values: make(map[string]string)}
+	settings = slices.Clone(settings)
+	for i := range settings {
+		s := &settings[i]
+		// Double quotes belong to a name or a password. Around any other value they are a mistake with a plain meaning.
+		if s.Key != "default_user" && s.Key != "default_pass" {
+			s.Value = strings.Trim(s.Value, `"`)
+		}
+		t.values[s.Key] = s.Value
+	}
 	for _, s := range settings {
 		t.add(s)
 	}
-	if slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == "management.listener.ssl" && s.Value == "true" }) {
-		for i := range t.Flags {
-			if strings.HasPrefix(t.Flags[i].From.Key, "management.listener.") && t.Flags[i].Name == "http" {
-				t.Flags[i].Name = "https"
-			}
-		}
-	}
+	t.addTLS()
 	t.addUser()
+	if i := slices.IndexFunc(settings, func(s Setting) bool { return strings.HasPrefix(s.Key, "listeners.tcp.") }); i >= 0 && !t.has("amqp") {
+		t.set("amqp", "-", settings[i], "RabbitMQ had no TCP port")
+	}
 	if !t.has("amqp") {
 		t.set("amqp", "0.0.0.0:5672", Setting{Key: "listeners.tcp.default", Value: "5672"}, "RabbitMQ's default: for other machines, too")
 	}
 	if !t.has("http") && !t.has("https") {
 		t.set("http", "0.0.0.0:15672", Setting{Key: "management.tcp.port", Value: "15672"}, "the default of RabbitMQ's management plugin: for other machines, too")
 	}
+	if !t.has("http") {
+		t.set("http", "127.0.0.1:15672", Setting{}, "for rabbitmqctl on this machine; - for none")
+	}
 	t.addCluster()
-	slices.SortStableFunc(t.Flags, func(a, b Flag) int { return cmp.Compare(a.From.Line, b.From.Line) })
-	slices.SortStableFunc(t.Left, func(a, b Left) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(t.Flags, func(a, b Flag) int { return comparePlaces(a.From, b.From) })
+	slices.SortStableFunc(t.Left, func(a, b Left) int { return comparePlaces(a.Setting, b.Setting) })
 	return t.Translation
 }
 
 type translator struct {
 	Translation
-	nodes []Setting // of the cluster
+	values map[string]string // of all settings, by key
+	tls    []Setting         // see deferTLS
+	nodes  []Setting         // of the cluster
 	// The first user, "" if there is none of his own.
 	user, password Setting
 }
@@ -74,7 +96,30 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 	t.Flags = append(t.Flags, Flag{flag, value, from, note})
 }
 
-func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why}) }
+func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Harmless}) }
+
+// leaveRisky is leave for a setting whose loss weakens security if risky is set.
+func (t *translator) leaveRisky(s Setting, risky bool, why string) {
+	if risky {
+		t.Left = append(t.Left, Left{s, why, Risky})
+	} else {
+		t.leave(s, why)
+	}
+}
+
+// lists reports whether a key with the prefix has one of the values.
+func (t *translator) lists(prefix string, values ...string) bool {
+	for key, value := range t.values {
+		if strings.HasPrefix(key, prefix) && slices.Contains(values, value) {
+			return true
+		}
+	}
+	return false
+}
+
+func comparePlaces(a, b Setting) int {
+	return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line))
+}
 
 // add finds the first rule for a setting.
 func (t *translator) add(s Setting) {
@@ -86,14 +131,14 @@ func (t *translator) add(s Setting) {
 		case r.do != nil:
 			r.do(t, s)
 		case r.flag == "":
-			t.leave(s, r.why)
+			t.leaveRisky(s, r.risky != nil && r.risky(t, s), r.why)
 		default:
 			value, problem := s.Value, ""
 			if r.into != nil {
 				value, problem = r.into(s.Value)
 			}
 			if problem != "" {
-				t.leave(s, problem)
+				t.Left = append(t.Left, Left{s, problem, Notable})
 			} else {
 				t.set(r.flag, value, s, r.why)
 			}
@@ -108,6 +153,7 @@ func listener(flag string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		switch {
 		case s.Value == "none":
+			t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool { return f.Name == flag }) // It overrides addresses.
 			t.set(flag, "-", s, "")
 			return
 		case strings.HasPrefix(s.Value, "unix:"), strings.HasPrefix(s.Value, "local:"):
@@ -130,6 +176,10 @@ func part(flag, otherPort string) func(*translator, Setting) {
 			t.Flags = append(t.Flags, Flag{Name: flag, Value: "0.0.0.0:" + otherPort, From: s})
 			i = len(t.Flags) - 1
 		}
+		if t.Flags[i].Value == "-" {
+			t.leave(s, "the listener is switched off")
+			return
+		}
 		host, port, _ := net.SplitHostPort(t.Flags[i].Value)
 		if strings.HasSuffix(s.Key, "port") {
 			port = s.Value
@@ -140,7 +190,22 @@ func part(flag, otherPort string) func(*translator, Setting) {
 	}
 }
 
+// olderListener translates management.listener.port and .ip, which are for HTTPS if .ssl says so.
+func olderListener(t *translator, s Setting) {
+	if t.values["management.listener.ssl"] == "true" {
+		part("https", "15672")(t, s)
+	} else {
+		part("http", "15672")(t, s)
+	}
+}
+
+// shortUnit matches a size whose unit lacks its B. RabbitMQ 3.13 reads G as GB and Gi as GiB; our flags read G as GiB.
+var shortUnit = regexp.MustCompile(`(?i)\d\s*[kmgt]i?$`)
+
 func size(value string) (string, string) {
+	if shortUnit.MatchString(value) {
+		value += "B"
+	}
 	if _, err := bytesize.Parse(value); err != nil {
 		return "", err.Error()
 	}
@@ -203,6 +268,8 @@ func (t *translator) addUser() {
 	}{{"admin-user", user, ""}, {"admin-password", password, "better in a file: admin-password-file"}} {
 		switch {
 		case s.from.Line == 0:
+		case why != "" && s.from == password && password.Value != "guest":
+			t.leaveRisky(s.from, true, "the administrator guest keeps the password guest; "+why)
 		case why != "":
 			t.leave(s.from, why)
 		default:

@@ -7,7 +7,7 @@ import (
 
 func translate(t *testing.T, text string) (flags map[string]string, left map[string]string) {
 	t.Helper()
-	settings, err := Parse(text)
+	settings, err := Parse("-", text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,6 +21,12 @@ func translate(t *testing.T, text string) (flags map[string]string, left map[str
 	}
 	return flags, left
 }
+
+const (
+	amqps    = "listeners.ssl.default = 5671\nssl_options.certfile = /amqp.pem\n"
+	https    = "management.ssl.port = 15671\nmanagement.ssl.certfile = /web.pem\n"
+	verified = amqps + "ssl_options.cacertfile = /ca.pem\nssl_options.verify = verify_peer\n"
+)
 
 func TestSettingsBecomeFlags(t *testing.T) {
 	for text, want := range map[string][2]string{
@@ -37,6 +43,17 @@ func TestSettingsBecomeFlags(t *testing.T) {
 		"heartbeat = 10\nheartbeat = 20":   {"heartbeat", "20s"},
 		"management.load_definitions = /d": {"load-definitions", "/d"},
 		"management.listener.port = 15671\nmanagement.listener.ssl = true": {"https", "0.0.0.0:15671"},
+		"default_user = u\ndefault_pass = \"a\"b\"":                        {"admin-password", `"a"b"`},
+		"disk_free_limit.absolute = 2Gi":                                   {"disk-free-limit", "2GiB"},
+		"disk_free_limit.absolute = 3G":                                    {"disk-free-limit", "3GB"},
+		"listeners.tcp.a = 1\nlisteners.tcp = none":                        {"amqp", "-"},
+		"listeners.tcp.u = unix:/run/mq.sock:0":                            {"amqp", "-"},
+		https + amqps:                                                      {"tls-cert", "/amqp.pem"},
+		https + "listeners.ssl.default = 5671":                             {"tls-cert", ""},
+		"ssl_options.certfile = /amqp.pem\n" + https:                       {"tls-cert", "/web.pem"},
+		verified: {"tls-client-ca", "/ca.pem"},
+		verified + "ssl_options.fail_if_no_peer_cert = true":  {"tls-client-ca", "/ca.pem"},
+		verified + "ssl_options.fail_if_no_peer_cert = false": {"tls-client-ca", ""},
 		"connection_max = 7": {"max-connections", "7"},
 		"cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b": {"cluster", "a=a:6222,b=b:6222"},
 	} {
@@ -76,8 +93,37 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 		"% Erlang\n[{rabbit, []}].": "Erlang terms",
 		"a = 1\n\nnonsense":         "line 3: want key = value",
 	} {
-		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Parse("-", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
+		}
+	}
+}
+
+func TestLossesThatWeakenSecurityAreMarked(t *testing.T) {
+	for _, c := range []struct{ text, want string }{
+		{verified + https + "loopback_users.guest = true\ndefault_pass = guest\ninclude none/*.conf", ""},
+		{"auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\nauth_backends.1 = ldap\nauth_backends.2 = internal", ""},
+		{amqps + "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2", ""},
+		{amqps + "ssl_options.versions.1 = tlsv1.3", "ssl_options.versions.1"},
+		{amqps + "ssl_options.verify = verify_peer", "ssl_options.verify"},
+		{verified + "ssl_options.crl_check = true", "ssl_options.crl_check"},
+		{https + "management.ssl.verify = verify_peer", "management.ssl.verify"},
+		{"loopback_users.admin = true", "loopback_users.admin"},
+		{"default_pass = secret", "default_pass"},
+		{"auth_mechanisms.1 = EXTERNAL", "auth_mechanisms.1"},
+		{"auth_backends.1 = ldap", "auth_backends.1"},
+		{"prometheus.authentication.enabled = true", "prometheus.authentication.enabled"},
+		{"include none.conf", "include"},
+	} {
+		settings, err := Parse("-", c.text)
+		got := ""
+		for _, l := range Translate(settings).Left {
+			if l.Loss == Risky {
+				got += l.Key
+			}
+		}
+		if err != nil || got != c.want {
+			t.Errorf("%q: risky %q, %v, want %q", c.text, got, err, c.want)
 		}
 	}
 }

@@ -1,0 +1,91 @@
+package rabbitconf
+
+import (
+	"slices"
+	"strings"
+)
+
+// amqpTLS begins the keys of AMQP's TLS options.
+const amqpTLS = "ssl_options."
+
+// tlsPrefixes begin the keys of the TLS options of each listener. A broker has one certificate for all listeners: the
+// first of these that is in use gives it.
+var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_opts."}
+
+// deferTLS keeps a TLS option until the listeners are known.
+func deferTLS(t *translator, s Setting) { t.tls = append(t.tls, s) }
+
+func (t *translator) listens(flag string) bool {
+	return slices.ContainsFunc(t.Flags, func(f Flag) bool { return f.Name == flag && f.Value != "-" })
+}
+
+// certificatePrefix returns the prefix of the options that give the broker's certificate, "" if it needs none.
+func (t *translator) certificatePrefix() string {
+	switch {
+	case t.listens("amqps"):
+		return amqpTLS
+	case !t.listens("https"):
+		return ""
+	}
+	for _, prefix := range tlsPrefixes[1:] {
+		if t.values[prefix+"certfile"] != "" {
+			return prefix
+		}
+	}
+	return amqpTLS // The management plugin falls back on it.
+}
+
+// addTLS translates the TLS options of all listeners.
+func (t *translator) addTLS() {
+	served := t.certificatePrefix()
+	for _, s := range t.tls {
+		prefix := tlsPrefixes[slices.IndexFunc(tlsPrefixes, func(p string) bool { return strings.HasPrefix(s.Key, p) })]
+		option, _, _ := strings.Cut(strings.TrimPrefix(s.Key, prefix), ".")
+		if prefix != served && (prefix == amqpTLS || !t.listens("https")) {
+			t.leave(s, "no listener uses it")
+			continue
+		}
+		switch option {
+		case "certfile", "keyfile":
+			if prefix == served {
+				t.set("tls-"+strings.TrimSuffix(option, "file"), s.Value, s, "")
+			} else if s.Value != t.values[served+option] {
+				t.Left = append(t.Left, Left{s, "https will show the certificate of amqps: it must name the hosts of both", Notable})
+			}
+		case "verify", "fail_if_no_peer_cert", "cacertfile", "crl_check", "depth":
+			t.addClientCheck(s, prefix, option)
+		case "versions":
+			t.leaveRisky(s, !t.lists(prefix+"versions.", "tlsv1.2", "tlsv1.1", "tlsv1"), "clients can use both TLS 1.2 and 1.3")
+		case "ciphers":
+			t.leaveRisky(s, true, "clients can use all of Go's default ciphers")
+		case "password":
+			t.leave(s, "the key must not be encrypted")
+		default:
+			t.leave(s, "the broker uses TLS 1.2 and 1.3 with Go's defaults")
+		}
+	}
+}
+
+// addClientCheck translates an option about the certificates of clients.
+func (t *translator) addClientCheck(s Setting, prefix, option string) {
+	// With verify_peer, fail_if_no_peer_cert defaults to true from Erlang 26 on, which RabbitMQ 3.13 needs. A misspelt
+	// value counts as the strict one.
+	verify, given := t.values[prefix+"verify"]
+	required := given && verify != "verify_none" && t.values[prefix+"fail_if_no_peer_cert"] != "false"
+	switch {
+	case !required && option == "cacertfile":
+		t.leave(s, "clients need no certificate; put the broker's whole chain into the file of tls-cert")
+	case !required:
+		t.leave(s, "clients need no certificate, so the broker asks for none")
+	case prefix != amqpTLS || !t.listens("amqps"):
+		t.leaveRisky(s, option == "verify", "https lets in clients without a certificate")
+	case t.values[prefix+"cacertfile"] == "":
+		t.leaveRisky(s, option == "verify", "clients without a certificate get in: name their CA in ssl_options.cacertfile")
+	case option == "cacertfile":
+		t.set("tls-client-ca", s.Value, s, "verify_peer: clients of amqps must show a certificate of this CA")
+	case option == "crl_check":
+		t.leaveRisky(s, s.Value != "false", "clients with a revoked certificate get in")
+	case option == "depth":
+		t.leaveRisky(s, true, "a client's certificate chain can have any length")
+	}
+}
