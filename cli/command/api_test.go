@@ -82,3 +82,14 @@ func TestTheAPICanSayNo(t *testing.T) {
 	// The first that answers counts.
 	command(t, "", "queues", "--api", "http://127.0.0.1:1,"+url).want(t, exitFailure, "sent no JSON")
 }
+
+func TestAbsentRatesAreNotShownAsNumbers(t *testing.T) {
+	const stats = `{"name":"q","message_stats":{"publish_details":{},"deliver_get_details":{"rate":7}}}`
+	api := fakeAPI(t, map[string]string{"/api/overview": stats, "/api/nodes": "[]", "/api/queues": "[" + stats + "]"})
+	for name, want := range map[string]string{"status": "Rates unknown", "queues": " - 7 "} {
+		got := strings.Join(strings.Fields(command(t, "", name, "--api", api).want(t, exitOK).stdout), " ")
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %q", name, got, want)
+		}
+	}
+}

@@ -126,8 +126,7 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 	p := &lines{w: w}
 	p.line("%s", s.bold(o.ProductName+" "+o.ProductVersion))
 	p.line("Messages     %s ready, %s unacknowledged", thousands(o.QueueTotals.Ready), thousands(o.QueueTotals.Unacked))
-	p.line("Rates        publish %.0f/s, confirm %.0f/s, deliver %.0f/s, ack %.0f/s",
-		o.MessageStats.Publish.Rate, o.MessageStats.Confirm.Rate, o.MessageStats.DeliverGet.Rate, o.MessageStats.Ack.Rate)
+	p.line("Rates        %s", ratesText(&o.MessageStats))
 	p.line("Objects      %s, %s, %s, %s, %s", plural(int64(o.ObjectTotals.Connections), "connection"), plural(int64(o.ObjectTotals.Channels), "channel"),
 		plural(int64(o.ObjectTotals.Consumers), "consumer"), plural(int64(o.ObjectTotals.Queues), "queue"), plural(int64(o.ObjectTotals.Exchanges), "exchange"))
 	if len(missing) > 0 {
@@ -171,6 +170,13 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 		p.table([]string{"GROUP", "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "LAST"}, rows)
 	}
 	return p.err
+}
+
+func ratesText(m *httpapi.MessageStats) string {
+	if !m.Publish.Rate.Known() {
+		return "unknown: a broker does not answer"
+	}
+	return fmt.Sprintf("publish %.0f/s, confirm %.0f/s, deliver %.0f/s, ack %.0f/s", m.Publish.Rate, m.Confirm.Rate, m.DeliverGet.Rate, m.Ack.Rate)
 }
 
 func (s style) alarmIf(raised bool) string {

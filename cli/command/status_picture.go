@@ -96,8 +96,7 @@ func (v *watchedStatus) totals() []pictureLine {
 		out = append(out, pictureLine{text: fmt.Sprintf(format, args...)})
 	}
 	add("Messages  %s ready, %s unacknowledged", thousands(o.QueueTotals.Ready), thousands(o.QueueTotals.Unacked))
-	add("Rates     publish %.0f/s, confirm %.0f/s, deliver %.0f/s, ack %.0f/s",
-		o.MessageStats.Publish.Rate, o.MessageStats.Confirm.Rate, o.MessageStats.DeliverGet.Rate, o.MessageStats.Ack.Rate)
+	add("Rates     %s", ratesText(&o.MessageStats))
 	if v.cluster != nil {
 		if changes := goingOn(v.cluster); changes != "" {
 			add("Changing  %s", changes)

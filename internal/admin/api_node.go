@@ -74,6 +74,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()}) {
 		var other httpapi.Overview
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
+			v.ForgetRates() // The broker is up, so its clients may be busy.
 			continue
 		}
 		s.peerTotals.take(a.broker, asked, &other)

@@ -66,3 +66,11 @@ func TestTheOverviewsTotalsOutlastOtherBrokers(t *testing.T) {
 	check("after b2's restart", "", 33)
 	check("for b1 alone", "?own=true", 10)
 }
+
+func TestTheOverviewHasNoRatesWhileABrokerIsSilent(t *testing.T) {
+	s, fakes := brokersOf()
+	fakes[0].others["b2"] = nil
+	if rate := get[httpapi.Overview](t, s, "/api/overview").MessageStats.Ack.Rate; rate.Known() {
+		t.Errorf("the rate is %v, want none", rate)
+	}
+}

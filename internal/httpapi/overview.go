@@ -76,6 +76,16 @@ func (o *Overview) Totals() (totals []*uint64) {
 	return totals
 }
 
+// ForgetRates marks the rates of the overview's counters as unknown.
+func (o *Overview) ForgetRates() {
+	for _, n := range o.MessageStats.named() {
+		n.counter.Rate = UnknownRate()
+	}
+	for _, counter := range o.ChurnRates.counters() {
+		counter.details.Rate = UnknownRate()
+	}
+}
+
 // Add adds what another broker has counted.
 func (c *ChurnRates) Add(other *ChurnRates) {
 	to := c.counters()
