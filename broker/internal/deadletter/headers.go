@@ -58,9 +58,9 @@ func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 // reason, the latest death first, with the number of deaths. The other fields of a table
 // describe the first death.
 //
-// The rules are those that RabbitMQ 3.10 was seen to follow (see the test), with two
+// The rules are those that RabbitMQ 3.10 was seen to follow (see the test), with three
 // exceptions from later versions: the older deaths keep their order, which 3.10 reverses
-// each time, and there are x-last-death-… headers, which are of 3.13.
+// each time; there are x-last-death-… headers; and incomplete tables are dropped, as in 3.13.
 func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 	before, known := headers["x-death"]
 	if !known {
@@ -74,12 +74,12 @@ func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 
 	var latest amqp.Table
 	var others []any
-	// A client may have put anything there. What is no table is dropped.
+	// A client may have put anything there.
 	events, _ := before.([]any)
 	for _, event := range events {
-		table, ok := event.(amqp.Table)
+		table, _ := event.(amqp.Table)
 		switch {
-		case !ok:
+		case !isComplete(table):
 		case table["queue"] != d.queue || table["reason"] != string(d.reason):
 			others = append(others, table)
 		case latest == nil:
@@ -95,6 +95,16 @@ func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 		}
 	}
 	headers["x-death"] = append([]any{latest}, others...)
+}
+
+// isComplete reports whether a table of x-death has all fields that a broker writes.
+func isComplete(table amqp.Table) bool {
+	for _, name := range [...]string{"count", "reason", "queue", "exchange", "routing-keys", "time"} {
+		if table[name] == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // table returns the death as a table of x-death.

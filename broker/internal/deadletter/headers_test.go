@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
@@ -105,36 +106,6 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 			deaths:  []death{rejectedIn("q1", "x", "k")},
 			want:    []string{"{x-death=[{count=int64(1) exchange=string(x) queue=string(q1) reason=string(rejected) routing-keys=[string(k)]}]}"},
 		},
-		{
-			name:    "x-death from the client: a count of another width",
-			headers: amqp.Table{"x-death": []any{amqp.Table{"queue": "q1", "reason": "rejected", "count": int32(7)}}},
-			deaths:  []death{rejectedIn("q1", "x", "k")},
-			want:    []string{"{x-death=[{count=int64(8) queue=string(q1) reason=string(rejected)}]}"},
-		},
-		{
-			name: "x-death from the client: another death first, and an unknown field",
-			headers: amqp.Table{"x-death": []any{
-				amqp.Table{"queue": "other", "reason": "expired", "count": int64(2)},
-				amqp.Table{"queue": "q1", "reason": "rejected", "count": int64(7), "zzz": true},
-			}},
-			deaths: []death{rejectedIn("q1", "x", "k")},
-			want:   []string{"{x-death=[{count=int64(8) queue=string(q1) reason=string(rejected) zzz=bool(true)} {count=int64(2) queue=string(other) reason=string(expired)}]}"},
-		},
-		{
-			name:    "x-death from the client: no count",
-			headers: amqp.Table{"x-death": []any{amqp.Table{"queue": "q1", "reason": "rejected"}}},
-			deaths:  []death{rejectedIn("q1", "x", "k")},
-			want:    []string{"{x-death=[{count=int64(1) queue=string(q1) reason=string(rejected)}]}"},
-		},
-		{
-			name: "x-death from the client: the same death twice",
-			headers: amqp.Table{"x-death": []any{
-				amqp.Table{"queue": "q1", "reason": "rejected", "count": int64(3)},
-				amqp.Table{"queue": "q1", "reason": "rejected", "count": int64(5)},
-			}},
-			deaths: []death{rejectedIn("q1", "x", "k")},
-			want:   []string{"{x-death=[{count=int64(4) queue=string(q1) reason=string(rejected)}]}"},
-		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := amqp.Properties{Headers: test.headers, Expiration: test.expiration}
@@ -170,22 +141,41 @@ func wired(t *testing.T, p amqp.Properties) (parsed amqp.Properties) {
 	return parsed
 }
 
-// RabbitMQ's queue fails on these and loses the message. Here what can't be
-// read is left out.
-func TestBehaviour23HeadersThatAreNoDeathsAreLeftOut(t *testing.T) {
+// RabbitMQ 3.13.7 keeps the tables that have all six fields (mc_amqpl:recover_deaths).
+func TestBehaviour23OnlyCompleteDeathsOfAClientAreKept(t *testing.T) {
+	copied := func(queue string, count any, without ...string) amqp.Table {
+		d := rejectedIn(queue, "x", "k")
+		table := d.table(nil)
+		table["count"] = count
+		for _, name := range without {
+			delete(table, name)
+		}
+		return table
+	}
 	for _, test := range []struct {
+		name   string
 		before any
 		want   string
 	}{
-		{[]any{"junk", int32(1)}, "[{count=int64(1) exchange=string(x) queue=string(q) reason=string(rejected) routing-keys=[string(k)]}]"},
-		{[]any{amqp.Table{"queue": "q", "reason": "rejected", "count": "x"}}, "[{count=int64(1) queue=string(q) reason=string(rejected)}]"},
-		{[]any{amqp.Table{"queue": int32(1)}}, "[{count=int64(1) exchange=string(x) queue=string(q) reason=string(rejected) routing-keys=[string(k)]} {queue=int32(1)}]"},
-		{nil, "[{count=int64(1) exchange=string(x) queue=string(q) reason=string(rejected) routing-keys=[string(k)]}]"},
+		{"void", nil, "q:1"},
+		{"no tables", []any{"junk", int32(1)}, "q:1"},
+		{"the Java client's old tables", []any{copied("old", nil, "count", "time"), copied("old", nil, "count", "time")}, "q:1"},
+		{"no count", []any{copied("old", nil, "count"), copied("old", nil, "count")}, "q:1"},
+		{"no time", []any{copied("q", int64(7), "time")}, "q:1"},
+		{"a count that is no number", []any{copied("q", "x")}, "q:1"},
+		{"a count of another width", []any{copied("q", int32(7))}, "q:8"},
+		{"another death first", []any{copied("other", int64(2)), copied("q", int64(7))}, "q:8 other:2"},
+		{"the same death twice", []any{copied("q", int64(3)), copied("q", int64(5))}, "q:4"},
 	} {
 		d, headers := rejectedIn("q", "x", "k"), amqp.Table{"x-death": test.before}
+		queueargs.MarkDeaths(headers)
 		d.record(headers, "", false)
-		if got := showField(headers["x-death"]); got != test.want {
-			t.Errorf("x-death %v\n got %s\nwant %s", test.before, got, test.want)
+		var got []string
+		for _, event := range headers["x-death"].([]any) {
+			got = append(got, fmt.Sprint(event.(amqp.Table)["queue"], ":", event.(amqp.Table)["count"]))
+		}
+		if strings.Join(got, " ") != test.want {
+			t.Errorf("%s: x-death has the queues and counts %s, want %s", test.name, got, test.want)
 		}
 	}
 }
