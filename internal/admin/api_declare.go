@@ -110,9 +110,9 @@ func endsOf(args []string, toExchange bool) ends {
 	return e
 }
 
-func (e *ends) has(b *Binding) bool {
-	return b.Vhost == e.vhost && b.Source == e.source && b.Destination == e.destination && b.ToExchange == e.toExchange &&
-		(e.key == "" || e.key == newBindingView(b).PropertiesKey)
+// between returns all bindings between two ends.
+func (s *Server) between(e ends) []Binding {
+	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *Binding) bool { return b.Source == e.source })
 }
 
 // bindingRoutes are the bindings between an exchange and a queue, or another exchange.
@@ -128,7 +128,7 @@ func (s *Server) bindingRoutes(path string, toExchange bool) []route {
 
 func (s *Server) bindingsBetween(w http.ResponseWriter, r *http.Request, e ends) {
 	if s.entersVhost(w, r, e.vhost) {
-		s.writeBindings(w, r, e.has)
+		writeBindings(w, r, s.between(e))
 	}
 }
 
@@ -136,12 +136,12 @@ func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (Bi
 	if !s.entersVhost(w, r, e.vhost) {
 		return Binding{}, false
 	}
-	list := filter(s.config.Source.Bindings(), e.has)
-	if len(list) == 0 {
+	b := bindingNamed(s.between(e), e.key)
+	if b == nil {
 		notFound(w)
 		return Binding{}, false
 	}
-	return list[0], true
+	return *b, true
 }
 
 func (s *Server) binding(w http.ResponseWriter, r *http.Request, e ends) {

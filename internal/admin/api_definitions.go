@@ -132,13 +132,24 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 			d.Parameters = append(d.Parameters, newParameterView(&p))
 		}
 	}
-	for _, b := range s.config.Source.Bindings() {
+	bindings := s.config.Source.Bindings()
+	slices.SortFunc(bindings, compareExported)
+	for _, b := range bindings {
 		if in(b.Vhost) && b.Source != "" && (b.ToExchange || kept[QueueName{b.Vhost, b.Destination}]) {
 			v := newBindingView(&b)
 			d.Bindings = append(d.Bindings, bindingDefinition{v.Source, named(v.Vhost), v.Destination, v.DestinationType, v.RoutingKey, v.Arguments})
 		}
 	}
 	writeJSON(w, d)
+}
+
+// compareExported is the order of bindings in definitions: an exchange's bindings to queues come
+// before its bindings to exchanges.
+func compareExported(a, b Binding) int {
+	if a.ToExchange != b.ToExchange {
+		a.Destination, a.RoutingKey = b.Destination, b.RoutingKey
+	}
+	return compareBindings(a, b)
 }
 
 func predeclared(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }

@@ -118,31 +118,47 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 	if !ok {
 		return
 	}
-	asSource := strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/source")
-	s.writeBindings(w, r, func(b *Binding) bool {
-		if asSource {
-			return b.Vhost == e.Vhost && b.Source == e.Name
-		}
-		return b.Vhost == e.Vhost && b.ToExchange && b.Destination == e.Name
-	})
+	if strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/source") {
+		writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return b.Vhost == e.Vhost && b.Source == e.Name }))
+	} else {
+		writeBindings(w, r, s.config.Source.BindingsTo(e.Vhost, e.Name, true))
+	}
 }
 
 func (s *Server) bindings(w http.ResponseWriter, r *http.Request, _ []string) {
 	enters := viewerOf(r).entering()
-	s.writeBindings(w, r, func(b *Binding) bool { return enters(b.Vhost) })
+	writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return enters(b.Vhost) }))
 }
 
 func (s *Server) bindingsOf(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.entersVhost(w, r, args[0]) {
-		s.writeBindings(w, r, func(b *Binding) bool { return b.Vhost == args[0] })
+		writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return b.Vhost == args[0] }))
 	}
 }
 
-func (s *Server) writeBindings(w http.ResponseWriter, r *http.Request, wanted func(*Binding) bool) {
-	list := filter(s.config.Source.Bindings(), wanted)
-	slices.SortFunc(list, func(a, b Binding) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Source, b.Source),
-			cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.RoutingKey, b.RoutingKey))
-	})
-	writeList(w, r, list, func(b *Binding) string { return b.Destination }, newBindingView)
+func (s *Server) bindingsWhere(wanted func(*Binding) bool) []Binding {
+	return filter(s.config.Source.Bindings(), wanted)
+}
+
+func writeBindings(w http.ResponseWriter, r *http.Request, list []Binding) {
+	writeUnsorted(w, r, list, compareBindings, func(b *Binding) string { return b.Destination }, newBindingView)
+}
+
+// compareBindings is the order of lists. Unlike cmp.Or it stops at the first difference.
+func compareBindings(a, b Binding) int {
+	switch {
+	case a.Vhost != b.Vhost:
+		return strings.Compare(a.Vhost, b.Vhost)
+	case a.Source != b.Source:
+		return strings.Compare(a.Source, b.Source)
+	case a.Destination != b.Destination:
+		return strings.Compare(a.Destination, b.Destination)
+	case a.RoutingKey != b.RoutingKey:
+		return strings.Compare(a.RoutingKey, b.RoutingKey)
+	case a.ToExchange == b.ToExchange:
+		return strings.Compare(a.EncodedArguments, b.EncodedArguments)
+	case a.ToExchange:
+		return 1
+	}
+	return -1
 }

@@ -113,7 +113,5 @@ func (s *Server) queueBindings(w http.ResponseWriter, r *http.Request, args []st
 		notFound(w)
 		return
 	}
-	s.writeBindings(w, r, func(b *Binding) bool {
-		return b.Vhost == args[0] && b.Destination == args[1] && !b.ToExchange
-	})
+	writeBindings(w, r, s.config.Source.BindingsTo(args[0], args[1], false))
 }

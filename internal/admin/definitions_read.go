@@ -228,7 +228,10 @@ func (r *definitionsReader) readObjects() {
 		return ""
 	})
 	eachDefined(r, "bindings", func(b *bindingDefinition, at Place) string {
-		r.Bindings = append(r.Bindings, Defined[Binding]{Binding{at.Vhost, b.Source, at.Name, b.DestinationType == "exchange", b.RoutingKey, b.Arguments}, at})
+		r.Bindings = append(r.Bindings, Defined[Binding]{Binding{
+			Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
+			RoutingKey: b.RoutingKey, Arguments: b.Arguments,
+		}, at})
 		if b.DestinationType != "queue" && b.DestinationType != "exchange" {
 			return fmt.Sprintf("destination_type: want queue or exchange, not %q", b.DestinationType)
 		}

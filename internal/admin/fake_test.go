@@ -92,7 +92,12 @@ func (f *fakeSource) Exchanges() []Exchange { return append([]Exchange(nil), f.e
 func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) ([]string, error) {
 	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}, nil
 }
-func (f *fakeSource) Bindings() []Binding   { return append([]Binding(nil), f.bindingList...) }
+func (f *fakeSource) Bindings() []Binding { return append([]Binding(nil), f.bindingList...) }
+func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []Binding {
+	return filter(f.Bindings(), func(b *Binding) bool {
+		return b.Vhost == vhost && b.Destination == destination && b.ToExchange == toExchange
+	})
+}
 func (f *fakeSource) Channels() []Channel   { return append([]Channel(nil), f.channelList...) }
 func (f *fakeSource) Consumers() []Consumer { return slices.Clone(f.consumers) }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,8 +32,15 @@ type page struct {
 
 // writeList answers with the items, each turned into its view. With ?sort they are ordered by
 // a field of it, and with ?columns only some fields are shown. With ?page=N (and page_size,
-// name, use_regex) it is one page of those whose name matches, in RabbitMQ's envelope.
+// name, use_regex) it is one page of those whose name matches, in RabbitMQ's envelope. It overwrites
+// items.
 func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V) {
+	writeUnsorted(w, r, items, nil, name, view)
+}
+
+// writeUnsorted is writeList for items that compare has yet to sort; nil says that they are
+// sorted. For a page without ?sort it sorts only that page. REQUIRES: no two items compare equal.
+func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, compare func(a, b T) int, name func(*T) string, view func(*T) V) {
 	order, ok := orderOf(w, r)
 	if !ok {
 		return
@@ -44,8 +52,21 @@ func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name
 		}
 		return views(items, func(item *T) narrowed { return narrowed{view(item), columns} })
 	}
+	// arrange puts items[first:last] into the order that was asked for.
+	arrange := func(items []T, first, last int) bool {
+		switch {
+		case compare == nil:
+		case order.path != nil:
+			slices.SortFunc(items, compare)
+		case order.reverse:
+			sortRange(items, len(items)-last, len(items)-first, compare)
+		default:
+			sortRange(items, first, last, compare)
+		}
+		return sorted(items, order, view, enough)
+	}
 	if !r.URL.Query().Has("page") {
-		if !sorted(items, order, view, enough) {
+		if !arrange(items, 0, len(items)) {
 			tooSlow(w)
 			return
 		}
@@ -56,7 +77,7 @@ func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name
 	if !ok {
 		return
 	}
-	filtered := make([]T, 0, len(items))
+	filtered := items[:0]
 	for i := range items {
 		if enough(i) {
 			tooSlow(w)
@@ -70,7 +91,7 @@ func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name
 	if !ok {
 		return
 	}
-	if !sorted(filtered, order, view, enough) {
+	if !arrange(filtered, first, last) {
 		tooSlow(w)
 		return
 	}

@@ -97,7 +97,9 @@ type Source interface {
 	// Route finds the queues that a message would go to, in the order of their names.
 	// It returns an error for a CC or BCC header that is not a list.
 	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
-	Bindings() []Binding
+	Bindings() []Binding // in any order
+	// BindingsTo returns the bindings to one queue or exchange, in any order.
+	BindingsTo(vhost, destination string, toExchange bool) []Binding
 	// Connect opens an AMQP connection to the broker for a client of the HTTP side, which has let the user in.
 	Connect(client net.Addr, user string) (net.Conn, error)
 
@@ -290,6 +292,8 @@ type Binding struct {
 	ToExchange                 bool
 	RoutingKey                 string
 	Arguments                  map[string]any
+	// EncodedArguments orders bindings that differ only in their arguments.
+	EncodedArguments string
 }
 
 // Connection is a client's connection.

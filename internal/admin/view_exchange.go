@@ -49,3 +49,24 @@ func propertiesKey(key string, arguments map[string]any) string {
 	hash := []byte{byte(sum >> 24), byte(sum >> 16), byte(sum >> 8), byte(sum)}
 	return name + "~" + base64.RawURLEncoding.EncodeToString(hash)
 }
+
+// bindingNamed returns the binding that has a properties key, or nil. Clients put the key into
+// a path as it is listed, or escape it once more, so name may still be escaped or not. A "+"
+// stands for itself, or else for a blank, as in RabbitMQ's lists.
+func bindingNamed(list []Binding, name string) *Binding {
+	escaped, hash, _ := strings.Cut(name, "~")
+	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {
+		key, err := unescape(escaped)
+		if err != nil {
+			key = escaped
+		}
+		for i := range list {
+			if b := &list[i]; b.RoutingKey == key {
+				if _, own, _ := strings.Cut(newBindingView(b).PropertiesKey, "~"); own == hash {
+					return b
+				}
+			}
+		}
+	}
+	return nil
+}

@@ -164,13 +164,39 @@ func (s *State) BindingsToQueue(vhost, queue string) []Binding {
 	return nil
 }
 
-// BindingsToExchange lists the bindings to an exchange.
-func (s *State) BindingsToExchange(vhost, exchange string) []Binding {
-	h := s.vhosts[vhost]
-	if h == nil || h.exchanges[exchange] == nil {
-		return nil
+// UnsortedBindings yields the bindings of all vhosts in any order, each with its encoded
+// arguments. O(n).
+func (s *State) UnsortedBindings() iter.Seq2[Binding, string] {
+	return func(yield func(Binding, string) bool) {
+		for _, h := range s.vhosts {
+			for _, x := range h.exchanges {
+				for _, b := range x.out {
+					if !yield(b.view(), b.arguments) {
+						return
+					}
+				}
+			}
+		}
 	}
-	return views(slices.Clone(h.exchanges[exchange].in))
+}
+
+// UnsortedBindingsTo is like UnsortedBindings for the bindings to one queue or exchange.
+func (s *State) UnsortedBindingsTo(vhost, destination string, toExchange bool) iter.Seq2[Binding, string] {
+	var in []*binding
+	switch h := s.vhosts[vhost]; {
+	case h == nil:
+	case toExchange && h.exchanges[destination] != nil:
+		in = h.exchanges[destination].in
+	case !toExchange && h.queues[destination] != nil:
+		in = *h.queues[destination].in
+	}
+	return func(yield func(Binding, string) bool) {
+		for _, b := range in {
+			if !yield(b.view(), b.arguments) {
+				return
+			}
+		}
+	}
 }
 
 func views(list []*binding) []Binding {

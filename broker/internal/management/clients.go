@@ -11,23 +11,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func (s *Source) Bindings() (bindings []admin.Binding) {
-	s.topology(func(state *topology.State) {
-		for _, v := range state.Vhosts() {
-			for _, q := range amqpserver.WithoutReplyQueues(state.Queues(v.Name)) {
-				bindings = append(bindings, admin.Binding{Vhost: v.Name, Destination: q.Name, RoutingKey: q.Name})
-			}
-			for _, b := range state.Bindings(v.Name) {
-				bindings = append(bindings, admin.Binding{
-					Vhost: b.Vhost, Source: b.Source, Destination: b.Destination,
-					ToExchange: b.ToExchange, RoutingKey: b.RoutingKey, Arguments: b.Arguments,
-				})
-			}
-		}
-	})
-	return bindings
-}
-
 func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (names []string, err error) {
 	table := tableOf(headers)
 	more, _, err := queueargs.TakeKeys(table)
