@@ -227,6 +227,7 @@ func Restore(from io.Reader) (*State, error) {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
 	s.applied = applied // Only now, or putUser would take it for each user's session epoch.
+	s.followPolicies(fx)
 	return s, nil
 }
 

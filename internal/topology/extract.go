@@ -49,6 +49,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 			}
 		}
 	}
+	to.followPolicies(fx)
 	for _, q := range queues {
 		kept := *q
 		kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil

@@ -35,7 +35,8 @@ type Applied struct {
 type policy struct {
 	Policy
 	matcher         *pattern.Matcher
-	classic, quorum bool // queues of that type can have it
+	literal         string // see policyIndex
+	classic, quorum bool   // queues of that type can have it
 }
 
 type policyKey struct {
@@ -47,13 +48,16 @@ func (p *Policy) key() policyKey { return policyKey{p.Operator, p.Name} }
 
 func newPolicy(p Policy) (*policy, error) {
 	matcher, err := pattern.NewMatcher(p.Pattern, math.MaxInt32)
-	compiled := &policy{Policy: p, matcher: matcher, classic: true, quorum: true}
+	if err != nil {
+		return nil, err
+	}
+	compiled := &policy{Policy: p, matcher: matcher, literal: literalOf(matcher), classic: true, quorum: true}
 	for name := range p.Definition {
 		if r := policyRuleOf(name); r != nil {
 			compiled.classic, compiled.quorum = compiled.classic && r.classic, compiled.quorum && r.quorum
 		}
 	}
-	return compiled, err
+	return compiled, nil
 }
 
 // appliesTo reports whether a queue of a type, or for "" an exchange, can have the policy.
@@ -68,41 +72,37 @@ func (p *policy) appliesTo(queueType string) bool {
 	}
 }
 
-// policies are those of a vhost, the ones that win first.
+// policies are those of a vhost.
 type policies struct {
-	list   []*policy
+	byKey  map[policyKey]*policy
+	index  policyIndex
 	merged map[[2]*policy]*Applied // by those that they are of
 }
 
 // put adds a policy, or replaces the one of that name, which it returns.
 func (ps *policies) put(p *policy) (replaced *policy) {
 	replaced = ps.remove(p.key())
-	ps.list = append(ps.list, p)
-	slices.SortFunc(ps.list, func(a, b *policy) int {
-		return cmp.Or(cmp.Compare(b.Priority, a.Priority), strings.Compare(a.Name, b.Name), cmp.Compare(boolInt(a.Operator), boolInt(b.Operator)))
-	})
+	if ps.byKey == nil {
+		ps.byKey = make(map[policyKey]*policy)
+	}
+	ps.byKey[p.key()] = p
+	ps.index.add(p)
 	return replaced
 }
 
 // remove removes a policy and returns it, nil if there is none.
 func (ps *policies) remove(key policyKey) *policy {
-	at := slices.IndexFunc(ps.list, func(p *policy) bool { return p.key() == key })
-	if at < 0 {
-		return nil
+	removed := ps.byKey[key]
+	if removed != nil {
+		delete(ps.byKey, key)
+		ps.index.remove(removed)
 	}
-	removed := ps.list[at]
-	ps.list = slices.Delete(ps.list, at, at+1)
 	return removed
 }
 
 // of returns what policies say of a queue of a type, or for "" of an exchange; nil if there is none.
 func (ps *policies) of(queueType, name string) *Applied {
-	var found [2]*policy
-	for _, p := range ps.list {
-		if at := boolInt(p.Operator); found[at] == nil && p.appliesTo(queueType) && p.matcher.Match(name) {
-			found[at] = p
-		}
-	}
+	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {
 		return nil
 	}
@@ -180,23 +180,44 @@ func (h *vhost) useAlternate(x *exchange) {
 	}
 }
 
-// policiesChanged has the queues and exchanges follow that a policy which came or went matches; nil is none.
-// O(names), and O(policies) for each that it matches.
-func (h *vhost) policiesChanged(fx *Effects, changed ...*policy) {
-	concerns := func(queueType, name string) bool {
-		return slices.ContainsFunc(changed, func(p *policy) bool { return p != nil && p.appliesTo(queueType) && p.matcher.Match(name) })
+// policyChanged notes a policy that came or went, for followPolicies. p may be nil.
+func (s *State) policyChanged(p *policy) {
+	if p == nil {
+		return
 	}
-	// What names keep that keep their policies is the same as before.
+	if s.changedPolicies == nil {
+		s.changedPolicies = make(map[string]*policyIndex)
+	}
+	if s.changedPolicies[p.Vhost] == nil {
+		s.changedPolicies[p.Vhost] = new(policyIndex)
+	}
+	s.changedPolicies[p.Vhost].add(p)
+}
+
+// followPolicies updates the queues and exchanges that the changed policies match. It runs
+// after a series of ops, so that an import of many policies visits each name once.
+func (s *State) followPolicies(fx *Effects) {
+	before := len(fx.QueuesConfigured)
+	for vhost, changed := range s.changedPolicies {
+		if h := s.vhosts[vhost]; h != nil {
+			h.followPolicies(changed, fx)
+		}
+	}
+	s.changedPolicies = nil
+	slices.SortFunc(fx.QueuesConfigured[before:], compareOrdinals)
+}
+
+func (h *vhost) followPolicies(changed *policyIndex, fx *Effects) {
 	maps.DeleteFunc(h.policies.merged, func(of [2]*policy, _ *Applied) bool {
-		return slices.ContainsFunc(of[:], func(p *policy) bool { return p != nil && !slices.Contains(h.policies.list, p) })
+		return slices.ContainsFunc(of[:], func(p *policy) bool { return p != nil && h.policies.byKey[p.key()] != p })
 	})
-	for _, q := range sorted(maps.Values(h.queues), compareOrdinals) {
-		if concerns(q.Type, q.Name) && h.usePolicies(q) {
+	for _, q := range h.queues {
+		if changed.matches(q.Type, q.Name) && h.usePolicies(q) {
 			fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 		}
 	}
 	for _, x := range h.exchanges {
-		if concerns("", x.Name) {
+		if changed.matches("", x.Name) {
 			h.useAlternate(x)
 		}
 	}
@@ -206,7 +227,7 @@ type putPolicy struct{ policy Policy }
 
 func (putPolicy) code() opCode { return opPutPolicy }
 
-func (o putPolicy) apply(s *State, fx *Effects) OpResult {
+func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 	h := s.vhosts[o.policy.Vhost]
 	if h == nil {
 		return OpResult{Code: NoVhost, Name: o.policy.Vhost}
@@ -216,7 +237,8 @@ func (o putPolicy) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
 	s.hadPolicies = true
-	h.policiesChanged(fx, h.policies.put(p), p)
+	s.policyChanged(h.policies.put(p))
+	s.policyChanged(p)
 	return OpResult{}
 }
 
@@ -227,10 +249,10 @@ type deletePolicy struct {
 
 func (deletePolicy) code() opCode { return opDeletePolicy }
 
-func (o deletePolicy) apply(s *State, fx *Effects) OpResult {
+func (o deletePolicy) apply(s *State, _ *Effects) OpResult {
 	if h := s.vhosts[o.vhost]; h != nil {
 		if removed := h.policies.remove(o.key); removed != nil {
-			h.policiesChanged(fx, removed)
+			s.policyChanged(removed)
 			return OpResult{}
 		}
 	}
@@ -268,7 +290,7 @@ func (s *State) Policies() (list []Policy) {
 }
 
 func (ps *policies) sorted() (list []Policy) {
-	for _, p := range ps.list {
+	for _, p := range ps.byKey {
 		list = append(list, p.Policy)
 	}
 	slices.SortFunc(list, func(a, b Policy) int {
@@ -290,9 +312,9 @@ func (s *State) ExchangePolicies(vhost, name string) *Applied {
 
 // WithPolicies has a queue that is to be declared have the policies that it will have.
 func (s *State) WithPolicies(q *Queue) {
-	if h := s.vhosts[q.Vhost]; h != nil && len(h.policies.list) > 0 {
+	if h := s.vhosts[q.Vhost]; h != nil && len(h.policies.byKey) > 0 {
 		// Not by way of policies.of, which keeps what it has made: readers change nothing.
-		reading := policies{list: h.policies.list}
+		reading := policies{index: h.policies.index}
 		q.policies = newPolicies(reading.of(q.Type, q.Name))
 	}
 }

@@ -23,7 +23,7 @@ const (
 func (s *State) Size() (size int64) {
 	for _, h := range s.vhosts {
 		size += vhostSize + int64(len(h.Description)) + h.size
-		for _, p := range h.policies.list {
+		for _, p := range h.policies.byKey {
 			size += policySize + int64(len(p.Pattern)) + valueSize(p.Definition)
 		}
 		size += parametersSize(h.parameters)

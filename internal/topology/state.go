@@ -22,6 +22,8 @@ type State struct {
 	inGroup map[entry.GroupID]int
 	// moving are the queues that are on their way to another group.
 	moving map[entry.QueueID]*Queue
+	// changedPolicies are the policies that came or went since followPolicies ran, by vhost.
+	changedPolicies map[string]*policyIndex
 	// ordinal is that of the last queue declared.
 	ordinal uint64
 	// access counts the changes of users, permissions and vhosts.
@@ -124,13 +126,14 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	for _, o := range sub.ops {
 		result.Ops = append(result.Ops, s.carryOut(o, fx))
 	}
+	s.followPolicies(fx)
 	fx.Results = append(fx.Results, result)
 }
 
 // carryOut applies one op. It sorts the op's deletions, so that their order depends on
 // the state alone. Otherwise it would come from the order of maps and lists, which
 // differs between replicas: one that was restored from a checkpoint does not know the
-// past.
+// past. After a series of ops that may change policies, call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
