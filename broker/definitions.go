@@ -62,11 +62,15 @@ func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 		o.New = b.config.AdminUser
 	}
 	apply := func(ctx context.Context) error { return b.applyDefinitions(ctx, path, d, o) }
+	level := uint64(1)
+	for _, p := range d.Policies {
+		level = max(level, (&topology.Policy{Definition: p.Is.Definition}).FormatLevel())
+	}
 	b.waitsFor("definitions are being applied")
-	for waited := time.Duration(0); b.metadata.FormatLevel() < 1; waited += formatInterval {
+	for waited := time.Duration(0); b.metadata.FormatLevel() < level; waited += formatInterval {
 		if waited >= formatPatience {
-			b.logger.Warn("definitions wait until all brokers of the cluster have started, and none is of release 0.1.0", "file", path)
-			b.spawn(func() { b.applyLater(apply) })
+			b.logger.Warn("definitions wait until all brokers of the cluster have started, and none is of a release that is too old for them", "file", path)
+			b.spawn(func() { b.applyLater(level, apply) })
 			return nil
 		}
 		if err := base.Sleep(ctx, formatInterval); err != nil {
@@ -102,9 +106,9 @@ func (b *Broker) applyDefinitions(ctx context.Context, path string, d *admin.Def
 }
 
 // applyLater applies definitions once all brokers can read what they say.
-func (b *Broker) applyLater(apply func(context.Context) error) {
+func (b *Broker) applyLater(level uint64, apply func(context.Context) error) {
 	for base.Sleep(b.context, laterInterval) == nil {
-		if b.metadata.FormatLevel() < 1 {
+		if b.metadata.FormatLevel() < level {
 			continue
 		}
 		ctx, cancel := b.callContext(b.context)

@@ -181,3 +181,16 @@ func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 	order(t, at, asGuest, "POST", "definitions", text, 204)
 	order(t, at, asGuest, "GET", "queues/new/q7", "", 200)
 }
+
+func TestDefinitionsWithPoliciesOfNewerRabbitMQs(t *testing.T) {
+	b, _ := startBroker(t, overHTTP)
+	order(t, b, asGuest, "PUT", "queues/%2f/q", `{"durable":true,"arguments":{"x-queue-type":"quorum"}}`, 201)
+	order(t, b, asGuest, "POST", "definitions", `{
+"policies":[{"vhost":"/","name":"p","pattern":"q","definition":{"consumer-timeout":9,"delivery-limit":-1,"overflow":"drop-head","queue-version":1}}],
+"parameters":[{"vhost":"/","component":"operator_policy","name":"o",
+	"value":{"pattern":"q","definition":{"overflow":"reject-publish","queue-version":2,"target-group-size":3}}}]}`, 204)
+	const want = `{"consumer-timeout":9,"delivery-limit":-1,"overflow":"reject-publish","queue-version":2,"target-group-size":3}`
+	if got := order(t, b, asGuest, "GET", "queues/%2f/q?columns=effective_policy_definition", "", 200); !strings.Contains(got, want) {
+		t.Errorf("the queue has %s, want %s", got, want)
+	}
+}

@@ -23,6 +23,7 @@ import "encoding/binary"
 //	2   release 0.3.0:
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
+//	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
 const FormatLevel = 2
 
 // FormatLevel is the level whose formats the cluster writes.

@@ -115,7 +115,8 @@ func (ps *policies) of(queueType, name string) *Applied {
 	return ps.merged[found]
 }
 
-// merge has the smaller of two limits hold.
+// merge combines a policy and an operator policy. The smaller of two limits holds. For other
+// settings the operator's value holds.
 func merge(of [2]*policy) *Applied {
 	a := &Applied{Definition: amqp.Table{}, of: of}
 	if of[0] != nil {
@@ -124,17 +125,23 @@ func merge(of [2]*policy) *Applied {
 	}
 	if of[1] != nil {
 		a.Operator = of[1].Name
-		for name, limit := range of[1].Definition {
-			a.Definition[name] = smaller(limit, a.Definition[name])
+		for name, value := range of[1].Definition {
+			if slices.Contains(limitSettings, name) {
+				value = smaller(value, a.Definition[name])
+			}
+			a.Definition[name] = value
 		}
 	}
 	return a
 }
 
-// smaller is the smaller of two numbers, and else the first value.
+var limitSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-in-memory-length", "max-in-memory-bytes", "delivery-limit"}
+
+// smaller returns the smaller of two limits, or a if either is no number. A negative limit means
+// no limit.
 func smaller(a, b any) any {
 	m, isNumber := amqp.Integer(a)
-	if n, both := amqp.Integer(b); isNumber && both && n < m {
+	if n, both := amqp.Integer(b); isNumber && both && n >= 0 && (n < m || m < 0) {
 		return b
 	}
 	return a

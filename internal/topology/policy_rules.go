@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ type policyRule struct {
 	what            string // it is, where it is invalid: "0 is not a valid queue expiry"
 }
 
-// policyRules are RabbitMQ 3.10's, with the texts of its refusals, and those of its plugin for federation.
+// policyRules are the settings of RabbitMQ 3.10 to 4.x and of its federation plugin, with the texts of its refusals.
 var policyRules = []policyRule{
 	{"expires", true, true, true, atLeast(1), "is not a valid queue expiry"},
 	{"message-ttl", true, true, true, atLeast(0), "is not a valid message TTL"},
@@ -25,22 +26,30 @@ var policyRules = []policyRule{
 	{"max-length-bytes", true, true, true, atLeast(0), "is not a valid maximum length in bytes"},
 	{"max-in-memory-length", true, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
 	{"max-in-memory-bytes", true, true, true, atLeast(0), "is not a valid maximum memory in bytes"},
-	{"delivery-limit", false, true, true, atLeast(0), "is not a valid delivery limit"},
-	{"overflow", true, true, false, among("drop-head", "reject-publish", "reject-publish-dlx"), "is not a valid overflow value"},
+	{"delivery-limit", false, true, true, atLeast(math.MinInt64), "is not a valid delivery limit"},
+	{"overflow", true, true, true, among("drop-head", "reject-publish", "reject-publish-dlx"), "is not a valid overflow value"},
 	{"dead-letter-exchange", true, true, false, isText, "is not a valid dead letter exchange name"},
 	{"dead-letter-routing-key", true, true, false, isText, "is not a valid dead letter routing key"},
 	{"dead-letter-strategy", false, true, false, among("at-most-once", "at-least-once"), "is not a valid dead letter strategy"},
 	{"alternate-exchange", true, true, false, isText, "is not a valid alternate exchange name"},
 	{"queue-mode", true, false, false, among("default", "lazy"), "is not a valid queue-mode value"},
-	{"queue-version", true, true, false, among(int64(1), int64(2)), "is not a valid queue-version value"},
-	{"queue-master-locator", true, false, false, among("min-masters", "client-local", "random"), "invalid queue-master-locator value"},
+	{"queue-version", true, true, true, among(int64(1), int64(2)), "is not a valid queue-version value"},
+	{"queue-master-locator", true, false, true, among("min-masters", "balanced", "client-local", "random"), "invalid queue-master-locator value"},
 	{"queue-leader-locator", false, true, false, among("client-local", "balanced", "random", "least-leaders"), "invalid queue-leader-locator value"},
-	{"ha-mode", true, false, false, among("all", "exactly", "nodes"), "is not a valid ha-mode value"},
-	{"ha-params", true, false, false, anything, ""},
-	{"ha-sync-mode", true, false, false, among("manual", "automatic"), `ha-sync-mode must be "manual" or "automatic"`},
+	{"ha-mode", true, false, true, among("all", "exactly", "nodes"), "is not a valid ha-mode value"},
+	{"ha-params", true, false, true, anything, ""},
+	{"ha-sync-mode", true, false, true, among("manual", "automatic"), `ha-sync-mode must be "manual" or "automatic"`},
 	{"ha-sync-batch-size", true, false, false, atLeast(1), "is not a valid ha-sync-batch-size"},
 	{"ha-promote-on-shutdown", true, false, false, among("always", "when-synced"), `ha-promote-on-shutdown must be "always" or "when-synced"`},
 	{"ha-promote-on-failure", true, false, false, among("always", "when-synced"), `ha-promote-on-failure must be "always" or "when-synced"`},
+	{"target-group-size", false, true, true, atLeast(1), "is not a valid qq target count value"},
+	{"member-placement-tag", true, true, true, isText, "is not a valid member-placement-tag value"},
+	{"consumer-timeout", true, true, false, atLeast(0), "is not a valid consumer timeout"},
+	{"consumer-disconnected-timeout", true, true, false, atLeast(0), "is not a valid consumer disconnected timeout"},
+	{"delayed-retry-type", true, true, true, among("all", "failed", "returned", "disabled"), "is not a valid delayed retry type"},
+	{"delayed-retry-min", true, true, true, atLeast(1), "is not a valid delayed retry minimum delay"},
+	{"delayed-retry-max", true, true, true, atLeast(1), "is not a valid delayed retry maximum delay"},
+	{"stream-filter-size-bytes", true, true, false, atLeast(16), "is not a valid filter size"},
 	{"max-age", false, false, false, isText, "is not a valid max age"},
 	{"stream-max-segment-size-bytes", false, false, false, atLeast(0), "is not a valid segment size"},
 	{"initial-cluster-size", false, false, false, atLeast(0), "is not a valid cluster size"},
@@ -78,6 +87,10 @@ func anything(any) bool { return true }
 // withoutEffect are settings that a policy may have and that change nothing here, with why.
 var withoutEffect = []struct{ prefix, why string }{
 	{"ha-", "all queues are mirrored, as many times as --copies says"},
+	{"target-group-size", "all queues are mirrored, as many times as --copies says"},
+	{"member-placement-tag", "brokers have no tags"},
+	{"consumer-", "consumers have no timeout"},
+	{"delayed-retry-", "returned messages are ready again at once"},
 	{"federation-", "there is no federation"},
 	{"max-in-memory-", "messages are on disk, and the latest in memory too"},
 	{"queue-mode", "messages are on disk, and the latest in memory too"},
@@ -98,6 +111,27 @@ func (p *Policy) WithoutEffect() string {
 		}
 	}
 	return strings.Join(list, "; ")
+}
+
+// FormatLevel returns the level from which all brokers apply the policy alike. Release 0.2.0
+// lets a negative delivery limit override other limits, and gives a policy with
+// target-group-size to classic queues too.
+func (p *Policy) FormatLevel() uint64 {
+	if limit, _ := amqp.Integer(p.Definition["delivery-limit"]); limit < 0 || p.Definition["target-group-size"] != nil {
+		return 2
+	}
+	return 1
+}
+
+// CheckPolicyLevel returns an error for the first policy that needs a higher format level.
+// REQUIRES: level >= 1 if there are policies.
+func CheckPolicyLevel(level uint64, list ...Policy) error {
+	for i := range list {
+		if p := &list[i]; p.FormatLevel() > level {
+			return fmt.Errorf("policy %q in vhost %q: a broker of release 0.2.0 knows neither target-group-size nor a negative delivery-limit: upgrade all brokers first", p.Name, p.Vhost)
+		}
+	}
+	return nil
 }
 
 // CheckPolicy says why there can't be such a policy, in RabbitMQ's words; "" if there can.

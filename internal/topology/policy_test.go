@@ -97,3 +97,37 @@ func TestSettingsWithoutEffectAreNamed(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestANegativeDeliveryLimitSetsNoLimit(t *testing.T) {
+	for _, c := range []struct{ argument, policy, operator, want int64 }{{-1, -1, -1, -1}, {5, -1, -1, 5}, {-1, 5, -1, 5}, {-1, -1, 0, 0}, {7, -1, 5, 5}} {
+		d := newDriver(t)
+		q := d.declare(Queue{Name: "q", Durable: true, Group: 1, Type: "quorum", Arguments: amqp.Table{"x-delivery-limit": c.argument}})
+		d.put(Policy{Name: "p", ApplyTo: "all", Definition: amqp.Table{"delivery-limit": c.policy}})
+		d.put(Policy{Name: "p", ApplyTo: "all", Operator: true, Definition: amqp.Table{"delivery-limit": c.operator}})
+		if got := q.Argument("x-delivery-limit"); got != c.want {
+			t.Errorf("%+v: the limit is %v, want %d", c, got, c.want)
+		}
+	}
+}
+
+func TestOperatorPoliciesOfNewerRabbitMQs(t *testing.T) {
+	for _, c := range []struct {
+		definition amqp.Table
+		level      uint64
+	}{
+		{amqp.Table{"overflow": "reject-publish", "queue-version": int64(2)}, 1},
+		{amqp.Table{"ha-mode": "exactly", "ha-params": int64(2), "ha-sync-mode": "automatic"}, 1},
+		{amqp.Table{"target-group-size": int64(3)}, 2},
+		{amqp.Table{"delivery-limit": int64(-1)}, 2},
+	} {
+		p := Policy{Operator: true, ApplyTo: "queues", Definition: c.definition}
+		if problem := CheckPolicy(&p); problem != "" {
+			t.Errorf("%v: %s, want it accepted", c.definition, problem)
+		}
+		for _, level := range []uint64{1, 2} {
+			if err := CheckPolicyLevel(level, p); (err == nil) != (level >= c.level) {
+				t.Errorf("%v at format level %d: %v, want it accepted from level %d on", c.definition, level, err, c.level)
+			}
+		}
+	}
+}

@@ -58,6 +58,9 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 	if err := p.err(); err != nil {
 		return done, err
 	}
+	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
+		return done, fmt.Errorf("%w: %w", ErrRefused, err)
+	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: httpapi.Restored{Kept: p.kept}}
 	if err := job.run(ctx, r); err != nil {
 		return job.done, fmt.Errorf("%w: %w%s", ErrStopped, err, job.undo(ctx))

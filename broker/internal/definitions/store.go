@@ -78,6 +78,9 @@ func (s *Store) Import(ctx context.Context, d *admin.Definitions, o Options) (do
 	if p.isNew() && s.Metadata.FormatLevel() < 1 {
 		return done, fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which knows neither policies, limits and parameters nor topic permissions", ErrRefused)
 	}
+	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
+		return done, fmt.Errorf("%w: %w", ErrRefused, err)
+	}
 	if !p.isEmpty() {
 		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
 		if err != nil {

@@ -43,6 +43,9 @@ func (s *Source) CheckPolicy(p admin.Policy) error {
 	if s.Metadata.FormatLevel() < 1 {
 		return errOldRelease
 	}
+	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), wanted); err != nil {
+		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
+	}
 	return nil
 }
 

@@ -54,7 +54,7 @@ func LeaderLocator(q *topology.Queue) any {
 		return v
 	}
 	switch v := q.Argument("x-queue-master-locator"); v {
-	case "client-local", "min-masters", "random":
+	case "client-local", "balanced", "min-masters", "random":
 		return v
 	}
 	return nil // RabbitMQ ignores unknown values of the older argument.
