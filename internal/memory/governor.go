@@ -31,10 +31,12 @@ type governor struct {
 	rest      uint64 // what the program held when it last gave memory back, or less
 }
 
-func (g *governor) look(u usage) action {
+// look decides after a period. A starved program allocates little too, but is not calm: a
+// collection would stop it for a large part of a second.
+func (g *governor) look(u usage, starved bool) action {
 	lately := u.allocated - g.allocated
 	g.allocated, g.rest = u.allocated, min(g.rest, u.held)
-	if lately > little {
+	if lately > little || starved {
 		g.calms = 0
 		return wait
 	}

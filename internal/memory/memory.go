@@ -17,6 +17,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
 // Follow gives memory back after a load, and sets Go's memory limit, until ctx ends. It sets
@@ -24,6 +26,7 @@ import (
 func Follow(ctx context.Context, logger *slog.Logger) {
 	limit := limiter{logger: logger}
 	var g governor
+	starved := processors.NewStarvation()
 	for {
 		limit.follow(time.Now())
 		select {
@@ -32,13 +35,14 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 			return
 		}
 		for next := wait; next != sleep; {
+			due := time.Now().Add(period)
 			select {
 			case <-time.After(period):
 			case <-ctx.Done():
 				return
 			}
 			limit.follow(time.Now())
-			if next = g.look(read()); next == giveBack {
+			if next = g.look(read(), starved.Look(time.Now(), time.Since(due))); next == giveBack {
 				before := read().held
 				free()
 				after := read()

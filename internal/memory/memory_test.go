@@ -34,7 +34,7 @@ func TestTheGovernor(t *testing.T) {
 					if n == l.periods-1 {
 						want = l.want
 					}
-					if got := g.look(u); got != want {
+					if got := g.look(u, false); got != want {
 						t.Fatalf("looks %d, %d of %d: %d, want %d", i, n+1, l.periods, got, want)
 					}
 				}
@@ -97,5 +97,14 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 	l.follow(time.Now())
 	if got := debug.SetMemoryLimit(-1); got == 123<<30 {
 		t.Error("the limit does not follow the control group")
+	}
+}
+
+func TestAStarvedProgramIsNotCalm(t *testing.T) {
+	var g governor
+	for range 2 * calm {
+		if got := g.look(usage{held: 100 << 20}, true); got != wait {
+			t.Fatalf("action %d, want it to wait", got)
+		}
 	}
 }

@@ -7,6 +7,10 @@
 // whoever else has use for it. On one processor the next goroutine follows the
 // last one on the same thread. Where messages come alone, that was a fifth of a
 // confirm's time.
+//
+// A program on a busy machine uses little CPU time too, but must keep all processors: with one, all
+// its goroutines stand still whenever the kernel makes that one thread wait. The run-queue delay
+// tells the two cases apart. Only Linux reports it, so other systems keep all processors.
 package processors
 
 import (
@@ -67,18 +71,19 @@ func use(one bool) {
 // Follow lets Go use one processor while the load is little, and all that it
 // would use otherwise else, until ctx ends. It does nothing where GOMAXPROCS
 // says how many are to be used, where there is but one, or where the system
-// does not tell a process's CPU time. It sets what is of the whole process, and
-// so is for a program's main part alone.
+// does not tell a process's CPU time and run-queue delay. It changes the whole
+// process, so only a program's main part may call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
 	used, ok := cpuTime()
-	if !ok || os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
+	starved := NewStarvation()
+	if !ok || !starved.sample(time.Now()) || os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
 	ticker := pulse.New(period)
 	defer ticker.Stop()
 	defer use(false)
 	var g governor
-	for looked := time.Now(); ; {
+	for looked, next := time.Now(), period; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -86,13 +91,13 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 		}
 		now := time.Now()
 		total, _ := cpuTime()
-		was := g.one
-		if g.look(total-used, now.Sub(looked)); g.one != was {
+		was, elapsed := g.one, now.Sub(looked)
+		if g.look(total-used, elapsed, starved.Look(now, elapsed-next)); g.one != was {
 			use(g.one)
 			logger.Debug("processors follow the load", "processors", runtime.GOMAXPROCS(0))
 		}
-		next := period
-		if g.one && float64(total-used) < idle*float64(now.Sub(looked)) {
+		next = period
+		if g.one && float64(total-used) < idle*float64(elapsed) {
 			next = idlePeriod
 		}
 		ticker.Next(next)
@@ -108,10 +113,10 @@ type governor struct {
 }
 
 // look takes what CPU time was used since the last look, which was so long ago.
-func (g *governor) look(used, elapsed time.Duration) {
+func (g *governor) look(used, elapsed time.Duration, starved bool) {
 	load := float64(used) / float64(max(elapsed, 1))
 	switch {
-	case g.one && load >= much:
+	case starved, g.one && load >= much:
 		g.one, g.calms = false, 0
 	case load >= little:
 		g.calms = 0

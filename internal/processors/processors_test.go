@@ -26,7 +26,7 @@ func TestTheGovernor(t *testing.T) {
 			var g governor
 			for _, s := range steps {
 				for range s.n {
-					g.look(time.Duration(s.load*float64(period)), period)
+					g.look(time.Duration(s.load*float64(period)), period, false)
 				}
 				if g.one != s.one {
 					t.Fatalf("after %+v: one processor: %v", s, g.one)
@@ -41,7 +41,7 @@ func TestFollow(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0)) // Which -cpu may have set.
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
-	if _, ok := cpuTime(); !ok || all == 1 {
+	if _, ok := readSchedule(ownThreads); !ok || all == 1 {
 		t.Skip("one processor, or a system that does not tell what is used")
 	}
 	t.Setenv("GOMAXPROCS", "")

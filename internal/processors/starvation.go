@@ -1,0 +1,78 @@
+package processors
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+const (
+	// sampleEvery is how often the run-queue delay is read. A reading opens a file for each thread,
+	// which is too much for every look. A look that comes lateLook late reads it at once.
+	sampleEvery = 5 * time.Second
+	lateLook    = 25 * time.Millisecond
+	// A process is starved when its threads together wait for a processor for starvedShare of the
+	// time, and starvedRatio times as long as they run. Brokers and clients that only take turns
+	// on a small machine wait about as long as they run.
+	starvedShare = 0.25
+	starvedRatio = 4
+	// starvedFor is how long a process counts as starved afterwards. A change of the number of
+	// processors stops all threads, which takes long on a busy machine.
+	starvedFor = 30 * time.Second
+)
+
+// ownThreads is the directory in which Linux describes the threads of this process.
+const ownThreads = "/proc/self/task"
+
+// schedule is how long the threads of a process have run, and have waited for a processor.
+type schedule struct{ ran, waited time.Duration }
+
+// readSchedule sums the schedstat files of all threads. It returns false if the system has none.
+func readSchedule(threads string) (sum schedule, ok bool) {
+	entries, _ := os.ReadDir(threads)
+	for _, thread := range entries {
+		text, err := os.ReadFile(filepath.Join(threads, thread.Name(), "schedstat"))
+		if err != nil {
+			continue // The thread has ended.
+		}
+		var ran, waited time.Duration
+		if _, err := fmt.Sscan(string(text), &ran, &waited); err == nil {
+			sum, ok = schedule{sum.ran + ran, sum.waited + waited}, true
+		}
+	}
+	return sum, ok
+}
+
+// Starvation tells a process that gets little CPU time from one that needs little.
+type Starvation struct {
+	threads   string // the directory for readSchedule
+	last      schedule
+	sampledAt time.Time
+	until     time.Time // the process counts as starved until then
+}
+
+// NewStarvation watches this process. One goroutine owns the result.
+func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
+
+// Look reports whether the process counts as starved. late is how long ago the look was due.
+func (s *Starvation) Look(now time.Time, late time.Duration) bool {
+	if late >= lateLook || now.Sub(s.sampledAt) >= sampleEvery {
+		s.sample(now)
+	}
+	return now.Before(s.until)
+}
+
+// sample compares the schedule with the last one. It returns false if it can't read the schedule.
+func (s *Starvation) sample(now time.Time) bool {
+	total, ok := readSchedule(s.threads)
+	if !ok {
+		return false
+	}
+	ran, waited := total.ran-s.last.ran, total.waited-s.last.waited
+	if waited > starvedRatio*ran && float64(waited) > starvedShare*float64(now.Sub(s.sampledAt)) {
+		s.until = now.Add(starvedFor)
+	}
+	s.last, s.sampledAt = total, now
+	return true
+}
