@@ -37,6 +37,12 @@
 // A round's number is the lowest term that the new leader can have. A mirror that learns
 // of a higher number adopts it.
 //
+// # Useless changes
+//
+// A change of leaders was useless if the former leader was only slow. Each such change doubles
+// how long the next leader may be silent (up to 900 ms) or missed (up to 3.2 s), until there was
+// none for 30 s. A lost route still counts at once.
+//
 // # Quiescent groups
 //
 // Where nothing happens for half a second a group is quiescent: its leader's beats say so, and no

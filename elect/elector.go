@@ -106,6 +106,7 @@ type Elector struct {
 
 	leader  leader
 	timeout adaptiveTimeout
+	backoff backoff
 	// fenceTerm is the term of the last Fence action. refusedBelow is the term below
 	// which leaders are not listened to; during a round it may be higher than
 	// fenceTerm. Invariant: fenceTerm <= refusedBelow.
@@ -219,7 +220,7 @@ func (e *Elector) Wake() time.Time {
 	if e.round != nil {
 		return e.lastInput.Add(5 * time.Millisecond)
 	}
-	silence := e.leader.silentSince.Add(e.timeout.adapt(e.config.Timing.LeaderTimeout))
+	silence := e.leader.silentSince.Add(e.toleratedSilence(e.lastInput, e.config.Timing.LeaderTimeout))
 	if e.Leads() || !silence.Before(e.lastInput.Add(BeatInterval)) {
 		return time.Time{}
 	}
@@ -297,6 +298,7 @@ func (e *Elector) PeerDown(now time.Time, name string) {
 	if v := e.voter(name); v != nil {
 		v.up, v.stopping, v.positionAt, v.fenced, v.leaderAliveAt = false, false, time.Time{}, false, time.Time{}
 	}
+	e.backoff.lost(name)
 	if name == e.leader.name && name != e.config.Self {
 		e.leader.routeLostAt = now
 	}

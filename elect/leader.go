@@ -64,9 +64,15 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 }
 
 // isLeaderMissing reports whether the route to the leader is lost, or the leader silent
-// for timeout, which is stretched if beats come late.
+// for timeout, as toleratedSilence stretches it.
 func (e *Elector) isLeaderMissing(now time.Time, timeout time.Duration) bool {
-	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.timeout.adapt(timeout)
+	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.toleratedSilence(now, timeout)
+}
+
+// toleratedSilence stretches a timeout after late beats and useless changes of leaders. The result
+// stays below raft's own election timeout, which would elect without comparing positions.
+func (e *Elector) toleratedSilence(now time.Time, timeout time.Duration) time.Duration {
+	return min(e.backoff.stretch(now, e.timeout.adapt(timeout)), timeoutFactor*timeout)
 }
 
 // setLeader records a new leader, as if it had just been heard.

@@ -20,7 +20,7 @@ func (e *Elector) updateMissed(now time.Time) {
 			v.missedSince = time.Time{}
 		case v.missedSince.IsZero():
 			v.missedSince = now
-		case now.Sub(v.missedSince) >= missedTime:
+		case now.Sub(v.missedSince) >= e.backoff.stretch(now, missedTime):
 			v.missedAt = now
 		}
 	}

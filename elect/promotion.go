@@ -99,6 +99,9 @@ func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 		}
 		v.losses++
 		v.lostAt = now
+		if v.up {
+			e.backoff.replaced(now, v.name)
+		}
 	}
 	known := e.leader.term > 0 || e.round != nil
 	switch {
