@@ -21,6 +21,10 @@ const (
 	// provedAfter is for how long hellos have to come by way of others alone. Where the peer stood still, or is
 	// slow, those that went straight come with them.
 	provedAfter = 200 * time.Millisecond
+	// busyProvedAfter replaces provedAfter for busyFor after a pause of this process. On a busy machine
+	// hellos come late on any way, and each change of ways breaks the links.
+	busyProvedAfter = 2 * time.Second
+	busyFor         = 10 * time.Second
 	// straightFor is how long the straight way has to work before it is taken again.
 	straightFor = time.Second
 	// firstDetourAfter is how long a broker that has started tries the straight ways alone: each
@@ -37,6 +41,7 @@ type peerWay struct {
 	since  time.Time             // since when these come without a gap
 	by     [maxBrokers]time.Time // by broker number: the last hello that came by way of it
 	others time.Time             // the first hello by way of another since the last mutual one, zero for none
+	paused time.Time             // the end of this process's last pause
 	via    uint8                 // the broker that passes frames on, noDetour for none
 }
 
@@ -66,7 +71,7 @@ func (w *peerWay) hello(now time.Time, via uint8, hearsUs bool) {
 
 // pause adds the time for which this process stood still: that others were not heard meanwhile
 // does not prove that a way is cut, nor that one which is cut works.
-func (w *peerWay) pause(late time.Duration) {
+func (w *peerWay) pause(now time.Time, late time.Duration) {
 	if late == 0 {
 		return
 	}
@@ -76,7 +81,16 @@ func (w *peerWay) pause(late time.Duration) {
 	for n := range w.by {
 		w.by[n] = w.by[n].Add(late)
 	}
-	w.others = time.Time{}
+	w.others, w.paused = time.Time{}, now
+}
+
+// isDetourProved reports whether hellos have come only by way of others for long enough.
+func (w *peerWay) isDetourProved(now time.Time) bool {
+	needed := provedAfter
+	if now.Sub(w.paused) < busyFor {
+		needed = busyProvedAfter
+	}
+	return !w.others.IsZero() && now.Sub(w.others) >= needed
 }
 
 // isCut reports whether one of the straight way's directions does not work.
@@ -87,7 +101,7 @@ func (w *peerWay) choose(now time.Time) uint8 {
 	switch {
 	case !w.isCut(now) && (w.via == noDetour || now.Sub(w.since) > straightFor):
 		w.via = noDetour
-	case w.via == noDetour && (w.others.IsZero() || now.Sub(w.others) < provedAfter):
+	case w.via == noDetour && !w.isDetourProved(now):
 	case w.via == noDetour || now.Sub(w.by[w.via]) > detourAfter:
 		for n := range w.by { // If there is none the last one is as good as the straight way.
 			if now.Sub(w.by[n]) <= detourAfter {
@@ -124,7 +138,7 @@ func (m *membership) chooseWays(now time.Time, late time.Duration) {
 	allowed := m.b.config.Detours()
 	for _, n := range m.b.roster().others {
 		w := m.way(n)
-		if w.pause(late); !allowed {
+		if w.pause(now, late); !allowed {
 			w.mutual = now
 		}
 		m.chooseWay(n, now)

@@ -147,3 +147,15 @@ func (r *recorder) awaitWay(t testing.TB, to string, detour bool) {
 		<-ticker.C
 	}
 }
+
+func TestLateHellosOnABusyMachineProveNoCut(t *testing.T) {
+	paused := time.Now()
+	w := newWay(paused.Add(-time.Minute))
+	w.pause(paused, lateAfter)
+	for since := time.Duration(0); since <= busyProvedAfter; since += helloEvery {
+		w.hello(paused.Add(since), 3, false)
+		if got, want := w.choose(paused.Add(since)) == 3, since == busyProvedAfter; got != want {
+			t.Fatalf("%v after a pause the detour is taken: %v, want %v", since, got, want)
+		}
+	}
+}
