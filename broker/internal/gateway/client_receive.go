@@ -19,7 +19,11 @@ func (c *Client) Receive(from string, m *Message) {
 		// by it. Example: a MsgGet is answered while the Client greets again and repeats the
 		// call, and the leader answers it once more. If both answers counted, the first
 		// would end the call, and nobody would have the message of the second.
+		//
+		// Results stay true. A starved broker greets after each of its pauses, and would
+		// confirm nothing for seconds if it dropped them.
 		c.mu.Unlock()
+		c.takeResults(m.Term, m.Results)
 		return
 	}
 	switch m.Kind {

@@ -129,7 +129,7 @@ func TestOnlyQuorumsBelowTheMajorityAreWeak(t *testing.T) {
 
 // A leader that is slow to answer is greeted again, and then answers a call twice. What it
 // delivered by the first answer it has taken back.
-func TestWhatALeaderSentBeforeTheLastGreetingDoesNotCount(t *testing.T) {
+func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.SetLeader("b2", 1)
 	var got []entry.MessageID
@@ -150,7 +150,6 @@ func TestWhatALeaderSentBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u.Tick()
 	u.expect(nil) // It has more time now.
 	say(reply(10))
-	say(Message{Kind: MsgResults, Results: []Result{{Seq: 1}}})
 	if got != nil || u.mu.state == accepted {
 		t.Errorf("got %v, state %v", got, u.mu.state)
 	}
@@ -162,4 +161,17 @@ func TestWhatALeaderSentBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	if !slices.Equal(got, []entry.MessageID{11}) {
 		t.Errorf("got %v", got)
 	}
+}
+
+func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
+	u := newClientUnderTest(t, 3)
+	u.ledBy("b2", 1)
+	u.hand("first", replicate.QuorumMajority)
+	u.LinkBroken("b2")
+	u.LinkRestored("b2")
+	u.done("b2", 1, Result{Seq: 1, Index: 5})
+	u.expect([]uint64{1, 1}, "first")
+	u.ledBy("b2", 1)
+	u.done("b2", 1, Result{Seq: 1, Index: 6})
+	u.expect(nil)
 }
