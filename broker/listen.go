@@ -91,7 +91,7 @@ func (b *Broker) startHTTP() {
 	b.management = management.New(b.managementConfig())
 	access := b.giveAccess()
 	b.http = admin.New(admin.Config{
-		Source: b.management, Authenticator: b.management, Metrics: b.metrics, Version: Version,
+		Source: b.management, Authenticator: b.management, Metrics: b.metrics, Version: BuildVersion,
 		OpenMetrics: true, MaxSockets: b.sockets.http, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
 	var listeners []net.Listener
@@ -102,7 +102,7 @@ func (b *Broker) startHTTP() {
 	}
 	b.http.Start(listeners...) // Without any it answers other brokers.
 	if b.prometheusListener != nil {
-		b.http.StartOpen(b.prometheusListener, rabbitmetrics.Handler(b.management, Version))
+		b.http.StartOpen(b.prometheusListener, rabbitmetrics.Handler(b.management, BuildVersion))
 	}
 }
 
@@ -137,7 +137,7 @@ func (b *Broker) components() management.Components {
 // amqpConfig is what the AMQP side needs of the rest.
 func (b *Broker) amqpConfig() amqpserver.Config {
 	config := amqpserver.Config{
-		Name: b.config.Name, Version: Version, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
+		Name: b.config.Name, Version: BuildVersion, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: b.config.MaxMessageSize, MaxHeld: max(b.config.MemoryLimit/4, 2*b.config.MaxMessageSize),
 		MaxConnections: b.sockets.connections, Sockets: sockets.New(b.sockets.amqp),
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax),

@@ -7,24 +7,24 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// inWork is the version that the source is on the way to. Builds of a release have its tag.
-const inWork = "0.3.0-dev"
+// Version is the version of this source. BuildVersion also tells the tag or commit that was built.
+const Version = "0.3.0-dev"
 
 // modulePath is that of go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
-// Version is MirrorMQ's version, as clients, the HTTP API and metrics see it: that of a release,
-// or the one in work with the commit behind it (0.3.0-dev+86c43418ed5e, and .dirty if files had
+// BuildVersion is the version that clients, the HTTP API and metrics see: a release's tag,
+// or Version with the commit behind it (0.3.0-dev+86c43418ed5e, and .dirty if files had
 // been changed). A program that contains a broker may set it before the first one starts.
 //
 // Revision is the commit that was built, "" where the build doesn't tell.
-var Version, Revision = buildVersion(debug.ReadBuildInfo())
+var BuildVersion, Revision = buildVersion(debug.ReadBuildInfo())
 
 // buildVersion finds MirrorMQ in what the build says of a program, which may be one that
 // contains a broker: then the commit there is that of another repository.
 func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) {
 	if !known {
-		return inWork, ""
+		return Version, ""
 	}
 	built, dirty := &info.Main, false
 	if built.Path == modulePath {
@@ -39,7 +39,7 @@ func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) 
 	} else {
 		built = dependency(info.Deps)
 	}
-	version = inWork
+	version = Version
 	switch tag, _, _ := strings.Cut(built.Version, "+"); {
 	case module.IsPseudoVersion(built.Version):
 		if revision == "" {

@@ -87,7 +87,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:    "mirrormq",
 		Usage:   "a replicated message queue broker that RabbitMQ's clients can use",
-		Version: broker.Version,
+		Version: broker.BuildVersion,
 		Description: asTyped("Start a broker, then talk to it:\n\n"+
 			"   mirrormq serve --data ./data\n"+
 			"   mirrormq publish --declare hello 'first message'\n"+

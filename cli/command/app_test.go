@@ -208,7 +208,7 @@ func TestCompletion(t *testing.T) {
 
 func TestVersion(t *testing.T) {
 	r := command(t, "", "version").want(t, exitOK)
-	if !strings.HasPrefix(r.stdout, "mirrormq "+broker.Version) {
+	if !strings.HasPrefix(r.stdout, "mirrormq "+broker.BuildVersion) {
 		t.Errorf("got %s", r.stdout)
 	}
 }

@@ -118,7 +118,7 @@ func dial(ctx context.Context, url string, timeout time.Duration) (*session, err
 		},
 	}
 	config.Properties["product"] = "mirrormq"
-	config.Properties["version"] = broker.Version
+	config.Properties["version"] = broker.BuildVersion
 	config.Properties.SetClientConnectionName(fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host))
 	// Interrupted while the broker doesn't read: end all the same.
 	s.release = context.AfterFunc(ctx, func() { s.abort(lastWords) })

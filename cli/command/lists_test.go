@@ -12,8 +12,8 @@ func TestTheUsualWaysToAskForHelpAndVersion(t *testing.T) {
 		args, want string
 		code       int
 	}{
-		{"--version", "mirrormq " + broker.Version, exitOK},
-		{"-v", "mirrormq " + broker.Version, exitOK},
+		{"--version", "mirrormq " + broker.BuildVersion, exitOK},
+		{"-v", "mirrormq " + broker.BuildVersion, exitOK},
 		{"help", "COMMANDS:", exitOK},
 		{"help queue declare", "mirrormq queue declare", exitOK},
 		{"publish orders --help", "mirrormq publish orders --file", exitOK},

@@ -22,7 +22,7 @@ func init() { runtime.LockOSThread() }
 // isn't empty was set by the build.
 func Main(version string) int {
 	if version != "" {
-		broker.Version = strings.TrimPrefix(version, "v") // As tags have it.
+		broker.BuildVersion = strings.TrimPrefix(version, "v") // As tags have it.
 	}
 	if len(os.Args) > 1 && (os.Args[1] == "serve" || os.Args[1] == "bench") {
 		processors.CalmMonitor()

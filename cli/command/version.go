@@ -18,9 +18,9 @@ func versionCommand() *cli.Command {
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print an object"}},
 		Action: func(c *cli.Context) error {
 			if c.Bool("json") {
-				return printJSON(c.App.Writer, map[string]string{"version": broker.Version, "revision": broker.Revision, "go": runtime.Version()})
+				return printJSON(c.App.Writer, map[string]string{"version": broker.BuildVersion, "revision": broker.Revision, "go": runtime.Version()})
 			}
-			text := "mirrormq " + broker.Version
+			text := "mirrormq " + broker.BuildVersion
 			if broker.Revision != "" {
 				text += " (" + broker.Revision + ")"
 			}

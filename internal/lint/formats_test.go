@@ -24,6 +24,7 @@ type format struct {
 // noFormats are constants that are called like a format's and are none.
 var noFormats = map[string]bool{
 	"broker/internal/amqpserver/handshake.go compatibleVersion": true, "internal/admin/view_node.go compatibleVersion": true,
+	"broker/version.go Version": true,
 }
 
 func TestFormatsAreWhatThePageSays(t *testing.T) {
