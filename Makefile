@@ -7,7 +7,7 @@ BINARY := mirrormq
 DATA ?= data
 ARGS ?=
 # ARGS of make bench and make no-worse: more flags of `mirrormq bench compare`.
-# make no-worse: the path of the build to compare with.
+# make no-worse: the path of the build to compare with. make starved: play that build instead.
 OLD ?=
 # make crash: how often the broker is killed. make fuzz: seconds for all targets.
 ROUNDS ?= 100
@@ -150,6 +150,10 @@ joining: ## how long a broker takes to join, beside clients and up to 10 million
 standstill: ## how long clients stand still when a broker of three is lost, TIMES times each
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureStandStills -measure $(TIMES)
 
+.PHONY: starved
+starved: ## three brokers and 40 busy loops share 60 % of a core for a minute; fails at a pause over 2 s (Linux, root)
+	$(GO) test -count=1 -v ./internal/systemtest/testcluster -run MeasureStarvedBrokers -starved 1m $(if $(OLD),-binary $(abspath $(OLD)))
+
 catchup: ## what a mirror that was down while MESSAGES passed costs clients as it catches up
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureCatchUp -catchup $(MESSAGES)
 
@@ -174,8 +178,8 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-no-worse: build ## fail if this build is slower, or costs more, than the one at the path OLD (four minutes)
-	./$(BINARY) bench compare --against "old=$(OLD)" --no-worse --scenario one-broker,cluster --driver lean \
+no-worse: build ## fail if this build is slower, or costs more, than the one at the path OLD (ten minutes)
+	./$(BINARY) bench compare --against "old=$(OLD)" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
 	--duration 5s --warm-up 2s $(ARGS)
 
 scaling: build ## what a message costs by the number of cores, queues and connections

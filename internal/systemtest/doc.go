@@ -7,7 +7,7 @@
 //	crashtest    one broker, killed under load                   make crash
 //	storagetest  one broker, whose disk has no room and then has    make storage
 //	testcluster  three brokers with faults; its clusters are     make faults, chaos,
-//	             also those of client's tests                    standstill, catchup
+//	             also those of client's tests                    standstill, catchup, starved
 //	limits       more than a broker in little memory can take    make limits
 //	hosts        brokers in network namespaces of their own,     make hosts
 //	             with single links cut, or as pods

@@ -1,0 +1,104 @@
+package testcluster
+
+import (
+	"errors"
+	"flag"
+	"os/exec"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
+)
+
+var starved = flag.Duration("starved", 0, "how long brokers share 60 % of a core with busy loops; 0 skips that")
+
+const (
+	busyLoops = 40
+	// longestStarvedPause is the target for the time between two confirms of a publisher.
+	longestStarvedPause = 2 * time.Second
+)
+
+// TestMeasureStarvedBrokers is make starved. The clients run outside the quota, as on another machine.
+func TestMeasureStarvedBrokers(t *testing.T) {
+	if *starved == 0 {
+		t.Skip("skipped: measures with -starved 1m")
+	}
+	quota, err := newCPUQuota(t)
+	if err != nil {
+		t.Skip("skipped: it needs Linux, root and a control group with a CPU quota:", err)
+	}
+	r := startConfig(t, Config{Dir: directory(t), Brokers: 3, Direct: true})
+	for _, b := range r.cluster.Brokers {
+		enter(t, quota, b.alive().command)
+	}
+	// Three publishers send 200 messages a second together.
+	r.load, err = r.cluster.StartLoad(r.ctx, LoadConfig{Queue: "starved", Arguments: quorum("majority"), Rate: 67, Window: 1000, Size: 1024, Seed: r.seed})
+	if err != nil {
+		r.fail(err)
+	}
+	t.Cleanup(r.load.Close)
+	r.wait(3 * time.Second) // Brokers under this load go down to one processor first.
+
+	observer := r.cluster.Brokers[0]
+	before := r.describe(observer).PromotionsTotal
+	r.cluster.fault("starved", r.cluster.Brokers...)
+	r.load.Begin()
+	stop := startBusyLoops(t, quota)
+	r.wait(*starved)
+	pauses := r.load.End(r.cluster.Brokers...)
+	stop()
+	for _, b := range r.cluster.Brokers {
+		r.cluster.Ledger.healed(b.index)
+	}
+	r.judge()
+	t.Logf("%v; %d changes of leaders", pauses, r.describe(observer).PromotionsTotal-before)
+	if pauses.Confirms.Length > longestStarvedPause {
+		t.Errorf("the longest pause between confirms was %v, want at most %v", pauses.Confirms.Length, longestStarvedPause)
+	}
+}
+
+// newCPUQuota makes a control group that gets 60 % of a core. The quota keeps it from taking more,
+// and the highest weight keeps other programs from leaving it less.
+func newCPUQuota(t *testing.T) (systemtest.ControlGroup, error) {
+	g, err := systemtest.NewControlGroup(t, "cpu")
+	switch {
+	case err != nil:
+		return g, err
+	case g.Version == 1:
+		return g, errors.Join(g.Set("cpu.cfs_period_us", "100000"), g.Set("cpu.cfs_quota_us", "60000"), g.Set("cpu.shares", "102400"))
+	}
+	return g, errors.Join(g.Set("cpu.max", "60000 100000"), g.Set("cpu.weight", "10000"))
+}
+
+// enter moves a running process into a control group.
+func enter(t *testing.T, g systemtest.ControlGroup, command *exec.Cmd) {
+	t.Helper()
+	if err := g.Set("cgroup.procs", strconv.Itoa(command.Process.Pid)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
+	var loops []*exec.Cmd
+	stop = sync.OnceFunc(func() {
+		for _, loop := range loops {
+			_ = loop.Process.Kill()
+		}
+		for _, loop := range loops {
+			_ = loop.Wait() // It reports the kill.
+		}
+	})
+	t.Cleanup(stop)
+	for range busyLoops {
+		loop := exec.Command("sh", "-c", "while :; do :; done")
+		loop.SysProcAttr = attributes()
+		if err := loop.Start(); err != nil {
+			t.Fatal(err)
+		}
+		loops = append(loops, loop)
+		enter(t, g, loop)
+	}
+	return stop
+}
