@@ -193,7 +193,7 @@ func (b *Broker) tickGateways() {
 			ticker.Next(raftgroup.TickInterval)
 			continue
 		case <-b.pause.Paused():
-			b.logger.Warn("the broker stood still: its deliveries wait until their leaders have been asked")
+			b.logger.Warn("the broker stood still, or lost all others at once: its deliveries wait until their leaders have been asked")
 		case <-b.context.Done():
 			return
 		}

@@ -55,8 +55,14 @@ func (d *Detector) count(now int64) {
 	if now-d.seen.Load() <= int64(Threshold) {
 		return
 	}
-	d.epoch.Add(1)
+	d.Assume()
 	d.seen.Store(now)
+}
+
+// Assume counts a pause that the clock may not show. The clock stands still with a paused virtual
+// machine on KVM, and with a suspended computer.
+func (d *Detector) Assume() {
+	d.epoch.Add(1)
 	select {
 	case d.paused <- struct{}{}:
 	default:

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
@@ -50,6 +51,9 @@ func (c *Cluster) welcome(name string) {
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
 	c.peers.down(name)
+	if c.allLinksBroke() {
+		c.Pause.Assume()
+	}
 	c.statuses.setAlarm(name, "")
 	c.statuses.setUses(name, nil)
 	c.mu.Lock()
@@ -79,6 +83,18 @@ func (c *Cluster) PeerDown(name string) {
 	c.links.Get(name).clear()
 	c.bodies.LinkBroken(name)
 	c.OnPeerDown(name)
+}
+
+// linksBreakWithin is how far apart links may break and still count as broken at once. The first
+// may be back before the last one breaks.
+const linksBreakWithin = time.Second
+
+// allLinksBroke reports whether no link to another broker has lasted through the last moment. A
+// paused virtual machine sees nothing else of its pause.
+func (c *Cluster) allLinksBroke() bool {
+	return !slices.ContainsFunc(c.others(), func(name string) bool {
+		return time.Since(c.peers.get(name).since) > linksBreakWithin
+	})
 }
 
 // LinkReset says that messages from a broker are missing.

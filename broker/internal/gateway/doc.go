@@ -153,7 +153,8 @@
 // # The process was paused
 //
 // A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than
-// pause.Threshold may have deliveries that others have got since.
+// pause.Threshold may have deliveries that others have got since. Its clock may not show the
+// pause, so it also assumes one when its links to all other brokers break at once.
 //
 //  1. pause.Detector counts the pause: its Epoch rises. Connections hold back what they
 //     received in an earlier epoch and have not written.

@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A paused virtual machine sees no time pass. It only finds that all others have given it up.
+func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
+	for name, c := range map[string]struct {
+		between time.Duration
+		want    uint32
+	}{"at once": {0, 1}, "one after the other": {2 * linksBreakWithin, 0}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startNetwork(t, "b1", "b2", "b3")
+				b := n["b1"]
+				b.meet("b2", "b3")
+				n.tick(2 * linksBreakWithin)
+				b.PeerDown("b2")
+				b.meet("b2")
+				n.tick(c.between)
+				b.PeerDown("b3")
+				if got := b.Pause.Epoch(); got != c.want {
+					t.Errorf("%d pauses were counted, want %d", got, c.want)
+				}
+			})
+		})
+	}
+}
