@@ -50,6 +50,10 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 // then, others may count on.
 func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.config.Promised) < 0 }
 
+// ReplaysPromised reports whether this member has yet to apply the log that it once gave up. Until then
+// Members is a configuration of the past, in which this member may even be the only voter.
+func (n *Node) ReplaysPromised() bool { return n.applied.Compare(n.config.Promised) < 0 }
+
 // breaksPromise reports whether raft must not get a message, as a vote for who lacks what this member has
 // acked, or the commit index of what it has given up.
 func (n *Node) breaksPromise(m *raftpb.Message) bool {

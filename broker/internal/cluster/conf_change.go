@@ -56,7 +56,7 @@ func (e *election) standing() standing {
 
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.cluster.Layout
-	e.votes.Store(slices.Contains(m.Voters, layout.id) && !e.node.LacksPromised())
+	e.votes.Store(slices.Contains(m.Voters, layout.id) && !e.node.ReplaysPromised())
 	if copies := layout.countedCopies(e.group); copies > 0 {
 		e.node.SetCopies(copies)
 	}
@@ -86,8 +86,10 @@ func (e *election) proposeChange(now time.Time) {
 	}
 	if layout := e.cluster.Layout; layout.drains(layout.self) {
 		wanted := layout.wantedIDs(e.group)
-		delete(wanted, layout.self)
-		e.handOn(now, wanted)
+		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // It would hand the lead back.
+		if len(wanted) > 0 {
+			e.handOn(now, wanted)
+		}
 	}
 	kind, id, any := e.nextChange(now, m)
 	if !any && !e.node.MembersDurable() {
@@ -112,7 +114,7 @@ func (e *election) proposeChange(now time.Time) {
 //
 //  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
 //  2. An id that is missing is added as a learner.
-//  3. A learner becomes a voter, once it lacks at most maxLearnerLag entries.
+//  3. A learner becomes a voter, once it has the entry that added it and lacks at most maxLearnerLag others.
 //  4. Who is to have no copy any more is removed, once the others vote that are awaited, and can do
 //     without it. This broker has another lead before that.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
@@ -138,7 +140,7 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	last := e.node.Status().Last.Index
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
 	for _, l := range e.mirrors {
-		if l.Learner && l.Heard && !l.NeedsSnapshot && l.Match > 0 && l.Match+maxLearnerLag >= last && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
+		if l.Learner && hasNearlyAll(l, last) && l.Match >= max(e.node.MembersChangedAt(), 1) && slices.Contains(slices.Collect(maps.Values(wanted)), l.ID) {
 			return raftpb.ConfChangeAddNode, l.ID, true
 		}
 	}
@@ -268,11 +270,14 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 	return 0
 }
 
-// voterNames are the voters, the preferred leader first, and last those that are to have no copy any
-// more. A copy that this broker had before and begins anew does not know them: it listens to those that have one.
+// voterNames returns the voters: the preferred leader first, and last those that lose their copy.
+//
+// A broker that gets a copy back reads the group's past from the log, in which it voted. It stays a learner until
+// it has applied that part, and listens to the brokers that the topology names. Otherwise it would miss the
+// leader among the voters of the past, begin an election, and refuse the rest of the log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.cluster.Layout
-	if e.node.LacksPromised() && e.node.Status().Last.Index == 0 {
+	if e.node.ReplaysPromised() {
 		others := slices.DeleteFunc(slices.Clone(layout.BrokersOf(e.group)), func(name string) bool { return name == layout.self })
 		if len(others) > 0 {
 			return others

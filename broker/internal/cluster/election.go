@@ -66,7 +66,7 @@ func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	g := k.Group()
 	e := &election{cluster: c, group: g, loop: l, node: k.Node(), replica: c.transfers.Add(l, k), gateway: c.Gateways.Get(g)}
 	e.setVoters(e.voterNames(e.node.Members()))
-	e.votes.Store(slices.Contains(e.node.Members().Voters, c.Layout.id) && !e.node.LacksPromised())
+	e.votes.Store(slices.Contains(e.node.Members().Voters, c.Layout.id) && !e.node.ReplaysPromised())
 	if err := e.newElector(l.Now()); err != nil {
 		return err
 	}
