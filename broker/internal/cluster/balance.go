@@ -75,7 +75,7 @@ func sharesOf(m *topology.Members) (all []*share) {
 // back and nobody else is there to take the copy; it has fewer or more copies than wanted; a broker has two
 // copies more than another, or is to lead two groups more.
 //
-// While a group moves no other does. It turns back if a broker that is to get it is lost.
+// While a group moves no other does. It turns back if the move is no longer wanted: see turnsBack.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
 	moves := false
 	for g, p := range m.Groups {
@@ -83,7 +83,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 			continue
 		}
 		moves = true
-		if slices.ContainsFunc(p.Brokers, func(number uint64) bool { return lost(number) && !slices.Contains(p.Before, number) }) {
+		if turnsBack(m, p, lost) {
 			next := m.Changed()
 			next.Groups[g].Brokers = p.Before
 			return next
@@ -114,6 +114,14 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 		}
 	}
 	return withLeadersSpread(m, active)
+}
+
+// turnsBack reports whether a move is given up: a broker that gets a copy is lost or drained, or an operator has
+// lowered the number of copies meanwhile. So an operator can end a move that doesn't finish.
+func turnsBack(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
+	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
+		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
+	})
 }
 
 // Ahead returns the members as they will be when all brokers have their share, those that join among them,

@@ -14,7 +14,7 @@ var ErrNoGroup = errors.New("the cluster has no queue group of that number")
 
 // Place returns the members with a queue group on the brokers of these names, which the first is to lead; nil
 // if it is there. It stays there whatever the others' shares are, until it is placed without names: then it
-// moves again as the others do. up says whether a broker can be reached.
+// moves again as the others do. A move that is under way changes its destination. up says whether a broker can be reached.
 func Place(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {
 	if g == entry.Topology || int(g) >= len(m.Groups) {
 		return nil, ErrNoGroup
@@ -35,9 +35,7 @@ func Place(m *topology.Members, g entry.GroupID, names []string, up func(number 
 	switch same := slices.Equal(slices.Sorted(slices.Values(to)), slices.Sorted(slices.Values(p.Brokers))); {
 	case p.Fixed && slices.Equal(to, p.Brokers):
 		return nil, nil
-	case !same && len(p.Before) > 0:
-		return nil, fmt.Errorf("group %d is on its way to other brokers: wait until it is there", g)
-	case !same:
+	case !same && len(p.Before) == 0:
 		p.Before = p.Brokers
 	}
 	p.Brokers, p.Fixed = to, true

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -56,7 +57,6 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}}, 0).Changed()
 	m.Brokers[4].State = topology.Draining
-	m.Groups[2].Before = []uint64{1, 2, 4}
 	away := func(number uint64) bool { return number != 4 }
 	for _, c := range []struct {
 		group entry.GroupID
@@ -70,10 +70,39 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 		{1, "b1 b2 b2", "b2 is named twice"},
 		{1, "b1 b2 b5", "b5 is draining"},
 		{1, "b1 b2 b4", "b4 can't be reached"},
-		{2, "b1 b2 b3", "group 2 is on its way"},
 	} {
 		if _, err := Place(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("group %d to %s: %v", c.group, c.to, err)
+		}
+	}
+}
+
+// Group 1 gets a fourth copy on b4, which is up and never catches up.
+func TestAnOperatorEndsAMoveThatDoesNotFinish(t *testing.T) {
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).Changed()
+	before := []uint64{1, 2, 3}
+	m.Groups[1].Before, m.Groups[1].Brokers = before, []uint64{1, 2, 3, 4}
+	accepted := func(next *topology.Members, err error) *topology.Members {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return next
+	}
+	for _, c := range []struct {
+		command string
+		after   *topology.Members
+		want    []uint64
+	}{
+		{"drain b2", accepted(Drain(m, "b2", false)), []uint64{1, 2, 3, 4}},
+		{"drain b4", accepted(Drain(m, "b4", false)), before},
+		{"remove b4", accepted(Drain(m, "b4", true)), before},
+		{"set copies 3", accepted(Resize(m, 3, 0, everybody)), before},
+		{"move group", accepted(Place(m, 1, []string{"b1", "b2", "b3", "b5"}, everybody)), []uint64{1, 2, 3, 5}},
+	} {
+		p := cmp.Or(Rebalance(c.after, everybody, func(uint64) bool { return false }), c.after).Groups[1]
+		if !slices.Equal(p.Brokers, c.want) || !slices.Equal(p.Before, before) {
+			t.Errorf("after %s the group moves from %v to %v, want from %v to %v", c.command, p.Before, p.Brokers, before, c.want)
 		}
 	}
 }
