@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
 // A broker is drained under publishers, stopped, started and given its share again; then it is removed, its
@@ -114,4 +115,31 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 	if !errors.Is(err, admin.ErrRefused) || len(lost) == 0 || !strings.Contains(err.Error(), strings.Join(lost[:min(len(lost), 10)], ", ")) {
 		t.Errorf("%v; it has %q", err, lost)
 	}
+}
+
+func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
+	c := startMembers(t, 3)
+	source := admin.Source(sourceOf(c.brokers["b1"]))
+	order := func(change func(context.Context, string) error, name string) {
+		t.Helper()
+		if err := change(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := source.Place(t.Context(), 1, []string{"b2", "b3", "b1"}); err != nil { // b2 and b3 prefer each other as leaders.
+		t.Fatal(err)
+	}
+	order(source.Drain, "b3")
+	c.eventually("b3 to be drained", func() bool { return source.Shares().Brokers["b3"].MayStop })
+	order(source.Drain, "b2")
+	c.eventually("b1 to lead both groups", func() bool { return source.Shares().Brokers["b1"].Leads == 2 })
+	p := confirming(t, c.address("b1"))
+	p.declare("q", durableQueue, func(m *amqp.QueueDeclare) { m.Arguments = amqp.Table{"x-ack-quorum": int32(3)} })
+	p.publish("", "q", "all three are up to date")
+	p.acked(1)
+	if source.Shares().Brokers["b2"].MayStop {
+		t.Error("b2 may be stopped, want it to wait while b3 is drained")
+	}
+	order(source.Undrain, "b3")
+	c.eventually("b2 to be drained", func() bool { return source.Shares().Brokers["b2"].MayStop })
 }

@@ -6,16 +6,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// needed are the raft ids of the members that a group led here can't do without. Called on its loop.
+// needed returns the raft ids of the members that a group led here can't do without. The group doesn't count on
+// brokers that drain: an operator may stop them at any moment. Called on its loop.
 func (e *election) needed() []uint64 {
-	last, self := e.node.Status().Last.Index, e.cluster.Layout.id
-	upToDate := []uint64{self}
+	last, layout := e.node.Status().Last.Index, e.cluster.Layout
+	upToDate := []uint64{layout.id}
 	for _, m := range e.node.Mirrors(nil) {
 		if !m.Learner && hasNearlyAll(m, last) {
 			upToDate = append(upToDate, m.ID)
 		}
 	}
-	return neededOf(self, e.node.Members().Voters, upToDate)
+	upToDate = slices.DeleteFunc(upToDate, func(id uint64) bool { return layout.drains(layout.Name(id)) })
+	return neededOf(layout.id, e.node.Members().Voters, upToDate)
 }
 
 // hasNearlyAll reports whether a mirror can be reached and lacks little of a log that ends with last.

@@ -35,8 +35,9 @@ func (s *Source) Shares() admin.Shares {
 			if leaders[g] == b.Name {
 				share.Leads++
 			}
-			free := needed[g] != nil && !slices.Contains(needed[g], b.Name)
-			share.MayStop = share.MayStop && (free || !slices.Contains(p.Copies(), b.Number))
+			if slices.Contains(needed[g], b.Name) || needed[g] == nil && slices.Contains(p.Copies(), b.Number) {
+				share.MayStop = false
+			}
 		}
 		shares.Brokers[b.Name] = share
 	}

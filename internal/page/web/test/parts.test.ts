@@ -80,6 +80,9 @@ test("a broker's state says what to do", () => {
     stateOf({ ...broker, state: "draining", copies_ahead: 0 })[2],
     /3 copies and 1 leader are still to move. Don't stop it yet/,
   );
+  const empty: Broker = { ...broker, state: "draining", copies: 0, copies_ahead: 0, leads: 0 };
+  assert.match(stateOf(empty)[2], /Don't stop it yet: too many of the others are drained/);
+  assert.match(stateOf({ ...empty, may_stop: true })[2], /may be stopped/);
 });
 
 test("an upgrade is noticed", () => {

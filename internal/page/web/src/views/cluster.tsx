@@ -44,8 +44,10 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
         `It may be stopped. It keeps its copies of ${kept}: there is no other broker for them.`,
       ];
     }
-    if (!b.leaves && b.copies === 0 && b.leads === 0)
+    if (!b.leaves && b.may_stop && b.copies === 0)
       return ["drained", "good", "It has nothing that others wait for, and may be stopped."];
+    if (!b.leaves && !b.may_stop && b.leads === 0 && b.copies <= b.copies_ahead)
+      return ["draining", "warn", "Don't stop it yet: too many of the others are drained, down or behind."];
     const left = plural(Math.max(b.copies - b.copies_ahead, 0), "copy", "copies");
     const next = b.leaves
       ? "It is taken out of the cluster then."
