@@ -64,6 +64,8 @@ type Broker struct {
 	hurry    chan struct{} // has gateways tick soon
 	// cluster are the other brokers; there are none as long as it is Alone.
 	cluster *cluster.Cluster
+	// given is Config.Cluster as the operator wrote it. config has the members of the data directory instead.
+	given map[string]string
 	// opened is how others reach this broker if it has been alone until then.
 	opened atomic.Pointer[admin.Opening]
 	// joined is cluster once it is started, for who asks while the broker starts.
@@ -127,11 +129,12 @@ func Start(ctx context.Context, c Config) (*Broker, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	if c.Cluster, err = cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, c.Logger); err != nil {
+	given := c.Cluster
+	if c.Cluster, err = c.peers(c.Logger); err != nil {
 		return nil, err
 	}
 	b := &Broker{
-		config: c, logger: c.Logger, started: time.Now(),
+		config: c, given: given, logger: c.Logger, started: time.Now(),
 		session: entry.SessionID(base.RandomID()), boot: base.RandomID(),
 		counters: &queuegroup.Counters{}, recent: recentBudget(c.MemoryLimit),
 		metrics:       admin.NewMetrics(admin.MetricsConfig{}),
@@ -189,6 +192,7 @@ func (b *Broker) start(ctx context.Context) error {
 		}
 		return errors.Join(err, b.whyFailed())
 	}
+	b.announceAddress(ctx)
 	if err := b.startAMQP(); err != nil {
 		return err
 	}

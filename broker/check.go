@@ -77,7 +77,7 @@ func (o *Outlook) checkData() error {
 		o.FreeDisk = free
 	}
 	logger := slog.New(slog.DiscardHandler) // It would warn of what the outlook tells.
-	if c.Cluster, err = cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger); err != nil {
+	if c.Cluster, err = c.peers(logger); err != nil {
 		return err
 	}
 	o.Config.Cluster = c.Cluster

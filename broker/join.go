@@ -56,7 +56,7 @@ func (b *Broker) join(ctx context.Context) error {
 	b.waitsFor("the cluster has yet to let this broker in")
 	own, err := backboneTowards(b.config.Backbone, b.config.Join[0])
 	if err != nil {
-		return err
+		return fmt.Errorf("join: %w", err)
 	}
 	request, err := json.Marshal(joinRequest{Name: b.config.Name, Backbone: own, Identity: b.log.Incarnation(), Level: topology.FormatLevel, At: b.config.Join})
 	if err != nil {
@@ -81,22 +81,6 @@ func (b *Broker) join(ctx context.Context) error {
 	}
 	b.config.Cluster, err = cluster.Peers(b.config.Data, b.config.Name, map[string]string{b.config.Name: own}, true, b.logger)
 	return err
-}
-
-// backboneTowards is the address at which the brokers at one address reach what listens here: where that is
-// all of the machine's addresses, the one that leads there.
-func backboneTowards(listens, to string) (string, error) {
-	host, port, err := net.SplitHostPort(listens)
-	if err != nil || !everywhere(host) {
-		return listens, err
-	}
-	conn, err := net.Dial("udp", to) // It sends nothing.
-	if err != nil {
-		return "", fmt.Errorf("join: %w", err)
-	}
-	defer conn.Close()
-	host, _, err = net.SplitHostPort(conn.LocalAddr().String())
-	return net.JoinHostPort(host, port), err
 }
 
 // answerJoin lets a broker into the cluster that has proved to know its secret. nil leaves the answer to

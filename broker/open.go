@@ -103,6 +103,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	}
 	if err == nil && !b.cluster.Alone() {
 		b.spawn(func() { b.watchRemoval(b.askWhetherRemoved) })
+		b.spawn(b.warnOfLoopback)
 	}
 	return err
 }
@@ -124,7 +125,7 @@ func (b *Broker) clusterConfig() cluster.Config {
 	c := b.config
 	return cluster.Config{
 		Runtime: b.runtime(), Layout: b.layout, Data: c.Data, Log: b.log, Addresses: advertised(c, b.amqpListener, b.amqpsListener),
-		Link: b.linkConfig(), StartsAlone: len(c.Cluster) == 0,
+		Link: b.linkConfig(), Given: b.given, StartsAlone: len(c.Cluster) == 0,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: b.pause,
 		SmallestQuorum: func(g entry.GroupID) int { return b.metadata.SmallestQuorum(g) },
 		Ready:          b.ready.Load, Fail: b.fail,

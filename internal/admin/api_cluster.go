@@ -36,7 +36,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 		Name: s.self(), AckQuorum: cluster.AckQuorum,
 		Brokers: views(cluster.Brokers, func(b *Broker) httpapi.Broker { return newBrokerView(b, shares.Brokers[b.Name]) }), Groups: views(groups, newClusterGroupView),
 		Promotions: views(cluster.Promotions, newPromotionView),
-		MovesLeft:  shares.Moves, QueuesMoving: cluster.QueuesMoving,
+		Copies:     cluster.Copies, MovesLeft: shares.Moves, QueuesMoving: cluster.QueuesMoving,
 		FormatLevel: cluster.FormatLevel, PromotionsTotal: cluster.PromotionsTotal, PromotionsUnclean: cluster.PromotionsUnclean,
 	}
 	addMirrors(shown.Groups, others)

@@ -11,6 +11,7 @@ type Cluster struct {
 	AckQuorum string
 	// FormatLevel is that of what the brokers write: see topology.FormatLevel.
 	FormatLevel uint64
+	Copies      int // how many brokers should have each queue group
 	Brokers     []Broker
 	// Promotions are the newest ones, oldest first.
 	Promotions []Promotion
@@ -61,7 +62,7 @@ type Share struct {
 	// Leads is how many groups it leads, the topology among them.
 	Leads int
 	// MayStop says that nothing waits for it: it leads nothing, and each group that it has a copy
-	// of has a majority without it that can be reached and has caught up.
+	// of has a majority without it that can be reached, has caught up and is not drained.
 	MayStop bool
 }
 

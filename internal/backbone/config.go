@@ -222,7 +222,7 @@ func (c Config) validateAddresses() error {
 	if err != nil {
 		return fmt.Errorf("%w: listen address: %v", ErrConfig, err)
 	}
-	if c.Secret == "" && c.TLS == nil && !isLoopback(host) {
+	if c.Secret == "" && c.TLS == nil && !IsLoopback(host) {
 		return fmt.Errorf("%w: routes on %s need TLS or a secret", ErrConfig, c.Listen)
 	}
 	return nil
@@ -244,7 +244,8 @@ func (c Config) validateNATS() error {
 	return nil
 }
 
-func isLoopback(host string) bool {
+// IsLoopback reports whether only this machine can reach a host. It looks no name up.
+func IsLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }

@@ -45,7 +45,7 @@
 // and says so (AddPeer, RemovePeer); a [roster] is who is there at one time.
 //
 // Who joins, or starts, dials all others that it knows. A NATS server that runs is not told of new
-// ones: they come to it. It stops dialing those who left.
+// ones: they come to it. It stops dialing those who left, and follows those whose address changes.
 //
 // The place of one that joined and left may be given to another, while the first still runs and
 // knows nothing of it. Hellos from and to brokers that joined therefore have both ends' names, as a

@@ -80,8 +80,8 @@ func (b *Backbone) watchRoutes() {
 				break
 			}
 		}
-		if err := b.embedded().stopDialing(b.roster()); err != nil {
-			b.config.Logger.Error("the NATS server goes on dialing a broker that has left", "err", err)
+		if err := b.embedded().updateRoutes(b.config.Name, b.roster()); err != nil {
+			b.config.Logger.Error("the NATS server goes on dialing an address that a broker has left", "err", err)
 		}
 		if name := b.forgotten(); forgotten.found(name) == deadChecks {
 			b.config.Logger.Warn("the NATS server has given a broker up, whose name has led to another one: it is started anew", "broker", name)
@@ -117,24 +117,34 @@ func (r *inRow) found(name string) int {
 	return r.times
 }
 
-// stopDialing has the server dial those no more who have left. It would never give up, and a stranger
-// may have their address by now. If it is another broker's, the routes to it stay.
-func (e *embedded) stopDialing(r *roster) error {
-	var gone []string
-	for name, address := range e.dialed {
-		if _, is := r.numbers[name]; is {
+// updateRoutes has the server dial brokers that have moved at their new addresses, and stop dialing the addresses
+// that brokers have left. It would never give up, and a stranger may have such an address by now. If another broker
+// has it, the routes to it stay.
+func (e *embedded) updateRoutes(self string, r *roster) error {
+	routes := slices.Clone(e.options.Routes)
+	for name, before := range e.dialed {
+		n, stays := r.numbers[name]
+		now := r.addresses[n]
+		if name == self || stays && now == before {
 			continue
 		}
-		delete(e.dialed, name)
-		if !slices.ContainsFunc(r.others, func(n uint8) bool { return r.addresses[n] == address }) {
-			gone = append(gone, address)
+		if !slices.ContainsFunc(r.others, func(n uint8) bool { return r.addresses[n] == before }) {
+			routes = slices.DeleteFunc(routes, func(u *url.URL) bool { return u.Host == before })
+		}
+		if !stays {
+			delete(e.dialed, name)
+			continue
+		}
+		e.dialed[name] = now
+		if !slices.ContainsFunc(routes, func(u *url.URL) bool { return u.Host == now }) {
+			routes = withRoute(routes, &e.options.Cluster, now)
 		}
 	}
-	if gone == nil {
+	if slices.Equal(routes, e.options.Routes) {
 		return nil
 	}
 	next := *e.options
-	next.Routes = slices.DeleteFunc(slices.Clone(next.Routes), func(u *url.URL) bool { return slices.Contains(gone, u.Host) })
+	next.Routes = routes
 	e.options = &next
 	return e.ReloadOptions(&next)
 }

@@ -113,26 +113,34 @@ func serverOptions(c Config) (*server.Options, error) {
 		})
 		options.Cluster.PinnedAccounts = append(options.Cluster.PinnedAccounts, class.String())
 	}
-	var user *url.Userinfo
 	if c.TLS != nil {
 		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.TLS.Link(), 2
 	}
 	if c.TLS == nil || c.Secret != "" {
 		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret}
 		options.Cluster.Username, options.Cluster.Password = routeUser, login.password
-		options.CustomRouterAuthentication = &login // Options are compared when they change: see stopDialing.
-		user = url.UserPassword(routeUser, login.password)
+		options.CustomRouterAuthentication = &login // Options are compared when they change: see updateRoutes.
 	}
 	for name, address := range c.Peers {
 		if name != c.Name {
-			options.Routes = append(options.Routes, &url.URL{Scheme: "nats-route", Host: address, User: user})
+			options.Routes = withRoute(options.Routes, &options.Cluster, address)
 		}
 	}
-	// The server sorts them when options change (stopDialing), while others read them.
+	// The server sorts them when options change (updateRoutes), while others read them.
 	slices.SortFunc(options.Accounts, func(a, b *server.Account) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(options.Users, func(a, b *server.User) int { return strings.Compare(a.Username, b.Username) })
-	slices.SortFunc(options.Routes, func(a, b *url.URL) int { return strings.Compare(a.String(), b.String()) })
 	return options, nil
+}
+
+// withRoute adds the route to an address, and keeps the routes in the order into which the server sorts them.
+func withRoute(routes []*url.URL, cluster *server.ClusterOpts, address string) []*url.URL {
+	route := &url.URL{Scheme: "nats-route", Host: address}
+	if cluster.Username != "" {
+		route.User = url.UserPassword(cluster.Username, cluster.Password)
+	}
+	routes = append(routes, route)
+	slices.SortFunc(routes, func(a, b *url.URL) int { return strings.Compare(a.String(), b.String()) })
+	return routes
 }
 
 // routePassword is derived from the secret, which therefore never travels itself.

@@ -11,6 +11,8 @@ type Cluster struct {
 	Groups     []ClusterGroup `json:"groups"`
 	Promotions []Promotion    `json:"promotions"` // newest first
 
+	// Copies is how many brokers should have each queue group. Releases before 0.3.0 leave it out.
+	Copies int `json:"copies,omitempty"`
 	// MovesLeft is how many moves of queue groups there are until all brokers have their share.
 	MovesLeft int `json:"moves_left"`
 	// QueuesMoving is how many queues are on their way to another group: clients use them there, and what the former one
@@ -40,7 +42,7 @@ type Broker struct {
 	CopiesAhead int `json:"copies_ahead"`
 	Leads       int `json:"leads"`
 	// MayStop says that the others go on at once without it: it leads nothing, and what it has a copy
-	// of has a majority that has caught up among the others.
+	// of has a majority that has caught up among the others that are not drained.
 	MayStop bool `json:"may_stop"`
 	// DataLost says that it came back without its data and is kept out.
 	DataLost bool `json:"data_lost,omitempty"`

@@ -41,6 +41,9 @@ type Member struct {
 	// Backbone is the address by which other brokers reach it, AMQP the URLs for clients.
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
+	// Announced are the latest backbone addresses that the broker itself has given, oldest first, from format
+	// level 2 on. They tell an outdated address in another broker's flags from a tunnel that an operator chose.
+	Announced []string `json:"announced,omitempty"`
 }
 
 // Placement says where a group is.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -12,7 +11,8 @@ import (
 
 // Announced is what the brokers tell of themselves.
 type Announced struct {
-	// Backbones are the addresses with which this broker was started, by name.
+	// Backbones are the addresses with which this broker was started, by name. They go into the first members only:
+	// later each broker gives its own (WithAddress).
 	Backbones map[string]string
 	// AMQP are the URLs for each broker's clients, by name, of those that have been heard.
 	AMQP map[string][]string
@@ -50,13 +50,12 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 		if amqp == nil {
 			amqp = b.AMQP
 		}
-		backbone := cmp.Or(told.Backbones[name], b.Backbone)
 		ids := m.raftIDs(known, b, raft)
 		if b.State == topology.Joining && slices.Contains(raft.Voters, b.RaftID()) {
 			b.State, changed = topology.Active, true
 		}
-		if b.Name != name || b.Backbone != backbone || !slices.Equal(b.AMQP, amqp) || len(ids) > len(b.RaftIDs) {
-			b.Name, b.Backbone, b.AMQP, b.RaftIDs, changed = name, backbone, amqp, ids, true
+		if b.Name != name || !slices.Equal(b.AMQP, amqp) || len(ids) > len(b.RaftIDs) {
+			b.Name, b.AMQP, b.RaftIDs, changed = name, amqp, ids, true
 		}
 	}
 	if !changed {

@@ -65,6 +65,8 @@ type Cluster struct {
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
+	// movedBack says that this broker was started at an address that it had left.
+	movedBack bool
 
 	// elections are of this broker's copies of groups.
 	elections      base.Table[entry.GroupID, *election]
@@ -103,6 +105,8 @@ type Config struct {
 	Layout *Layout
 	// Link says how to reach the other brokers. The cluster adds what is its own.
 	Link backbone.Config
+	// Given are the backbone addresses that the operator has listed, by name.
+	Given map[string]string
 	// StartsAlone is for a broker that no other can reach until Open.
 	StartsAlone bool
 	// Connect joins the backbone; nil for backbone.Start.
@@ -164,6 +168,9 @@ func New(config Config) (*Cluster, error) {
 		applied: newAppliedIndexes(), parting: make(map[string]topology.Member), open: make(chan struct{}),
 	}
 	c.link.Store(&config.Link)
+	if _, self := c.member(c.Layout.self); self != nil {
+		c.movedBack = hasLeft(self, c.Given[self.Name])
+	}
 	c.mu.promotions = elect.NewHistory(maxPromotions)
 	c.mu.refusals = make(map[string]map[entry.GroupID]uint64)
 	c.mu.mismatches, c.mu.clocks = make(map[string]bool), make(map[string]bool)

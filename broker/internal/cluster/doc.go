@@ -58,6 +58,11 @@
 // Who the members are is in raft's log and in checkpoints. The operator's order is needed for the
 // topology alone.
 //
+// # How is a broker found at a new address?
+//
+// It dials the others, and writes its address into the topology's members before it serves clients. The others
+// dial that address from then on, and keep it for their next start (backbone_address.go).
+//
 // # The rest
 //
 // Brokers announce their status to one another: the addresses at which clients reach them, and

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -123,7 +124,11 @@ func (c *Cluster) meet(m *topology.Members, b *topology.Member) {
 	if c.backbone == nil || b.Name == c.Layout.self || c.parts(b.Name) {
 		return
 	}
-	if err := c.backbone.AddPeer(b.Name, backbonePlace(m, b), c.addressOf(b)); err != nil {
+	latest := b
+	if known := c.Layout.Members(); known.Version > m.Version { // A start applies earlier members again.
+		latest = cmp.Or(known.Member(b.Number), b)
+	}
+	if err := c.backbone.AddPeer(b.Name, backbonePlace(m, b), c.addressOf(latest)); err != nil {
 		c.Logger.Error("another broker can't be reached", "broker", b.Name, "err", err)
 	}
 }
@@ -195,25 +200,6 @@ func (c *Cluster) addPeer(name string) {
 		c.links.Put(name, &link{})
 	}
 	c.peers.add(name)
-}
-
-// addressOf is where a broker's backbone is: as this one was started with, unless that was a founder of the
-// same name, or else as the cluster knows it.
-func (c *Cluster) addressOf(b *topology.Member) string {
-	founders := c.Layout.Members().Founders
-	another := slices.Contains(founders, b.Name) && int(b.Number) > len(founders)
-	if address := c.link.Load().Peers[b.Name]; address != "" && !another {
-		return address
-	}
-	return b.Backbone
-}
-
-// Address is where a broker's backbone is, "" for none of the cluster's.
-func (c *Cluster) Address(name string) string {
-	if b := c.Layout.Members().Member(c.Layout.at.Load().number[name]); b != nil {
-		return c.addressOf(b)
-	}
-	return ""
 }
 
 // backboneConfig has the peers as the members are now.

@@ -59,8 +59,8 @@ func TestTheLeaderBringsTheMembersInLine(t *testing.T) {
 		t.Errorf("b3 is %+v", m.Member(3))
 	}
 	told.Backbones["b2"], amqp["b2"] = "new", []string{"amqp://new"}
-	if m = change("b2 has moved", 3); m.Member(2).Backbone != "new" || m.Member(1).Backbone != "h1" {
-		t.Errorf("b2 is %+v", m.Member(2))
+	if m = change("b2 has moved", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
+		t.Errorf("b2 is %+v, want its new URL, and a backbone address that the leader's flags haven't changed", m.Member(2))
 	}
 	// What a broker makes of them at its next start.
 	for name, want := range map[string]uint64{"b1": ids[0], "b3": ids[2]} {

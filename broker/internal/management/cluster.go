@@ -104,7 +104,7 @@ func (s *Source) Cluster() admin.Cluster {
 	if !s.isOpen.Load() {
 		return v
 	}
-	v.FormatLevel = s.Metadata.FormatLevel()
+	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
 	s.topology(func(state *topology.State) {
 		v.QueuesMoving, v.Name = len(state.Moving()), cmp.Or(state.ClusterName(), s.Name)
 	})
@@ -144,15 +144,10 @@ func (s *Source) Cluster() admin.Cluster {
 
 // addressOf is where other brokers reach one.
 func (s *Source) addressOf(name string) string {
-	if address := s.Addresses[name]; address != "" || !s.isOpen.Load() {
-		return address
+	if !s.isOpen.Load() || s.Membership == nil {
+		return s.Addresses[name]
 	}
-	for _, b := range s.Layout.Members().Brokers {
-		if b.Name == name && b.State != topology.Removed {
-			return b.Backbone
-		}
-	}
-	return ""
+	return s.Membership.Address(name)
 }
 
 // memberOf is a broker's number in the cluster, how far it takes part, and whether it is to be removed.

@@ -1,0 +1,142 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// peers returns the backbone addresses of all brokers by name, with this one's as it is now. It returns none for a
+// broker that is alone or has yet to join.
+func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
+	peers, err := cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger)
+	if err != nil || len(c.Join) == 0 || c.NATS != "" {
+		return peers, err
+	}
+	if len(peers) == 0 {
+		return nil, refuseLoopback(c.Backbone, c.Join)
+	}
+	peers[c.Name] = currentAddress(c.Backbone, peers[c.Name], slices.Concat(c.Join, slices.Sorted(maps.Values(peers))))
+	return peers, nil
+}
+
+// currentAddress returns the address at which others reach a member that starts again. If it listens on all of the
+// machine's addresses it keeps its former host, unless the others can't reach it there.
+func currentAddress(listens, former string, others []string) string {
+	host, port, _ := net.SplitHostPort(listens) // It was validated.
+	if !everywhere(host) {
+		return listens
+	}
+	remote := slices.IndexFunc(others, func(address string) bool { return address != former && isRemote(address) })
+	if isRemote(former) || isLoopback(former) && remote >= 0 {
+		if address, err := backboneTowards(listens, others[max(remote, 0)]); err == nil {
+			return address
+		}
+	}
+	return net.JoinHostPort(hostOf(former), port)
+}
+
+// backboneTowards returns the address at which a broker at to reaches a listener here. If that listens on all of the
+// machine's addresses, it is the one that leads there.
+func backboneTowards(listens, to string) (string, error) {
+	host, port, err := net.SplitHostPort(listens)
+	if err != nil || !everywhere(host) {
+		return listens, err
+	}
+	conn, err := net.Dial("udp", to) // It sends nothing.
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	return net.JoinHostPort(hostOf(conn.LocalAddr().String()), port), nil
+}
+
+// announceAddress writes this broker's backbone address into the topology. If that can't be done yet, it goes on
+// trying in the background.
+func (b *Broker) announceAddress(ctx context.Context) {
+	address := b.config.Cluster[b.config.Name]
+	if everywhere(hostOf(address)) {
+		return // The broker is alone, or only the others' flags say where it is.
+	}
+	announced := func(ctx context.Context) bool {
+		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+		defer cancel()
+		return b.metadata.FormatLevel() >= 2 && b.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
+			return cluster.WithAddress(m, b.layout.ID(), address)
+		}) == nil
+	}
+	if announced(ctx) {
+		return
+	}
+	b.spawn(func() {
+		for base.Sleep(b.context, time.Second) == nil {
+			if announced(b.context) {
+				return
+			}
+		}
+	})
+}
+
+// refuseLoopback returns an error if a broker would join others on another machine, and listen where they can't
+// reach it.
+func refuseLoopback(listens string, join []string) error {
+	if i := slices.IndexFunc(join, isRemote); i >= 0 && isLoopback(listens) {
+		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: give --backbone an address of this machine in their network", listens, join[i])
+	}
+	return nil
+}
+
+// warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It looks names up: a
+// machine's own name often leads to a loopback address. It refuses nothing, since there may be a tunnel.
+func (b *Broker) warnOfLoopback() {
+	if b.config.NATS != "" {
+		return
+	}
+	var loopback, others []string
+	for _, name := range b.layout.Names() {
+		address := b.cluster.Address(name)
+		if name == b.config.Name && !everywhere(hostOf(b.config.Backbone)) {
+			address = b.config.Backbone
+		}
+		switch ips, _ := net.DefaultResolver.LookupIP(b.context, "ip", hostOf(address)); {
+		case len(ips) == 0: // The backbone warns of that.
+		case ips[0].IsLoopback():
+			loopback = append(loopback, name+"="+address)
+		default:
+			others = append(others, name+"="+address)
+		}
+	}
+	if len(loopback) > 0 && len(others) > 0 {
+		b.logger.Warn("brokers on other machines can't reach a loopback address: change it in --backbone or --cluster", "loopback", loopback, "others", others)
+	}
+}
+
+// hostOf returns the host of HOST:PORT, "" for anything else.
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+func isLoopback(address string) bool { return backbone.IsLoopback(hostOf(address)) }
+
+// isRemote reports whether HOST:PORT has an IP address that isn't one of this machine's. It is false for a name.
+func isRemote(address string) bool {
+	ip := net.ParseIP(hostOf(address))
+	if ip == nil || ip.IsLoopback() || ip.IsUnspecified() {
+		return false
+	}
+	own, err := net.InterfaceAddrs()
+	return err == nil && !slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, is := a.(*net.IPNet)
+		return is && network.IP.Equal(ip)
+	})
+}

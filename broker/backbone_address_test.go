@@ -1,0 +1,62 @@
+package broker
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// b2 is a founder and b3 has joined. Both move while the other is stopped, so each knows only the other's old address.
+func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
+	c := startMembers(t, 2)
+	c.join("b3")
+	c.eventually("b3 to vote, and b2's first address", func() bool {
+		return c.brokers["b1"].layout.Members().Member(3).State == topology.Active && len(c.brokers["b1"].layout.Members().Member(2).Announced) > 0
+	})
+	c.stop("b2", "b3")
+	b2, b3 := c.configs["b2"], c.configs["b3"]
+	b2.Cluster = maps.Clone(b2.Cluster)
+	b2.Cluster["b2"] = freeAddress(t, b2.Cluster)
+	b3.Backbone = freeAddress(t, b2.Cluster)
+	c.configs["b2"], c.configs["b3"] = b2, b3
+	c.start("b2", "b3")
+	for name, b := range c.brokers {
+		c.eventually(name+" to know the new addresses", func() bool {
+			return b.cluster.Address("b2") == b2.Cluster["b2"] && b.cluster.Address("b3") == b3.Backbone
+		})
+	}
+	c.stop("b1")
+	c.leader(entry.Topology)
+}
+
+func TestAMemberThatStartsAgainKnowsItsAddress(t *testing.T) {
+	for _, c := range []struct{ listens, former, want string }{
+		{"127.0.0.1:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
+		{"0.0.0.0:7000", "b2.example:6222", "b2.example:7000"},
+		{"0.0.0.0:6222", "203.0.113.2:6222", "127.0.0.1:6222"}, // The machine has lost that address.
+	} {
+		if got := currentAddress(c.listens, c.former, []string{freeAddress(t, nil), c.former}); got != c.want {
+			t.Errorf("listening on %s, formerly at %s: got %s, want %s", c.listens, c.former, got, c.want)
+		}
+	}
+}
+
+func TestALoopbackAddressCanNotJoinAnotherMachine(t *testing.T) {
+	for _, c := range []struct {
+		listens, join string
+		refused       bool
+	}{
+		{"127.0.0.1:6222", "203.0.113.1:6222", true},
+		{"localhost:6222", "203.0.113.1:6222", true},
+		{"0.0.0.0:6222", "203.0.113.1:6222", false},
+		{"127.0.0.1:6223", "127.0.0.1:6222", false},
+	} {
+		_, err := Config{Name: "b2", Data: t.TempDir(), Backbone: c.listens, Join: []string{c.join}}.peers(nil) // It connects to nobody.
+		if refused := err != nil && strings.Contains(err.Error(), "loopback"); refused != c.refused {
+			t.Errorf("%s joins %s: got %v, want a refusal: %v", c.listens, c.join, err, c.refused)
+		}
+	}
+}

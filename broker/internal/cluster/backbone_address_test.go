@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+func TestAGivenAddressCountsUnlessItsBrokerHasLeftIt(t *testing.T) {
+	config := LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2"}}
+	m := foundingMembers(config, 0)
+	for _, address := range []string{"old", "new"} {
+		for _, b := range m.Brokers {
+			m, _ = WithAddress(m, b.RaftID(), address)
+		}
+	}
+	if again, err := WithAddress(m, m.Brokers[0].RaftID(), "new"); again != nil || err != nil {
+		t.Errorf("the same address again gives %+v, %v, want no change", again, err)
+	}
+	for _, c := range []struct{ what, own, given, want string }{
+		{"no list", "", "", "new"},
+		{"an outdated list", "new", "old", "new"},
+		{"a tunnel", "new", "tunnel", "tunnel"},
+		{"both have moved back", "old", "old", "old"},
+	} {
+		b1, err := New(Config{
+			Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(), Given: map[string]string{"b1": c.own, "b2": c.given},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := b1.Address("b2"); got != c.want {
+			t.Errorf("%s: b2 is at %q, want %q", c.what, got, c.want)
+		}
+	}
+}
