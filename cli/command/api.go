@@ -76,24 +76,56 @@ func withAPIFor(c *cli.Context, timeout time.Duration, fn func(context.Context, 
 // errBrokeOff is that of a stream which had begun: it is not tried again at another broker.
 var errBrokeOff = errors.New("the connection broke")
 
+// errCutOff is returned for a broker that has done nothing, so that the next one can be asked.
+var errCutOff = errors.New("it reaches no majority of the brokers")
+
+// firstAPI runs fn with each API of --api in turn, until one is reached. A silent broker goes to the end of the list
+// before fn has sent it anything: it would use up the time, and might carry an order out later.
 func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api) error) error {
 	var errs []error
-	hint := ""
-	for address := range strings.SplitSeq(c.String("api"), ",") {
-		a, err := newAPI(strings.TrimSpace(address))
+	code, hint := exitConnect, ""
+	addresses := strings.Split(c.String("api"), ",")
+	for i, listed := 0, len(addresses); i < len(addresses); i++ {
+		a, err := newAPI(strings.TrimSpace(addresses[i]))
 		if err != nil {
 			return err
+		}
+		if i < listed && i < len(addresses)-1 && a.isSilent(ctx) {
+			addresses = append(addresses, addresses[i])
+			continue
 		}
 		err = fn(ctx, a)
 		a.client.CloseIdleConnections()
 		var f *failure
-		if err == nil || !errors.As(err, &f) || f.code != exitConnect || errors.Is(err, errBrokeOff) {
+		if !errors.As(err, &f) || f.code != exitConnect && !errors.Is(err, errCutOff) || errors.Is(err, errBrokeOff) {
 			return err
+		}
+		if errors.Is(err, errCutOff) {
+			code = f.code
 		}
 		errs = append(errs, err)
 		hint = cmp.Or(hint, f.hint)
 	}
-	return &failure{exitConnect, errors.Join(errs...), cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
+	return &failure{code, errors.Join(errs...), cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
+}
+
+// silentTime is how long a broker may take for a sign of life while there are others to ask.
+const silentTime = time.Second
+
+// isSilent reports whether a broker neither answers nor refuses within silentTime, as a paused process or a lost
+// machine does.
+func (a *api) isSilent(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, silentTime)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, a.base.JoinPath("healthz").String(), nil)
+	if err != nil {
+		return false
+	}
+	answer, err := a.client.Do(r)
+	if err == nil {
+		_ = answer.Body.Close()
+	}
+	return errors.Is(err, context.DeadlineExceeded)
 }
 
 func newAPI(address string) (*api, error) {

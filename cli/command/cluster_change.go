@@ -25,6 +25,8 @@ const (
 	unreachableTime = 15 * time.Second
 	// hearTime is how long a broker may take to hear of a change that another one has decided on.
 	hearTime = 5 * time.Second
+	// explainTime is how long a change waits for the same thing before the command says so.
+	explainTime = 2 * time.Second
 )
 
 // clusterChange is what an operator has a running cluster do. The brokers go on with it when the
@@ -40,13 +42,13 @@ type clusterChange struct {
 	leaves string
 }
 
-// errTakenBack is that of a change which an operator has undone.
-var errTakenBack = errors.New("somebody has taken it back")
+// errOvertaken is returned for a change that a later one has undone or replaced.
+var errOvertaken = errors.New("a later change has overtaken this one")
 
 // errLeaves is that of a broker which is asked for its own removal.
 var errLeaves = errors.New("it ends when it is out, and could not tell")
 
-// ask has fn talk to the first broker that answers and doesn't leave.
+// ask has fn talk to the first broker that answers, doesn't leave, and isn't cut off from the others.
 func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api, *httpapi.Cluster) error) error {
 	return withAPIFor(c, apiTimeout, func(ctx context.Context, a *api) error {
 		v := &httpapi.Cluster{}
@@ -56,8 +58,16 @@ func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api, *http
 		if v.Name == o.leaves {
 			return fail(exitConnect, "name another broker with --api", "%s is at %s: %w", o.leaves, a.base.Host, errLeaves)
 		}
+		if isCutOff(v) && strings.Contains(c.String("api"), ",") {
+			return fail(exitTimeout, "start the brokers that are down", "%s: %w", v.Name, errCutOff)
+		}
 		return fn(ctx, a, v)
 	})
+}
+
+// isCutOff reports whether the broker that was asked can neither decide on a change nor hear of one.
+func isCutOff(v *httpapi.Cluster) bool {
+	return !hasMajority(v) && slices.ContainsFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return g.Kind == "topology" && g.Leader == "" })
 }
 
 // do gives the order and waits until it is done. It returns the cluster as it was seen last.
@@ -71,6 +81,11 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	return o.await(c)
+}
+
+// await waits until the change is done. If it waits for the same thing for explainTime, it says so once.
+func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	var left atomic.Value
@@ -80,6 +95,7 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 	ticker := time.NewTicker(changePoll)
 	defer ticker.Stop()
 	ordered, begun := time.Now(), false
+	reason, since, explained := "", ordered, false
 	for answered := ordered; ; {
 		var v *httpapi.Cluster
 		err := o.ask(c, func(_ context.Context, _ *api, seen *httpapi.Cluster) error {
@@ -90,13 +106,19 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 		case err == nil:
 			answered = time.Now()
 			text, err := o.left(v)
-			if begun = begun || !errors.Is(err, errTakenBack); !begun && time.Since(ordered) < hearTime {
+			if begun = begun || !errors.Is(err, errOvertaken); !begun && time.Since(ordered) < hearTime {
 				text, err = o.what, nil
 			}
 			if err != nil || text == "" {
 				return v, err
 			}
 			left.Store(text)
+			if now := strings.Join(waits(v), "\n"); now != reason {
+				reason, since, explained = now, answered, false
+			} else if reason != "" && !explained && answered.Sub(since) >= explainTime && !c.Bool("json") {
+				_, _ = fmt.Fprintln(&beside{bar, c.App.ErrWriter}, reason)
+				explained = true
+			}
 		case c.Context.Err() != nil:
 		case time.Since(answered) > unreachableTime:
 			f := classify(err)
@@ -161,8 +183,8 @@ func movesLeft(v *httpapi.Cluster) string {
 }
 
 // isDrained reports whether nothing more moves away from a broker that drains, and it may be stopped.
-func isDrained(b *httpapi.Broker) bool {
-	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop
+func isDrained(v *httpapi.Cluster, b *httpapi.Broker) bool {
+	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
 }
 
 // goingOn says what changes in a cluster, "" for nothing.
@@ -175,9 +197,9 @@ func goingOn(v *httpapi.Cluster) string {
 		case b.State != "draining":
 		case b.Leaves:
 			parts = append(parts, b.Name+" leaves")
-		case isDrained(b) && !b.Running:
+		case isDrained(v, b) && !b.Running:
 			parts = append(parts, b.Name+" is drained")
-		case isDrained(b):
+		case isDrained(v, b):
 			parts = append(parts, b.Name+" is drained and may be stopped")
 		default:
 			parts = append(parts, b.Name+" is being drained")
@@ -189,24 +211,7 @@ func goingOn(v *httpapi.Cluster) string {
 	if n := v.QueuesMoving; n > 0 {
 		parts = append(parts, plural(int64(n), "queue")+" on the way to another group")
 	}
-	return strings.Join(parts, ", ") + waitsFor(v)
-}
-
-// waitsFor says which brokers that are down may hold up what goes on: moves and removals need a majority of those that
-// stay. It is "" where nothing goes on.
-func waitsFor(v *httpapi.Cluster) string {
-	going, down := v.MovesLeft > 0, []string(nil)
-	for i := range v.Brokers {
-		b := &v.Brokers[i]
-		going = going || b.State == "joining" || b.State == "draining" && !isDrained(b)
-		if b.State == "active" && !b.Running {
-			down = append(down, b.Name)
-		}
-	}
-	if !going || len(down) == 0 {
-		return ""
-	}
-	return "; it may have to wait for " + strings.Join(down, ", ") + ", down at the moment"
+	return strings.Join(parts, ", ")
 }
 
 // leftOn says what a broker has that is to go to others, "" for nothing.
@@ -225,5 +230,5 @@ func leftOn(v *httpapi.Cluster, b *httpapi.Broker) string {
 	if moves := movesLeft(v); moves != "" {
 		text += "; " + moves
 	}
-	return text + waitsFor(v)
+	return text
 }

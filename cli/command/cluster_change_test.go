@@ -75,6 +75,11 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 	four.Groups[0].Members = []string{"b1", "b2", "b3", "b4"}
 	placed := viewOf(0)
 	placed.Groups[0].Members = []string{"b3", "b1", "b2"}
+	copies := func(moves, n int) httpapi.Cluster {
+		v := viewOf(moves)
+		v.Copies = n
+		return v
+	}
 	pair := viewOf(0, b4("draining"))
 	pair.Groups[0].Members = []string{"b1", "b4"}
 	for _, c := range []struct {
@@ -94,6 +99,10 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 		{"remove b4", []httpapi.Cluster{viewOf(0), viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("active"))}, exitRefused, "b4 stays a member", `remove {"broker":"b4"}`},
 		{"remove b1", []httpapi.Cluster{viewOf(0)}, exitRefused, "it ends when it is out", ""},
 		{"set copies 4", []httpapi.Cluster{viewOf(3), viewOf(0), four}, exitOK, "each queue group is on 4 brokers", `settings {"copies":4}`},
+		{"set copies 2", []httpapi.Cluster{copies(0, 3), copies(1, 2), copies(0, 3)}, exitRefused, "set to 3, not 2: a later change has overtaken", `settings {"copies":2}`},
+		{"set copies 4", []httpapi.Cluster{copies(0, 4)}, exitRefused, "only 1 active broker for 4 copies", `settings {"copies":4}`},
+		{"move group 2 b1 b2 b3", []httpapi.Cluster{viewOf(0), viewOf(1), placed}, exitRefused, "group 2 goes to b3, b1, b2: a later change", `place {"group":2,"brokers":["b1","b2","b3"]}`},
+		{"drain b4", []httpapi.Cluster{viewOf(2, b4("draining", leaves, busy))}, exitFailure, "b4 is being removed", `drain {"broker":"b4"}`},
 		{"set groups 6", []httpapi.Cluster{viewOf(1), viewOf(0)}, exitOK, "there are 6 queue groups", `settings {"groups":6}`},
 		{"move group 2 b3 b1 b2", []httpapi.Cluster{viewOf(0), viewOf(1), placed}, exitOK, "group 2 is on b3, b1, b2", `place {"group":2,"brokers":["b3","b1","b2"]}`},
 		{"move group 2 --auto", []httpapi.Cluster{viewOf(0)}, exitOK, "the cluster chooses the brokers of group 2 again", `place {"group":2,"brokers":[]}`},
@@ -193,7 +202,7 @@ func TestStatusSaysWhatChanges(t *testing.T) {
 		{viewOf(2, broker("b4", "draining")), "b4 is being drained, group 2 moves from b4 to b1, 2 moves left"},
 		{viewOf(1, broker("b4", "draining", func(b *httpapi.Broker) { b.Leaves = true })), "b4 leaves, group 2 moves from b4 to b1, 1 move left"},
 		{viewOf(0, broker("b4", "draining", drained)), "b4 is drained and may be stopped"},
-		{viewOf(0, broker("b4", "draining", func(b *httpapi.Broker) { b.Leaves = true }), broker("b2", "active", down)), "b4 leaves; it may have to wait for b2, down at the moment"},
+		{viewOf(0, broker("b4", "draining", func(b *httpapi.Broker) { b.Leaves = true }), broker("b2", "active", down)), "b4 leaves"},
 		{viewOf(0, broker("b4", "draining", drained), broker("b2", "active", down)), "b4 is drained and may be stopped"},
 		{viewOf(0, broker("b4", "draining", drained, func(b *httpapi.Broker) { b.Running = false })), "b4 is drained"},
 	} {
@@ -203,7 +212,7 @@ func TestStatusSaysWhatChanges(t *testing.T) {
 	}
 	var out strings.Builder
 	v := viewOf(0, broker("b4", "active"))
-	if err := printCluster(&out, &v, v.Brokers[0].Since, 0); err != nil || strings.Contains(out.String(), "Changing") {
+	if err := printCluster(&out, &v, nil, v.Brokers[0].Since, 0); err != nil || strings.Contains(out.String(), "Changing") {
 		t.Errorf("%v: %s", err, out.String())
 	}
 }

@@ -16,6 +16,9 @@ copies of the queues. Clients go on meanwhile. The command ends when the broker 
 be stopped; if it is interrupted, the brokers go on. The broker stays a member, also
 when it is started again, and gets its share back with --undo.
 
+Drained brokers count as stopped: if the others would be no majority, the command
+waits and says so.
+
 Exclusive and other queues in memory stay with their broker.
 
 Examples:
@@ -59,8 +62,10 @@ func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 	case b == nil:
 		return "", fail(exitFailure, "", "%s has been removed from the cluster", name)
 	case b.State != "draining":
-		return "", fail(exitRefused, "", "%s is %s again: %w", name, b.State, errTakenBack)
-	case isDrained(b):
+		return "", fail(exitRefused, "", "%s is %s again: %w", name, b.State, errOvertaken)
+	case b.Leaves:
+		return "", fail(exitFailure, "", "%s is being removed from the cluster", name)
+	case isDrained(v, b):
 		return "", nil
 	}
 	if left := leftOn(v, b); left != "" {
@@ -71,6 +76,9 @@ func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 			return "", fail(exitRefused, "have another broker join first: mirrormq serve --join",
 				"%s leads nothing any more, but can't be stopped: group %d has two copies, and nothing is confirmed there without both", name, g.ID)
 		}
+	}
+	if other := drainedToo(v, b); other != "" {
+		return name + " can't be stopped while " + other + " is drained", nil
 	}
 	return "without " + name + " too few of the other brokers would be up to date", nil
 }

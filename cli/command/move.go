@@ -61,8 +61,8 @@ func moveGroup(c *cli.Context) error {
 	}
 	place := httpapi.GroupPlace{Group: uint32(n), Brokers: brokers}
 	o := clusterChange{
-		order: "place", body: place, what: "group " + args[0] + " moves", undo: "mirrormq move group " + args[0] + " --auto",
-		left: func(v *httpapi.Cluster) (string, error) { return leftToPlace(v, place), nil },
+		order: "place", body: place, what: "group " + args[0] + " moves",
+		left: func(v *httpapi.Cluster) (string, error) { return leftToPlace(v, place) },
 	}
 	var f *failure
 	if _, err := o.do(c); errors.As(err, &f) && f.code == exitNotFound {
@@ -97,17 +97,19 @@ func moveQueue(c *cli.Context) error {
 }
 
 // leftToPlace is what there is to wait for until a group is where it is to be.
-func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) string {
+func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) (string, error) {
 	i := slices.IndexFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return g.ID == wanted.Group })
 	if i < 0 || len(wanted.Brokers) == 0 {
-		return ""
+		return "", nil
 	}
 	g := &v.Groups[i]
+	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Moves != nil && slices.Contains(g.Moves.From, name) })
 	switch {
+	case !slices.Equal(destination, wanted.Brokers):
+		return "", fail(exitRefused, "somebody has moved it elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
+			"group %d goes to %s: %w", g.ID, strings.Join(destination, ", "), errOvertaken)
 	case g.Moves != nil:
-		return movesLeft(v)
-	case !slices.Equal(g.Members, wanted.Brokers):
-		return "group " + strconv.Itoa(int(g.ID)) + " has yet to move"
+		return movesLeft(v), nil
 	}
-	return ""
+	return "", nil
 }

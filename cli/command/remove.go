@@ -58,7 +58,7 @@ func leftToRemove(v *httpapi.Cluster, name string) (string, error) {
 	case b == nil:
 		return "", nil
 	case !b.Leaves:
-		return "", fail(exitRefused, "", "%s stays a member: %w", name, errTakenBack)
+		return "", fail(exitRefused, "", "%s stays a member: %w", name, errOvertaken)
 	}
 	if left := leftOn(v, b); left != "" {
 		return left, nil

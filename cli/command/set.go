@@ -53,29 +53,39 @@ func set(c *cli.Context, things string, put func(*httpapi.ClusterSettings, int))
 	put(&wanted, n)
 	o := clusterChange{
 		order: "settings", body: wanted, what: "the cluster gets " + args[0] + " " + things,
-		left: func(v *httpapi.Cluster) (string, error) { return leftToSet(v, wanted), nil },
+		left: func(v *httpapi.Cluster) (string, error) { return leftToSet(v, wanted) },
 	}
-	if _, err := o.do(c); err != nil {
+	v, err := o.do(c)
+	if err != nil {
 		return err
 	}
 	if wanted.Groups > 0 {
-		return report(c, wanted, "there are %s", plural(int64(n), "queue group"))
+		wanted.Groups = max(n, len(v.Groups)-1) // Somebody may have asked for more meanwhile.
+		return report(c, wanted, "there are %s", plural(int64(wanted.Groups), "queue group"))
 	}
 	return report(c, wanted, "each queue group is on %s", plural(int64(n), "broker"))
 }
 
 // leftToSet is what there is to wait for until a cluster has as many copies and groups as it is to have.
-func leftToSet(v *httpapi.Cluster, wanted httpapi.ClusterSettings) string {
-	if moves := movesLeft(v); moves != "" {
-		return moves
+func leftToSet(v *httpapi.Cluster, wanted httpapi.ClusterSettings) (string, error) {
+	if wanted.Copies > 0 && v.Copies > 0 && v.Copies != wanted.Copies {
+		return "", fail(exitRefused, "", "the number of copies is set to %d, not %d: %w", v.Copies, wanted.Copies, errOvertaken)
 	}
+	if moves := movesLeft(v); moves != "" {
+		return moves, nil
+	}
+	active := len(brokersWhere(v, func(b *httpapi.Broker) bool { return b.State != "draining" }))
 	for i := range v.Groups {
 		switch g := &v.Groups[i]; {
 		case g.Leader == "":
-			return "group " + strconv.Itoa(int(g.ID)) + " has no leader yet"
-		case g.Kind == "queues" && wanted.Copies > 0 && len(g.Members) != wanted.Copies:
-			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " copies: not enough brokers are up"
+			return "group " + strconv.Itoa(int(g.ID)) + " has no leader yet", nil
+		case g.Kind != "queues" || wanted.Copies == 0 || len(g.Members) == wanted.Copies:
+		case active < v.Copies:
+			return "", fail(exitRefused, "the copies are made when a broker joins, or after mirrormq drain BROKER --undo",
+				"the cluster has only %s for %d copies", plural(int64(active), "active broker"), v.Copies)
+		default:
+			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " copies: not enough brokers are up", nil
 		}
 	}
-	return ""
+	return "", nil
 }

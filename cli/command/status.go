@@ -86,6 +86,11 @@ func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
 			return nil, err
 		}
 	}
+	if !bare && v.cluster != nil && v.cluster.MovesLeft > 0 { // Only a group's leader knows how far a new copy is.
+		if whole := new(httpapi.Cluster); a.get(ctx, "cluster?mirrors=true", whole) == nil {
+			v.cluster = whole
+		}
+	}
 	if !bare {
 		v.missing = addOthers(ctx, list, &v.overview, v.cluster)
 	}
@@ -111,7 +116,7 @@ func status(ctx context.Context, c *cli.Context, a *api, w io.Writer) error {
 	if c.Bool("json") {
 		err = printJSON(w, v.raw)
 	} else if err = printStatus(w, &v.overview, v.missing, v.nodes, v.cluster == nil); err == nil && v.cluster != nil {
-		err = printCluster(w, v.cluster, time.Now(), c.Int("promotions"))
+		err = printCluster(w, v.cluster, v.nodes, time.Now(), c.Int("promotions"))
 	}
 	if err != nil {
 		return err

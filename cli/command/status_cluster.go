@@ -1,16 +1,21 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"maps"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // printCluster shows a cluster as of now, with up to that many promotions.
-func printCluster(w io.Writer, v *httpapi.Cluster, now time.Time, promotions int) error {
+func printCluster(w io.Writer, v *httpapi.Cluster, nodes []httpapi.Node, now time.Time, promotions int) error {
 	s := styleOf(w)
 	p := &lines{w: w}
 	p.line("")
@@ -26,8 +31,15 @@ func printCluster(w io.Writer, v *httpapi.Cluster, now time.Time, promotions int
 	if !hasMajority(v) {
 		p.line("%s", s.alarm("No majority can be reached from here: nothing is confirmed"))
 	}
+	if names := onLoopback(v); len(names) > 0 {
+		p.line("%s", s.alarm("Other machines can't reach the loopback address of "+strings.Join(names, ", ")+": change it in --backbone or --cluster"))
+	}
+	p.line("Releases     %s; format level %d", strings.Join(releases(v, nodes), ", "), v.FormatLevel)
 	if changes := goingOn(v); changes != "" {
 		p.line("Changing     %s", changes)
+	}
+	for _, line := range waits(v) {
+		p.line("Waiting      %s", line)
 	}
 	p.line("")
 	printGroups(p, v.Groups)
@@ -40,6 +52,35 @@ func printCluster(w io.Writer, v *httpapi.Cluster, now time.Time, promotions int
 	p.line("Promotions   %s seen, %s", thousands(v.PromotionsTotal), unclean)
 	printPromotions(p, v.Promotions[:min(max(promotions, 0), len(v.Promotions))], now)
 	return p.err
+}
+
+// releases returns each release with the brokers that run it: "0.3.0 (b1 b2)". A broker that doesn't answer runs
+// an unknown one.
+func releases(v *httpapi.Cluster, nodes []httpapi.Node) (list []string) {
+	versions, brokers := make(map[string]string), make(map[string][]string)
+	for i := range nodes {
+		versions[nodes[i].Name] = nodes[i].Version
+	}
+	for _, b := range v.Brokers {
+		release := cmp.Or(versions[b.Name], "unknown")
+		brokers[release] = append(brokers[release], b.Name)
+	}
+	for _, release := range slices.Sorted(maps.Keys(brokers)) {
+		list = append(list, release+" ("+strings.Join(brokers[release], " ")+")")
+	}
+	return list
+}
+
+// onLoopback returns the brokers with a loopback address, unless all have one.
+func onLoopback(v *httpapi.Cluster) []string {
+	names := brokersWhere(v, func(b *httpapi.Broker) bool {
+		host, _, _ := net.SplitHostPort(b.Address)
+		return backbone.IsLoopback(host)
+	})
+	if len(names) == len(v.Brokers) {
+		return nil
+	}
+	return names
 }
 
 // brokerState is how the broker that was asked finds another one.

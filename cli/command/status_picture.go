@@ -101,6 +101,9 @@ func (v *watchedStatus) totals() []pictureLine {
 		if changes := goingOn(v.cluster); changes != "" {
 			add("Changing  %s", changes)
 		}
+		for _, line := range waits(v.cluster) {
+			add("Waiting   %s", line)
+		}
 	}
 	clients := plural(int64(o.ObjectTotals.Connections), "connection") + ", " + plural(int64(o.ObjectTotals.Consumers), "consumer")
 	if len(v.missing) > 0 {

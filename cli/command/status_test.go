@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-const clusterAnswer = `{"name":"b1","ack_quorum":"majority","brokers":[
+const clusterAnswer = `{"name":"b1","ack_quorum":"majority","format_level":1,"brokers":[
 {"name":"b1","address":"h:1","running":true,"since":"2026-01-01T00:00:00Z","number":1,"state":"active"},
 {"name":"b2","address":"h:2","running":true,"since":"2026-01-01T00:59:00Z","number":4,"state":"joining"},
 {"name":"b3","address":"h:3","running":false,"since":"2026-01-01T01:00:00Z"}],
@@ -33,7 +33,7 @@ func TestStatusOfACluster(t *testing.T) {
 	}
 	var out strings.Builder
 	now := time.Date(2026, 1, 1, 1, 0, 5, 0, time.UTC)
-	if err := printCluster(&out, &v, now, 1); err != nil {
+	if err := printCluster(&out, &v, []httpapi.Node{{Name: "b1", Version: "0.3.0"}, {Name: "b2", Version: "0.2.0"}}, now, 1); err != nil {
 		t.Fatal(err)
 	}
 	const want = `
@@ -41,6 +41,7 @@ BROKER      STATE  FOR   BACKBONE  MEMBER
 b1 (asked)  up     1h0m  h:1       1 active
 b2          up     1m5s  h:2       4 joining
 b3          DOWN   5s    h:3       -
+Releases     0.2.0 (b2), 0.3.0 (b1), unknown (b3); format level 1
 Changing     b2 joins
 
 GROUP  OF        LEADER       COPIES    TERM  COMMIT  LAST  HERE               MIRRORS
@@ -59,12 +60,16 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	}
 	v.Brokers[1].Running = false
 	out.Reset()
-	if err := printCluster(&out, &v, now, 0); err != nil || !strings.Contains(out.String(), "No majority can be reached from here") || strings.Contains(out.String(), "PROMOTED") {
+	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "No majority can be reached from here") || strings.Contains(out.String(), "PROMOTED") {
 		t.Errorf("%v: %s", err, out.String())
+	}
+	v.Brokers[1].Address = "127.0.0.1:2"
+	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "can't reach the loopback address of b2") {
+		t.Errorf("want a warning of b2's address, got %v: %s", err, out.String())
 	}
 	v.Brokers[1].DeadLink = "replication"
 	out.Reset()
-	if err := printCluster(&out, &v, now, 0); err != nil || !strings.Contains(out.String(), "its replication link stays closed") {
+	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "its replication link stays closed") {
 		t.Errorf("%v: %s", err, out.String())
 	}
 }
