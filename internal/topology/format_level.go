@@ -24,6 +24,7 @@ import "encoding/binary"
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
+//	    Member.Announced: each broker writes its own address into the members
 const FormatLevel = 2
 
 // FormatLevel is the level whose formats the cluster writes.
