@@ -12,31 +12,44 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
+// maxBlock bounds the ranges that a change out of order moves.
+const maxBlock = 128
+
 // Set is a set of ids of one queue's messages. The zero value is empty. Adding at the end
-// and removing from the front are O(1) amortised, anything else O(ranges).
+// and removing from the front are O(1) amortised. Any other change searches in O(log ranges)
+// and moves at most maxBlock ranges; a block that comes or goes moves the list of blocks.
+//
+// A set stays one block of any size while it changes in order. Bitmaps would need memory for
+// each id of a long range, and the ids of different priorities lie far apart.
 type Set struct {
-	// ranges[head:] ascend and do not overlap. Adjacent ones may touch.
-	ranges []entry.Range
-	head   int
+	// Invariants: the blocks ascend, and no block in earlier is empty.
+	earlier []block
+	last    block
 }
 
-func (s *Set) Empty() bool { return s.head == len(s.ranges) }
+// Empty reports whether the set has no id.
+func (s *Set) Empty() bool { return s.last.empty() && len(s.earlier) == 0 }
 
-// Ranges returns the ids, ascending. The slice is valid until the set changes.
-func (s *Set) Ranges() []entry.Range { return s.ranges[s.head:] }
+// Ranges returns the ids, ascending. The slice is valid until the set changes. O(ranges).
+func (s *Set) Ranges() []entry.Range {
+	if len(s.earlier) == 0 {
+		return s.last.list()
+	}
+	var all []entry.Range
+	for i := range len(s.earlier) + 1 {
+		all = append(all, s.block(i).list()...)
+	}
+	return all
+}
 
 // Has reports whether the set has an id.
-func (s *Set) Has(id entry.MessageID) bool {
-	at := s.search(id)
-	return at < len(s.ranges) && s.ranges[at].First <= id
-}
+func (s *Set) Has(id entry.MessageID) bool { return s.block(s.search(id)).has(id) }
 
 // Intersect returns those of the ids in ranges that the set has.
 func (s *Set) Intersect(ranges []entry.Range) (in []entry.Range) {
 	for _, r := range ranges {
-		for at := s.search(r.First); at < len(s.ranges) && s.ranges[at].First <= r.Last; at++ {
-			have := s.ranges[at]
-			in = append(in, entry.Range{First: max(have.First, r.First), Last: min(have.Last, r.Last)})
+		for i, last := s.search(r.First), s.search(r.Last); i <= last; i++ {
+			in = s.block(i).appendCommon(in, r)
 		}
 	}
 	return in
@@ -44,22 +57,21 @@ func (s *Set) Intersect(ranges []entry.Range) (in []entry.Range) {
 
 // Add adds an id.
 func (s *Set) Add(id entry.MessageID) {
-	n := len(s.ranges)
-	switch {
-	case n == s.head || s.ranges[n-1].Last+1 < id:
-		s.ranges = append(s.ranges, entry.Range{First: id, Last: id})
-	case s.ranges[n-1].Last+1 == id:
-		s.ranges[n-1].Last = id
-	default: // It was requeued and delivered again.
-		at := s.search(id)
-		if at < n && s.ranges[at].First <= id {
-			return
-		}
-		if at > s.head && s.ranges[at-1].Last+1 == id { // It has a higher priority than those behind it.
-			s.ranges[at-1].Last = id
-			return
-		}
-		s.ranges = slices.Insert(s.ranges, at, entry.Range{First: id, Last: id})
+	switch b := &s.last; {
+	case s.Empty() || !b.empty() && b.end()+1 < id:
+		s.AddWhole(entry.Range{First: id, Last: id})
+	case !b.empty() && b.end()+1 == id:
+		b.ranges[len(b.ranges)-1].Last = id
+	default: // It was requeued and delivered again, or has a higher priority than others.
+		s.insert(id)
+	}
+}
+
+// insert adds an id out of order. The block of the id before it takes it, so the ranges don't
+// depend on where blocks end: checkpoints contain them.
+func (s *Set) insert(id entry.MessageID) {
+	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with it.
+		s.block(s.smallBlock(max(id, 1) - 1)).add(id)
 	}
 }
 
@@ -71,25 +83,27 @@ func (s *Set) AddRange(r entry.Range) {
 }
 
 // AddWhole adds a range that lies behind all that the set has.
-func (s *Set) AddWhole(r entry.Range) { s.ranges = append(s.ranges, r) }
-
-// search returns the index of the first range that ends at or after id.
-func (s *Set) search(id entry.MessageID) int {
-	list := s.Ranges()
-	return s.head + sort.Search(len(list), func(i int) bool { return list[i].Last >= id })
-}
+func (s *Set) AddWhole(r entry.Range) { s.last.ranges = append(s.last.ranges, r) }
 
 // Remove removes those of the range's ids that the set has.
 func (s *Set) Remove(r entry.Range) {
-	at := s.search(r.First)
-	for at < len(s.ranges) && s.ranges[at].First <= r.Last {
-		at = s.cut(at, r)
+	if len(s.earlier) == 0 && (s.last.empty() || r.First <= s.last.start()) {
+		s.last.remove(r)
+		return
 	}
-	if s.Empty() {
-		s.ranges, s.head = s.ranges[:0], 0
-	} else if s.head > 256 && s.head > len(s.ranges)/2 {
-		s.ranges, s.head = slices.Delete(s.ranges, 0, s.head), 0
+	for i := s.smallBlock(r.First); i < len(s.earlier); {
+		b := &s.earlier[i]
+		end := b.end()
+		if b.remove(r); b.empty() {
+			s.earlier = slices.Delete(s.earlier, i, i+1)
+		} else {
+			i++
+		}
+		if end >= r.Last {
+			return
+		}
 	}
+	s.last.remove(r)
 }
 
 // RemoveAll removes the ids of all ranges.
@@ -99,28 +113,33 @@ func (s *Set) RemoveAll(ranges []entry.Range) {
 	}
 }
 
-// cut removes r from ranges[at], which it overlaps, and returns the index of the next range
-// that it can overlap.
-func (s *Set) cut(at int, r entry.Range) int {
-	have := s.ranges[at]
-	switch {
-	case have.First < r.First && have.Last > r.Last:
-		s.ranges[at].Last = r.First - 1
-		s.ranges = slices.Insert(s.ranges, at+1, entry.Range{First: r.Last + 1, Last: have.Last})
-		return at + 2
-	case have.First < r.First:
-		s.ranges[at].Last = r.First - 1
-		return at + 1
-	case have.Last > r.Last:
-		s.ranges[at].First = r.Last + 1
-		return at + 1
-	case at == s.head:
-		s.head++
-		return at + 1
+// Clone returns a copy.
+func (s *Set) Clone() Set { return Set{last: block{ranges: slices.Clone(s.Ranges())}} }
+
+// block returns a block by its index. The last one has the index len(s.earlier).
+func (s *Set) block(i int) *block {
+	if i < len(s.earlier) {
+		return &s.earlier[i]
 	}
-	s.ranges = slices.Delete(s.ranges, at, at+1)
-	return at
+	return &s.last
 }
 
-// Clone returns a copy.
-func (s *Set) Clone() Set { return Set{ranges: slices.Clone(s.Ranges())} }
+// search returns the index of the first block that ends at or after id, or of the last block.
+func (s *Set) search(id entry.MessageID) int {
+	return sort.Search(len(s.earlier), func(i int) bool { return s.earlier[i].end() >= id })
+}
+
+// smallBlock is like search, but first halves the block until it has at most maxBlock ranges.
+func (s *Set) smallBlock(id entry.MessageID) int {
+	for {
+		i := s.search(id)
+		b := s.block(i)
+		list := b.list()
+		if len(list) <= maxBlock {
+			return i
+		}
+		half := len(list) / 2
+		*b = block{ranges: slices.Clone(list[half:])}
+		s.earlier = slices.Insert(s.earlier, i, block{ranges: slices.Clone(list[:half])})
+	}
+}

@@ -63,3 +63,45 @@ func list(ranges []entry.Range) (ids []entry.MessageID) {
 	}
 	return ids
 }
+
+// An ack moves the ranges of one block, so the size of the blocks bounds its cost.
+func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
+	const ids = 20_000
+	r := rand.New(rand.NewPCG(1, 0))
+	var s Set
+	var model block
+	check := func(step int, id entry.MessageID) {
+		t.Helper()
+		if want := model.has(id); s.Has(id) != want || s.Empty() != model.empty() {
+			t.Fatalf("step %d: has %d: %v, empty: %v; want %v and %v", step, id, s.Has(id), s.Empty(), want, model.empty())
+		}
+		if step%100 != 0 {
+			return
+		}
+		for i := range len(s.earlier) + 1 {
+			if n := len(s.block(i).list()); n > 2*maxBlock {
+				t.Fatalf("step %d: a block has %d ranges, want about %d at most", step, n, maxBlock)
+			}
+		}
+		some := entry.Range{First: id, Last: id + ids/4}
+		clone := s.Clone()
+		if !slices.Equal(clone.Ranges(), model.list()) || !slices.Equal(s.Intersect([]entry.Range{some}), model.appendCommon(nil, some)) {
+			t.Fatalf("step %d: the set has %v, want %v", step, s.Ranges(), model.list())
+		}
+	}
+	for step := range 2 * ids { // Some ids come twice.
+		id := entry.MessageID(1 + r.IntN(ids))
+		s.Add(id)
+		model.add(id)
+		check(step, id)
+	}
+	for step, i := range r.Perm(ids) {
+		some := entry.Range{First: entry.MessageID(i + 1), Last: entry.MessageID(i + 1)}
+		if step%5000 == 0 {
+			some.Last += ids / 10 // Several blocks.
+		}
+		s.Remove(some)
+		model.remove(some)
+		check(step, some.First)
+	}
+}
