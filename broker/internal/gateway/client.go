@@ -73,11 +73,11 @@ type Client struct {
 		firstSeq    uint64
 		progress    time.Time // when a result came last
 
-		calls     map[uint64]*call
+		calls     callTable
 		callOrder []uint64 // by number, with those that are answered
 		lastCall  uint64
 
-		consumers    map[queue.ConsumerID]*consumer
+		consumers    consumerTable
 		channels     map[queue.ChannelID]*channel
 		inlineBodies inlineBodies
 	}
@@ -129,8 +129,6 @@ func NewClient(config Config) *Client {
 		c.Now = time.Now
 	}
 	c.mu.firstSeq = 1
-	c.mu.calls = make(map[uint64]*call)
-	c.mu.consumers = make(map[queue.ConsumerID]*consumer)
 	c.mu.channels = make(map[queue.ChannelID]*channel)
 	c.accepted.L = &c.mu
 	return c
@@ -159,8 +157,8 @@ func (c *Client) Stop(err error) {
 		return
 	}
 	c.mu.err = err
-	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls
-	c.mu.unconfirmed, c.mu.calls, c.mu.callOrder, c.mu.waiting = nil, make(map[uint64]*call), nil, nil
+	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
+	c.mu.unconfirmed, c.mu.calls, c.mu.callOrder, c.mu.waiting = nil, callTable{}, nil, nil
 	c.mu.state = disconnected
 	c.accepted.Broadcast()
 	c.mu.Unlock()
@@ -229,7 +227,7 @@ func (c *Client) Pending() (submissions, calls int) {
 			submissions++
 		}
 	}
-	return submissions, len(c.mu.calls)
+	return submissions, len(c.mu.calls.all)
 }
 
 // Unacked is what a channel has unacked of a queue.
@@ -249,9 +247,9 @@ func (c *Client) String() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	text := fmt.Sprintf("leader %q, term %d, %v, %d unconfirmed from %d to %d, %d calls",
-		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.firstSeq, c.mu.lastSeq, len(c.mu.calls))
-	for _, n := range slices.Sorted(maps.Keys(c.mu.calls)) {
-		text += fmt.Sprintf(" %+v", c.mu.calls[n].message)
+		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.firstSeq, c.mu.lastSeq, len(c.mu.calls.all))
+	for _, n := range slices.Sorted(maps.Keys(c.mu.calls.all)) {
+		text += fmt.Sprintf(" %+v", c.mu.calls.all[n].message)
 	}
 	return text
 }

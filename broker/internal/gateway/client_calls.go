@@ -53,10 +53,10 @@ func (c *Client) call(m Message, answer func(*Message)) uint64 {
 func (c *Client) callLocked(m Message, answer func(*Message)) uint64 {
 	c.mu.lastCall++
 	m.Call = c.mu.lastCall
-	c.mu.calls[m.Call] = &call{m, answer}
+	c.mu.calls.put(m.Call, &call{m, answer})
 	c.mu.callOrder = append(c.mu.callOrder, m.Call)
-	if len(c.mu.callOrder) > 2*len(c.mu.calls)+64 {
-		c.mu.callOrder = slices.DeleteFunc(c.mu.callOrder, func(n uint64) bool { return c.mu.calls[n] == nil })
+	if len(c.mu.callOrder) > 2*len(c.mu.calls.all)+64 {
+		c.mu.callOrder = slices.DeleteFunc(c.mu.callOrder, func(n uint64) bool { return c.mu.calls.all[n] == nil })
 	}
 	c.toLeader(&m)
 	return m.Call
@@ -70,8 +70,8 @@ func (c *Client) takeEnds() (ends []*call) {
 		return nil
 	}
 	for _, n := range c.mu.callOrder {
-		if w := c.mu.calls[n]; w != nil && (w.message.Kind == MsgDetach || w.message.Kind == MsgClose) {
-			delete(c.mu.calls, n)
+		if w := c.mu.calls.all[n]; w != nil && (w.message.Kind == MsgDetach || w.message.Kind == MsgClose) {
+			c.mu.calls.remove(n)
 			ends = append(ends, w)
 			if w.message.Kind == MsgDetach {
 				c.forget(w.message.Consumer.ID) // Or it might be attached to the next leader.
@@ -94,7 +94,7 @@ func (c *Client) callAndWait(ctx context.Context, m Message) (*Message, error) {
 		return answer, nil
 	case <-ctx.Done():
 		c.mu.Lock()
-		delete(c.mu.calls, number)
+		c.mu.calls.remove(number)
 		c.unsend(func(m *Message) bool { return m.Call == number })
 		c.mu.Unlock()
 		return nil, ctx.Err()

@@ -45,12 +45,12 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		err := attachError(m)
 		if err != nil {
 			c.mu.Lock()
-			delete(c.mu.consumers, consumed.ID)
+			c.mu.consumers.remove(consumed.ID)
 			c.mu.Unlock()
 		}
 		done(err)
 	})
-	c.mu.consumers[consumed.ID] = &consumer{Consumer: consumed, to: to}
+	c.mu.consumers.put(consumed.ID, &consumer{Consumer: consumed, to: to})
 	c.mu.Unlock()
 }
 
@@ -84,10 +84,10 @@ func (c *Client) detach(id queue.ConsumerID, how uint64, done func()) {
 // forget removes a detached consumer, once all that it was delivered is written. REQUIRES: mu
 // held.
 func (c *Client) forget(id queue.ConsumerID) {
-	if f := c.mu.consumers[id]; f != nil && !f.unwritten.Empty() {
+	if f := c.mu.consumers.all[id]; f != nil && !f.unwritten.Empty() {
 		f.detached = true
 	} else {
-		delete(c.mu.consumers, id)
+		c.mu.consumers.remove(id)
 	}
 }
 
@@ -97,7 +97,7 @@ func (c *Client) forget(id queue.ConsumerID) {
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.mu.consumers[id]
+	f := c.mu.consumers.all[id]
 	if f == nil || c.mu.err != nil {
 		return
 	}
@@ -112,7 +112,7 @@ func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 	f.unwritten.RemoveAll(written)
 	if f.detached && f.unwritten.Empty() {
-		delete(c.mu.consumers, f.ID)
+		c.mu.consumers.remove(f.ID)
 	}
 	c.submitLocked(settlement(f.Channel, f.Queue, written))
 }
@@ -199,10 +199,8 @@ func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 	if len(c.mu.channels) == 0 {
 		c.mu.inlineBodies.clear() // Nobody will write these deliveries.
 	}
-	for n, f := range c.mu.consumers {
-		if f.Channel == id {
-			delete(c.mu.consumers, n)
-		}
+	for _, n := range c.mu.consumers.keysOf(id) {
+		c.mu.consumers.remove(n)
 	}
 	withdrawn := c.withdrawCalls(id)
 	connected := c.mu.state != disconnected
@@ -221,10 +219,10 @@ func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 // withdrawCalls takes back a closed channel's calls of basic.get and basic.consume. Else
 // a later leader would deliver to a channel that nobody has. REQUIRES: mu held.
 func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
-	for _, n := range slices.Sorted(maps.Keys(c.mu.calls)) {
-		w := c.mu.calls[n]
-		if w.message.Kind == MsgGet && w.message.Channel == id || w.message.Kind == MsgAttach && w.message.Consumer.Channel == id {
-			delete(c.mu.calls, n)
+	for _, n := range c.mu.calls.keysOf(id) {
+		w := c.mu.calls.all[n]
+		if w.message.Kind == MsgGet || w.message.Kind == MsgAttach {
+			c.mu.calls.remove(n)
 			calls = append(calls, w)
 		}
 	}
@@ -262,8 +260,8 @@ func (c *Client) requeueUnacked(id queue.ChannelID) {
 // rejected is what a channel has rejected that is not dead-lettered yet. REQUIRES: mu held.
 func (c *Client) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
 	var rejected map[entry.QueueID][]entry.Range
-	for _, w := range c.mu.calls {
-		if m := &w.message; m.Kind == MsgDeadLetter && m.Channel == id {
+	for _, n := range c.mu.calls.keysOf(id) {
+		if m := &c.mu.calls.all[n].message; m.Kind == MsgDeadLetter {
 			if rejected == nil {
 				rejected = make(map[entry.QueueID][]entry.Range)
 			}

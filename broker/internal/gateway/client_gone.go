@@ -35,11 +35,11 @@ func (c *Client) endGone() {
 		c.mu.Unlock()
 		return
 	}
-	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls
+	unconfirmed, calls := c.mu.unconfirmed, c.mu.calls.all
 	c.mu.unconfirmed, c.mu.firstSeq = nil, c.mu.lastSeq+1
-	c.mu.calls, c.mu.callOrder = make(map[uint64]*call), nil
-	cancelled := c.mu.consumers
-	c.mu.consumers = make(map[queue.ConsumerID]*consumer)
+	c.mu.calls, c.mu.callOrder = callTable{}, nil
+	cancelled := c.mu.consumers.all
+	c.mu.consumers = consumerTable{}
 	for id, ch := range c.mu.channels {
 		ch.unacked, ch.by = make(map[entry.QueueID]*idset.Set), make(map[entry.QueueID]queue.ConsumerID)
 		c.forgetClosed(id)

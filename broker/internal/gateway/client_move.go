@@ -58,7 +58,7 @@ func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, DetachLe
 func (c *Client) Precedence(id queue.ConsumerID) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.mu.consumers[id]; f != nil {
+	if f := c.mu.consumers.all[id]; f != nil {
 		return f.Precedence
 	}
 	return 0

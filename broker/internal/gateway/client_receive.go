@@ -50,7 +50,7 @@ func (c *Client) Receive(from string, m *Message) {
 			c.OnOwnership()
 		}
 	case MsgReply:
-		if f := c.mu.consumers[m.Consumer.ID]; f != nil {
+		if f := c.mu.consumers.all[m.Consumer.ID]; f != nil {
 			f.Precedence = m.Consumer.Precedence
 		}
 		w := c.answered(m)
@@ -62,8 +62,8 @@ func (c *Client) Receive(from string, m *Message) {
 		c.deliver(m)
 		c.takeResults(m.Term, m.Results)
 	case MsgCancelled:
-		f := c.mu.consumers[m.Consumer.ID]
-		delete(c.mu.consumers, m.Consumer.ID)
+		f := c.mu.consumers.all[m.Consumer.ID]
+		c.mu.consumers.remove(m.Consumer.ID)
 		c.mu.Unlock()
 		if f != nil {
 			f.to.Cancelled(m.Consumer.ID)
@@ -106,8 +106,8 @@ func (c *Client) outcome(r Result) (o raftgroup.Outcome) {
 
 // answered returns the call that is answered, nil if it was taken back. REQUIRES: mu held.
 func (c *Client) answered(m *Message) *call {
-	w := c.mu.calls[m.Call]
-	delete(c.mu.calls, m.Call)
+	w := c.mu.calls.all[m.Call]
+	c.mu.calls.remove(m.Call)
 	if w != nil && w.message.Kind == MsgGet {
 		// Under the same lock, so that no resume happens between the answer and this.
 		m.epoch = c.mu.epoch
@@ -129,7 +129,7 @@ func (c *Client) deliver(m *Message) {
 	c.keepBodies(m)
 	for i := range m.Deliveries {
 		d := &m.Deliveries[i]
-		f := c.mu.consumers[d.Consumer]
+		f := c.mu.consumers.all[d.Consumer]
 		if f == nil {
 			parts = append(parts, part{nil, i, i + 1})
 			continue // Its channel is closed by now.

@@ -120,7 +120,7 @@ func (c *Client) resume() {
 	order := c.mu.callOrder
 	c.mu.callOrder = nil
 	for _, n := range order {
-		w := c.mu.calls[n]
+		w := c.mu.calls.all[n]
 		if w == nil {
 			continue
 		}
@@ -136,14 +136,14 @@ func (c *Client) resume() {
 // channels have. REQUIRES: mu held.
 func (c *Client) sendConsumers() {
 	attaching := make(map[queue.ConsumerID]uint64)
-	for n, w := range c.mu.calls {
+	for n, w := range c.mu.calls.all {
 		if w.message.Kind == MsgAttach {
 			attaching[w.message.Consumer.ID] = n
 		}
 	}
 	sent := make(map[queue.ChannelID]map[entry.QueueID]bool)
-	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers)) {
-		f := c.mu.consumers[id]
+	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
+		f := c.mu.consumers.all[id]
 		if f.detached {
 			continue // What it has to write yet is sent with its channel.
 		}

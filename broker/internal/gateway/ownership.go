@@ -1,9 +1,6 @@
 package gateway
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -108,9 +105,9 @@ func (c *Client) reassigned(m *Message) {
 			ch.remove(m.Queue, r)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers)) {
-		f := c.mu.consumers[id]
-		if f.Channel != m.Channel || f.Queue != m.Queue || !f.NoAck {
+	for _, id := range c.mu.consumers.keysOf(m.Channel) {
+		f := c.mu.consumers.all[id]
+		if f.Queue != m.Queue || !f.NoAck {
 			continue
 		}
 		n := 0

@@ -1,0 +1,58 @@
+package gateway
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+type (
+	callTable     = table[uint64, *call]
+	consumerTable = table[queue.ConsumerID, *consumer]
+)
+
+// table is a map with an index by channel, so that closing a channel costs the same however many
+// others there are. The zero value is empty.
+type table[K cmp.Ordered, V interface{ channelID() queue.ChannelID }] struct {
+	all       map[K]V                            // Only put and remove change it.
+	byChannel map[queue.ChannelID]map[K]struct{} // Invariant: no set is empty.
+}
+
+// put adds a value, or replaces one of the same channel.
+func (t *table[K, V]) put(key K, value V) {
+	if t.all == nil {
+		t.all, t.byChannel = make(map[K]V), make(map[queue.ChannelID]map[K]struct{})
+	}
+	t.all[key] = value
+	id := value.channelID()
+	if t.byChannel[id] == nil {
+		t.byChannel[id] = make(map[K]struct{})
+	}
+	t.byChannel[id][key] = struct{}{}
+}
+
+func (t *table[K, V]) remove(key K) {
+	value, found := t.all[key]
+	if !found {
+		return
+	}
+	delete(t.all, key)
+	id := value.channelID()
+	if delete(t.byChannel[id], key); len(t.byChannel[id]) == 0 {
+		delete(t.byChannel, id)
+	}
+}
+
+// keysOf returns the keys of a channel's values, ascending.
+func (t *table[K, V]) keysOf(id queue.ChannelID) []K {
+	return slices.Sorted(maps.Keys(t.byChannel[id]))
+}
+
+func (f *consumer) channelID() queue.ChannelID { return f.Channel }
+
+// channelID returns 0 for a call that names no channel.
+func (w *call) channelID() queue.ChannelID {
+	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
+}
