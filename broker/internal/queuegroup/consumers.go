@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -175,56 +174,6 @@ func (g *Group) cancel(spec queue.Consumer) {
 		g.consumers.remove(c)
 		c.receiver.Cancelled(c.ID)
 	}
-}
-
-// closeChannel detaches the consumers of a channel and requeues all messages that it has.
-func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
-	requeued, gone := g.removeChannel(channel)
-	g.requeue(requeued...)
-	g.consumersGone(gone, done)
-}
-
-// removeChannel removes a channel with its consumers, and returns the messages that are to be
-// requeued.
-func (g *Group) removeChannel(channel queue.ChannelID) (requeued []queue.Change, gone []*consumer) {
-	requeued, gone = g.dispatcher.CloseChannel(channel), g.consumers.removeChannel(channel)
-	for _, c := range gone {
-		if !c.unwritten.Empty() {
-			g.dispatcher.RequeueUndelivered(c.Queue, c.unwritten.Ranges())
-			requeued = append(requeued, queue.Change{Queue: c.Queue, Ranges: c.unwritten.Ranges()})
-		}
-		c.unwritten = idset.Set{}
-	}
-	return requeued, gone
-}
-
-// Release removes the channels of a gateway whose broker is gone, with their consumers. One
-// entry requeues their messages and removes the session from the log. So a leader that finds
-// one of the messages with another consumer knows that it was given up.
-func (g *Group) Release(from *gateway.Session) {
-	g.loop.Flush()
-	var requeued []queue.Change
-	var gone []*consumer
-	for _, channel := range g.channelsOf(from).sorted() {
-		changes, list := g.removeChannel(channel)
-		requeued, gone = append(requeued, changes...), append(gone, list...)
-	}
-	g.unlogSession(from)
-	g.requeue(requeued...)
-	if len(g.ownOps) > 0 { // requeue had nothing to propose.
-		g.proposeOwn()
-	}
-	g.consumersGone(gone, func() {})
-}
-
-// consumersGone calls done when consumerGone has for each of the consumers.
-func (g *Group) consumersGone(list []*consumer, done func()) {
-	list = slices.DeleteFunc(list, func(c *consumer) bool { return c.detached }) // That was done before.
-	wait := base.NewCountdown(len(list)+1, done)
-	for _, c := range list {
-		g.consumerGone(c.Queue, wait.Done)
-	}
-	wait.Done()
 }
 
 // consumerGone notes that a queue has a consumer less. An auto-delete queue that had its last

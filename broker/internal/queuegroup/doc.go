@@ -21,7 +21,8 @@
 //	what is committed is applied; a leader begins and ends   state_machine.go
 //	a consumer is given the next message                     dispatch.go
 //	a gateway's request is served: basic.get, purge, count   requests.go
-//	a consumer is attached or detached, a channel closed     consumers.go
+//	a consumer is attached or detached                       consumers.go
+//	a channel is closed                                      close_channel.go
 //	an ack, or a nack with requeue                           settle.go
 //	a rejected, expired or surplus message is dead-lettered  dead_letter.go
 //	a gateway's link breaks, and it resumes                  resume.go

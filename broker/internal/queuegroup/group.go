@@ -33,6 +33,7 @@ type Group struct {
 	dispatcher *queue.Dispatcher
 	sessions   *sessionLog
 	consumers  consumers
+	closing    []closingChannel
 	requeues   requeues
 	deletions  deletions
 	ttl        queueTTL

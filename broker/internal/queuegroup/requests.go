@@ -12,6 +12,9 @@ import (
 // Serve handles a gateway's requests, except MsgSubmit: gateway.Session passes submissions to
 // the raft loop, and calls NoteSettled before, which updates the dispatcher.
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
+	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
+		g.finishClosing()
+	}
 	s := g.channelsOf(from)
 	reply := func(r gateway.Message) {
 		r.Kind, r.Call = gateway.MsgReply, m.Call

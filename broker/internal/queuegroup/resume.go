@@ -184,6 +184,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 			g.removeCancelled(channel, resuming[channel])
 		}
 	}
+	g.finishClosing()
 	has := func(channel queue.ChannelID, q entry.QueueID, id entry.MessageID) bool {
 		return resuming[channel].has(q, id)
 	}

@@ -94,6 +94,7 @@ func (g *Group) Follow() {
 	g.consumers.clear()
 	clear(g.onArrival)
 	clear(g.left)
+	g.closing = nil
 	clear(g.receivers)
 	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]
 }
@@ -102,6 +103,7 @@ func (g *Group) Follow() {
 // dispatches, removes messages and deletes queues.
 func (g *Group) AfterRound() {
 	if g.dispatcher != nil {
+		g.finishClosing()
 		g.dispatcher.AdvanceClock(g.time())
 		if !g.server.Recovering() {
 			g.dispatch()

@@ -1,0 +1,97 @@
+package queuegroup
+
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/idset"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// To find the messages of a closed channel, the dispatcher walks all unacked messages of their
+// queues. One walk serves any number of channels, so channels that close one after the other are
+// closed together: at the end of the round, or before the next request that could notice them.
+
+// closingChannel is a channel that waits for finishClosing.
+type closingChannel struct {
+	id   queue.ChannelID
+	done func()
+	gone []*consumer // set by removeChannels
+}
+
+// closeChannel makes the next finishClosing close a channel and call done.
+func (g *Group) closeChannel(channel queue.ChannelID, done func()) {
+	g.closing = append(g.closing, closingChannel{id: channel, done: done})
+}
+
+// finishClosing detaches the consumers of the closing channels and requeues their messages.
+func (g *Group) finishClosing() {
+	if len(g.closing) > 0 {
+		closed, requeued := g.removeChannels()
+		g.requeue(requeued...)
+		g.channelsGone(closed)
+	}
+}
+
+// Release removes the channels of a gateway whose broker is gone, with their consumers. One
+// entry requeues their messages and removes the session from the log. So a leader that finds
+// one of the messages with another consumer knows that it was given up.
+func (g *Group) Release(from *gateway.Session) {
+	g.loop.Flush()
+	for _, channel := range g.channelsOf(from).sorted() {
+		g.closeChannel(channel, func() {})
+	}
+	closed, requeued := g.removeChannels()
+	g.unlogSession(from)
+	g.requeue(requeued...)
+	if len(g.ownOps) > 0 { // requeue had nothing to propose.
+		g.proposeOwn()
+	}
+	g.channelsGone(closed)
+}
+
+// removeChannels removes the closing channels with their consumers. It returns the channels, and
+// the messages that the caller must requeue.
+func (g *Group) removeChannels() (closed []closingChannel, requeued []queue.Change) {
+	closed, g.closing = g.closing, nil
+	ids := make([]queue.ChannelID, len(closed))
+	for i := range closed {
+		ids[i] = closed[i].id
+	}
+	requeued = g.dispatcher.CloseChannels(ids...)
+	for i, id := range ids {
+		for _, c := range g.consumers.removeChannel(id) {
+			if unwritten := c.unwritten.Ranges(); len(unwritten) > 0 {
+				g.dispatcher.RequeueUndelivered(c.Queue, unwritten)
+				requeued = append(requeued, queue.Change{Queue: c.Queue, Ranges: unwritten})
+			}
+			c.unwritten = idset.Set{}
+			if !c.detached {
+				closed[i].gone = append(closed[i].gone, c)
+			}
+		}
+	}
+	return closed, requeued
+}
+
+// channelsGone calls consumerGone once for each queue that lost consumers, and each channel's done.
+// The channel with a queue's last consumer waits for consumerGone.
+func (g *Group) channelsGone(closed []closingChannel) {
+	last := make(map[entry.QueueID]*consumer)
+	for _, ch := range closed {
+		for _, c := range ch.gone {
+			last[c.Queue] = c
+		}
+	}
+	for _, ch := range closed {
+		wait := base.NewCountdown(len(ch.gone)+1, ch.done)
+		for _, c := range ch.gone {
+			if last[c.Queue] == c {
+				g.consumerGone(c.Queue, wait.Done)
+			} else {
+				wait.Done()
+			}
+		}
+		wait.Done()
+	}
+}

@@ -1,0 +1,57 @@
+package queuegroup
+
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// Each requeue of a closed channel's messages stands for a walk over the queue's unacked messages.
+func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
+	const channels = 50
+	for name, end := range map[string]func(*peerUnderTest){
+		"the clients vanish": func(p *peerUnderTest) {
+			for i := range queue.ChannelID(channels) {
+				p.CloseChannel(i+1, func() {})
+			}
+		},
+		"their broker restarts": func(p *peerUnderTest) { p.start(99) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := newLeaderUnderTest(t, "b1", "b2")
+			p := u.peers[1]
+			for p.holder = 1; p.holder <= channels; p.holder++ {
+				p.consume(queue.ConsumerID(p.holder))
+			}
+			u.run()
+			p.deaf = true // The deliveries are still on their way.
+			u.publish(channels)
+			u.expectLeft(0, channels)
+			order, orphaned := &heldOrder{Consensus: u.consensus, held: true}, 0
+			u.setConsensus(order)
+			u.Group.config.OnOrphaned = func(_ entry.QueueID, then func()) { orphaned++; then() }
+			end(p)
+			u.run()
+			if n := u.requeues[linkQueue]; n != 1 || orphaned != 1 {
+				t.Errorf("%d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, orphaned)
+			}
+			order.held = false
+			u.expectLeft(channels, 0)
+		})
+	}
+}
+
+func TestARequestAfterACloseFindsTheChannelClosed(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	p := u.peers[0]
+	p.consume(1, prefetch(1))
+	u.run()
+	p.deaf = true
+	u.publish(2)
+	p.deaf = false
+	p.CloseChannel(p.holder, func() {})
+	p.holder++
+	p.consume(2)
+	p.expect("1r 2")
+}
