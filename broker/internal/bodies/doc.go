@@ -8,7 +8,8 @@
 //	1  what the leader sent along with the delivery
 //	2  the entry that was read last             2  what was fetched ahead
 //	3  the group's recent entries, in memory    3  another broker that has a copy: a fetch
-//	4  the log, on disk
+//	4  an entry that other readers share
+//	5  the log, on disk
 //
 // To a broker with a copy bodies are sent along where little is delivered. A copy may have yet to
 // apply the entry that the leader has delivered from; the reader waits for that.

@@ -8,18 +8,26 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// maxKeptBuffer is the largest buffer for an entry that an idle reader keeps.
-const maxKeptBuffer = 2 * raftgroup.MaxBatchBytes
+// largeBuffer is the size above which a buffer is reused for large messages only.
+const largeBuffer = 2 * raftgroup.MaxBatchBytes
 
-// largeBuffers are those of readers that rest. Clients that take a large message slowly have it
-// read several times, and garbage of that size would pile up.
-var largeBuffers sync.Pool
+// smallBuffers and largeBuffers hold the buffers of readers that rest. Clients that take a large
+// message slowly have it read several times, and garbage of that size would pile up.
+var smallBuffers, largeBuffers sync.Pool
+
+func buffersFor(size int) *sync.Pool {
+	if size > largeBuffer {
+		return &largeBuffers
+	}
+	return &smallBuffers
+}
 
 // Reader reads the contents of delivered messages, for one goroutine. It keeps the entry
 // that it read last: neighbours in a queue are neighbours in an entry.
@@ -30,7 +38,7 @@ type Reader struct {
 	group   entry.GroupID
 	index   uint64 // of payload; 0 for none
 	payload []byte
-	buffer  []byte // what payload aliases when it was read from the log
+	buffer  []byte // what payload aliases when this reader read it from the log
 	// upcoming, from index passed on, are the deliveries whose contents will be asked for.
 	upcoming gateway.UpcomingBodies
 	passed   int
@@ -75,9 +83,9 @@ func (r *Reader) Expect(upcoming gateway.UpcomingBodies) { r.upcoming, r.passed 
 // Rest releases what the reader keeps, for the time that a connection is idle.
 func (r *Reader) Rest() {
 	r.index, r.payload, r.upcoming, r.fetched = 0, nil, nil, nil
-	if cap(r.buffer) > maxKeptBuffer {
-		large := r.buffer
-		largeBuffers.Put(&large)
+	if r.buffer != nil {
+		buffer := r.buffer
+		buffersFor(cap(buffer)).Put(&buffer)
 		r.buffer = nil
 	}
 }
@@ -85,12 +93,7 @@ func (r *Reader) Rest() {
 // readLocal reads a message from this broker's copy of the group.
 func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	if r.index != ref.Index || r.group != g {
-		if ref.Size > maxKeptBuffer && cap(r.buffer) < int(ref.Size) {
-			if large, ok := largeBuffers.Get().(*[]byte); ok {
-				r.buffer = *large
-			}
-		}
-		if err := r.load(g, ref.Index); err != nil {
+		if err := r.load(g, ref); err != nil {
 			return nil, err
 		}
 	}
@@ -102,8 +105,9 @@ func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	return r.payload[ref.Offset:end], nil
 }
 
-// load reads an entry, once this broker's copy of the group has applied it.
-func (r *Reader) load(g entry.GroupID, index uint64) error {
+// load reads a message's entry, once this broker's copy of the group has applied it.
+func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
+	index := ref.Index
 	r.index, r.payload = 0, nil
 	group := r.source.Groups.Get(g)
 	if group == nil {
@@ -121,15 +125,32 @@ func (r *Reader) load(g entry.GroupID, index uint64) error {
 	payload, ok := group.Bodies.Recent(index)
 	if !ok {
 		var err error
-		r.slot.ReleaseDuring(func() { payload, err = group.Bodies.Read(index, r.buffer) })
+		r.slot.ReleaseDuring(func() { payload, err = r.readEntry(group, ref) })
 		if err != nil {
 			r.source.ReadFailed(err)
 			return err
 		}
-		r.buffer = payload
 	}
 	r.group, r.index, r.payload = g, index, payload
 	return nil
+}
+
+// readEntry reads a message's entry from the log, or shares it with other readers.
+func (r *Reader) readEntry(group *queuegroup.Group, ref entry.Ref) (payload []byte, err error) {
+	if ref.Size <= maxSharedMessage {
+		if payload = r.source.shared.payload(group, ref.Index); payload != nil {
+			return payload, nil
+		}
+	}
+	if cap(r.buffer) < int(ref.Size) {
+		if pooled, ok := buffersFor(int(ref.Size)).Get().(*[]byte); ok {
+			r.buffer = *pooled
+		}
+	}
+	if payload, err = group.Bodies.Read(ref.Index, r.buffer); err == nil {
+		r.buffer = payload
+	}
+	return payload, err
 }
 
 // readRemote reads a message of a group that this broker has no copy of.

@@ -24,6 +24,7 @@ type Source struct {
 		fetches map[uint64]*fetch // by gateway.Message.Call
 		next    uint64
 	}
+	shared sharedEntries
 }
 
 // Config says what bodies are read from.

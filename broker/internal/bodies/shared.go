@@ -1,0 +1,68 @@
+package bodies
+
+import (
+	"sync"
+	"weak"
+
+	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+const (
+	// sharedPlaces is how many entries sharedEntries remembers.
+	sharedPlaces = 1024
+	// maxSharedMessage is the size of the largest message whose entry is shared. An entry has room
+	// for few larger ones.
+	maxSharedMessage = 64 << 10
+)
+
+// sharedEntries lets readers share the entries that they read from the log. An entry may hold
+// messages for thousands of connections, and each would else read and keep all of it.
+//
+// The first reader of an entry uses its own buffer, so an entry that is read once makes no garbage.
+// The pointers are weak, so the table keeps no payload beyond the next garbage collection. Safe from
+// any goroutine.
+type sharedEntries struct {
+	mu     sync.Mutex
+	places [sharedPlaces]sharedPlace
+}
+
+type sharedPlace struct {
+	group entry.GroupID
+	index uint64
+	entry weak.Pointer[sharedEntry]
+}
+
+type sharedEntry struct {
+	from    *queuegroup.Group // A broker may lose its copy of a group and get another one.
+	read    sync.Once
+	payload []byte // immutable; nil if the read failed
+}
+
+// payload returns an applied entry. It returns nil if the caller must read the entry itself: it is
+// the first to ask, or the read failed.
+func (s *sharedEntries) payload(from *queuegroup.Group, index uint64) []byte {
+	e := s.find(from, index)
+	if e == nil {
+		return nil
+	}
+	e.read.Do(func() { e.payload, _ = from.Bodies.Read(index, nil) })
+	return e.payload
+}
+
+func (s *sharedEntries) find(from *queuegroup.Group, index uint64) *sharedEntry {
+	const groupDistance = 397 // It keeps groups at similar indexes apart.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := &s.places[(index+uint64(from.ID())*groupDistance)%sharedPlaces]
+	if p.group != from.ID() || p.index != index {
+		*p = sharedPlace{group: from.ID(), index: index}
+		return nil
+	}
+	e := p.entry.Value()
+	if e == nil || e.from != from {
+		e = &sharedEntry{from: from}
+		p.entry = weak.Make(e)
+	}
+	return e
+}
