@@ -122,6 +122,10 @@ crash: ## kill a broker under load ROUNDS times, and lose nothing
 limits: build ## bring more than a broker in 1 GiB can take, and see it go on (PLAY=short for half a minute)
 	MIRRORMQ=$(abspath $(BINARY)) $(GO) test -count=1 -v -timeout 60m ./internal/systemtest/limits -play $(PLAY)
 
+.PHONY: vanish
+vanish: build ## break 10,000 connections at once, and measure how long others wait (MIRRORMQ=path for another binary)
+	MIRRORMQ=$(abspath $(or $(MIRRORMQ),$(BINARY))) $(GO) test -count=1 -v -timeout 60m ./internal/systemtest/limits -run ClientsVanish -play all
+
 .PHONY: windows
 windows: ## vet for Windows, and try the build under Wine (Debian; root installs what is missing)
 	$(GO) test -count=1 -v -timeout 20m ./internal/systemtest/wine -play

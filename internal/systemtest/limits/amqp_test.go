@@ -26,7 +26,8 @@ type rawConnection struct {
 // raw logs in, and opens some channels.
 func raw(b *broker, channels uint16) (*rawConnection, error) { return rawThat(b, channels, false) }
 
-func rawThat(b *broker, channels uint16, deaf bool) (*rawConnection, error) {
+// rawThat sends the methods on channel 1 before it opens the other channels.
+func rawThat(b *broker, channels uint16, deaf bool, methods ...wire.Method) (*rawConnection, error) {
 	socket, err := net.Dial("tcp", b.amqp)
 	if err != nil {
 		return nil, err
@@ -37,6 +38,10 @@ func rawThat(b *broker, channels uint16, deaf bool) (*rawConnection, error) {
 	hello = wire.AppendMethod(hello, 0, &wire.ConnectionOpen{VirtualHost: "/"})
 	for i := range channels {
 		hello = wire.AppendMethod(hello, i+1, &wire.ChannelOpen{})
+		for _, m := range methods {
+			hello = wire.AppendMethod(hello, 1, m)
+		}
+		methods = nil
 	}
 	if _, err := socket.Write(hello); err != nil {
 		return nil, errors.Join(err, socket.Close())

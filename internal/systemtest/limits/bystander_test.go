@@ -31,6 +31,11 @@ type bystander struct {
 const pace = 5 * time.Millisecond
 
 func standBy(ctx context.Context, b *broker, name string) (*bystander, error) {
+	return standByQueue(ctx, b, name, true)
+}
+
+// standByQueue starts a bystander with a durable queue, or with an exclusive one in memory.
+func standByQueue(ctx context.Context, b *broker, name string, durable bool) (*bystander, error) {
 	publishing, publisher, err := b.channel()
 	if err != nil {
 		return nil, err
@@ -39,7 +44,7 @@ func standBy(ctx context.Context, b *broker, name string) (*bystander, error) {
 	if err != nil {
 		return nil, err
 	}
-	queue, err := consumer.QueueDeclare(name, true, false, false, false, nil)
+	queue, err := consumer.QueueDeclare(name, durable, false, !durable, false, nil)
 	if err != nil {
 		return nil, err
 	}

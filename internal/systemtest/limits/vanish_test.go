@@ -1,0 +1,164 @@
+package limits
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	wire "github.com/mirrormq/mirrormq/internal/amqp"
+)
+
+var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish")
+
+const (
+	// maxVanishGap is how long others may wait when connections break at once.
+	maxVanishGap = 1500 * time.Millisecond
+	// heldEach is how many messages are published for each client.
+	heldEach = 10
+)
+
+// vanishCase describes the consumers whose connections break.
+type vanishCase struct {
+	name     string
+	queue    wire.QueueDeclare // Without a name, each client declares its own.
+	prefetch uint16
+}
+
+var vanishCases = []vanishCase{
+	{"one queue", wire.QueueDeclare{Queue: "shared", Durable: true}, heldEach},
+	{"one queue without prefetch", wire.QueueDeclare{Queue: "shared", Durable: true}, 0},
+	{"single active consumer", wire.QueueDeclare{Queue: "shared", Durable: true, Arguments: wire.Table{"x-single-active-consumer": true}}, heldEach},
+	{"durable queues", wire.QueueDeclare{Durable: true}, heldEach},
+	{"exclusive queues", wire.QueueDeclare{Exclusive: true}, heldEach},
+	{"auto-delete queues", wire.QueueDeclare{AutoDelete: true}, heldEach},
+}
+
+// TestClientsVanish resets the connections of many consumers that hold messages, and measures
+// how long other clients of the same groups wait.
+func TestClientsVanish(t *testing.T) {
+	plays(t, "all")
+	binary := build(t)
+	for _, c := range vanishCases {
+		t.Run(c.name, func(t *testing.T) {
+			b := start(t, binary, 8<<30, "--groups", "1")
+			clients := c.connect(t, b)
+			if err := c.publish(t, b); err != nil {
+				t.Fatal(err)
+			}
+			measureVanishing(t, b, clients)
+		})
+	}
+}
+
+func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
+	var bystanders []*bystander
+	for _, name := range []string{"durable", "in-memory"} {
+		s, err := standByQueue(t.Context(), b, name, name == "durable")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.end()
+		bystanders = append(bystanders, s)
+	}
+	wait(t, 2*time.Second) // The broker writes the last deliveries.
+	for _, s := range bystanders {
+		_, _, _ = s.since() // An error stays until the next call.
+	}
+	began, cpu := time.Now(), b.cpuTime()
+	for _, c := range clients {
+		c.Close()
+	}
+	for b.connections(t) > 2*len(bystanders) {
+		wait(t, 250*time.Millisecond)
+	}
+	took := time.Since(began)
+	wait(t, time.Second) // Some work outlasts the connections.
+	var gap time.Duration
+	for _, s := range bystanders {
+		_, longest, err := s.since()
+		if gap = max(gap, longest); err != nil || longest > maxVanishGap {
+			t.Errorf("the client of the %s queue waited %v (error: %v), want %v at most", s.queue, longest, err, maxVanishGap)
+		}
+	}
+	t.Logf("%d connections ended in %v with %v of the broker's CPU time; others waited %v at most",
+		len(clients), took.Round(time.Millisecond), b.cpuTime()-cpu, gap.Round(time.Millisecond))
+}
+
+// connect opens the connections. Closing one of them resets it.
+func (c vanishCase) connect(t *testing.T, b *broker) []*rawConnection {
+	const atOnce = 50
+	clients := make([]*rawConnection, *vanishingClients)
+	err := inParallel(atOnce, func(first int) error {
+		for i := first; i < len(clients); i += atOnce {
+			q := c.queue
+			if q.Queue == "" {
+				q.Queue = fmt.Sprint("own", i)
+			}
+			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // The second one waits for basic.consume.
+			client, err := rawThat(b, 2, true, &q, &wire.QueueBind{Queue: q.Queue, Exchange: "amq.fanout"}, qos, &wire.BasicConsume{Queue: q.Queue}, qos)
+			if err != nil {
+				return err
+			}
+			clients[i] = client
+			if err := client.Conn.(*net.TCPConn).SetLinger(0); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return clients
+}
+
+// publish publishes heldEach messages for each client.
+func (c vanishCase) publish(t *testing.T, b *broker) error {
+	connection, channel, err := b.channel()
+	if err != nil {
+		return err
+	}
+	n := heldEach
+	if c.queue.Queue != "" {
+		n *= *vanishingClients
+	}
+	err = channel.Tx()
+	for ; n > 0 && err == nil; n-- {
+		err = channel.PublishWithContext(t.Context(), "amq.fanout", "", false, false, amqp.Publishing{})
+	}
+	return errors.Join(err, channel.TxCommit(), connection.Close())
+}
+
+// connections returns how many connections the broker lists.
+func (b *broker) connections(t *testing.T) int {
+	var overview struct {
+		Totals struct{ Connections int } `json:"object_totals"`
+	}
+	status, text, err := b.ask(t.Context(), http.MethodGet, "/api/overview", "")
+	if err := errors.Join(err, json.Unmarshal([]byte(text), &overview)); err != nil || status != http.StatusOK {
+		t.Fatalf("/api/overview answered %d (error: %v), want 200", status, err)
+	}
+	return overview.Totals.Connections
+}
+
+// cpuTime returns the broker's user and system time, or 0 if the system doesn't tell them.
+func (b *broker) cpuTime() (used time.Duration) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.command.Process.Pid))
+	if fields := strings.Fields(string(text)); len(fields) > 15 {
+		for _, field := range fields[13:15] {
+			ticks, _ := strconv.Atoi(field)
+			used += time.Duration(ticks) * 10 * time.Millisecond
+		}
+	}
+	return used
+}
