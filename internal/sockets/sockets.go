@@ -2,7 +2,8 @@
 // process has file descriptors left for its log and for other brokers.
 //
 // Who says nothing must not keep others out. A socket is a newcomer until its owner calls
-// Keep, and when there is no room the oldest newcomer is closed for the next one.
+// Keep, and when there is no room the oldest newcomer is closed for the next one. If no newcomer
+// is old enough, the oldest socket whose client has left is closed.
 package sockets
 
 import (
@@ -21,14 +22,17 @@ type Limit struct {
 	most int
 	mu   struct {
 		sync.Mutex
-		open      map[net.Conn]*list.Element // in newcomers; nil for those that are kept
-		newcomers list.List                  // of newcomer, the oldest first
+		open      map[net.Conn]*list.Element // in newcomers or abandoned; nil for those that are kept
+		newcomers list.List                  // of closable, the oldest first
+		abandoned list.List                  // the same
 	}
 }
 
-type newcomer struct {
+// closable is a socket that may be closed for another one.
+type closable struct {
 	socket net.Conn
 	since  time.Time
+	close  func()
 }
 
 // New returns a Limit of so many sockets, nil for 0.
@@ -48,21 +52,24 @@ func (l *Limit) Add(socket net.Conn) bool {
 		return true
 	}
 	l.mu.Lock()
-	var closed net.Conn
+	var closed closable
 	if len(l.mu.open) >= l.most {
 		oldest := l.mu.newcomers.Front()
-		if oldest == nil || time.Since(oldest.Value.(newcomer).since) < newcomerTime {
+		if oldest == nil || time.Since(oldest.Value.(closable).since) < newcomerTime {
+			oldest = l.mu.abandoned.Front()
+		}
+		if oldest == nil {
 			l.mu.Unlock()
 			return false
 		}
-		closed = oldest.Value.(newcomer).socket
-		l.mu.newcomers.Remove(oldest)
-		delete(l.mu.open, closed)
+		closed = oldest.Value.(closable)
+		l.keep(closed.socket)
+		delete(l.mu.open, closed.socket)
 	}
-	l.mu.open[socket] = l.mu.newcomers.PushBack(newcomer{socket, time.Now()})
+	l.mu.open[socket] = l.mu.newcomers.PushBack(closable{socket, time.Now(), func() { socket.Close() }})
 	l.mu.Unlock()
-	if closed != nil {
-		closed.Close()
+	if closed.close != nil {
+		closed.close()
 	}
 	return true
 }
@@ -74,9 +81,28 @@ func (l *Limit) Keep(socket net.Conn) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.keep(socket)
+}
+
+// keep REQUIRES: mu held.
+func (l *Limit) keep(socket net.Conn) {
 	if e := l.mu.open[socket]; e != nil {
-		l.mu.newcomers.Remove(e)
+		l.mu.newcomers.Remove(e) // A list ignores the elements of another.
+		l.mu.abandoned.Remove(e)
 		l.mu.open[socket] = nil
+	}
+}
+
+// Abandon notes that the client of a kept socket has left. Add calls evict if it needs the
+// socket's place. evict must close the socket and must not wait.
+func (l *Limit) Abandon(socket net.Conn, evict func()) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e, counted := l.mu.open[socket]; counted && e == nil {
+		l.mu.open[socket] = l.mu.abandoned.PushBack(closable{socket: socket, close: evict})
 	}
 }
 

@@ -261,11 +261,12 @@ func (o *outbox) hasLeft() bool {
 	return o.mu.client != clientThere
 }
 
-// released lets the reader wait again after clientHasLeft.
-func (o *outbox) released() {
+// released follows clientHasLeft. mayWait says whether the reader waits again.
+func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.client = clientReleased
+	o.mu.closing = o.mu.closing || !mayWait
 }
 
 // unread is how many bytes of confirms, returns and answers wait for the client.

@@ -93,6 +93,9 @@ func (c *connection) forceClosed(e *amqp.Error) {
 // discard handles a frame after connection.close was sent, or after the client has left. It
 // returns true for the last one, and an error if the client should have noticed.
 func (c *connection) discard(f amqp.Frame) (last bool, err error) {
+	if c.evicted.Load() {
+		return false, errEvicted
+	}
 	if f.Channel != 0 {
 		closing := c.state.Load() == connClosing
 		c.leftovers.take(f, closing)
@@ -129,22 +132,57 @@ func (c *connection) look(n int) {
 	c.server.closeQuietHolders()
 }
 
-// leave frees what the client held: it has closed its socket while it wasn't read. What it
-// had published before is taken as soon as publishers go on.
+// giveUp treats a client that isn't read as if it had closed its socket. Unlike abort it keeps
+// the publishes that have arrived. Safe from any goroutine.
+func (c *connection) giveUp(err error) {
+	c.setCause(err)
+	c.outbox.clientHasLeft()
+	c.cancelMethods()
+	c.outbox.end()
+	hangUp(c.socket)
+}
+
+// leave frees what the client held, and its place within the limits on connections: it has left
+// while it wasn't read. Its leftovers are taken as soon as publishers go on. Without any, the
+// connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
-		c.log.Info("client has closed its socket while it was not read")
+		c.log.Info("client has left while it was not read", "err", c.causeOr(io.EOF))
 		c.outbox.end()
 	}
+	c.server.config.Sockets.Abandon(c.socket, c.evict)
+	c.discount()
 	c.releaseClosing()
-	c.outbox.released()
+	c.outbox.released(len(c.leftovers.channels) > 0)
+}
+
+// evict ends a connection whose client has left, and drops its leftovers: a new client needs its
+// socket's place. Safe from any goroutine.
+func (c *connection) evict() {
+	c.log.Warn("no room for more sockets: the unread publishes of a client that has left are dropped")
+	c.evicted.Store(true)
+	hangUp(c.socket) // Else closing a TLS socket may wait for the client.
+	c.abort(errEvicted)
+}
+
+// setCause records why the connection ends. The first cause stays.
+func (c *connection) setCause(err error) {
+	text := err.Error()
+	c.cause.CompareAndSwap(nil, &text)
+}
+
+// causeOr returns the recorded cause, or err if there is none.
+func (c *connection) causeOr(err error) error {
+	if cause := c.cause.Load(); cause != nil {
+		return errors.New(*cause)
+	}
+	return err
 }
 
 // abort ends a connection whose socket is of no use: nothing more is sent. Safe from any
 // goroutine.
 func (c *connection) abort(err error) {
-	text := err.Error()
-	c.cause.CompareAndSwap(nil, &text)
+	c.setCause(err)
 	c.state.Store(connEnded)
 	c.outbox.kill()
 	c.socket.Close()
@@ -228,10 +266,7 @@ func (c *connection) end(err error) {
 	c.unlist()
 	c.leaveSocket(err)
 	c.work.Wait()
-	if cause := c.cause.Load(); cause != nil {
-		err = errors.New(*cause)
-	}
-	switch {
+	switch err = c.causeOr(err); {
 	case err == nil, errors.Is(err, io.EOF):
 		c.log.Info("connection ended")
 	default:

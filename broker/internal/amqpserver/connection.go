@@ -51,6 +51,7 @@ type connection struct {
 	state         atomic.Uint32
 	stalls        stalls      // the reader waits for this broker, not for the client
 	forced        atomic.Bool // connection.close is no fault of the client
+	evicted       atomic.Bool // its leftovers are dropped
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // ends the methods that wait
 
@@ -62,6 +63,7 @@ type connection struct {
 	permits      permitCache
 	publishes    bool      // the client has published
 	exclusive    bool      // the client has declared an exclusive queue
+	discounted   bool      // it no longer counts for limits on connections
 	closeAsked   bool      // the client has sent connection.close and waits for close-ok
 	moves        moves     // of queues that it publishes to and consumes from
 	released     time.Time // when all was freed that the client held, once the connection closes
@@ -110,6 +112,7 @@ func (c *connection) serve(ctx context.Context) {
 	c.slot.End()
 	if err != nil {
 		c.outbox.clientHasLeft()
+		c.discount() // Freeing what it held may take long.
 	}
 	cancel()
 	c.end(err)

@@ -13,12 +13,13 @@ import (
 
 // connections are a broker's open connections.
 type connections struct {
-	limit int // of open connections; 0 for none
+	limit int // of mu.places; 0 for none
 	mu    struct {
 		sync.Mutex
-		open    map[*connection]struct{}
-		blocked string      // why publishers are blocked, "" if they are not
-		closing *amqp.Error // what no connection is let in with, once the broker stops
+		open    map[string]*connection // by id
+		places  int                    // open connections whose clients have not left
+		blocked string                 // why publishers are blocked, "" if they are not
+		closing *amqp.Error            // what no connection is let in with, once the broker stops
 		ended   ended
 	}
 }
@@ -32,7 +33,7 @@ type ended struct {
 
 func newConnections(limit int) *connections {
 	r := &connections{limit: limit}
-	r.mu.open = make(map[*connection]struct{})
+	r.mu.open = make(map[string]*connection)
 	return r
 }
 
@@ -44,28 +45,39 @@ func (r *connections) add(c *connection) *amqp.Error {
 	switch {
 	case r.mu.closing != nil:
 		return r.mu.closing
-	case r.limit > 0 && len(r.mu.open) >= r.limit:
+	case r.limit > 0 && r.mu.places >= r.limit:
 		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit)
 	}
-	r.mu.open[c] = struct{}{}
+	r.mu.open[c.id] = c
+	r.mu.places++
 	if r.mu.blocked != "" {
 		c.outbox.block(r.mu.blocked, c.session.can.blocked)
 	}
 	return nil
 }
 
-// keeps reports whether the connection with an id has its exclusive queues still. O(connections).
+// freePlace makes room for another connection. Call it once for each that was added.
+func (r *connections) freePlace() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.places--
+}
+
+// keeps reports whether the connection with an id has its exclusive queues still.
 func (r *connections) keeps(id string) bool {
-	return slices.ContainsFunc(r.unsorted(), func(c *connection) bool { return c.id == id && !c.dropsQueues.Load() })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.mu.open[id]
+	return c != nil && !c.dropsQueues.Load()
 }
 
 func (r *connections) remove(c *connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, open := r.mu.open[c]; !open {
+	if _, open := r.mu.open[c.id]; !open {
 		return
 	}
-	delete(r.mu.open, c)
+	delete(r.mu.open, c.id)
 	c.outbox.mu.Lock()
 	defer c.outbox.mu.Unlock()
 	r.mu.ended.Counters.Add(&c.counts)
@@ -97,7 +109,7 @@ func (r *connections) unsorted() []*connection {
 func (r *connections) counted() ([]*connection, ended) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.AppendSeq(make([]*connection, 0, len(r.mu.open)), maps.Keys(r.mu.open)), r.mu.ended
+	return slices.AppendSeq(make([]*connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
 }
 
 // RecheckStale has every connection look again at the deliveries that it holds back (see
@@ -115,7 +127,7 @@ func (s *Server) Block(reason string) {
 	r.mu.Lock()
 	r.mu.blocked = reason
 	// Under the lock, so that two alarms in a row arrive in their order.
-	for c := range r.mu.open {
+	for _, c := range r.mu.open {
 		c.outbox.block(reason, c.session.can.blocked)
 	}
 	r.mu.Unlock()

@@ -103,7 +103,8 @@
 // being closed never waits.
 //
 // Nobody reads the socket while the reader waits, so a timer looks whether the client has
-// closed it (stalls.go). What such a client held is free at once (connection.leave).
+// closed it (stalls.go). Heartbeats count meanwhile (heartbeat.isAlive). A client that has left
+// holds nothing and counts for no limit (connection.leave).
 //
 // Only some connections work at a time (package slots). Reader and writer give up their
 // slot whenever they wait.

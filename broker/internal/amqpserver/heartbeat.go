@@ -39,28 +39,60 @@ func (h *heartbeat) start(c *connection) {
 
 // beat runs on a timer's goroutine, one at a time.
 func (h *heartbeat) beat(c *connection) {
-	if sent := c.sent.Load(); sent == h.sent {
-		c.outbox.sendHeartbeat()
-	} else {
-		h.sent = sent
+	if c.outbox.hasLeft() {
+		return // Its last publishes may wait for the end of an alarm.
 	}
-	// While the reader waits for this broker, nothing is received whatever the client sends.
-	if received := c.reader.Received(); received != h.received || c.stalls.now() {
-		h.received, h.quiet = received, 0
-	} else {
-		h.quiet++
+	stalled := c.stalls.now()
+	if h.quiet++; h.isAlive(c, stalled) {
+		h.quiet = 0
 	}
 	// Four halves are two intervals. One more is for a heartbeat that arrives while the
 	// timer fires.
 	if h.quiet > 4 {
-		c.abort(errHeartbeat)
+		if stalled {
+			c.giveUp(errHeartbeat)
+		} else {
+			c.abort(errHeartbeat)
+		}
 		return
+	}
+	if sent := c.sent.Load(); sent == h.sent {
+		c.outbox.sendHeartbeat()
+	} else {
+		h.sent = sent
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.mu.stopped {
 		h.mu.timer.Reset(pulse.Within(h.period))
 	}
+}
+
+// socketState is the kernel's view of a socket.
+type socketState struct {
+	known      bool   // the system tells the other fields
+	unread     uint64 // bytes that have arrived and are not read
+	unanswered bool   // the client's host doesn't acknowledge what the broker sends
+}
+
+// mayBeFull is the number of unread bytes from which a socket may take no more. It is far below
+// Linux's default buffer of 128 KiB, of which small packets waste much.
+const mayBeFull = 8 << 10
+
+// isAlive reports whether the client gave a sign of life since the last beat.
+//
+// While the connection is stalled nobody reads the socket, so bytes count when the kernel gets
+// them. Once the socket is full, the client's heartbeats are stuck behind its publishes. Then it
+// counts as alive as long as its host acknowledges the broker's heartbeats.
+func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
+	before := h.received
+	h.received = c.reader.Received()
+	if !stalled {
+		return h.received != before
+	}
+	s := inspect(c.socket)
+	h.received += s.unread
+	return h.received != before || !s.known || s.unread >= mayBeFull && !s.unanswered
 }
 
 func (h *heartbeat) stop() {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,11 +18,14 @@ import (
 // confirmingGroup confirms what it is given at once, and keeps it.
 type confirmingGroup struct {
 	Group
+	mu  sync.Mutex
 	ops [][]byte
 }
 
 func (g *confirmingGroup) Submit(s *raftgroup.Submission) {
+	g.mu.Lock()
 	g.ops = append(g.ops, slices.Clone(s.Ops))
+	g.mu.Unlock()
 	s.Complete(raftgroup.Outcome{})
 }
 
@@ -29,6 +33,8 @@ func (*confirmingGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 
 // count is how often a text is in what the group was given.
 func (g *confirmingGroup) count(text string) int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	return bytes.Count(bytes.Join(g.ops, nil), []byte(text))
 }
 
@@ -226,9 +232,9 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 		writers, waits := make([]*writer, 3), make([]bool, 3)
 		for i := range writers {
 			_, socket := net.Pipe()
-			c := &connection{server: s, socket: socket, name: string(rune('a' + i)), reader: amqp.NewReader(socket, 0)}
+			c := &connection{server: s, socket: socket, id: generatedName(""), name: string(rune('a' + i)), reader: amqp.NewReader(socket, 0)}
 			c.outbox.init()
-			s.connections.mu.open[c] = struct{}{}
+			s.connections.add(c)
 			writers[i] = &writer{conn: c}
 			go func() {
 				waits[i] = true

@@ -51,12 +51,10 @@ func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint3
 	if err := errors.Join(client.(*net.TCPConn).SetReadBuffer(buffers), socket.(*net.TCPConn).SetWriteBuffer(buffers)); err != nil {
 		t.Fatal(err)
 	}
-	c := &connection{server: s, socket: socket, log: slog.New(slog.DiscardHandler), frameMax: frameMax}
+	c := &connection{server: s, socket: socket, id: generatedName(""), log: slog.New(slog.DiscardHandler), frameMax: frameMax}
 	c.state.Store(connRunning)
 	c.outbox.init()
-	s.connections.mu.Lock()
-	s.connections.mu.open[c] = struct{}{}
-	s.connections.mu.Unlock()
+	s.connections.add(c)
 	ch := &channel{conn: c, number: 1, id: 1}
 	ch.state.Store(channelOpen)
 	to := &consumer{id: 1, tag: "a", channel: ch, queue: &topology.Queue{Name: "q"}, channelQueue: &channelQueue{buffer: &groupBuffer{conn: c, id: 1}, channel: ch}}

@@ -18,6 +18,9 @@ const (
 // errUnanswered ends a connection whose client goes on after connection.close.
 var errUnanswered = errors.New("client goes on sending after connection.close")
 
+// errEvicted ends a connection whose leftovers are dropped.
+var errEvicted = errors.New("client has left, and a new one needs its place")
+
 // leftovers are what is still taken of a client when its channels are closed: messages that
 // it publishes without confirms. It has no other way to learn that they were dropped, and
 // where the broker ends the connection for no fault of the client, or the client has closed

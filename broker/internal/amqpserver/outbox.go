@@ -106,7 +106,7 @@ type outbox struct {
 
 		recheckStale bool
 		client       clientState
-		closing      bool // connection.close was sent: the reader must not wait
+		closing      bool // connection.close was sent, or nothing is left to take: the reader must not wait
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 	}

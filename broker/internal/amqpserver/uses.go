@@ -89,13 +89,23 @@ func (c *connection) countConnection() *amqp.Error {
 	})
 }
 
-// discountConnection is called when a connection that was counted has ended.
+// discountConnection undoes countConnection.
 func (c *connection) discountConnection() { c.changeUse(-1, 0, unchecked) }
+
+// discount frees an open connection's place within the limits of the broker, its vhost and its
+// user. Later calls do nothing.
+func (c *connection) discount() {
+	if !c.discounted {
+		c.discounted = true
+		c.server.connections.freePlace()
+		c.discountConnection()
+	}
+}
 
 // unlist takes a connection out of the list of those that are open.
 func (c *connection) unlist() {
+	c.discount()
 	c.server.connections.remove(c)
-	c.discountConnection()
 }
 
 // countChannel counts a channel, or returns why there can't be another one.

@@ -1,0 +1,55 @@
+package amqpserver
+
+import (
+	"net"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// control calls f with the socket's file descriptor, if it has one.
+func control(socket net.Conn, f func(fd int)) {
+	if secure, ok := socket.(interface{ NetConn() net.Conn }); ok { // TLS's
+		socket = secure.NetConn()
+	}
+	if s, ok := socket.(syscall.Conn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // It fails if the socket is closed.
+		}
+	}
+}
+
+// hungUp reports whether the client has closed its end of the socket, without reading:
+// what it had sent before may still wait there.
+func hungUp(socket net.Conn) (gone bool) {
+	control(socket, func(fd int) {
+		// POLLRDHUP has the value of EPOLLRDHUP, and POLLHUP and POLLERR need no asking.
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.EPOLLRDHUP}}, 0)
+		gone = err == nil && n > 0
+	})
+	return gone
+}
+
+// hangUp ends both directions of a socket. The bytes that have arrived can still be read.
+func hangUp(socket net.Conn) {
+	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // It fails if they have ended.
+}
+
+// inspect asks the kernel about a TCP socket.
+func inspect(socket net.Conn) (s socketState) {
+	control(socket, func(fd int) {
+		unread, err := unix.IoctlGetUint32(fd, unix.SIOCINQ)
+		if err != nil {
+			return
+		}
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err != nil {
+			return
+		}
+		// A host whose client doesn't read gets window probes instead of data. They can be minutes
+		// apart, so one lost probe doesn't count. The two times are ages.
+		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
+		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}
+	})
+	return s
+}

@@ -1,0 +1,128 @@
+package amqpserver
+
+import (
+	"bytes"
+	"net"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// serveBlocked serves on TCP during an alarm, and returns the address.
+func serveBlocked(t *testing.T, s *Server) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Block("low on disk")
+	go s.Serve(l)
+	t.Cleanup(func() { s.Stop(t.Context(), "shutdown") })
+	return l.Addr().String()
+}
+
+// blockedPublisher connects, sends first and a publish, and returns both ends of the connection.
+func blockedPublisher(t *testing.T, s *Server, address string, first []byte) (client net.Conn, served *connection) {
+	t.Helper()
+	client, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	client.Write(append(first, line()...))
+	expectSoon(t, "the publisher to be let in and blocked", func() bool {
+		for _, c := range s.connections.list() {
+			if c.socket.RemoteAddr().String() == client.LocalAddr().String() {
+				served = c
+			}
+		}
+		return served != nil && served.outbox.blockState() == "blocked" && served.stalls.now() && served.outbox.unread() == 0
+	})
+	return client, served
+}
+
+func expectSoon(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	deadline := time.Now().Add(20 * time.Second)
+	for tick := time.Tick(5 * time.Millisecond); !holds(); <-tick {
+		if time.Now().After(deadline) {
+			t.Fatalf("expected %s", what)
+		}
+	}
+}
+
+func TestBlockedPublishersThatHaveLeftUseUpNoLimit(t *testing.T) {
+	t.Parallel()
+	g := &confirmingGroup{}
+	s := newTestServer(withQueue(t, "q"), g)
+	s.connections.limit, s.config.Sockets = 1, sockets.New(2)
+	address := serveBlocked(t, s)
+	leave := func(first []byte) {
+		client, served := blockedPublisher(t, s, address, first)
+		client.Close()
+		expectSoon(t, "the user to have no connection and no channel", func() bool {
+			s.uses.mu.Lock()
+			defer s.uses.mu.Unlock()
+			return base.IsClosed(served.writerDone) && s.use(topology.LimitOf{User: true, Name: "guest"}) == topology.Use{}
+		})
+	}
+	leave(amqp.AppendMethod(openingFrames(), 1, &amqp.ConfirmSelect{}))
+	expectSoon(t, "a connection with confirms to end during the alarm", func() bool { return s.connections.count() == 0 })
+	for range 3 {
+		leave(openingFrames())
+	}
+	expectSoon(t, "the oldest socket to make room", func() bool { return s.connections.count() == 2 })
+	if n := g.count("a line"); n != 0 {
+		t.Errorf("%d messages arrived during the alarm, want 0", n)
+	}
+	s.Block("")
+	expectSoon(t, "all connections to end", func() bool { return s.connections.count() == 0 })
+	if n := g.count("a line"); n != 2 {
+		t.Errorf("%d messages arrived, want the 2 whose sockets had room", n)
+	}
+}
+
+func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
+	t.Parallel()
+	g := &confirmingGroup{}
+	s := newTestServer(withQueue(t, "q"), g)
+	address := serveBlocked(t, s)
+	sending := func(frames []byte) *connection {
+		client, served := blockedPublisher(t, s, address, openingFramesWith(1))
+		go func() {
+			for range time.Tick(50 * time.Millisecond) {
+				if _, err := client.Write(frames); err != nil {
+					return
+				}
+			}
+		}()
+		return served
+	}
+	flood := bytes.Repeat(amqp.AppendHeartbeat(nil), 1<<17) // It fills the buffers as publishes do.
+	beating, stuck, deaf, lost := sending(amqp.AppendHeartbeat(nil)), sending(flood), sending(flood), sending(flood)
+	deaf.outbox.sendFrames(flood)
+	expectSoon(t, "the buffer to fill", func() bool { return inspect(lost.socket).unread >= mayBeFull })
+	control(lost.socket, func(fd int) {
+		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll); err != nil {
+			t.Error(err)
+		}
+	})
+	expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)
+	expectSoon(t, "a silent client to be dropped", sending(nil).outbox.hasLeft)
+	for name, c := range map[string]*connection{"sends heartbeats": beating, "can't send": stuck, "can't send and doesn't read": deaf} {
+		if c.outbox.hasLeft() || c.state.Load() != connRunning {
+			t.Errorf("a living client that %s was dropped, want it kept", name)
+		}
+	}
+	s.Block("")
+	expectSoon(t, "the dropped connections to end, and all 5 messages to arrive", func() bool {
+		return s.connections.count() == 3 && g.count("a line") == 5
+	})
+}
