@@ -5,7 +5,7 @@ import "github.com/mirrormq/mirrormq/broker/internal/backups"
 // openBackups makes what makes and restores backups of the cluster.
 func (b *Broker) openBackups() *backups.Store {
 	return backups.New(backups.Config{
-		Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.MaxMessageSize,
+		Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.largestMessage,
 		Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.callContext,
 	})
 }

@@ -101,6 +101,8 @@ type Broker struct {
 	certificates, clusterCertificates *certificates.Source
 	nextSecret                        atomic.Pointer[string]
 
+	largestMessage int64 // Config.MaxMessageSize, or less if memory is short
+
 	diskProbe chan struct{} // CheckProgress's: closed when its last change is on disk
 
 	// context ends when the broker stops; background joins its goroutines.
@@ -136,7 +138,7 @@ func Start(ctx context.Context, c Config) (*Broker, error) {
 	b := &Broker{
 		config: c, given: given, logger: c.Logger, started: time.Now(),
 		session: entry.SessionID(base.RandomID()), boot: base.RandomID(),
-		counters: &queuegroup.Counters{}, recent: recentBudget(c.MemoryLimit),
+		counters: &queuegroup.Counters{}, recent: recentBudget(c.MemoryLimit), largestMessage: limitMessages(c),
 		metrics:       admin.NewMetrics(admin.MetricsConfig{}),
 		failedChannel: make(chan struct{}), failed: make(chan error, 1), hurry: make(chan struct{}, 1), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1),
 	}

@@ -40,6 +40,9 @@ type Outlook struct {
 	// MaxConnections is how many AMQP connections can be open.
 	MaxConnections int
 	Certificates   []Certificate
+	// LargestMessage is the largest body that it would accept, in bytes. That is less than
+	// Config.MaxMessageSize if the machine has less than MemoryNeeded bytes.
+	LargestMessage, MemoryNeeded int64
 }
 
 // Certificate is one that a broker shows, or an authority that it trusts.
@@ -64,6 +67,7 @@ func Check(c Config) (Outlook, error) {
 	}
 	shares, err := shareFiles(openFileLimit(), max(len(c.Cluster)-1, 0), c.MemoryLimit, c.MaxConnections)
 	o.MaxConnections = shares.connections
+	o.LargestMessage, o.MemoryNeeded = c.largestMessage(machine.Memory()), c.memoryNeeded()
 	return o, errors.Join(err, o.checkData(), o.checkAddresses(), o.checkCertificates())
 }
 

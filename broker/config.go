@@ -77,7 +77,8 @@ type Config struct {
 	// that of the data directory, a new one's is 3, or all if they are fewer.
 	Copies int
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.
-	// Default 16 MiB, at most 512 MiB.
+	// Default 16 MiB, at most 512 MiB. A broker refuses bodies above a sixteenth of its
+	// machine's memory in any case.
 	MaxMessageSize int64
 	// MemoryLimit is the memory in bytes from which publishers are blocked.
 	// Default: 40 % of the machine's.

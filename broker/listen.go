@@ -138,7 +138,7 @@ func (b *Broker) components() management.Components {
 func (b *Broker) amqpConfig() amqpserver.Config {
 	config := amqpserver.Config{
 		Name: b.config.Name, Version: BuildVersion, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
-		MaxMessageSize: b.config.MaxMessageSize, MaxHeld: max(b.config.MemoryLimit/4, 2*b.config.MaxMessageSize),
+		MaxMessageSize: b.largestMessage, MaxHeld: max(b.config.MemoryLimit/4, 2*b.largestMessage),
 		MaxConnections: b.sockets.connections, Sockets: sockets.New(b.sockets.amqp),
 		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax),
 		Heartbeat: b.config.Heartbeat, Logger: b.logger, Pause: b.pause,

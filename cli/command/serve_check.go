@@ -83,6 +83,12 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 		add("disk", "%s free; publishers wait below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
 	}
 	add("memory", "publishers wait above %s", bytesize.Format(c.MemoryLimit))
+	largest, needed := bytesize.Format(o.LargestMessage), bytesize.Format(o.MemoryNeeded)
+	if o.LargestMessage < c.MaxMessageSize {
+		add("messages", "up to %s only: --max-message-size %s needs %s of memory", largest, bytesize.Format(c.MaxMessageSize), needed)
+	} else {
+		add("messages", "up to %s, which needs %s of memory", largest, needed)
+	}
 	backbone := o.Backbone
 	if o.Awaited {
 		backbone += " doesn't lead to this machine yet: the broker waits until it does"

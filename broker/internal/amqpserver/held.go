@@ -16,6 +16,10 @@ const (
 	defaultMaxHeld = 256 << 20
 	// largeContent is the size from which a content begins to arrive only if there is room.
 	largeContent = 64 << 10
+	// hugeContent is the size from which a content keeps that room until it is committed. Each
+	// connection may have one submission beyond a group's window, and many huge ones would fill
+	// the memory faster than an alarm notices.
+	hugeContent = 4 << 20
 	// smallContent is the size up to which an unfinished content isn't counted: each channel
 	// keeps as much for its next one.
 	smallContent = 1 << 10
@@ -62,6 +66,21 @@ type heldMemory struct {
 	closing struct {
 		sync.Mutex
 		looked time.Time // when closeQuietHolders did last
+	}
+}
+
+// addHuge counts size bytes among the contents, if they are huge.
+func (h *heldMemory) addHuge(size int) {
+	if size >= hugeContent {
+		h.contents.bytes.Add(int64(size))
+	}
+}
+
+// removeHuge undoes addHuge. REQUIRES: no outbox's mutex is held.
+func (h *heldMemory) removeHuge(size int) {
+	if size >= hugeContent {
+		h.contents.bytes.Add(int64(-size))
+		h.contents.wakeNext()
 	}
 }
 

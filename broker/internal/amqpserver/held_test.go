@@ -266,3 +266,36 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// slowGroup passes its submissions to the test.
+type slowGroup struct {
+	confirmingGroup
+	submitted chan *raftgroup.Submission
+}
+
+func (g *slowGroup) Submit(s *raftgroup.Submission) { g.submitted <- s }
+
+func TestHugeMessagesKeepTheirRoomUntilTheyAreCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &slowGroup{submitted: make(chan *raftgroup.Submission, 3)}
+		s := newTestServer(withQueue(t, "q"), g)
+		s.held.contents.maxBytes = hugeContent
+		publish := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})
+		publish = amqp.AppendContent(publish, 1, 131072, []byte{0, 0}, make([]byte, hugeContent))
+		var clients []*pipedClient
+		for range cap(g.submitted) {
+			c := pipeClient(t, s, 0)
+			clients = append(clients, c)
+			go c.Write(publish)
+			synctest.Wait()
+		}
+		for range clients {
+			if n := len(g.submitted); n != 1 {
+				t.Errorf("%d messages wait for their commit, want 1", n)
+			}
+			(<-g.submitted).Complete(raftgroup.Outcome{})
+			synctest.Wait()
+		}
+		expectNothingHeld(t, s, clients...)
+	})
+}

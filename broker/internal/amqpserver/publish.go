@@ -203,6 +203,9 @@ func (ch *channel) contentBody(payload []byte) error {
 	if got < in.size {
 		return nil
 	}
+	// No other content may take the room between the end of this one and its submission.
+	ch.conn.server.held.addHuge(in.large)
+	defer ch.conn.server.held.removeHuge(in.large)
 	if in.target != nil {
 		ch.enqueueAssembled()
 		return nil

@@ -21,6 +21,7 @@ type submission struct {
 // slot and counted are those of the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
+	b.conn.server.held.addHuge(s.size)
 	// A connection that has died still submits: acks and publishes that were read count.
 	if out := &b.conn.outbox; !out.tryReserve(&b.window, s.size, counted) {
 		b.conn.wait(slot, func() { out.reserveFor(&b.window, s.size) })
@@ -76,6 +77,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	out.release(&out.mu.submissions, s.size)
 	out.mu.Unlock()
 	s.buffer.window.shared.wakeNext()
+	c.server.held.removeHuge(s.size)
 	if s.result != nil {
 		s.result(err)
 	}

@@ -118,7 +118,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 		return err
 	}
 	if int64(len(content.Body)) > e.MaxMessageSize {
-		return fmt.Errorf("a message of %d bytes is above --max-message-size %d", len(content.Body), e.MaxMessageSize)
+		return fmt.Errorf("a message of %d bytes is above --max-message-size %d (too little memory lowers it: see serve --check)", len(content.Body), e.MaxMessageSize)
 	}
 	if len(content.BCC) > 0 && e.Metadata.FormatLevel() < 2 {
 		m.CutBCC() // A broker of release 0.2.0 would send the keys to consumers.

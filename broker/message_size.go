@@ -1,0 +1,34 @@
+package broker
+
+import (
+	"github.com/mirrormq/mirrormq/internal/bytesize"
+	"github.com/mirrormq/mirrormq/internal/machine"
+)
+
+// memoryPerMessage is how many times the size of its largest message a broker needs in memory. A
+// message is in memory up to seven times on its way to the log and to a consumer. That must fit
+// above the default watermark of 40 %.
+const memoryPerMessage = 16
+
+// largestMessage returns the largest body that a broker with so many bytes of memory accepts. A
+// memory of 0 is unknown.
+func (c Config) largestMessage(memory int64) int64 {
+	if memory <= 0 {
+		return c.MaxMessageSize
+	}
+	return min(c.MaxMessageSize, memory/memoryPerMessage)
+}
+
+// memoryNeeded returns the bytes of memory with which a broker accepts MaxMessageSize.
+func (c Config) memoryNeeded() int64 { return c.MaxMessageSize * memoryPerMessage }
+
+// limitMessages returns the largest body that this machine has memory for, and warns if that is
+// less than configured.
+func limitMessages(c Config) int64 {
+	largest := c.largestMessage(machine.Memory())
+	if largest < c.MaxMessageSize {
+		c.Logger.Warn("too little memory for --max-message-size: larger messages than the limit are refused",
+			"limit", bytesize.Format(largest), "configured", bytesize.Format(c.MaxMessageSize), "memory needed", bytesize.Format(c.memoryNeeded()))
+	}
+	return largest
+}

@@ -1,0 +1,60 @@
+package limits
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// TestMessagesBeyondMemory allows messages of 128 MiB in 512 MiB of memory. The broker refuses
+// them, and survives many publishers of the largest size that it accepts.
+func TestMessagesBeyondMemory(t *testing.T) {
+	plays(t, "short", "all")
+	binary := build(t)
+	b := start(t, binary, 512<<20, "--max-message-size", "128MiB")
+	if b.cage.dir == "" {
+		t.Skip("skipped: without a control group the broker doesn't know its limit")
+	}
+	said, err := b.cage.command(0, binary, "serve", "--check", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--max-message-size", "128MiB").CombinedOutput()
+	if want := "up to 32.0 MiB only: --max-message-size 128 MiB needs 2.0 GiB of memory"; err != nil || !strings.Contains(string(said), want) {
+		t.Errorf("serve --check printed %s (error: %v), want %q", said, err, want)
+	}
+	if err := declareQueues(b, "large", 1, 1, false); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	body := make([]byte, 128<<20)
+	if err := publishBody(ctx, b, "large0", body); err == nil || !strings.Contains(err.Error(), "larger than configured max size 33554432") {
+		t.Fatalf("a message of 128 MiB ended with %v, want it refused for its size", err)
+	}
+	if err := inParallel(size(32, 3), func(int) error { return publishBody(ctx, b, "large0", body[:32<<20]) }); err != nil {
+		t.Errorf("messages of 32 MiB ended with %v, want them confirmed", err)
+	}
+}
+
+// publishBody publishes one message over a new connection, and waits for its confirm.
+func publishBody(ctx context.Context, b *broker, queue string, body []byte) error {
+	connection, channel, err := b.channel()
+	if err != nil {
+		return err
+	}
+	defer connection.Close()
+	closed := channel.NotifyClose(make(chan *amqp.Error, 1))
+	if err := channel.Confirm(false); err != nil {
+		return err
+	}
+	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", queue, false, false, amqp.Publishing{Body: body})
+	if err == nil {
+		err = confirmed(ctx, confirm)
+	}
+	if channel.IsClosed() {
+		if why := <-closed; why != nil {
+			return why
+		}
+	}
+	return err
+}
