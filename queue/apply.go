@@ -49,6 +49,7 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 		return b.Err()
 	}
 	b.close()
+	m.op = Op{} // It points into the payload, which may be large.
 	if m.current > 0 {
 		m.entries.put(index, m.current)
 		m.noteTime()

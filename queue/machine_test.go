@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
@@ -176,6 +178,19 @@ func TestConfirmsOfPlainPublishesAreOneResult(t *testing.T) {
 	if len(fx.Results) != 1 || fx.Results[0].Session != 4 || fx.Results[0].Seq != 9 || fx.Results[0].Ops != nil {
 		t.Errorf("%+v", fx.Results)
 	}
+}
+
+// A large message that stayed in each group could keep a memory alarm on for ever.
+func TestAMachineKeepsNoPayload(t *testing.T) {
+	m := NewMachine()
+	fill(m, 1, 1, 1)
+	payload := AppendSubmission(AppendBatch(nil, 1), 4, 9, AppendEnqueue(nil, []entry.QueueID{1}, 0))
+	kept := weak.Make(&payload[0])
+	must(m.Apply(m.Applied()+1, payload, new(Effects)))
+	if runtime.GC(); kept.Value() != nil {
+		t.Error("the payload of an applied entry is still in memory, want it freed")
+	}
+	runtime.KeepAlive(m)
 }
 
 // An entry without ops (raft's own) is applied and released.
