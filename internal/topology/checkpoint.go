@@ -257,7 +257,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.done()
 	}
 	switch kind {
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

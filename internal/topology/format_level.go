@@ -1,6 +1,9 @@
 package topology
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
 // FormatLevel is the highest format level that this release reads and writes.
 //
@@ -32,6 +35,15 @@ func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
 type raiseFormatLevel struct{ level uint64 }
 
+// parseFormatLevel refuses the level of a newer release, whose entries this one might apply differently.
+func parseFormatLevel(r *reader) op {
+	level := r.uvarint("format level")
+	if level > FormatLevel {
+		r.fail(fmt.Sprintf("the data have format level %d, and this release reads up to level %d: start a newer release", level, FormatLevel))
+	}
+	return raiseFormatLevel{level}
+}
+
 func (raiseFormatLevel) code() opCode { return opRaiseFormatLevel }
 
 func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
@@ -42,8 +54,13 @@ func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseFormatLevel raises the format level, or does nothing if it is as high. Release
-// 0.1.0 can't read the op: every broker must have announced the level.
+// AppendRaiseFormatLevel raises the format level, or does nothing if it is as high. Older
+// releases refuse the op, so every broker must have announced the level. Release 0.2.0 accepts any
+// level in the op that it knows; higher levels therefore have another op code.
 func AppendRaiseFormatLevel(dst []byte, level uint64) []byte {
-	return binary.AppendUvarint(append(dst, byte(opRaiseFormatLevel)), level)
+	code := opRaiseFormatLevel
+	if level >= 2 {
+		code = opRequireFormatLevel
+	}
+	return binary.AppendUvarint(append(dst, byte(code)), level)
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 )
 
@@ -10,13 +11,29 @@ func TestTheFormatLevelNeverFalls(t *testing.T) {
 	for _, c := range []struct {
 		raised, want uint64
 		code         Code
-	}{{0, 0, Exists}, {2, 2, OK}, {1, 2, Exists}, {2, 2, Exists}, {3, 3, OK}} {
+	}{{0, 0, Exists}, {1, 1, OK}, {2, 2, OK}, {1, 2, Exists}, {2, 2, Exists}} {
 		if r := d.do(AppendRaiseFormatLevel(nil, c.raised)); r.Code != c.code || d.state.FormatLevel() != c.want {
 			t.Errorf("raised to %d: %v, level %d; want %v, level %d", c.raised, r.Code, d.state.FormatLevel(), c.code, c.want)
 		}
 	}
-	if d.restart(); d.state.FormatLevel() != 3 {
-		t.Errorf("level %d after a restart, want 3", d.state.FormatLevel())
+	if d.restart(); d.state.FormatLevel() != 2 {
+		t.Errorf("level %d after a restart, want 2", d.state.FormatLevel())
+	}
+}
+
+func TestTheLevelOfANewerReleaseIsRefused(t *testing.T) {
+	newer := New()
+	newer.formatLevel = FormatLevel + 1
+	var checkpoint bytes.Buffer
+	if err := newer.Checkpoint(&checkpoint); err != nil {
+		t.Fatal(err)
+	}
+	_, restoring := Restore(&checkpoint)
+	batch := AppendSubmission(AppendBatch(nil, 1), 1, 1, AppendRaiseFormatLevel(nil, newer.formatLevel))
+	for source, err := range map[string]error{"checkpoint": restoring, "entry": New().Apply(1, batch, new(Effects))} {
+		if err == nil || !strings.Contains(err.Error(), "start a newer release") {
+			t.Errorf("%s: %v, want an error that asks for a newer release", source, err)
+		}
 	}
 }
 

@@ -43,6 +43,7 @@ const (
 	opNoteDefinitions    opCode = 32
 	opKeepSessionKey     opCode = 33
 	opRaiseSessionEpoch  opCode = 34
+	opRequireFormatLevel opCode = 36 // opRaiseFormatLevel from level 2 on
 )
 
 // op is one change, decoded.
@@ -98,8 +99,8 @@ func parseOp(code opCode, r *reader) op {
 		return endSession{entry.SessionID(r.uvarint("session"))}
 	case opDeleteTransient:
 		return deleteTransient{}
-	case opRaiseFormatLevel:
-		return raiseFormatLevel{r.uvarint("format level")}
+	case opRaiseFormatLevel, opRequireFormatLevel:
+		return parseFormatLevel(r)
 	case opForgetTransient:
 		return forgetTransient{r.uvarint("restarts")}
 	case opPutMembers:

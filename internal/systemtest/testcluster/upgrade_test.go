@@ -1,12 +1,14 @@
 package testcluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -30,7 +32,12 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	}
 	r := startRelease(t, old)
 	b := r.cluster.Brokers
+	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
+	before := r.formatLevel(b[0])
 	r.publishOnce(b[0])
+	r.upgrade(b[0], today)
+	r.changeQueues()
+	r.upgrade(b[0], old) // The way back is still open.
 	for _, one := range b[:2] {
 		r.upgrade(one, today)
 	}
@@ -40,12 +47,11 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.changeQueues()
 		r.play(Killed, leader, time.Second)
 	}
-	if level := r.formatLevel(b[0]); level != 0 {
-		t.Errorf("format level %d, though %s reads none", level, b[2].Name)
+	if level := r.formatLevel(b[0]); level != before {
+		t.Errorf("format level %d, want %d until %s is upgraded", level, before, b[2].Name)
 	}
 	r.upgrade(b[2], today)
-	r.until("the brokers write newer formats", func() bool { return r.formatLevel(b[0]) > 0 })
-	r.until("the members are in the topology", func() bool { return r.describe(b[1]).Brokers[2].Number == 3 })
+	r.until("the brokers write newer formats", func() bool { return r.formatLevel(b[0]) > before })
 	r.changeQueues()
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
@@ -55,7 +61,22 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		return nil
 	}))
 	r.play(Killed, r.leader(), time.Second)
+	r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
 	r.judge()
+}
+
+// refusedBy expects an old release to refuse a broker's data, and then starts the broker as before.
+func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
+	return func(ctx context.Context, c *Cluster, b *Broker) error {
+		trying, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
+		command := exec.CommandContext(trying, old, b.args...)
+		out, err := command.CombinedOutput()
+		if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte("topology: malformed")) {
+			return fmt.Errorf("the old release ends with %v, want it to refuse the topology with exit code 1:\n%s", err, out)
+		}
+		return c.Restart(ctx, b)
+	}
 }
 
 // publishOnce publishes the first message of a producer, or publishes it again.
