@@ -28,6 +28,7 @@ func Main(version string) int {
 		processors.CalmMonitor()
 	}
 	runtime.UnlockOSThread()
+	abortOnCrash()
 	return run(untilSignal(), os.Args, os.Stdin, os.Stdout, os.Stderr)
 }
 

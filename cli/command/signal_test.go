@@ -114,3 +114,18 @@ func TestABrokerOutlivesTheReaderOfItsLog(t *testing.T) {
 		t.Errorf("it ended with %v", err)
 	}
 }
+
+// Exit code 2 would keep a supervisor from starting the broker again. SIGABRT is the watchdog's
+// signal, and SIGSEGV stands for a fatal error.
+func TestACrashDoesNotLookLikeWrongUsage(t *testing.T) {
+	t.Setenv("GOTRACEBACK", "")
+	for _, s := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
+		p := start(t, "serve", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--prometheus", "127.0.0.1:0")
+		p.stderr.waitFor(t, "broker is ready")
+		p.signal(t, s)
+		if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGABRT || status.CoreDump() {
+			t.Errorf("after %v it ends with %v, want SIGABRT without a core", s, p.cmd.ProcessState)
+		}
+		p.stderr.waitFor(t, "goroutine ")
+	}
+}
