@@ -13,3 +13,6 @@ func askToStop(p *os.Process) {
 	_ = p.Signal(syscall.SIGTERM)
 	_ = p.Signal(syscall.SIGCONT)
 }
+
+// isRunning reports whether a process exists and may be stopped by this one.
+func isRunning(p *os.Process) bool { return p.Signal(syscall.Signal(0)) == nil }

@@ -20,3 +20,10 @@ func askToStop(p *os.Process) {
 		_ = p.Kill()
 	}
 }
+
+// isRunning reports whether a process has not ended.
+func isRunning(p *os.Process) bool {
+	var state uint32
+	err := p.WithHandle(func(handle uintptr) { state, _ = windows.WaitForSingleObject(windows.Handle(handle), 0) })
+	return err == nil && state == uint32(windows.WAIT_TIMEOUT)
+}

@@ -31,7 +31,8 @@ func clusterCommand() *cli.Command {
 another, and stops them all on SIGTERM or Ctrl-C; a second signal kills them,
 which loses nothing that was confirmed. Their output comes with their names in
 front: warnings and errors, or what --log-level says behind --. It is for trying
-out and for tests: on one machine the brokers share what can fail.
+out and for tests: on one machine the brokers share what can fail. A broker
+that dies and that you start again by hand is stopped with the others.
 
 Examples:
    mirrormq cluster --data ./data
@@ -183,11 +184,11 @@ func (l *localCluster) run(ctx context.Context) {
 			l.say("%s runs again, pid %d", e.broker.name, e.broker.pid.Load())
 		case e.kind == brokerGaveUp:
 			running--
-			if running == 0 && ctx.Err() == nil {
-				l.fail(fail(exitFailure, "", "no broker is left"))
-			}
 		case e.kind == brokerDied && ctx.Err() == nil:
 			l.tellDeath(e, countUp(up))
+		}
+		if running == 0 || !l.restart && len(up) == len(l.brokers) && countUp(up) == 0 {
+			l.fail(fail(exitFailure, "", "no broker is left")) // This does nothing if ctx has ended.
 		}
 	}
 	<-started
@@ -222,13 +223,7 @@ func isDone(c <-chan struct{}) bool {
 }
 
 // tellDeath says that a broker died unasked, how many live, and what to do.
-// Before all were ready once, a death is a mistake in the setup, and the end of
-// the cluster.
 func (l *localCluster) tellDeath(e event, living int) {
-	if !l.wasReady.Load() && !l.restart {
-		l.fail(fail(exitFailure, "its output above says why", "%s did not start: %v", e.broker.name, e.err))
-		return
-	}
 	l.say("%s has died: %v", e.broker.name, e.err)
 	if 2*living <= len(l.members()) {
 		l.say("   too few brokers are left to confirm anything; what was confirmed is safe")

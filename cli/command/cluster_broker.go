@@ -33,6 +33,7 @@ type localBroker struct {
 	amqp, http    string // URLs
 	out           *prefixed
 	pid           atomic.Int64  // 0 while it does not run
+	lastPID       int           // of its latest process; only supervise uses it
 	ended         chan struct{} // closed when it is not started any more
 	// stopError is how it ended when it was asked to, and removed says that it ended since it was removed
 	// from the cluster; read after ended.
@@ -57,17 +58,17 @@ type event struct {
 	again  time.Duration // of brokerDied: until it is started again
 }
 
-// supervise runs the broker until ctx ends, or until it dies and is not to be
-// started again. It ends with brokerGaveUp.
+// supervise runs the broker until ctx ends, or until it is removed from the cluster. After its death it
+// is started again or, without --restart, adopted when it comes back. It ends with brokerGaveUp.
 func (b *localBroker) supervise(ctx context.Context, l *localCluster, events chan<- event) {
 	defer func() {
 		close(b.ended)
 		events <- event{broker: b, kind: brokerGaveUp}
 	}()
-	wait := restartMin
+	wait, run := restartMin, b.run
 	for {
 		began := time.Now()
-		err := b.run(ctx, l.kill, func() { events <- event{broker: b, kind: brokerStarted} })
+		err := run(ctx, l.kill, func() { events <- event{broker: b, kind: brokerStarted} })
 		if ctx.Err() != nil {
 			b.stopError = unlessAsked(err)
 			return
@@ -81,9 +82,15 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		if time.Since(began) > restartMax {
 			wait = restartMin
 		}
+		// Before all were ready once, a death is a mistake in the setup. --restart tries again, but not wrong flags.
+		if !l.wasReady.Load() && (!l.restart || isWrongUsage(err)) {
+			l.fail(fail(exitFailure, "its output above says why", "%s did not start: %v", b.name, err))
+			return
+		}
 		events <- event{broker: b, kind: brokerDied, err: err, again: wait}
 		if !l.restart {
-			return
+			run = b.adopt
+			continue
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -116,7 +123,15 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	b.pid.Store(int64(cmd.Process.Pid))
+	defer b.out.flush()
+	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
+}
+
+// watch returns the result of wait, which waits for the end of the broker's process. It stops the
+// process when ctx ends, and kills it when kill is closed after that.
+func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
+	b.lastPID = p.Pid
+	b.pid.Store(int64(p.Pid))
 	defer b.pid.Store(0)
 	started()
 	ended := make(chan struct{})
@@ -124,21 +139,26 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	watching.Go(func() {
 		select {
 		case <-ctx.Done():
-			askToStop(cmd.Process)
+			askToStop(p)
 		case <-ended:
 			return
 		}
 		select {
 		case <-kill:
-			_ = cmd.Process.Kill() // Fails if it has ended.
+			_ = p.Kill() // Fails if it has ended.
 		case <-ended:
 		}
 	})
-	err := cmd.Wait()
+	err := wait()
 	close(ended)
 	watching.Wait()
-	b.out.flush()
 	return err
+}
+
+// isWrongUsage reports whether a process has refused its flags or its configuration.
+func isWrongUsage(err error) bool {
+	var exit *exec.ExitError
+	return errors.As(err, &exit) && exit.ExitCode() == exitUsage
 }
 
 // wasRemoved reports whether the directory is that of a broker which was removed from the cluster.

@@ -170,6 +170,45 @@ func TestABrokerThatDiedIsStartedAgain(t *testing.T) {
 	}
 }
 
+func TestABrokerThatComesBackIsCountedAndStopped(t *testing.T) {
+	l := clusterAt(t)
+	l.kill(t, "b2")
+	advice := regexp.MustCompile(`start it again with: mirrormq (.*)`).FindStringSubmatch(l.stderr.waitFor(t, "start it again with: "))
+	comeBack := func() *process {
+		p := start(t, strings.Fields(advice[1])...)
+		l.stderr.waitFor(t, fmt.Sprint("b2 runs again, pid ", p.cmd.Process.Pid))
+		return p
+	}
+	comeBack().signal(t, os.Kill)
+	l.stderr.waitForCount(t, "b2 has died", 2)
+	b2 := comeBack()
+	b2.stderr.waitFor(t, "broker is ready")
+	l.kill(t, "b3")
+	code := l.signal(t, os.Interrupt)
+	if text := l.stderr.waitFor(t, ""); code != exitOK || strings.Contains(text, "too few") {
+		t.Errorf("exit code %d, want 0, and two brokers counted as enough: %s", code, text)
+	}
+	if isRunning(b2.cmd.Process) {
+		t.Fatal("b2 still runs, want it stopped with the cluster")
+	}
+	if <-b2.ended; !b2.cmd.ProcessState.Success() {
+		t.Errorf("b2 ended with %v, want a clean stop", b2.cmd.ProcessState)
+	}
+}
+
+func TestAClusterEndsWithItsLastBroker(t *testing.T) {
+	l := clusterAt(t)
+	for name := range l.pids {
+		l.kill(t, name)
+	}
+	l.stderr.waitFor(t, "no broker is left")
+}
+
+func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
+	p := start(t, "cluster", "--restart", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--", "--groups", "x")
+	p.stderr.waitFor(t, "b1 did not start: exit status 2")
+}
+
 // A broker that was removed, while it ran or after its death, is not started again, and the others are.
 func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
 	for _, dead := range []bool{false, true} {

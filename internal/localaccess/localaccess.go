@@ -20,6 +20,7 @@ const fileName = "local-access.json"
 // Access is how to manage a broker of this machine.
 type Access struct {
 	Broker string `json:"broker"` // its name
+	PID    int    `json:"pid"`    // its process, 0 for release 0.2.0
 	API    string `json:"api"`    // its URL, "" if there is none without TLS
 	Token  string `json:"token"`
 	// Key is the secret with which the broker proves itself. It is never sent. Release 0.2.0 has none.
@@ -28,7 +29,7 @@ type Access struct {
 
 // New makes an access with a new token and key. http is where the broker listens, nil if it doesn't.
 func New(broker string, http net.Addr) *Access {
-	a := &Access{Broker: broker, Token: rand.Text(), Key: rand.Text()}
+	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}
 	if tcp, is := http.(*net.TCPAddr); is {
 		at := *tcp
 		if at.IP.IsUnspecified() {
