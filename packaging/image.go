@@ -22,6 +22,10 @@ import (
 // system in them use, so that volumes fit.
 const user = 65532
 
+// imageName is a full reference, with a host. containerd stores a name as it is, and its clients
+// would look for a short one under docker.io.
+const imageName = "localhost/mirrormq"
+
 // In a container the addresses are the container's own: who may reach them is said outside.
 const imageConfiguration = `data: /var/lib/mirrormq
 amqp: 0.0.0.0:5672
@@ -51,7 +55,7 @@ func image(r *release, out string) ([]string, error) {
 		return nil, err
 	}
 	err = path.AppendIndex(index, layout.WithAnnotations(map[string]string{
-		"org.opencontainers.image.ref.name": r.tag(), "io.containerd.image.name": "mirrormq:" + r.tag(),
+		"org.opencontainers.image.ref.name": r.tag(), "io.containerd.image.name": imageName + ":" + r.tag(),
 	}))
 	if err != nil {
 		return nil, err

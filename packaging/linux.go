@@ -38,7 +38,7 @@ func debs(r *release, out string) ([]string, error) {
 // rpms makes the packages for Fedora, Red Hat, SUSE and their like.
 func rpms(r *release, out string) ([]string, error) {
 	return r.pack(out, rpm.DefaultRPM, func(info *nfpm.Info) {
-		info.Depends = []string{"shadow-utils"}
+		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Their package has another name on SUSE.
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // Not this machine's name: the bytes are the same everywhere.
 		info.RPM.Compression = "zstd"

@@ -94,6 +94,11 @@ func checkRPM(t *testing.T, out string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	required, err := header.GetStrings(rpmutils.REQUIRENAME)
+	required = slices.DeleteFunc(required, func(name string) bool { return strings.HasPrefix(name, "rpmlib(") })
+	if want := []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"}; err != nil || !slices.Equal(required, want) {
+		t.Errorf("it requires %q (%v), want the programs %q: distributions name their packages differently", required, err, want)
+	}
 	list, err := header.GetFiles()
 	if err != nil {
 		t.Fatal(err)
@@ -133,6 +138,9 @@ func checkImage(t *testing.T, out string) {
 	manifest, err := index.IndexManifest()
 	if err != nil {
 		t.Fatal(err)
+	}
+	if name := manifest.Manifests[0].Annotations["io.containerd.image.name"]; !strings.HasPrefix(name, "localhost/mirrormq:") {
+		t.Errorf("the image is called %q, want the full reference localhost/mirrormq:VERSION", name)
 	}
 	platforms, err := index.ImageIndex(manifest.Manifests[0].Digest)
 	if err != nil {

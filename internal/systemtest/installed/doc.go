@@ -1,6 +1,6 @@
 // Package installed plays the administrator of a Debian machine: it installs the .deb of the last
 // release, made by today's recipe, starts the broker as the package's unit has it, updates the
-// package while messages are waiting, removes it, and purges it.
+// package while messages are waiting, crashes the broker, removes the package, and purges it.
 //
 // No systemd has to run: the test reads the unit's command, user and limits, and is the one that
 // the broker notifies. It installs on the machine that it runs on, as root. What it writes there is

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -46,7 +47,7 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	url := chooseAddresses(t)
 
 	old := start(t)
-	old.serving()
+	old.notified("READY=1")
 	publish(t, url, "before")
 	apt(t, "install", packages+"/today/mirrormq.deb") // Under the running broker: where systemd runs it is restarted now.
 	publish(t, url, "meanwhile")
@@ -60,6 +61,8 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	s.stop()
 	s.notified("STOPPING=1")
 
+	restartsOnlyAfterACrash(t)
+	startsAfterAFailedRemoval(t)
 	apt(t, "remove", "mirrormq")
 	if exists("/usr/bin/mirrormq") || exists(unitFile) {
 		t.Error("the program or its unit is left")
@@ -73,13 +76,62 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	consume(t, url, "after")
 	s.stop()
 
+	write(t, "/etc/mirrormq/secret", "made as the manual says")
 	apt(t, "purge", "mirrormq")
-	for _, gone := range []string{configuration, data, enabled} {
+	for _, gone := range []string{filepath.Dir(configuration), data, enabled} {
 		if exists(gone) {
 			t.Errorf("a purge leaves %s", gone)
 		}
 	}
 	startsWithTheMachine(t)
+}
+
+// restartsOnlyAfterACrash ends the service as the watchdog does, and by a wrong configuration.
+func restartsOnlyAfterACrash(t *testing.T) {
+	t.Helper()
+	s := start(t)
+	s.notified("READY=1")
+	s.signal(syscall.SIGABRT)
+	if end := s.wait(); !readUnit(t).restarts(end) {
+		t.Errorf("a crash ends the service with %v, want an end that the unit restarts", end)
+	}
+	defer replace(t, configuration, "no-such-key: 1\n")()
+	if end := start(t).wait(); end.ExitCode() != 2 || readUnit(t).restarts(end) {
+		t.Errorf("a wrong configuration ends the service with %v, want exit code 2 and no restart", end)
+	}
+}
+
+// startsAfterAFailedRemoval has dpkg give up a removal, because stopping the service reports an error.
+func startsAfterAFailedRemoval(t *testing.T) {
+	t.Helper()
+	const systemdRuns = "/run/systemd/system"
+	if err := os.MkdirAll(systemdRuns, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	defer os.Remove(systemdRuns)
+	defer replace(t, "/usr/bin/deb-systemd-invoke", "#!/bin/sh\necho \"invoked: $*\" >&2\n[ $1 != stop ]\n")()
+	out, err := exec.CommandContext(t.Context(), "dpkg", "--remove", "mirrormq").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "invoked: start mirrormq.service") {
+		t.Errorf("dpkg --remove: %v, want it to fail and to start the service again:\n%s", err, out)
+	}
+}
+
+// replace gives a file another text, and returns a function that restores it.
+func replace(t *testing.T, path, text string) (restore func()) {
+	t.Helper()
+	before, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, path, text)
+	return func() { write(t, path, string(before)) }
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // startsWithTheMachine installs the package on a machine without another broker.

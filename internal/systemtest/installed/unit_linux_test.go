@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,6 +36,14 @@ func readUnit(t *testing.T) unit {
 	return u
 }
 
+// restarts applies the rules of systemd.service(5) for Restart=on-failure to the end of a process.
+func (u unit) restarts(end *os.ProcessState) bool {
+	clean := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
+	failed := !end.Success() && !slices.Contains(clean, end.Sys().(syscall.WaitStatus).Signal())
+	prevented := slices.Contains(strings.Fields(u["RestartPreventExitStatus"]), strconv.Itoa(end.ExitCode()))
+	return u["Restart"] == "on-failure" && failed && !prevented
+}
+
 // service is the unit's command, as systemd runs it.
 type service struct {
 	t     *testing.T
@@ -44,23 +53,16 @@ type service struct {
 	log   *output
 }
 
-// output is what a service writes to its journal. ready is closed when clients are served.
+// output is what a service writes to its journal.
 type output struct {
-	mu    sync.Mutex
-	text  bytes.Buffer
-	ready chan struct{}
-	said  bool
+	mu   sync.Mutex
+	text bytes.Buffer
 }
 
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.text.Write(p)
-	if !o.said && bytes.Contains(o.text.Bytes(), []byte("broker is ready")) {
-		o.said = true
-		close(o.ready)
-	}
-	return len(p), nil
+	return o.text.Write(p)
 }
 
 func (o *output) String() string {
@@ -84,7 +86,7 @@ func start(t *testing.T) *service {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &service{t: t, ended: make(chan error, 1), told: make(chan string, 1000), log: &output{ready: make(chan struct{})}}
+	s := &service{t: t, ended: make(chan error, 1), told: make(chan string, 1000), log: &output{}}
 	go func() {
 		buffer := make([]byte, 4096)
 		for {
@@ -148,31 +150,29 @@ func (s *service) notified(line string) {
 	}
 }
 
-// serving waits until the service says that it is ready, which also those releases do that notify
-// nobody.
-func (s *service) serving() {
+func (s *service) signal(signal syscall.Signal) {
+	s.t.Helper()
+	if err := s.cmd.Process.Signal(signal); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// wait waits for the end of the service.
+func (s *service) wait() *os.ProcessState {
 	s.t.Helper()
 	select {
-	case <-s.log.ready:
-	case err := <-s.ended:
-		s.t.Fatalf("the service ended: %v\n%s", err, s.log)
-	case <-time.After(30 * time.Second):
-		s.t.Fatalf("it is not ready:\n%s", s.log)
+	case <-s.ended:
+	case <-time.After(40 * time.Second):
+		s.t.Fatalf("the service still runs, want it to end:\n%s", s.log)
 	}
+	return s.cmd.ProcessState
 }
 
 // stop ends the service as systemd does, and wants it to end well.
 func (s *service) stop() {
 	s.t.Helper()
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		s.t.Fatal(err)
-	}
-	select {
-	case err := <-s.ended:
-		if err != nil {
-			s.t.Fatalf("it ended with %v:\n%s", err, s.log)
-		}
-	case <-time.After(40 * time.Second):
-		s.t.Fatalf("it does not end:\n%s", s.log)
+	s.signal(syscall.SIGTERM)
+	if end := s.wait(); !end.Success() {
+		s.t.Fatalf("the service ended with %v, want exit code 0:\n%s", end, s.log)
 	}
 }
