@@ -42,6 +42,13 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 VERSION ?=
 LDFLAGS := $(if $(VERSION),-ldflags "-X main.version=$(VERSION)")
 
+# From 1.21 on, Go downloads the version that go.mod names. An older one can't read that file.
+GO_NEEDED := $(basename $(shell sed -n 's/^go //p' go.mod))
+GO_FOUND := $(or $(word 3,$(shell GOTOOLCHAIN=local $(GO) version 2>/dev/null)),no Go)
+ifneq ($(and $(filter-out help clean,$(MAKECMDGOALS)),$(filter no go1.1% go1.20%,$(GO_FOUND))),)
+$(error MirrorMQ needs Go $(GO_NEEDED) or newer, and found $(GO_FOUND). Install it from https://go.dev/dl/ and put it first in PATH)
+endif
+
 .DEFAULT_GOAL := help
 .PHONY: help run build test race check check-systems generate conformance smoke sim crash limits chaos faults hosts standstill catchup rolling rabbitmq fuzz bench no-worse scaling clean released upgrade
 
