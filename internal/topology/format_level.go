@@ -24,6 +24,7 @@ import (
 //	    other hashes of passwords, AppendNoteDefinitions, AppendKeepSessionKey; beats of
 //	    quiescent groups, along with hellos (backbone.kindBeat)
 //	2   release 0.3.0:
+//	    the op code of AppendRaiseFormatLevel that release 0.2.0 refuses
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)
