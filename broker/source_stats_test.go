@@ -92,6 +92,11 @@ func TestAQueuesTotalsOutlastItsLeaderAndItsGroup(t *testing.T) {
 		must(t, ch.Close())
 		for _, name := range c.running() {
 			shows(name, total)
+			for _, q := range admin.Source(sourceOf(c.brokers[name])).LedQueues() {
+				if !q.Stale && max(q.Publish, q.Deliver, q.Ack) > 1 {
+					t.Errorf("the metrics of %s count %+v, want nothing from former leaders", name, q.Counters)
+				}
+			}
 		}
 	}
 	from := c.brokers["b1"].metadata.Queue("/", "q").Group

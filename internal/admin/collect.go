@@ -190,9 +190,10 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(m.desc, m.kind, value, labels...)
 	}
 	node, stats := c.source.Node(), c.source.Log()
-	queues := c.source.Queues()
+	queues := c.source.LedQueues() // Each broker reports its own, so that a sum over all of them is right.
 	totals := c.source.Totals(queues)
-	queues = ledQueues(queues, node.Name, &totals)
+	totals.Queues = len(c.source.QueueNames())
+	slices.SortFunc(queues, compareQueues)
 	send(metric{c.info, gauge}, 1, node.Name, c.version, runtime.Version())
 	for _, m := range c.node {
 		send(m.metric, m.get(&node))
@@ -209,24 +210,11 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for i := range shown {
 		q := &shown[i]
 		for _, m := range c.queues {
-			send(m.metric, float64(m.get(q)), Label(q.Vhost), Label(q.Name))
+			if m.kind == gauge || !q.Stale {
+				send(m.metric, float64(m.get(q)), Label(q.Vhost), Label(q.Name))
+			}
 		}
 	}
-}
-
-// ledQueues returns the queues that this broker leads, and puts their messages into the
-// totals: each broker tells of its own, so that a sum over all of them is right.
-func ledQueues(queues []Queue, broker string, totals *Totals) []Queue {
-	queues = slices.DeleteFunc(queues, func(q Queue) bool { return q.Node != broker })
-	slices.SortFunc(queues, compareQueues)
-	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes = 0, 0, 0
-	for i := range queues {
-		q := &queues[i]
-		totals.MessagesReady += q.Ready
-		totals.MessagesUnacked += q.Unacked
-		totals.MessagesBytes += q.ReadyBytes + q.UnackedBytes
-	}
-	return queues
 }
 
 // collectCluster sends what concerns groups and other brokers.

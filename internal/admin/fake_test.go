@@ -107,6 +107,10 @@ func (f *fakeSource) Totals([]Queue) Totals {
 	return f.totals
 }
 
+func (f *fakeSource) LedQueues() []Queue {
+	return filter(f.Queues(), func(q *Queue) bool { return q.Node == f.node.Name })
+}
+
 func (f *fakeSource) Queues() []Queue {
 	f.Lock()
 	defer f.Unlock()

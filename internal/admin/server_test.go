@@ -90,7 +90,7 @@ func TestMetrics(t *testing.T) {
 		`mirrormq_queue_consumers{queue="q2",vhost="/"} 0`,
 		`mirrormq_queue_messages_ready{queue="\"\\xfe\"",vhost="/"} 0`, `{queue="\"\\\"\\\\xfe\\\"\"",vhost="/"} 0`,
 		"mirrormq_messages_ready 5", "mirrormq_messages_published_total 7", "mirrormq_messages_delivered_total 5",
-		"mirrormq_queues 2", "mirrormq_connections 1",
+		"mirrormq_queues 6", "mirrormq_connections 1",
 		"mirrormq_log_disk_bytes 1000", "mirrormq_log_live_bytes 600", "mirrormq_log_segments 2",
 		"mirrormq_log_fsync_duration_seconds_count 1", "mirrormq_log_written_bytes_total 4096",
 		`mirrormq_group_commit_index{group="0"} 10`, `mirrormq_group_leader{group="0"} 1`, `mirrormq_group_leader{group="1"} 0`,
@@ -212,5 +212,14 @@ func TestCloseCutsOffAHangingClient(t *testing.T) {
 	}
 	if _, err := io.ReadAll(c); err != nil && !strings.Contains(err.Error(), "reset") {
 		t.Fatalf("the connection is still open: %v", err)
+	}
+}
+
+func TestAStaleQueueHasNoCountersInTheMetrics(t *testing.T) {
+	f := newFake()
+	f.queueList[0].Stale = true
+	text := body(serve(newServer(f), request("GET", "/metrics")))
+	if strings.Contains(text, `_total{queue="q2"`) || !strings.Contains(text, `_ready{queue="q2"`) {
+		t.Errorf("want only gauges for q2 in\n%s", text)
 	}
 }

@@ -85,6 +85,9 @@ type Source interface {
 	Others
 	Messages
 	Queues() []Queue // in any order
+	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters begin when the broker began
+	// to lead them, or a rate would spike when a queue comes back. The Counters of a Stale one must not be shown.
+	LedQueues() []Queue
 	// QueueNames are all of them, by vhost and name. The list is shared: nobody may change it.
 	QueueNames() []QueueName
 	// Describe returns those of some queues that there are still, in their order.

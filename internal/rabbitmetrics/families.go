@@ -91,18 +91,18 @@ var families = []family{
 		each(connections, gauge, "connection_channels", "Channels of a connection.", func(c *connection) int { return c.Channels }),
 	}},
 	{"channel_queue_exchange_metrics", []metric{
-		counted(each(queues, counter, "queue_messages_published_total", "Messages published into a queue.", func(q *queue) uint64 { return q.Publish }), func(t *totals) uint64 { return t.Routed }),
+		counted(queueCounter("queue_messages_published_total", "Messages published into a queue.", func(q *queue) uint64 { return q.Publish }), func(t *totals) uint64 { return t.Routed }),
 	}},
 	{"exchange_metrics", []metric{
 		counted(each(exchanges, counter, "exchange_messages_published_total", "Messages published to an exchange.", func(x *exchange) uint64 { return x.PublishIn }), func(t *totals) uint64 { return t.Publish }),
 	}},
 	{"queue_delivery_metrics", []metric{
-		counted(each(queues, counter, "queue_get_ack_total", "Messages got, to be acknowledged.", func(q *queue) uint64 { return q.Get }), func(t *totals) uint64 { return t.Get }),
-		counted(each(queues, counter, "queue_get_total", "Messages got without acknowledgement.", func(q *queue) uint64 { return q.GetNoAck }), func(t *totals) uint64 { return t.GetNoAck }),
-		counted(each(queues, counter, "queue_messages_delivered_ack_total", "Messages delivered, to be acknowledged.", func(q *queue) uint64 { return q.Deliver }), func(t *totals) uint64 { return t.Deliver }),
-		counted(each(queues, counter, "queue_messages_delivered_total", "Messages delivered without acknowledgement.", func(q *queue) uint64 { return q.DeliverNoAck }), func(t *totals) uint64 { return t.DeliverNoAck }),
-		counted(each(queues, counter, "queue_messages_redelivered_total", "Messages delivered again.", func(q *queue) uint64 { return q.Redeliver }), func(t *totals) uint64 { return t.Redeliver }),
-		counted(each(queues, counter, "queue_messages_acked_total", "Messages acknowledged.", func(q *queue) uint64 { return q.Ack }), func(t *totals) uint64 { return t.Ack }),
+		counted(queueCounter("queue_get_ack_total", "Messages got, to be acknowledged.", func(q *queue) uint64 { return q.Get }), func(t *totals) uint64 { return t.Get }),
+		counted(queueCounter("queue_get_total", "Messages got without acknowledgement.", func(q *queue) uint64 { return q.GetNoAck }), func(t *totals) uint64 { return t.GetNoAck }),
+		counted(queueCounter("queue_messages_delivered_ack_total", "Messages delivered, to be acknowledged.", func(q *queue) uint64 { return q.Deliver }), func(t *totals) uint64 { return t.Deliver }),
+		counted(queueCounter("queue_messages_delivered_total", "Messages delivered without acknowledgement.", func(q *queue) uint64 { return q.DeliverNoAck }), func(t *totals) uint64 { return t.DeliverNoAck }),
+		counted(queueCounter("queue_messages_redelivered_total", "Messages delivered again.", func(q *queue) uint64 { return q.Redeliver }), func(t *totals) uint64 { return t.Redeliver }),
+		counted(queueCounter("queue_messages_acked_total", "Messages acknowledged.", func(q *queue) uint64 { return q.Ack }), func(t *totals) uint64 { return t.Ack }),
 	}},
 }
 

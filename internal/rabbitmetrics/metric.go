@@ -1,6 +1,7 @@
 package rabbitmetrics
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -109,4 +110,17 @@ func each[T any, N number](of objects[T], kind prometheus.ValueType, name, help 
 			add(float64(get(&list[i])), of.name(&list[i])...)
 		}
 	}}
+}
+
+// queueCounter is a counter of each queue. It leaves out the queues whose counters could not be read.
+func queueCounter(name, help string, get func(*admin.Queue) uint64) metric {
+	readable := queues
+	readable.list = func(s *snapshot) []admin.Queue {
+		list, stale := s.queues(), func(q admin.Queue) bool { return q.Stale }
+		if slices.ContainsFunc(list, stale) {
+			return slices.DeleteFunc(slices.Clone(list), stale)
+		}
+		return list
+	}
+	return each(readable, counter, name, help, get)
 }

@@ -31,8 +31,7 @@ func newSnapshot(source admin.Source, vhosts []string) *snapshot {
 		return slices.DeleteFunc(source.Groups(), func(g admin.Group) bool { return g.Role == admin.RoleNone })
 	})
 	s.queues = sync.OnceValue(func() []admin.Queue {
-		name := s.node().Name
-		return slices.DeleteFunc(source.Queues(), func(q admin.Queue) bool { return q.Node != name || !s.wants(q.Vhost) })
+		return slices.DeleteFunc(source.LedQueues(), func(q admin.Queue) bool { return !s.wants(q.Vhost) })
 	})
 	s.exchanges = sync.OnceValue(func() []admin.Exchange {
 		return slices.DeleteFunc(source.Exchanges(), func(x admin.Exchange) bool { return !s.wants(x.Vhost) })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -24,6 +25,23 @@ func (s *Source) Queues() []admin.Queue {
 		s.Counters.Totals.KeepOnly(records)
 	}
 	return s.describe(amqpserver.WithoutReplyQueues(records))
+}
+
+// LedQueues implements admin.Source.
+func (s *Source) LedQueues() []admin.Queue {
+	var records []*topology.Queue
+	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
+	leads := make(map[entry.GroupID]bool)
+	records = slices.DeleteFunc(amqpserver.WithoutReplyQueues(records), func(q *topology.Queue) bool {
+		if _, known := leads[q.Group]; !known {
+			leader, _ := s.home(q.Group)
+			leads[q.Group] = leader == s.Name
+		}
+		return !leads[q.Group]
+	})
+	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+		return s.ownCounts(id, ids, (*queuegroup.Group).CountSinceLead)
+	})
 }
 
 // queueNames are those of one version of the topology.
@@ -88,8 +106,19 @@ func (s *Source) Holders(vhost, name string) []admin.Holder {
 	return s.server.HoldersOf(record.ID)
 }
 
-// describe adds the counts of each queue, asking all groups at once, each once.
+// describe adds the counts of each queue, with totals that outlast its leaders.
 func (s *Source) describe(records []*topology.Queue) []admin.Queue {
+	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+		counts, term := s.counts(id, ids, s.Living())
+		for i, q := range ids {
+			s.Counters.Totals.Record(q, queuegroup.Epoch(id, term, &counts[i]), &counts[i])
+		}
+		return counts, term
+	})
+}
+
+// describeWith calls count for all groups at once, for each once.
+func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []admin.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
 	}
@@ -111,18 +140,19 @@ func (s *Source) describe(records []*topology.Queue) []admin.Queue {
 	var asking sync.WaitGroup
 	for id, places := range byGroup {
 		leader, members := s.home(id)
+		members = slices.Clone(members) // The group's queues share this copy.
 		state := stateOf(leader, members, living)
 		ids := make([]entry.QueueID, len(places))
 		for i, place := range places {
 			ids[i] = records[place].ID
 			q := &queues[place]
-			q.Node, q.State, q.Members = leader, state, slices.Clone(members)
+			q.Node, q.State, q.Members = leader, state, members
 		}
 		asking.Go(func() {
-			counts, term := s.counts(id, ids, living)
+			counts, term := count(id, ids)
 			for i, c := range counts {
 				q := &queues[places[i]]
-				q.Stale, q.Epoch = term == 0, s.Counters.Totals.Record(records[places[i]], term, &c)
+				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
 				q.Ready, q.Unacked, q.Consumers = c.Ready, c.Unacked, c.Consumers
 				q.ReadyBytes, q.UnackedBytes = splitBytes(c)
 				q.Oldest = older(q.Oldest, c.Oldest)
@@ -205,14 +235,14 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	leader, _ := s.home(id)
 	w := s.Gateways.Get(id)
 	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
-		return s.ownCounts(id, ids)
+		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
 	}
 	ctx, cancel := context.WithTimeout(s.Context, answerTime)
 	defer cancel()
 	_, term = w.Known()
 	counts, err := w.CountNow(ctx, ids)
 	if err != nil {
-		return s.ownCounts(id, ids)
+		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
 	}
 	if _, after := w.Known(); after != term {
 		term = 0
@@ -222,7 +252,7 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 
 // ownCounts is counts from this broker's copy. A mirror knows how many messages there are, but not which are unacked.
 // Without a copy all counts are zero.
-func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID) (counts []gateway.QueueCounts, term uint64) {
+func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
 	type reading struct {
 		counts []gateway.QueueCounts
 		term   uint64
@@ -234,7 +264,7 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID) (counts []gate
 		own, _ = raftgroup.Look(ctx, g.Loop(), func() reading {
 			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}
 			for i, q := range ids {
-				r.counts[i] = g.Count(q)
+				r.counts[i] = count(g, q)
 			}
 			return r
 		})

@@ -39,10 +39,34 @@ func (g *Group) countDuplicates(fx *queue.Effects) {
 	}
 }
 
-// resumeCounting adds what other leaders have counted since this broker last led.
-func (g *Group) resumeCounting() {
-	for q, t := range g.traffic {
+// inheritedTotals are a queue's totals at the time when this broker began to lead it.
+type inheritedTotals struct {
+	published uint64
+	traffic   gateway.QueueTraffic
+}
+
+// startCounting takes over the totals of all queues from former leaders.
+func (g *Group) startCounting() {
+	g.inherited = make(map[entry.QueueID]inheritedTotals)
+	for _, q := range g.state.Queues() {
+		g.inheritTotals(q)
+	}
+}
+
+// countAdopted takes over the totals of queues that came from other groups.
+func (g *Group) countAdopted(fx *queue.Effects) {
+	for _, q := range fx.Created {
+		if info, _ := g.state.Queue(q); info.Number != 0 {
+			g.inheritTotals(q)
+		}
+	}
+}
+
+func (g *Group) inheritTotals(q entry.QueueID) {
+	if info, _ := g.state.Queue(q); info.Published() > 0 {
+		t := g.trafficOf(q)
 		g.config.Counters.Totals.raise(q, t)
+		g.inherited[q] = inheritedTotals{info.Published(), *t}
 	}
 }
 
@@ -51,7 +75,6 @@ func (g *Group) trafficOf(q entry.QueueID) *gateway.QueueTraffic {
 	if t == nil {
 		t = &gateway.QueueTraffic{}
 		if _, there := g.state.Queue(q); there {
-			g.config.Counters.Totals.raise(q, t)
 			g.traffic[q] = t
 		}
 	}
@@ -67,7 +90,20 @@ func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 		return c
 	}
 	c.Ready, c.Unacked, c.Consumers = g.dispatcher.Ready(q), g.dispatcher.Unacked(q), g.dispatcher.Consumers(q)+g.expelled(q)
-	c.QueueTraffic = *g.trafficOf(q)
+	if t := g.traffic[q]; t != nil {
+		c.QueueTraffic = *t
+	}
+	return c
+}
+
+// CountSinceLead is Count without the totals of the queue's former leaders.
+func (g *Group) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
+	c, inherited := g.Count(q), g.inherited[q]
+	c.Published -= inherited.published
+	former := fieldsOf(&inherited.traffic)
+	for i, n := range fieldsOf(&c.QueueTraffic) {
+		*n -= *former[i]
+	}
 	return c
 }
 

@@ -25,8 +25,9 @@ type Group struct {
 	released []uint64
 	holds    holds
 	// retained is set once the entries were given up that were released before a restart.
-	retained bool
-	traffic  map[entry.QueueID]*gateway.QueueTraffic
+	retained  bool
+	traffic   map[entry.QueueID]*gateway.QueueTraffic
+	inherited map[entry.QueueID]inheritedTotals // nil at a mirror
 
 	// What follows is only in the leader's memory. Invariant: dispatcher and sessions are nil
 	// while another broker leads.

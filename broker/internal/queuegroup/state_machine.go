@@ -52,15 +52,17 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	g.setClock(index, payload)
+	for _, q := range fx.Deleted {
+		delete(g.traffic, q)
+		delete(g.inherited, q)
+	}
 	if g.dispatcher != nil {
 		for _, c := range g.dispatcher.Applied(fx) {
 			g.cancel(c)
 		}
 		g.updateTTL(fx)
+		g.countAdopted(fx)
 		g.arrived(fx)
-	}
-	for _, q := range fx.Deleted {
-		delete(g.traffic, q)
 	}
 	g.countDuplicates(fx)
 	for i := range fx.Results {
@@ -78,7 +80,7 @@ func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.releaseBodies()
 	g.startTTL()
-	g.resumeCounting()
+	g.startCounting()
 	if g.config.OnLead != nil {
 		g.config.OnLead(g)
 	}
@@ -90,7 +92,7 @@ func (g *Group) Lead(term uint64) {
 func (g *Group) Follow() {
 	g.server.Follow()
 	g.cancelDeadLettering()
-	g.dispatcher, g.sessions, g.ttl = nil, nil, queueTTL{}
+	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
 	g.consumers.clear()
 	clear(g.onArrival)
 	clear(g.left)

@@ -23,51 +23,52 @@ type Totals struct {
 
 // total is the record of one queue.
 type total struct {
-	counter   counter
-	epoch     uint64 // rises with each new counter
+	epoch     uint64 // of the last reading
 	published uint64
 	traffic   gateway.QueueTraffic
-	// offset is added to the counter's numbers: it may have started below the totals that this broker has shown.
+	// offset is added to the leader's numbers: it may have started below the totals that this broker has shown.
 	offset gateway.QueueTraffic
 }
 
-// counter identifies a leader that counts a queue's traffic without a break.
-type counter struct {
-	group         entry.GroupID
-	term, arrival uint64
+// Epoch identifies the leader that counted c without a break: it changes with the group, the term, and the random
+// number of the queue's arrival. It is 0 for term 0, which means that no leader answered.
+func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
+	if term == 0 {
+		return 0
+	}
+	return uint64(group)<<32 + term + c.Number
 }
 
 func fieldsOf(t *gateway.QueueTraffic) [6]*uint64 {
 	return [...]*uint64{&t.Delivered, &t.DeliveredNoAck, &t.Redelivered, &t.Got, &t.Acked, &t.GotNoAck}
 }
 
-// Record takes a queue's counts from the leader of its group in a term, and replaces the totals in them with the ones
-// to show. Term 0 means that no leader answered. The totals miss nothing between two calls that return the same epoch.
-func (ts *Totals) Record(q *topology.Queue, term uint64, c *gateway.QueueCounts) (epoch uint64) {
+// Record takes a queue's counts of an Epoch, and replaces the totals in them with the ones to show. The totals miss
+// nothing between two calls with the same epoch. A queue gets its record with its first message.
+func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if ts.mu.queues == nil {
 		ts.mu.queues = make(map[entry.QueueID]*total)
 	}
-	t := ts.mu.queues[q.ID]
+	t := ts.mu.queues[q]
 	if t == nil {
+		if c.Published == 0 {
+			return
+		}
 		t = &total{}
-		ts.mu.queues[q.ID] = t
+		ts.mu.queues[q] = t
 	}
-	if term != 0 {
-		t.follow(counter{q.Group, term, c.Number}, &c.QueueTraffic)
+	if epoch != 0 {
+		t.follow(epoch, &c.QueueTraffic)
 	}
 	t.published = max(t.published, c.Published) // It is replicated, but a mirror may lag.
 	c.Published, c.QueueTraffic = t.published, t.traffic
-	return t.epoch
 }
 
-func (t *total) follow(by counter, counted *gateway.QueueTraffic) {
-	changed := by != t.counter
-	if changed {
-		t.counter = by
-		t.epoch++
-	}
+func (t *total) follow(epoch uint64, counted *gateway.QueueTraffic) {
+	changed := epoch != t.epoch
+	t.epoch = epoch
 	shown, offset := fieldsOf(&t.traffic), fieldsOf(&t.offset)
 	for i, n := range fieldsOf(counted) {
 		if changed {
