@@ -24,7 +24,9 @@ const (
 )
 
 // pastRow is the counters of a queueSample, its ready and its unacked messages, and 1 if it is stale.
-type pastRow [14]uint64
+type pastRow [staleColumn + 1]uint64
+
+const staleColumn = 13
 
 func newPastRow(s *queueSample) pastRow {
 	c := &s.Counters
@@ -38,7 +40,7 @@ func (r *pastRow) sample() queueSample {
 	return queueSample{Counters: Counters{
 		Publish: r[0], Confirm: r[1], ReturnUnroutable: r[2], DropUnroutable: r[3], Deliver: r[4], DeliverNoAck: r[5],
 		Get: r[6], GetNoAck: r[7], GetEmpty: r[8], Redeliver: r[9], Ack: r[10],
-	}, ready: r[11], unacked: r[12], stale: r[13] != 0}
+	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
 }
 
 // past is what a sampled thing was. Without a series it has not changed.
@@ -56,9 +58,10 @@ func (p *past) add(tick int64, r *rate[queueSample]) {
 	now := newPastRow(&r.after)
 	if p.series == nil {
 		before := newPastRow(&r.before)
-		if before == now {
+		if slices.Equal(before[:staleColumn], now[:staleColumn]) {
 			return
 		}
+		before[staleColumn] = 0 // This row stands for all earlier samples.
 		p.series = history.NewSeries(pastSpan, max(p.since, tick-pastSpan.Every*pastSpan.Long), before[:])
 	}
 	p.series.Add(pastSpan, tick, now[:])
@@ -203,6 +206,8 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	first := max(r.mu.tick-int64(w.age/r.interval)+1, s.since)
 	if s.series != nil {
 		first = max(first, r.mu.tick-pastSpan.Every*pastSpan.Long+1)
+	} else {
+		last[staleColumn] = 0 // This row stands for all samples.
 	}
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest wanted.

@@ -173,3 +173,16 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 		t.Errorf("%d queues of 100 have a past", left)
 	}
 }
+
+func TestASilentLeaderGivesAnIdleQueueNoSeries(t *testing.T) {
+	f := newFake()
+	s := newServer(f)
+	for i, stale := range []bool{false, true, false, true} {
+		f.queueList[0].Stale = stale
+		s.rates.sample(time.Unix(1000+5*int64(i), 0))
+	}
+	samples := get[httpapi.Queue](t, s, "/api/queues/%2f/q2?lengths_age=60&lengths_incr=5").MessagesDetails.Samples
+	if series := s.rates.mu.queues[QueueName{"/", "q2"}].series; series != nil || len(samples) != 4 {
+		t.Errorf("%d samples from the series %v, want 4 without a series", len(samples), series)
+	}
+}
