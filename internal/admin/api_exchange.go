@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -33,9 +34,15 @@ func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
 
 // exchangeViewer shows the exchanges of a request, which are some or is one, with what all brokers have counted.
 func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Exchange) httpapi.Exchange {
+	if ownOnly(r) {
+		return s.exchangeView
+	}
+	s.rates.asked.Store(askedRounds) // Sampling drops the totals of deleted exchanges.
 	others := make(map[QueueName]*httpapi.ExchangeStats)
-	path := pathOf(r) + "?columns=name,vhost,message_stats"
-	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others(), counts: true}) {
+	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
+	replies := s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()})
+	silent := silentOf(replies) != nil
+	for _, a := range replies {
 		if a.status != http.StatusOK {
 			continue
 		}
@@ -47,10 +54,8 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Ex
 			continue
 		}
 		for i := range list {
-			if a.old {
-				list[i].MessageStats.InDetails.Rate, list[i].MessageStats.OutDetails.Rate = 0, 0
-			}
 			name := QueueName{list[i].Vhost, list[i].Name}
+			s.rates.peers.take(name, a.broker, asked, list[i].MessageStats.Totals())
 			if others[name] == nil {
 				others[name] = &httpapi.ExchangeStats{}
 			}
@@ -58,9 +63,13 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Ex
 		}
 	}
 	return func(e *Exchange) httpapi.Exchange {
-		v := s.exchangeView(e)
-		if more := others[QueueName{e.Vhost, e.Name}]; more != nil {
+		v, name := s.exchangeView(e), QueueName{e.Vhost, e.Name}
+		if more := others[name]; more != nil {
 			v.MessageStats.Add(more)
+		}
+		s.rates.peers.addTo(name, v.MessageStats.Totals())
+		if silent {
+			v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = httpapi.UnknownRate(), httpapi.UnknownRate()
 		}
 		return v
 	}

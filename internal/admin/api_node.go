@@ -77,7 +77,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 			v.ForgetRates() // The broker is up, so its clients may be busy.
 			continue
 		}
-		s.peerTotals.take(a.broker, asked, &other)
+		s.rates.peers.take(wholeBroker, a.broker, asked, other.Totals())
 		v.MessageStats.Add(&other.MessageStats)
 		v.ChurnRates.Add(&other.ChurnRates)
 		v.Brokers = append(v.Brokers, a.broker)
@@ -90,7 +90,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 			*v.Listeners = append(*v.Listeners, *other.Listeners...)
 		}
 	}
-	s.peerTotals.addTo(v)
+	s.rates.peers.addTo(wholeBroker, v.Totals())
 }
 
 // narrow counts again what there is, for one who is not to see all of it, and returns the rates

@@ -21,7 +21,7 @@
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorting lists by a field, and showing some fields only
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"
-//	peer_totals.go  keeps the overview's totals when other brokers stop
+//	peer_totals.go  keeps the cluster's totals when other brokers stop
 //	metrics.go  counters and histograms that the broker's rooms feed
 //	collect.go  the Prometheus collector over Source
 //

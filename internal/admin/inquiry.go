@@ -27,8 +27,6 @@ const (
 	// for silentTime. A request that waits keeps its place.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
-	// maxKept bounds what is kept of answers, in bytes.
-	maxKept = 4 << 20
 	// missingHeader names the brokers that an answer is without.
 	missingHeader = "X-Missing-Brokers"
 )
@@ -81,8 +79,6 @@ type inquiry struct {
 	method string // GET if empty
 	path   func(broker string) string
 	to     []string
-	// counts has who doesn't answer in time say what it said last: a counter that falls looks like one that begins anew.
-	counts bool
 	// all has those asked, too, who have not answered lately.
 	all  bool
 	body json.RawMessage
@@ -94,12 +90,11 @@ type reply struct {
 	broker string
 	status int
 	body   []byte
-	old    bool // from before: the broker has not answered now
 }
 
 func silentOf(replies []reply) (brokers []string) {
 	for _, a := range replies {
-		if a.status == 0 || a.old {
+		if a.status == 0 {
 			brokers = append(brokers, a.broker)
 		}
 	}
@@ -119,8 +114,8 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	for n, broker := range i.to {
 		asking.Go(func() {
 			text := marshal(question{i.method, i.path(broker), viewerOf(r).name, r.Header.Get("X-Reason"), i.body})
-			found, old := s.others.ask(ctx, s.config.Source, broker, text, &i)
-			replies[n] = reply{broker: broker, old: old}
+			found := s.others.ask(ctx, s.config.Source, broker, text, &i)
+			replies[n] = reply{broker: broker}
 			if len(found) < 2 {
 				return
 			}
@@ -143,12 +138,10 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 type others struct {
 	mu     sync.Mutex
 	silent map[string]time.Time // since when
-	kept   map[string][]byte    // answers with counts, by broker and question
-	size   int
 }
 
-// ask returns a broker's answer, nil if there is none, and whether it is an old one.
-func (o *others) ask(ctx context.Context, source Others, broker string, text []byte, i *inquiry) (found []byte, old bool) {
+// ask returns a broker's answer, nil if there is none.
+func (o *others) ask(ctx context.Context, source Others, broker string, text []byte, i *inquiry) (found []byte) {
 	o.mu.Lock()
 	since, silent := o.silent[broker]
 	o.mu.Unlock()
@@ -166,24 +159,5 @@ func (o *others) ask(ctx context.Context, source Others, broker string, text []b
 	} else if len(found) > 0 {
 		delete(o.silent, broker)
 	}
-	if !i.counts {
-		return found, false
-	}
-	key := broker + " " + string(text)
-	if len(found) == 0 {
-		return o.kept[key], true
-	}
-	o.keep(key, found)
-	return found, false
-}
-
-// keep keeps an answer. REQUIRES: mu held.
-func (o *others) keep(key string, found []byte) {
-	if before, known := o.kept[key]; known {
-		o.size -= len(key) + len(before)
-	}
-	if o.size += len(key) + len(found); o.size > maxKept || o.kept == nil {
-		o.kept, o.size = make(map[string][]byte), len(key)+len(found)
-	}
-	o.kept[key] = found
+	return found
 }

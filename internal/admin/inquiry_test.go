@@ -99,21 +99,6 @@ func TestConsumersAreCountedOnce(t *testing.T) {
 	}
 }
 
-func TestWhatIsKeptOfAnswersIsBounded(t *testing.T) {
-	s, _ := brokersOf()
-	for i := range 200 {
-		get[object](t, s, fmt.Sprintf("/api/overview?x=%d%s", i, strings.Repeat("x", 50_000)))
-		get[[]object](t, s, fmt.Sprintf("/api/exchanges?x=%d%s", i, strings.Repeat("x", 50_000)))
-	}
-	size := 0
-	for key, answer := range s.others.kept {
-		size += len(key) + len(answer)
-	}
-	if size != s.others.size || size == 0 || size > 10_000 {
-		t.Errorf("%d bytes, counted as %d", size, s.others.size)
-	}
-}
-
 func TestAQuestionThatFailsEndsNothing(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Source = nil

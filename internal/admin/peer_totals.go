@@ -1,39 +1,42 @@
 package admin
 
 import (
+	"slices"
 	"sync"
 	"time"
-
-	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // peerTotals remembers the totals of the other brokers, so that the cluster's totals don't fall when one of them stops
-// or restarts. It holds one record for each broker that has answered.
+// or restarts. It holds a record for each broker that has counted something, by exchange or under wholeBroker.
 type peerTotals struct {
 	mu      sync.Mutex
-	brokers map[string]*peerTotal
+	records map[QueueName][]peerTotal
 }
 
-// peerTotal holds numbers in the order of httpapi.Overview.Totals.
+// wholeBroker is the key of the overview's totals. No exchange has it, because every vhost has a name.
+var wholeBroker = QueueName{}
+
+// peerTotal holds numbers in the order of httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
 type peerTotal struct {
+	broker   string
 	received time.Time // when the last answer came
 	current  []uint64  // since the broker's last start
 	former   []uint64  // before that start
 }
 
-// take moves the totals out of a broker's overview into its record. asked is when the request was sent.
-func (p *peerTotals) take(broker string, asked time.Time, o *httpapi.Overview) {
-	totals := o.Totals()
+// take moves the totals out of a broker's answer into its record. asked is when the request was sent.
+func (p *peerTotals) take(of QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.brokers == nil {
-		p.brokers = make(map[string]*peerTotal)
+	at := slices.IndexFunc(p.records[of], func(b peerTotal) bool { return b.broker == broker })
+	if at < 0 {
+		if !slices.ContainsFunc(totals, func(n *uint64) bool { return *n > 0 }) {
+			return
+		}
+		at = len(p.records[of])
+		p.records[of] = append(p.records[of], peerTotal{broker: broker, current: make([]uint64, len(totals)), former: make([]uint64, len(totals))})
 	}
-	b := p.brokers[broker]
-	if b == nil {
-		b = &peerTotal{current: make([]uint64, len(totals)), former: make([]uint64, len(totals))}
-		p.brokers[broker] = b
-	}
+	b := &p.records[of][at]
 	fell := false
 	for i, n := range totals {
 		fell = fell || *n < b.current[i]
@@ -54,13 +57,27 @@ func (p *peerTotals) take(broker string, asked time.Time, o *httpapi.Overview) {
 	}
 }
 
-// addTo adds all recorded totals to an overview.
-func (p *peerTotals) addTo(o *httpapi.Overview) {
+// addTo adds all recorded totals to this broker's.
+func (p *peerTotals) addTo(of QueueName, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i, n := range o.Totals() {
-		for _, b := range p.brokers {
+	for i, n := range totals {
+		for _, b := range p.records[of] {
 			*n += b.former[i] + b.current[i]
 		}
 	}
+}
+
+// keepOnly drops the records of deleted exchanges.
+func (p *peerTotals) keepOnly(exchanges []Exchange) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	kept := map[QueueName][]peerTotal{wholeBroker: p.records[wholeBroker]}
+	for i := range exchanges {
+		name := QueueName{exchanges[i].Vhost, exchanges[i].Name}
+		if records := p.records[name]; records != nil {
+			kept[name] = records
+		}
+	}
+	p.records = kept
 }

@@ -88,6 +88,7 @@ type rates struct {
 	interval time.Duration
 	begun    bool         // sample's
 	asked    atomic.Int32 // rounds that are left to exchanges and channels
+	peers    peerTotals
 
 	mu struct {
 		sync.Mutex
@@ -105,6 +106,7 @@ type rates struct {
 
 func newRates(s Source, interval time.Duration) *rates {
 	r := &rates{source: s, interval: interval}
+	r.peers.records = map[QueueName][]peerTotal{}
 	r.mu.queues = map[QueueName]*sampled[queueSample]{}
 	r.mu.exchanges = map[QueueName]*sampled[exchangeSample]{}
 	r.mu.connections = map[string]*sampled[traffic]{}
@@ -149,6 +151,7 @@ func (r *rates) sample(now time.Time) {
 	if r.asked.Load() > 0 {
 		r.asked.Add(-1)
 		exchanges, channels = r.source.Exchanges(), r.source.Channels()
+		r.peers.keepOnly(exchanges)
 	}
 	queues := r.source.Queues() // They come last: a silent leader delays them, which would distort the other rates.
 	total.setQueues(r.source.Totals(queues))

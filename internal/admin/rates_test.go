@@ -57,7 +57,7 @@ func TestTheOverviewsTotalsOutlastOtherBrokers(t *testing.T) {
 		}
 	}
 	check("with all brokers", "", 30)
-	s.peerTotals.take("b2", time.Now().Add(-time.Hour), &httpapi.Overview{})
+	s.rates.peers.take(wholeBroker, "b2", time.Now().Add(-time.Hour), new(httpapi.Overview).Totals())
 	check("after an overtaken answer", "", 30)
 	b2 := fakes[0].others["b2"]
 	delete(fakes[0].others, "b2")
@@ -72,5 +72,31 @@ func TestTheOverviewHasNoRatesWhileABrokerIsSilent(t *testing.T) {
 	fakes[0].others["b2"] = nil
 	if rate := get[httpapi.Overview](t, s, "/api/overview").MessageStats.Ack.Rate; rate.Known() {
 		t.Errorf("the rate is %v, want none", rate)
+	}
+}
+
+func TestAnExchangesTotalsOutlastOtherBrokers(t *testing.T) {
+	s, fakes := brokersOf()
+	check := func(when, query string, want uint64, wantRate string) {
+		t.Helper()
+		stats := gjson.Get(body(serve(s, request("GET", "/api/exchanges/%2f/x"+query))), "message_stats")
+		if got, rate := stats.Get("publish_in").Uint(), stats.Get("publish_in_details.rate").Raw; got != want || rate != wantRate {
+			t.Errorf("%s: %d published at the rate %q, want %d at %q", when, got, rate, want, wantRate)
+		}
+	}
+	check("with all brokers", "", 15, "0")
+	b2 := fakes[0].others["b2"]
+	delete(fakes[0].others, "b2")
+	s.rates.sample(time.Unix(1000, 0))
+	check("with b2 down", "", 15, "0")
+	fakes[0].others["b2"], fakes[1].exchangeList[0].PublishIn = b2, 2
+	check("after b2's restart", "", 17, "0")
+	fakes[0].others["b2"] = nil
+	check("with b2 silent", "", 17, "")
+	check("for b1 alone", "?own=true", 5, "0")
+	fakes[0].exchangeList = nil
+	s.rates.sample(time.Unix(1005, 0))
+	if left := s.rates.peers.records[QueueName{"/", "x"}]; left != nil {
+		t.Errorf("the deleted exchange has the records %v, want none", left)
 	}
 }

@@ -58,17 +58,16 @@ func (c *Config) setDefaults() {
 
 // Server is the HTTP side of one broker.
 type Server struct {
-	config     Config
-	rates      *rates
-	http       *http.Server
-	open       []*http.Server // without a login
-	places     places
-	sockets    sockets
-	streams    streams
-	asked      *router       // what other brokers ask for
-	self       func() string // the broker's name
-	others     others
-	peerTotals peerTotals
+	config  Config
+	rates   *rates
+	http    *http.Server
+	open    []*http.Server // without a login
+	places  places
+	sockets sockets
+	streams streams
+	asked   *router       // what other brokers ask for
+	self    func() string // the broker's name
+	others  others
 
 	cancel context.CancelFunc
 	done   sync.WaitGroup

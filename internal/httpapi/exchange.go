@@ -29,6 +29,9 @@ func (s *ExchangeStats) Add(other *ExchangeStats) {
 	s.OutDetails.Add(&other.OutDetails)
 }
 
+// Totals returns the exchange's counters, always in the same order.
+func (s *ExchangeStats) Totals() []*uint64 { return []*uint64{&s.PublishIn, &s.PublishOut} }
+
 // Binding leads from an exchange to a queue or to another exchange.
 type Binding struct {
 	Source          string         `json:"source"`
