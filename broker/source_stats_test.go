@@ -101,11 +101,10 @@ func TestAQueuesTotalsOutlastItsLeaderAndItsGroup(t *testing.T) {
 	}
 	from := c.brokers["b1"].metadata.Queue("/", "q").Group
 	to := from%2 + 1
-	c.lasting(from)
-	leader := c.lasting(to)
 	passMessage(1)
 	c.moveQueue("b1", "q", to)
 	passMessage(2)
+	leader := c.leader(to)
 	c.stop(leader)
 	c.leader(to, leader)
 	passMessage(3)
