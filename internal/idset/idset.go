@@ -87,8 +87,15 @@ func (s *Set) AddWhole(r entry.Range) { s.last.ranges = append(s.last.ranges, r)
 
 // Remove removes those of the range's ids that the set has.
 func (s *Set) Remove(r entry.Range) {
-	if len(s.earlier) == 0 && (s.last.empty() || r.First <= s.last.start()) {
-		s.last.remove(r)
+	if b := &s.last; len(s.earlier) == 0 && !b.empty() && r.First <= b.start() { // In order.
+		switch first := &b.ranges[b.head]; {
+		case r.Last < first.Last:
+			first.First = max(first.First, r.Last+1)
+		case r.Last >= b.end():
+			b.ranges, b.head = b.ranges[:0], 0
+		default:
+			b.remove(r)
+		}
 		return
 	}
 	for i := s.smallBlock(r.First); i < len(s.earlier); {
