@@ -78,7 +78,10 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 	for _, c := range clients {
 		c.Close()
 	}
-	for b.connections(t) > 2*len(bystanders) {
+	for !b.hasConnections(t, 2*len(bystanders)) {
+		if b.hasEnded() || time.Since(began) > 5*time.Minute {
+			t.Fatalf("after %v the broker is down or still has the connections, want them ended", time.Since(began))
+		}
 		wait(t, 250*time.Millisecond)
 	}
 	took := time.Since(began)
@@ -139,16 +142,14 @@ func (c vanishCase) publish(t *testing.T, b *broker) error {
 	return errors.Join(err, channel.TxCommit(), connection.Close())
 }
 
-// connections returns how many connections the broker lists.
-func (b *broker) connections(t *testing.T) int {
+// hasConnections reports whether the broker lists at most n connections. A broker that is held up
+// may not answer.
+func (b *broker) hasConnections(t *testing.T, n int) bool {
 	var overview struct {
 		Totals struct{ Connections int } `json:"object_totals"`
 	}
 	status, text, err := b.ask(t.Context(), http.MethodGet, "/api/overview", "")
-	if err := errors.Join(err, json.Unmarshal([]byte(text), &overview)); err != nil || status != http.StatusOK {
-		t.Fatalf("/api/overview answered %d (error: %v), want 200", status, err)
-	}
-	return overview.Totals.Connections
+	return err == nil && status == http.StatusOK && json.Unmarshal([]byte(text), &overview) == nil && overview.Totals.Connections <= n
 }
 
 // cpuTime returns the broker's user and system time, or 0 if the system doesn't tell them.
