@@ -196,7 +196,7 @@ function Root() {
   const signOut = () =>
     call("DELETE", "login").then(
       () => setRights(null),
-      (e: Error) => app.tell(`You are still signed in: ${e.message}`, true),
+      (e: Error) => app.tell(`Signing out did not finish: ${e.message}`, true),
     );
   return (
     <AppContext.Provider value={app}>
