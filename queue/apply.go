@@ -25,7 +25,9 @@ func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	if err := b.Open(payload); err != nil {
 		return err
 	}
+	before := m.now
 	m.now = max(m.now, b.Now)
+	m.sweepStreams(before)
 	m.producers.forgetIdle(m.now)
 	for b.NextSubmission() {
 		r := Result{Session: b.Session, Seq: b.Seq}
@@ -152,6 +154,10 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		for _, r := range op.Ranges {
 			q.drop(r)
 		}
+	case Die:
+		m.die(q, op)
+	case Depart:
+		q.departed = q.departed || q.number() == op.Number
 	case Configure:
 		return m.configure(q, op, fx)
 	case Arrived:
@@ -174,6 +180,10 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Restored.is {
 		m.enqueueRestored(op, fx)
+		return
+	}
+	if op.Death.Sequence > 0 {
+		m.enqueueDeadLetter(op, fx)
 		return
 	}
 	if op.Sequence > 0 && (!m.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
@@ -272,6 +282,9 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	if q.expirations != nil && q.expirations.live > 0 {
 		q.expirations.deleteRange(first, last, func(uint64, int64) {})
 	}
+	if q.deaths != nil {
+		q.removeDeaths(first, last)
+	}
 	q.removeBodySizes(first, last)
 }
 
@@ -313,6 +326,7 @@ func (m *Machine) removeQueue(q *queueState, fx *Effects) {
 	m.remove(q, 0, math.MaxUint64, fx)
 	q.messages.clear()
 	q.expirations, q.bodySizes = nil, nil
+	m.streamRuns -= q.received.countRuns()
 	delete(m.queues, q.id)
 	m.lastUsed = nil
 	fx.Deleted = append(fx.Deleted, q.id)

@@ -3,6 +3,7 @@ package queue
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -56,6 +57,10 @@ func (q *queueState) withheld(id uint64) bool {
 	return q.arriving() && (q.settings.SingleActive || id > uint64(q.arrival.limits[q.rankOf(id)]))
 }
 
+// mayDie reports whether a ready message may expire, or be dropped from the head, here and now. A withheld message
+// waits, so that its dead letter comes behind those of older messages.
+func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
+
 // rankOf is the rank of the level that levelOf returns.
 func (q *queueState) rankOf(id uint64) int {
 	if rank := id >> rankShift; rank <= uint64(len(q.lower)) {
@@ -86,6 +91,9 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
 	buf := a.append(out, out.buf)
 	q.eachLevel(func(l *Level, base uint64) { buf = binary.AppendUvarint(out.flush(buf), uint64(l.RedeliverTo)-base) })
+	if !q.received.empty() { // It is empty below format level 2.
+		buf = q.received.append(out, buf)
+	}
 	out.write(buf)
 	dst = appendOp(dst, Adopt, id)
 	dst = q.settings.append(binary.AppendUvarint(dst, uint64(q.settings.size())))
@@ -117,6 +125,22 @@ func AppendMoved(dst []byte, id entry.MessageID, deliveries uint32, redelivered 
 	}
 	dst = binary.AppendUvarint(append(dst, byte(Moved)), uint64(id))
 	return append(binary.AppendUvarint(dst, uint64(deliveries)), flag)
+}
+
+// MoverPriority is the priority of the consumer that brings a queue's messages to its next group.
+const MoverPriority = math.MinInt32
+
+// AppendDepart appends that a queue's ready messages are about to be copied to its next group. From then on only a
+// consumer with MoverPriority gets them, and none of them dies here: a later leader can't tell which ones were copied,
+// and both copies would be dead-lettered. number is as for AppendAbandon. Brokers read the op from format level 2 on.
+func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
+	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
+}
+
+// Departed reports whether a Depart was applied to a queue.
+func (m *Machine) Departed(id entry.QueueID) bool {
+	q := m.find(id)
+	return q != nil && q.departed
 }
 
 // AppendArrived appends that all ready messages of before have come.
@@ -155,7 +179,9 @@ func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error
 	q := m.newQueue(op.Queue, settings)
 	m.lastUsed = nil
 	fx.Created = append(fx.Created, op.Queue)
-	return q.restoreAdopted(op.arrival, m.now)
+	err = q.restoreAdopted(op.arrival, m.now)
+	m.streamRuns += q.received.countRuns()
+	return err
 }
 
 // checkAdopted returns the error with which restoreAdopted would fail.
@@ -178,6 +204,9 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 		l.Last, l.RedeliverTo = a.limits[rank], entry.MessageID(base+in.uvarint())
 		rank++
 	})
+	if in.err == nil && in.more(1) {
+		q.received.restore(in)
+	}
 	if in.err == nil && in.more(1) {
 		in.fail("bytes after an adopted queue")
 	}
@@ -270,8 +299,18 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 // arrived updates what has come from queues' former groups. Messages may lie below those that were given out.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Moved {
-		if dq := d.find(m.Queue); dq != nil && dq.state.has(uint64(m.Message)) && uint64(m.Message) < dq.levelOf(uint64(m.Message)).cursor {
-			dq.returned.put(uint64(m.Message), 1)
+		dq, id := d.open(m.Queue), uint64(m.Message)
+		if dq == nil || !dq.state.has(id) {
+			continue
+		}
+		l := dq.levelOf(id)
+		if id < l.cursor {
+			dq.returned.put(id, 1)
+		}
+		// The message may have expired in the former group, or have been requeued too often there.
+		l.checked = max(l.checked, id)
+		if dq.state.settings.LimitsDeliveries {
+			d.removeByCount(dq, entry.Range{First: m.Message, Last: m.Message})
 		}
 	}
 	for _, q := range fx.Arrived {

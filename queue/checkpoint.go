@@ -11,10 +11,8 @@ import (
 
 const (
 	checkpointMagic = "MMQC"
-	// checkpointVersion is what is written where a queue has come from another group, and the versions
-	// before where none has: 7 if a producer has a user, else 6, which release 0.1.0 reads. Older
-	// versions are read: see doc.go.
-	checkpointVersion = 8
+	// checkpointVersion is the newest version: see Snapshot.version, and doc.go for the older ones.
+	checkpointVersion = 9
 	checkpointEnd     = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
 	checkpointBuffer = 64 << 10
@@ -45,6 +43,7 @@ type queueImage struct {
 	chunks      []*chunk[record]
 	expirations tableImage[int64]
 	weights     tableImage[uint32]
+	dead        tableImage[loggedDeath]
 }
 
 type producerImage struct {
@@ -54,7 +53,7 @@ type producerImage struct {
 	window  dedupWindow
 }
 
-// tableImage is a table of times or sizes.
+// tableImage is a table of times, sizes or deaths.
 type tableImage[V comparable] struct {
 	count  int
 	chunks []*chunk[V]
@@ -67,7 +66,7 @@ func imageOf[V comparable](t *table[V]) tableImage[V] {
 	return tableImage[V]{t.live, t.snapshot()}
 }
 
-// Snapshot costs O(queues + sessions + producers + messages/256): 1,000,000 messages take
+// Snapshot costs O(queues + sessions + producers + streams + messages/256): 1,000,000 messages take
 // less than 0.1 ms. The messages are shared: a chunk of up to 256 is copied when the machine
 // next changes it, and so is a producer's window.
 func (m *Machine) Snapshot() *Snapshot {
@@ -83,6 +82,7 @@ func (m *Machine) Snapshot() *Snapshot {
 		image := queueImage{count: q.messages.live, chunks: q.messages.snapshot(), expirations: imageOf(q.expirations), weights: imageOf(q.bodySizes)}
 		image.id, image.settings, image.Level, image.lower = q.id, q.settings, q.Level, slices.Clone(q.lower)
 		image.unacked, image.capacity, image.bytes = q.unacked, q.capacity, q.bytes
+		image.departed, image.dead, image.received = q.departed, imageOf(q.deaths), q.received.clone()
 		if q.arrival != nil {
 			copied := *q.arrival
 			copied.came = q.arrival.came.Clone()
@@ -107,13 +107,7 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	slices.SortFunc(s.queues, func(a, b queueImage) int { return cmp.Compare(a.id, b.id) })
 
 	out := &blockWriter{w: w, buf: make([]byte, 0, checkpointBuffer)}
-	version := byte(checkpointVersion)
-	if !slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.arrival != nil }) {
-		version--
-		if !slices.ContainsFunc(s.producers, func(p producerImage) bool { return p.hasUser }) {
-			version--
-		}
-	}
+	version := s.version()
 	b := append(append(out.buf, checkpointMagic...), version)
 	b = binary.AppendUvarint(b, s.applied)
 	b = binary.LittleEndian.AppendUint64(b, uint64(s.now))
@@ -141,6 +135,20 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	b = append(b, checkpointEnd...)
 	out.write(b)
 	return out.err
+}
+
+// version returns the oldest version that can hold the state. So a release reads the checkpoints
+// of the next one as long as it reads its ops.
+func (s *Snapshot) version() byte {
+	switch {
+	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):
+		return checkpointVersion
+	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.arrival != nil }):
+		return 8
+	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return p.hasUser }):
+		return 7
+	}
+	return 6
 }
 
 func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
@@ -183,7 +191,16 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 	b = q.weights.append(out, b, appendWeight)
 	b = binary.AppendUvarint(out.flush(b), q.unacked.messages)
 	b = binary.AppendUvarint(b, q.unacked.bytes)
-	return binary.AppendUvarint(b, q.capacity)
+	b = binary.AppendUvarint(b, q.capacity)
+	if version < 9 {
+		return b
+	}
+	departed := byte(0)
+	if q.departed {
+		departed = 1
+	}
+	b = q.dead.append(out, append(b, departed), appendLoggedDeath)
+	return q.received.append(out, b)
 }
 
 func appendTime(b []byte, at int64) []byte { return binary.LittleEndian.AppendUint64(b, uint64(at)) }

@@ -64,6 +64,12 @@ const (
 	Abandon Kind = 24
 	// Configure gives a queue other settings.
 	Configure Kind = 25
+	// Die numbers messages that wait to be dead-lettered. DeadLetter precedes the enqueue of a dead
+	// letter, and has that number. Batch.NextOp returns both as one Op with the enqueue's kind.
+	Die        Kind = 26
+	DeadLetter Kind = 27
+	// Depart says that a queue has gone to another group, and that its messages follow.
+	Depart Kind = 28
 )
 
 // String is the op's name as `mirrormq log inspect` prints it. Users know these names: they
@@ -71,7 +77,7 @@ const (
 func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "return", "create", "delete", "purge", "mark", "end-session", "enqueue-expiring", "once",
 		"reserve", "attend", "leave", "doubt", "away", "prioritized", "condemn", "delete-empty", "once-by", "restored",
-		"adopt", "moved", "arrived", "abandon", "configure"}
+		"adopt", "moved", "arrived", "abandon", "configure", "die", "dead-letter", "depart"}
 	if int(k) < len(names) {
 		return names[k]
 	}

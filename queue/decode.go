@@ -22,7 +22,7 @@ type Op struct {
 	Queue    entry.QueueID   // all but enqueues and ops of sessions
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
-	Ranges   []entry.Range   // Settle, Return, Drop; Purge: what is spared; DeleteEmpty: what is not ready
+	Ranges   []entry.Range   // Settle, Return, Drop, Die; Purge: what is spared; DeleteEmpty: what is not ready
 	UpTo     entry.MessageID // Purge, MarkDelivered, Reserve
 	IfEmpty  bool            // Delete
 	Session  entry.SessionID // EndSession, AddRecipient, RemoveRecipient
@@ -34,7 +34,10 @@ type Op struct {
 	Priority uint8           // enqueues
 	Restored restoredFields  // enqueues
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 if it comes from none
-	Number   uint64          // Adopt, Abandon: which of the queues with that id it is
+	Number   uint64          // Adopt, Depart, Abandon: which of the queues with that id it is
+	Cause    Cause           // Die
+	Death    Death           // Die: of the first message, without At; enqueues: Sequence is 0 unless it is a dead letter
+	settled  uint64          // dead letters: see AppendDeadLetter
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: 8 bytes each
@@ -134,7 +137,11 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(b.payload[b.at]), 0, 0, restoredFields{}, 0
+	op.Death.Sequence = 0
 	b.at++
+	if op.Kind == DeadLetter && !b.deadLetter(op) {
+		return false
+	}
 	if op.Kind == Restored && !b.restored(op) || op.Kind == Moved && !b.moved(op) || (op.Kind == ProducerSequence || op.Kind == UserProducerSequence) && !b.producerSequence(op) || op.Kind == Prioritized && !b.priority(op) {
 		return false
 	}
@@ -164,7 +171,9 @@ func (b *Batch) NextOp(op *Op) bool {
 				op.Number = binary.LittleEndian.Uint64(op.arrival)
 			}
 		}
-	case Abandon:
+	case Die:
+		b.dieFields(op)
+	case Depart, Abandon:
 		op.Number = b.uint64()
 	case Delete:
 		if b.at < b.end {

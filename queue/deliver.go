@@ -37,6 +37,10 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	dq.awaitsReserve = false
 	for c := dq.nextConsumer(); c != nil; c = dq.nextConsumer() {
+		if dq.state.departed && c.Priority != MoverPriority {
+			c.leaveList()
+			continue
+		}
 		id, r, ok := d.nextUnexpired(dq)
 		if !ok {
 			break
@@ -127,6 +131,9 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 		if id, r, ok := c.nextLostAnswer(); ok {
 			return describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
+	}
+	if dq.state.departed {
+		return Delivery{}, 0, false
 	}
 	d.retryAwaiting(dq)
 	id, r, ok := dq.peek()

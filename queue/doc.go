@@ -42,6 +42,8 @@
 //	a new leader learns who has which message       dispatcher.go: Dispatcher.RestoreUnacked
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a backup is read, and restored                  backlog.go, restored.go
+//	a death is numbered, and inherited              death.go
+//	a repeated dead letter is recognized            dead_letter.go: Machine.receive
 //	a queue comes from another group                arrival.go
 //
 // # The states of a message
@@ -69,7 +71,7 @@
 //	-------------------------------------------  -----------------------------------------
 //	queues, their settings and messages          consumers, their limits and priorities
 //	how often each message was requeued          which channel has which delivered message
-//	which messages are dropped                   which messages are settling or returning
+//	which messages are dropped or dead           which messages are settling or returning
 //	which gateways' sessions are recipients      which messages have expired or are too many
 //	delivery high-water marks
 //
@@ -129,12 +131,17 @@
 //	delete-empty    18 | queue(8) | ranges (not ready)
 //	once-by         19 | producer | user size(v) | user | as once from sequence on  [UserProducerSequence]
 //	restored        20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
-//	adopt           21 | queue(8) | settings size(v) | settings | size(v) | arrival | redeliver to(v), of each rank
+//	adopt           21 | queue(8) | settings size(v) | settings | size(v) | arrival | redeliver to(v), of each rank |
+//	                     received, if it has any
 //	moved           22 | former id(v) | as restored from deliveries on
 //	arrived         23 | queue(8)
 //	abandon         24 | queue(8) | number(8)
 //	configure       25 | queue(8) | settings size(v) | settings
+//	die             26 | queue(8) | cause(v) | stream(8) | first sequence(v) | ranges
+//	dead-letter     27 | death | settled(v) | an op 1, 9 or 16
+//	depart          28 | queue(8) | number(8)
 //
+//	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
 //	ranges   = count(v) | { first(v) | last-first(v) }…
 //	settings = { tag(v) | size(v) | value }…, tags ascending
@@ -165,6 +172,26 @@
 //
 // Producers are forgotten after a day without a publish. Above 100,000 producers or
 // 64 MiB the ones that were idle for longest are forgotten.
+//
+// # Dead letters
+//
+// A dead letter is enqueued in one group, and then its message is settled in another. If the
+// source's leader is lost in between, the next one publishes the dead letter again. It is
+// enqueued once all the same:
+//
+//  1. The leader logs the death before it publishes anything (Die). That gives the message a
+//     stream and a sequence. Later leaders publish it with the same ones, in the same order.
+//  2. Each target queue remembers the sequences that it has had of each stream, and takes that
+//     record along to another group.
+//  3. Each dead letter says up to which sequence the source has settled its dead messages. That
+//     closes the gaps of dead letters that went to other queues, so the record stays small.
+//
+// A stream is forgotten a day after its last death, or earlier above maxStreamRuns. A dead letter
+// that may belong to a forgotten stream is enqueued, and it and the messages before it are marked
+// as redelivered.
+//
+// The rules of producers would lose dead letters: they refuse a sequence below the window, count
+// for a whole group, and let one full queue keep a message from all the others.
 //
 // # Priorities
 //
@@ -197,7 +224,7 @@
 //
 // # Checkpoint
 //
-//	checkpoint = "MMQC" | version(1)=8 | applied index(v) | now(8) |
+//	checkpoint = "MMQC" | version(1)=9 | applied index(v) | now(8) |
 //	             sessions(v) | { session(8) | sequence(v) | seen(8) | refusals }… |
 //	             recipients(v) | session(8)… |
 //	             queues(v)   | queue… |
@@ -207,7 +234,10 @@
 //	             messages(v) | message… |
 //	             expirations(v) | { id - previous id(v) | when(8) }… |
 //	             body sizes(v) | { id - previous id(v) | body's size + 1(v) }… |
-//	             unacked messages(v) | their bytes(v) | capacity(v)
+//	             unacked messages(v) | their bytes(v) | capacity(v) |
+//	             departed(1) | deaths(v) | { id - previous id(v) | death | cause(v) }… | received
+//	received   = forgotten(8) | streams(v) |
+//	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
 //	arrival    = number(8) | since(8) | all(1) | limit(v), of each rank, less rank << 54 |
 //	             former ids that came: runs(v) | { first(v) | last - first(v) }… |
 //	             former producers(v) | { size(v) | producer and user | window }…
@@ -232,6 +262,7 @@
 //	5  without priorities
 //	6  without users of producers: written while there are none
 //	7  without arrivals: written while no queue has come from another group
+//	8  without departed, deaths and received: written while no queue has any
 //
 // The references to each entry are counted from the messages, so a checkpoint can't
 // contradict itself. It carries no checksum: its file has one.

@@ -48,6 +48,14 @@ func (d *Dispatcher) NextExpiry() (at int64, any bool) {
 	return d.expiries[0].expiry, true
 }
 
+// expiry returns when a ready message has to be removed.
+func (d *Dispatcher) expiry(dq *dispatchQueue, id uint64, r record) int64 {
+	if !dq.state.mayDie(id) {
+		return never
+	}
+	return d.machine.expiry(dq.state, id, r)
+}
+
 // removeExpired removes the expired messages at the heads of the queues that are due.
 func (d *Dispatcher) removeExpired() {
 	waiting := d.newExpiring[:0]
@@ -80,7 +88,7 @@ func (d *Dispatcher) removeExpired() {
 func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
 	id, r, ok = dq.peek()
 	for ok && dq.state.expires() {
-		at := d.machine.expiry(dq.state, id, r)
+		at := d.expiry(dq, id, r)
 		if at > d.now || at == immediately && id > dq.levelOf(id).checked {
 			break
 		}
@@ -95,7 +103,7 @@ func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok b
 func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	for rank := 0; rank < dq.ranks() && n < limit && dq.state.expires(); {
 		id, r, ok := dq.firstReady(rank, rank)
-		if !ok || d.machine.expiry(dq.state, id, r) > d.now {
+		if !ok || d.expiry(dq, id, r) > d.now {
 			rank++
 			continue
 		}
@@ -118,7 +126,7 @@ func (d *Dispatcher) scheduleExpiry(dq *dispatchQueue) {
 	at := int64(never)
 	for rank := range dq.ranks() {
 		if id, r, ok := dq.firstReady(rank, rank); ok {
-			at = min(at, d.machine.expiry(dq.state, id, r))
+			at = min(at, d.expiry(dq, id, r))
 		}
 	}
 	switch {

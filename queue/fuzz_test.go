@@ -36,6 +36,7 @@ func sampleOps() []byte {
 	}
 	ops = AppendEnqueueExpiring(AppendProducerSequence(ops, "", "u", []byte("other"), maxSequence), 0, []entry.QueueID{2}, 0)
 	ops = appendSampleMove(ops)
+	ops = append(AppendDepart(AppendDie(ops, 1, Rejected, 7, 1, one(3)), 6, 99), letter(Death{7, 3, 1}, 1, 2, 3)...)
 	ops = AppendSettle(ops, 1, some)
 	ops = AppendReturn(ops, 2, some)
 	ops = AppendDrop(ops, 2, some[1:])

@@ -30,6 +30,8 @@ type Machine struct {
 	entryTimes table[int64]  // times of some entries, by their indexes: see noteTime
 	needsTime  bool          // the entry that is being applied has such messages
 	producers  producers
+	streamRuns int // in the streams of all queues: see maxStreamRuns
+	deathPool  pool[loggedDeath]
 	records    pool[record]
 	counts     pool[uint32]
 	times      pool[int64]
@@ -61,6 +63,10 @@ type queueState struct {
 	capacity uint64
 	arrival  *arrival // of a queue that came from another group
 	dropped  bool     // it may have dropped messages, whatever its settings say by now
+	departed bool     // see AppendDepart
+	// deaths has the deaths of the dead messages, by their ids; nil while there is none.
+	deaths   *table[loggedDeath]
+	received receivedLetters
 }
 
 // session is what a machine remembers of a gateway's session.

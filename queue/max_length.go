@@ -68,7 +68,7 @@ func (d *Dispatcher) dropHeads() {
 		waits := dq.awaitsReserve && dq.nextConsumer() != nil
 		for left > 0 && !waits && dq.tooLong() {
 			id, _, ok := dq.peek()
-			if !ok {
+			if !ok || !dq.state.mayDie(id) {
 				break
 			}
 			d.remove(dq, id, MaxLength)

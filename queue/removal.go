@@ -7,21 +7,22 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Cause is why a message leaves its queue though no consumer settled it.
+// Cause is why a message leaves its queue though no consumer acked it.
 type Cause uint8
 
-// The causes.
+// The causes. Their values are in the log: never change one.
 const (
-	Expired       Cause = iota // its time to live is over
-	DeliveryLimit              // it was requeued more often than the queue allows
-	MaxLength                  // the queue has more ready messages, or bytes, than it may
-	causeCount    = int(MaxLength) + 1
+	Expired       Cause           = iota // its time to live is over
+	DeliveryLimit                        // it was requeued more often than the queue allows
+	MaxLength                            // the queue has more ready messages, or bytes, than it may
+	Rejected                             // a consumer rejected it
+	causeCount    = int(Rejected)        // the causes that Removable reports
 )
 
 // String is the cause's name.
 func (c Cause) String() string {
-	if int(c) < causeCount {
-		return [...]string{"expired", "delivery-limit", "max-length"}[c]
+	if c <= Rejected {
+		return [...]string{"expired", "delivery-limit", "max-length", "rejected"}[c]
 	}
 	return "invalid"
 }
@@ -71,7 +72,7 @@ func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
 	}
-	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit
+	return DeliveryLimit, q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit && !q.departed
 }
 
 // removeByCount removes the messages of a range that have a removalCause and no owner.

@@ -70,6 +70,12 @@ func (m *Machine) restore(in *blockReader) {
 		if version > 4 && in.err == nil {
 			m.restoreBodySizes(in, q)
 		}
+		if version > 8 && in.err == nil {
+			q.departed = in.uvarint() == 1
+			m.restoreDeaths(in, q)
+			q.received.restore(in)
+			m.streamRuns += q.received.countRuns()
+		}
 		any, previous = true, id
 	}
 	if version > 1 {

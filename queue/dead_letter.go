@@ -1,0 +1,215 @@
+package queue
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sort"
+	"time"
+)
+
+const (
+	// streamMemory is how long a queue remembers a stream of dead letters after its last death.
+	// streamSweep is how often a machine looks for older streams.
+	streamMemory = 24 * time.Hour
+	streamSweep  = time.Hour
+	// maxStreamRuns bounds the runs in all streams of a group. Most streams have one run, and take
+	// about 100 bytes. Above the bound the older half is forgotten.
+	maxStreamRuns = 1 << 17
+)
+
+// receivedLetters records which dead letters a queue has had.
+type receivedLetters struct {
+	streams map[uint64]letterStream // by Death.Stream
+	// forgotten is the latest Death.At of the streams that were forgotten, 0 if none was. The queue
+	// can't tell whether it has had a dead letter that is as old.
+	forgotten int64
+}
+
+// letterStream records the dead letters of one Death.Stream. The highest sequence would not do:
+// after a change of bindings, a second attempt may bring a lower one for the first time.
+type letterStream struct {
+	latest int64 // the highest Death.At
+	// runs are the sequences that the queue has had, or that are settled at their source.
+	// Invariant: they ascend and don't touch.
+	runs []sequenceRun
+}
+
+type sequenceRun struct{ first, last uint64 }
+
+// from returns the index of the first run that ends at or after a sequence.
+func (s *letterStream) from(sequence uint64) int {
+	return sort.Search(len(s.runs), func(i int) bool { return s.runs[i].last >= sequence })
+}
+
+func (s *letterStream) has(sequence uint64) bool {
+	i := s.from(sequence)
+	return i < len(s.runs) && s.runs[i].first <= sequence
+}
+
+// add adds a run, and joins it with the runs that it touches. REQUIRES: r.first > 0.
+func (s *letterStream) add(r sequenceRun) {
+	start := s.from(r.first - 1)
+	end := start
+	for ; end < len(s.runs) && s.runs[end].first <= r.last+1; end++ {
+		r = sequenceRun{min(r.first, s.runs[end].first), max(r.last, s.runs[end].last)}
+	}
+	if end == start+1 {
+		s.runs[start] = r
+	} else if s.runs = slices.Replace(s.runs, start, end, r); cap(s.runs) > 8+4*len(s.runs) {
+		s.runs = slices.Clone(s.runs)
+	}
+}
+
+// AppendDeadLetter appends that the message which the caller enqueues next is the dead letter of a
+// death. Each of its queues takes it once, however often it comes. settled is a sequence up to
+// which all dead messages have left the source queue. Brokers read the op from format level 2 on.
+//
+// REQUIRES: of.Sequence > 0.
+func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
+	return binary.AppendUvarint(of.append(append(dst, byte(DeadLetter))), settled)
+}
+
+// deadLetter reads a DeadLetter, and the kind of the enqueue behind it.
+func (b *Batch) deadLetter(op *Op) bool {
+	op.Death, op.settled = Death{b.uint64(), b.uvarint(), int64(b.uint64())}, b.uvarint()
+	if op.Death.Sequence == 0 || max(op.Death.Sequence, op.settled) > maxSequence {
+		b.fail("sequence of a dead letter")
+	}
+	return b.enqueueNext(op, "dead letter", Enqueue, EnqueueExpiring, Prioritized)
+}
+
+// enqueueDeadLetter puts a dead letter into those of its queues that have not had it. A full queue
+// refuses it for good, and the others take it.
+func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
+	for i := range op.Queues() {
+		q := m.find(op.QueueAt(i))
+		switch {
+		case q == nil || !m.receive(q, op):
+		case !q.settings.Refuses() || !q.full(m.enqueuedBodySize(op)):
+			m.put(q, op, 0, fx)
+			if forgotten := q.received.forgotten; forgotten != 0 && op.Death.At <= forgotten {
+				l := q.levelForOp(op)
+				l.RedeliverTo = max(l.RedeliverTo, l.Last)
+			}
+		case q.settings.Overflow == RejectPublishDLX:
+			m.put(q, op, droppedCount, fx)
+		}
+	}
+	if m.streamRuns > maxStreamRuns {
+		m.forgetStreams(m.medianDeath())
+	}
+}
+
+// receive records that a dead letter came to a queue, and reports whether it is new there.
+func (m *Machine) receive(q *queueState, op *Op) bool {
+	s := q.received.streams[op.Death.Stream]
+	if s.has(op.Death.Sequence) {
+		return false
+	}
+	m.streamRuns -= len(s.runs)
+	if op.settled > 0 {
+		s.add(sequenceRun{1, op.settled})
+	}
+	s.add(sequenceRun{op.Death.Sequence, op.Death.Sequence})
+	m.streamRuns += len(s.runs)
+	s.latest = max(s.latest, op.Death.At)
+	q.received.put(op.Death.Stream, s)
+	return true
+}
+
+// sweepStreams forgets old streams if a new streamSweep has begun since the time before.
+func (m *Machine) sweepStreams(before int64) {
+	if m.streamRuns > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
+		m.forgetStreams(m.now - int64(streamMemory))
+	}
+}
+
+// forgetStreams forgets the streams without a death after a time. O(queues + streams).
+func (m *Machine) forgetStreams(upTo int64) {
+	for _, q := range m.queues {
+		streams := q.received.streams
+		q.received.streams = nil // A map never shrinks.
+		for id, s := range streams {
+			if s.latest > upTo {
+				q.received.put(id, s)
+				continue
+			}
+			q.received.forgotten = max(q.received.forgotten, s.latest)
+			m.streamRuns -= len(s.runs)
+		}
+	}
+}
+
+// medianDeath returns the time with which forgetStreams forgets at least half of the runs.
+func (m *Machine) medianDeath() int64 {
+	times := make([]int64, 0, m.streamRuns)
+	for _, q := range m.queues {
+		for _, s := range q.received.streams {
+			for range s.runs {
+				times = append(times, s.latest)
+			}
+		}
+	}
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
+func (r *receivedLetters) put(id uint64, s letterStream) {
+	if r.streams == nil {
+		r.streams = make(map[uint64]letterStream)
+	}
+	r.streams[id] = s
+}
+
+func (r *receivedLetters) empty() bool { return len(r.streams) == 0 && r.forgotten == 0 }
+
+func (r *receivedLetters) countRuns() (n int) {
+	for _, s := range r.streams {
+		n += len(s.runs)
+	}
+	return n
+}
+
+func (r *receivedLetters) clone() receivedLetters {
+	streams := maps.Clone(r.streams)
+	for id, s := range streams {
+		streams[id] = letterStream{s.latest, slices.Clone(s.runs)}
+	}
+	return receivedLetters{streams, r.forgotten}
+}
+
+// append appends the record as a checkpoint and an Adopt have it.
+func (r *receivedLetters) append(out *blockWriter, b []byte) []byte {
+	b = binary.AppendUvarint(appendTime(out.flush(b), r.forgotten), uint64(len(r.streams)))
+	for _, id := range slices.Sorted(maps.Keys(r.streams)) {
+		s := r.streams[id]
+		b = appendTime(binary.LittleEndian.AppendUint64(out.flush(b), id), s.latest)
+		b = binary.AppendUvarint(b, uint64(len(s.runs)))
+		for _, run := range s.runs {
+			b = binary.AppendUvarint(binary.AppendUvarint(out.flush(b), run.first), run.last-run.first)
+		}
+	}
+	return b
+}
+
+// restore reads what append wrote.
+func (r *receivedLetters) restore(in *blockReader) {
+	r.forgotten = in.time()
+	for range in.uvarint() {
+		id, s, next := in.uint64(), letterStream{latest: in.time()}, uint64(1)
+		for range in.uvarint() {
+			first, more := in.uvarint(), in.uvarint()
+			if in.err != nil || first < next || first > maxSequence || more > maxSequence-first {
+				in.fail("sequences of dead letters")
+				return
+			}
+			s.runs, next = append(s.runs, sequenceRun{first, first + more}), first+more+2
+		}
+		if _, twice := r.streams[id]; twice || len(s.runs) == 0 {
+			in.fail("stream of dead letters")
+			return
+		}
+		r.put(id, s)
+	}
+}

@@ -1,0 +1,176 @@
+package queue
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// letter returns the ops of a dead letter whose content is its sequence.
+func letter(of Death, settled uint64, to ...entry.QueueID) []byte {
+	body := fmt.Sprint(of.Sequence)
+	return append(AppendEnqueue(AppendDeadLetter(nil, of, settled), to, len(body)), body...)
+}
+
+// sideWith returns a group whose queues, from 1 on, have these settings.
+func sideWith(queues ...Settings) *side {
+	s := newSide()
+	for i, settings := range queues {
+		s.apply(1, AppendCreate(nil, entry.QueueID(i+1), settings))
+	}
+	return s
+}
+
+// fill enqueues a message to queue 1 for each byte of contents.
+func (s *side) fill(contents string) {
+	for _, c := range []byte(contents) {
+		s.apply(1, append(AppendEnqueue(nil, []entry.QueueID{1}, 1), c))
+	}
+}
+
+// changeLeader gives the group a leader that starts from a checkpoint.
+func (s *side) changeLeader() []DeadRun {
+	var b bytes.Buffer
+	must(s.m.Checkpoint(&b))
+	m, err := Restore(&b)
+	must(err)
+	s.m, s.d = m, NewDispatcher(m)
+	return s.d.InheritDead()
+}
+
+// expectLiving compares the contents of a queue. Redelivered ones end in r.
+func (s *side) expectLiving(t *testing.T, q entry.QueueID, want string) {
+	t.Helper()
+	var got []string
+	s.d.Browse(q, 0, func(m Browsed) bool {
+		got = append(got, s.contents[m.Ref]+map[bool]string{true: "r"}[m.Redelivered])
+		return true
+	})
+	if fmt.Sprint(got) != want {
+		t.Errorf("queue %d has %v, want %s", q, got, want)
+	}
+}
+
+func (s *side) expectRemoved(t *testing.T, now time.Duration, want string) {
+	t.Helper()
+	got := ""
+	s.d.AdvanceClock(int64(now))
+	s.d.Removable(func(_ entry.QueueID, why Cause, ranges []entry.Range) { got += fmt.Sprint(why, ranges) })
+	if got != want {
+		t.Errorf("removed %q, want %q", got, want)
+	}
+}
+
+func TestTheNextLeaderInheritsDeathsInTheirOrder(t *testing.T) {
+	s := sideWith(Settings{})
+	s.fill("abcde")
+	s.apply(5, AppendDie(nil, 1, Rejected, 7, 1, []entry.Range{{First: 4, Last: 5}, {First: 2, Last: 2}}))
+	s.apply(6, AppendSettle(AppendDie(nil, 1, Expired, 8, 4, []entry.Range{{First: 1, Last: 2}}), 1, one(4)))
+	if got, want := fmt.Sprint(s.changeLeader()), "[{1 rejected [{5 5} {2 2}] 3} {1 expired [{1 1}] 4}]"; got != want {
+		t.Errorf("inherited %s, want %s", got, want)
+	}
+	if got, want := s.m.Death(1, 2), (Death{7, 3, 5}); got != want {
+		t.Errorf("message 2 has the death %v, want its first one, %v", got, want)
+	}
+	s.expectLiving(t, 1, "[c]")
+}
+
+func TestEachQueueTakesADeadLetterOnceWhenBindingsChange(t *testing.T) {
+	s := sideWith(Settings{}, Settings{})
+	s.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 1}, 0, 2)...))
+	s.changeLeader()
+	for n := range uint64(3) {
+		s.apply(1, letter(Death{7, n + 1, 1}, 0, 1, 2))
+	}
+	s.expectLiving(t, 1, "[1 2 3]")
+	s.expectLiving(t, 2, "[2 1 3]")
+}
+
+func TestAFullQueueKeepsADeadLetterFromNoOther(t *testing.T) {
+	s := sideWith(Settings{LimitsLength: true, Overflow: RejectPublish}, Settings{LimitsLength: true, Overflow: RejectPublishDLX}, Settings{})
+	for range 2 {
+		s.apply(1, letter(Death{7, 1, 1}, 0, 1, 2, 3))
+	}
+	s.expectLiving(t, 1, "[]")
+	s.expectRemoved(t, 1, "max-length [{1 1}]")
+	s.expectLiving(t, 3, "[1]")
+}
+
+func TestAQueueKnowsItsDeadLettersInItsNextGroup(t *testing.T) {
+	old, next := sideWith(Settings{}), newSide()
+	old.apply(1, letter(Death{7, 1, 1}, 0, 1))
+	adopt, _ := old.m.AppendAdopt(nil, 1, 99)
+	next.apply(1, adopt)
+	next.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 1}, 0, 1)...))
+	next.expectLiving(t, 1, "[2]")
+	if next.apply(1, AppendDelete(nil, 1, false)); next.m.streamRuns != 0 {
+		t.Errorf("%d runs are counted without a queue, want 0", next.m.streamRuns)
+	}
+}
+
+func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
+	s := sideWith(Settings{})
+	for _, n := range []uint64{2, 4, 6} {
+		s.apply(1, letter(Death{7, n, 1}, 0, 1))
+	}
+	s.apply(1, letter(Death{7, 90000, 1}, 89999, 1))
+	s.apply(1, letter(Death{7, 4, 1}, 0, 1)) // A former leader wakes up.
+	if s.expectLiving(t, 1, "[2 4 6 90000]"); s.m.streamRuns != 1 {
+		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns)
+	}
+}
+
+func TestADeadLetterOfAForgottenStreamIsRedelivered(t *testing.T) {
+	for name, forget := range map[string]func(*side){
+		"by age": func(s *side) { s.apply(streamMemory+streamSweep, nil) },
+		"by number": func(s *side) {
+			var ops []byte
+			for n := range uint64(maxStreamRuns) {
+				ops = append(ops, letter(Death{8, 2*n + 1, 2}, 0, 2)...)
+			}
+			s.apply(2, ops)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := sideWith(Settings{}, Settings{LimitsLength: true, Overflow: RejectPublish})
+			s.apply(1, AppendSettle(letter(Death{7, 1, 1}, 0, 1), 1, one(1)))
+			if forget(s); s.m.streamRuns != 0 {
+				t.Errorf("%d runs are remembered, want 0", s.m.streamRuns)
+			}
+			s.changeLeader()
+			s.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 3}, 0, 1)...))
+			s.expectLiving(t, 1, "[1r 2]")
+		})
+	}
+}
+
+func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
+	for want, settings := range map[string]Settings{
+		"expired [{1 2}]":        {Expires: true, MessageTTL: time.Second},
+		"max-length [{1 2}]":     {LimitsLength: true},
+		"delivery-limit [{1 1}]": {LimitsDeliveries: true},
+	} {
+		old, next := sideWith(settings), newSide()
+		old.fill("a")
+		adopt, _ := old.m.AppendAdopt(nil, 1, 99)
+		old.apply(1, AppendReturn(AppendDepart(nil, 1, 0), 1, one(1)))
+		old.changeLeader()
+		old.expectRemoved(t, time.Minute, "")
+		must(old.d.Attach(Consumer{ID: 1, Channel: client, Queue: 1}))
+		must(old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: 1, Priority: MoverPriority}))
+		if given := old.dispatch(); len(given) != 1 || given[0].Channel != mover {
+			t.Errorf("delivered %v, want one message for the mover", given)
+		}
+
+		next.apply(1, AppendDepart(adopt, 1, 98)) // This Depart is left over from an earlier stay.
+		next.fill("b")
+		next.expectRemoved(t, time.Minute, "") // It waits for the older message.
+		lifetime := map[bool]time.Duration{false: time.Hour}[settings.Expires]
+		moved := append(AppendEnqueueExpiring(AppendMoved(nil, 1, 1, true), lifetime, []entry.QueueID{1}, 1), 'a')
+		next.apply(1, AppendArrived(moved, 1))
+		next.expectRemoved(t, time.Minute, want)
+	}
+}

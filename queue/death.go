@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// This file is the side of the queue in which a message dies. dead_letter.go is the side of the
+// queues that get its dead letter. doc.go explains both.
+
+// Death identifies the death of a message, and so every copy of its dead letter.
+type Death struct {
+	// Stream is drawn at random, by each leader for each queue. A counter in the log would
+	// repeat itself in a group that has lost entries, and new dead letters would be dropped.
+	Stream uint64
+	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if the
+	// death is not in the log.
+	Sequence uint64
+	At       int64 // the time of the batch, in nanoseconds of the Unix epoch
+}
+
+// loggedDeath is kept with a dead message until it is settled.
+type loggedDeath struct {
+	Death
+	cause Cause
+}
+
+// AppendDie appends that messages are dead: no later leader delivers them. They get the sequences
+// from first on, in the order of the ranges. Messages that are gone or dead already are ignored.
+// Brokers read the op from format level 2 on.
+//
+// REQUIRES: the dispatcher has the messages as settling, and first is above the sequences of the
+// queue's dead messages.
+func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ranges []entry.Range) []byte {
+	dst = binary.AppendUvarint(appendOp(dst, Die, q), uint64(why))
+	dst = binary.AppendUvarint(binary.LittleEndian.AppendUint64(dst, stream), first)
+	return appendRanges(dst, ranges)
+}
+
+// dieFields reads the fields of a Die.
+func (b *Batch) dieFields(op *Op) {
+	cause := b.uvarint()
+	op.Cause, op.Death = Cause(cause), Death{Stream: b.uint64(), Sequence: b.uvarint()}
+	if cause > uint64(Rejected) || op.Death.Sequence == 0 || op.Death.Sequence > maxSequence {
+		b.fail("death")
+	}
+	op.Ranges = b.rangeList()
+}
+
+// die applies a Die.
+func (m *Machine) die(q *queueState, op *Op) {
+	next := loggedDeath{op.Death, op.Cause}
+	next.At = m.now
+	for _, r := range op.Ranges {
+		q.messages.each(uint64(r.First), func(id uint64, _ record) bool {
+			if id > uint64(r.Last) {
+				return false
+			}
+			if q.deaths == nil {
+				q.deaths = &table[loggedDeath]{pool: &m.deathPool}
+			}
+			if _, dead := q.deaths.get(id); !dead {
+				q.deaths.put(id, next)
+				next.Sequence++
+			}
+			return true
+		})
+	}
+}
+
+// removeDeaths forgets the deaths of messages first…last. REQUIRES: q.deaths is not nil.
+func (q *queueState) removeDeaths(first, last uint64) {
+	if q.deaths.deleteRange(first, last, func(uint64, loggedDeath) {}); q.deaths.live == 0 {
+		q.deaths = nil
+	}
+}
+
+// Death returns the death of a message, or the zero value if the log has none.
+func (m *Machine) Death(q entry.QueueID, id entry.MessageID) Death {
+	s := m.find(q)
+	if s == nil || s.deaths == nil {
+		return Death{}
+	}
+	d, _ := s.deaths.get(uint64(id))
+	return d.Death
+}
+
+// DeadRun is messages of a queue that died one after the other, of the same cause.
+type DeadRun struct {
+	Queue  entry.QueueID
+	Cause  Cause
+	Ranges []entry.Range // in the order of the deaths
+	Last   uint64        // the sequence of the last death
+}
+
+// InheritDead returns the messages that died under earlier leaders, each queue's in the order of
+// their deaths, and makes them settling. The owner calls it right after NewDispatcher, and has
+// them dead-lettered. O(queues), and the dead messages are sorted.
+func (d *Dispatcher) InheritDead() (runs []DeadRun) {
+	type message struct {
+		loggedDeath
+		queue entry.QueueID
+		id    uint64
+	}
+	var dead []message
+	for _, q := range d.machine.queues {
+		if q.deaths != nil {
+			q.deaths.each(0, func(id uint64, death loggedDeath) bool {
+				dead = append(dead, message{death, q.id, id})
+				return true
+			})
+		}
+	}
+	slices.SortFunc(dead, func(a, b message) int {
+		return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Sequence, b.Sequence))
+	})
+	for i, m := range dead {
+		if i == 0 || m.queue != dead[i-1].queue || m.cause != dead[i-1].cause {
+			runs = append(runs, DeadRun{Queue: m.queue, Cause: m.cause})
+		}
+		run := &runs[len(runs)-1]
+		run.Ranges, run.Last = entry.AppendID(run.Ranges, entry.MessageID(m.id)), m.Sequence
+		d.setOwner(d.open(m.queue), m.id, settling)
+	}
+	for _, run := range runs {
+		d.scheduleExpiry(d.find(run.Queue)) // The queue has another head now.
+	}
+	return runs
+}
+
+// append appends a death as ops and checkpoints have it.
+func (d Death) append(b []byte) []byte {
+	return appendTime(binary.AppendUvarint(binary.LittleEndian.AppendUint64(b, d.Stream), d.Sequence), d.At)
+}
+
+func appendLoggedDeath(b []byte, d loggedDeath) []byte { return append(d.append(b), byte(d.cause)) }
+
+// restoreDeaths reads the deaths of a queue's messages from a checkpoint.
+func (m *Machine) restoreDeaths(in *blockReader, q *queueState) {
+	t := table[loggedDeath]{pool: &m.deathPool}
+	readTable(in, &t, q.has, func() loggedDeath {
+		death, cause := Death{in.uint64(), in.uvarint(), in.time()}, in.uvarint()
+		if death.Sequence == 0 || cause > uint64(Rejected) {
+			in.fail("death")
+		}
+		return loggedDeath{death, Cause(cause)}
+	})
+	if t.live > 0 {
+		q.deaths = &t
+	}
+}
