@@ -53,6 +53,7 @@ type channel struct {
 
 	groups        []*groupBuffer // the groups that know the channel's id
 	channelQueues map[channelQueueKey]*channelQueue
+	rejections    rejections
 	unacked       unacked // has a lock of its own
 
 	// Guarded by the outbox's mutex.

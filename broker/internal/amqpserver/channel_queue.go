@@ -24,7 +24,8 @@ type channelQueue struct {
 	get     bool // its messages came by basic.get, which no prefetch limits
 
 	// What is settled and not submitted yet, by disposition.
-	acked, requeued, rejected []entry.Range
+	acked, requeued []entry.Range
+	rejected        bool // the channel's rejections may have some of its messages
 	// refused are rejected messages of a queue without a dead-letter exchange: they are settled
 	// as acked ones, and don't count as such.
 	refused []entry.Range
@@ -90,7 +91,8 @@ func (s *channelQueue) add(message entry.MessageID, to disposition) {
 	case to == requeued:
 		s.requeued = entry.AppendID(s.requeued, message)
 	case to == rejected && s.deadLetters():
-		s.rejected = entry.AppendID(s.rejected, message)
+		s.rejected = true
+		s.channel.rejections.add(s, message)
 	case to == rejected:
 		s.refused = entry.AppendID(s.refused, message)
 	default:
@@ -100,7 +102,7 @@ func (s *channelQueue) add(message entry.MessageID, to disposition) {
 
 // empty reports whether there is nothing to submit.
 func (s *channelQueue) empty() bool {
-	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.rejected) == 0
+	return len(s.acked)+len(s.refused)+len(s.requeued) == 0 && !s.rejected
 }
 
 // appendOps appends the ops for what is settled, and the settlements that go with
@@ -120,10 +122,10 @@ func (s *channelQueue) appendOps(ops []byte, settlements []raftgroup.Settlement)
 		ops = queue.AppendReturn(ops, q, s.requeued)
 		settlements = append(settlements, raftgroup.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
 	}
-	if len(s.rejected) > 0 {
-		s.buffer.deadLetter(id, s.queue, s.rejected)
+	if s.rejected {
+		s.channel.rejections.handOver()
 	}
 	// The group owns the ranges now.
-	s.acked, s.refused, s.requeued, s.rejected = nil, nil, nil, nil
+	s.acked, s.refused, s.requeued, s.rejected = nil, nil, nil, false
 	return ops, settlements
 }
