@@ -451,8 +451,10 @@ func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			c = deadLetterChannel(t, deadLetterBroker(t, data))
+			b = deadLetterBroker(t, data)
+			c = deadLetterChannel(t, b)
 			left := c.bodies("work")
+			b.groups.Get(b.metadata.Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The broker goes on with them.
 			if patience > 0 && len(left) > 0 {
 				t.Errorf("%d messages are in their queue again", len(left))
 			}

@@ -252,6 +252,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 		}
 	}
 	c.View, c.DeadLetters, c.Clock, c.Counters = b.metadata.View, b.deadLetters, b.config.Clock, b.counters
+	c.TopologyReady = b.deadLetters.IsTopologyReady
 	c.OnLead, c.OnOrphaned = b.metadata.TakeLead, b.metadata.LastConsumerGone
 	c.OnExpired, c.OnDeleted = b.metadata.Expired, b.metadata.Deleted
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }

@@ -90,7 +90,11 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 		b.awaitCommits(ctx)
 	}
 	committing, cancel := b.withQuorum(ctx, b.gateways.Keys()...)
-	b.deadLetters.Drain(committing)
+	if b.deadLetters.IsTopologyReady() {
+		for _, g := range b.groups.All() {
+			g.AwaitDeadLetters(committing)
+		}
+	}
 	cancel()
 	b.removeRecipients(ctx)
 }

@@ -55,7 +55,7 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 // records of parts. So is every configuration. Of any other struct a package uses the
 // methods.
 var values = []string{
-	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "definitions.Options",
+	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.Peers", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result",
 	"management.Components", "management.Resources", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",

@@ -25,6 +25,7 @@ import (
 //	    quiescent groups, along with hellos (backbone.kindBeat)
 //	2   release 0.3.0:
 //	    the op code of AppendRaiseFormatLevel that release 0.2.0 refuses
+//	    queue.Die to Depart, and the record of dead letters in queue.Adopt
 //	    BCC keys in the content of a message (entry.WithBCC)
 //	    AppendRaiseSessionEpoch, and the session epoch that AppendPutUser sets
 //	    policies with target-group-size or a negative delivery-limit (Policy.FormatLevel)

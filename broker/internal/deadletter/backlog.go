@@ -3,6 +3,8 @@ package deadletter
 import (
 	"cmp"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // backlog is the jobs of one queue that are not done, in the order of Take. Guarded by
@@ -13,6 +15,34 @@ type backlog struct {
 	// queued says that the worker is at jobs[next], that the backlog is runnable, or that
 	// it is blocked.
 	queued bool
+}
+
+// merge returns the next job, with the messages of the jobs that wait behind it, up to about
+// lookupSize. So their log entries are read once. The emptied jobs are done when the first is.
+func (b *backlog) merge() *Job {
+	j := b.jobs[b.next]
+	if j.merged || j.Cancelled() {
+		return j
+	}
+	j.merged = true
+	n := entry.Count(j.rest)
+	for _, later := range b.jobs[b.next+1:] {
+		if n >= lookupSize || later.Reason != j.Reason || later.Source != j.Source {
+			break
+		}
+		n += entry.Count(later.rest)
+		j.rest, j.number = append(j.rest, later.rest...), later.number
+		later.rest, later.merged = nil, true
+	}
+	return j
+}
+
+// pop removes the first of some backlogs.
+func pop(backlogs *[]*backlog) *backlog {
+	b := (*backlogs)[0]
+	(*backlogs)[0] = nil
+	*backlogs = (*backlogs)[1:]
+	return b
 }
 
 // enqueue puts a job into the backlog of its queue. REQUIRES: mu held.
@@ -35,7 +65,13 @@ func (w *Worker) enqueue(j *Job) {
 func (w *Worker) next() (j *Job, stopped bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(w.mu.runnable) == 0 {
+	for {
+		if b := w.admit(); b != nil {
+			return b.merge(), false
+		}
+		if len(w.mu.runnable) > 0 {
+			break
+		}
 		if w.mu.stopped {
 			for _, b := range w.mu.backlogs {
 				if b.next < len(b.jobs) {
@@ -51,9 +87,7 @@ func (w *Worker) next() (j *Job, stopped bool) {
 		w.config.Bodies.Rest()
 		w.changed.Wait()
 	}
-	b := w.mu.runnable[0]
-	w.mu.runnable = slices.Delete(w.mu.runnable, 0, 1)
-	return b.jobs[b.next], w.mu.stopped
+	return pop(&w.mu.runnable).merge(), w.mu.stopped
 }
 
 // handled goes on with the next job of the queue.
@@ -78,7 +112,8 @@ func (w *Worker) closeOne(j *Job) {
 		n++
 	}
 	done := slices.Clone(b.jobs[:n])
-	b.jobs = slices.Delete(b.jobs, 0, n)
+	clear(b.jobs[:n])
+	b.jobs = b.jobs[n:]
 	b.next -= n
 	if len(b.jobs) == 0 && w.mu.backlogs[j.Queue] == b {
 		delete(w.mu.backlogs, j.Queue)

@@ -8,25 +8,31 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// blocker is what backlogs wait for: room in a group's window, or a refresh of the
-// topology. Guarded by Worker.mu.
+// blocker is what backlogs wait for: room in a group's window, a refresh of the topology, or
+// the end of a queue's move. Guarded by Worker.mu.
 type blocker struct {
 	blocked []*backlog
-	window  *groupWindow // nil for the topology
 }
 
-// block has the backlog of a job wait. If the reason is gone meanwhile, or the worker
-// stops, the backlog is runnable instead.
+// moveRetry is how long backlogs wait before they look again at a queue that is about to change
+// its group. That takes some milliseconds as a rule, and ends in several ways.
+const moveRetry = 20 * time.Millisecond
+
+// block has the backlog of a job wait. If the topology was refreshed meanwhile, or the
+// worker stops, the backlog is runnable instead.
 func (w *Worker) block(j *Job, by *blocker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	blocks := j.number > w.mu.refreshed
-	if by.window != nil {
-		blocks = !by.window.hasRoom()
-	}
-	if !blocks || w.mu.stopped {
+	if w.mu.stopped || by == &w.mu.staleTopology && j.number <= w.mu.refreshed {
 		w.mu.runnable = append(w.mu.runnable, j.backlog)
 		return
+	}
+	if by == &w.mu.movingTarget && len(by.blocked) == 0 {
+		time.AfterFunc(moveRetry, func() {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.unblock(by)
+		})
 	}
 	by.blocked = append(by.blocked, j.backlog)
 	w.changed.Broadcast()
@@ -43,25 +49,38 @@ func (w *Worker) unblock(o *blocker) {
 
 // groupWindow bounds the dead letters that are on their way to one group.
 type groupWindow struct {
+	group    entry.GroupID
 	inFlight gateway.Window
 	full     blocker
 }
 
-// hasRoom reports whether more may be submitted to the group. The limit is soft: one
-// deadLetters more may follow, since what has been put into it by then is submitted too.
+// hasRoom reports whether more may be submitted to the group. The limit is soft: the rest
+// of a batch may follow, so that its messages are not read again.
 func (g *groupWindow) hasRoom() bool {
 	return g.inFlight.Count < gateway.MaxInFlightCount && g.inFlight.Bytes < gateway.MaxInFlightBytes
 }
 
 // window returns the window of a group. REQUIRES: mu held.
 func (w *Worker) window(id entry.GroupID) *groupWindow {
-	g := w.mu.windows[id]
-	if g == nil {
-		g = &groupWindow{}
-		g.full.window = g
-		w.mu.windows[id] = g
+	for _, g := range w.mu.windows {
+		if g.group == id {
+			return g
+		}
 	}
+	g := &groupWindow{group: id}
+	w.mu.windows = append(w.mu.windows, g)
 	return g
+}
+
+// admit returns a backlog that has waited for a window which has room now, or nil. They go on
+// one by one: if all did, most would read their messages only to wait again. REQUIRES: mu held.
+func (w *Worker) admit() *backlog {
+	for _, g := range w.mu.windows {
+		if len(g.full.blocked) > 0 && g.hasRoom() && !w.mu.stopped {
+			return pop(&g.full.blocked)
+		}
+	}
+	return nil
 }
 
 // submitted counts a submission to a group, and completed its end.
@@ -76,7 +95,7 @@ func (w *Worker) completed(to entry.GroupID, size int) {
 	defer w.mu.Unlock()
 	g := w.window(to)
 	if g.inFlight.Remove(size); len(g.full.blocked) > 0 && g.hasRoom() {
-		w.unblock(&g.full)
+		w.changed.Broadcast()
 	}
 }
 

@@ -10,3 +10,12 @@ func (w *Worker) AwaitBlocked(g entry.GroupID) {
 		w.changed.Wait()
 	}
 }
+
+// AwaitInFlight waits until n submissions are on their way to a group.
+func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for w.window(g).inFlight.Count < n {
+		w.changed.Wait()
+	}
+}

@@ -21,9 +21,9 @@ const (
 	MaxLength     Reason = "maxlen"
 )
 
-// ReasonOf is the reason for what a queue's dispatcher removes.
+// ReasonOf returns the reason that x-death gives for a cause.
 func ReasonOf(why queue.Cause) Reason {
-	return [...]Reason{queue.Expired: Expired, queue.DeliveryLimit: DeliveryLimit, queue.MaxLength: MaxLength}[why]
+	return [...]Reason{queue.Expired: Expired, queue.DeliveryLimit: DeliveryLimit, queue.MaxLength: MaxLength, queue.Rejected: Rejected}[why]
 }
 
 // death is one entry of x-death.

@@ -31,12 +31,25 @@ type Job struct {
 	// Guarded by Worker.mu.
 	number  uint64 // ascending in the order of Take
 	backlog *backlog
-	open    int // submissions that are underway, and 1 while the worker is at the job
+	merged  bool // backlog.merge has seen it
+	open    int  // submissions that are underway, and 1 while the worker is at the job
 }
 
 // Cancel has the worker skip what it has not submitted yet: another broker leads the
 // group, and dead-letters the messages itself. Any goroutine.
 func (j *Job) Cancel() { j.cancelled.Store(true) }
+
+// Cancelled reports whether Cancel was called.
+func (j *Job) Cancelled() bool { return j.cancelled.Load() }
+
+// Message is a dead message.
+type Message struct {
+	queue.Message
+	// Death and Settled are the arguments of queue.AppendDeadLetter. Death is zero below format
+	// level 2.
+	Death   queue.Death
+	Settled uint64
+}
 
 // Source is the queue group in which messages died. Any goroutine.
 type Source interface {
@@ -44,7 +57,7 @@ type Source interface {
 	// HasQueue reports whether the group has a queue now.
 	HasQueue(context.Context, entry.QueueID) bool
 	// Messages returns the messages with ids in the ranges, without those that are gone.
-	Messages(context.Context, entry.QueueID, []entry.Range) ([]queue.Message, error)
+	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 }
 
 // cutRanges splits ranges after their first n ids.

@@ -48,15 +48,15 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 }
 
 // add adds the dead letters of one message. It adds none if the message is blocked: a
-// group's window is full, or the topology here may lack queues that the message goes to.
-func (w *Worker) add(d *deadLetters, m queue.Message) (*blocker, error) {
+// group's window is full, one of its queues is about to move, or the topology here may lack some.
+func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
 	if !ok {
 		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
 		return nil, nil
 	}
-	content, err := w.config.Bodies.Content(j.Source.ID(), m.Ref)
+	content, err := in.content()
 	if err != nil {
 		return nil, err
 	}
@@ -85,13 +85,17 @@ func (w *Worker) add(d *deadLetters, m queue.Message) (*blocker, error) {
 	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}
-	if full := w.fullWindow(j, queues); full != nil {
+	// The queue's next group takes over the record of its dead letters, and would miss this one.
+	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
+		return &w.mu.movingTarget, nil
+	}
+	if full := w.fullWindow(in, queues); full != nil {
 		return full, nil
 	}
 	if err := w.address(d, queues); err != nil {
 		return nil, err
 	}
-	d.append(exchange, key, entry.WithBCC(p.Append(nil), bcc), content.Body)
+	d.append(m, exchange, key, entry.WithBCC(p.Append(nil), bcc), content.Body)
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != j.Source.ID() }) {
 		d.settleAfter = entry.AppendID(d.settleAfter, m.ID)
 	} else {
@@ -117,11 +121,14 @@ func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
 }
 
 // append appends a message to the ops of the groups that have queues for it.
-func (d *deadLetters) append(exchange, key string, properties, body []byte) {
+func (d *deadLetters) append(m *Message, exchange, key string, properties, body []byte) {
 	for i := range d.groups {
 		to := &d.groups[i]
 		if len(to.queues) == 0 {
 			continue
+		}
+		if m.Death.Sequence > 0 {
+			to.ops = queue.AppendDeadLetter(to.ops, m.Death, m.Settled)
 		}
 		to.ops = queueargs.AppendPublish(to.ops, to.queues, []byte(exchange), []byte(key), properties, len(body))
 		to.ops = append(to.ops, body...)
@@ -132,14 +139,14 @@ func (d *deadLetters) append(exchange, key string, properties, body []byte) {
 
 // fullWindow returns the first full window of those that a message needs: its own group's,
 // for its settling, and those of the queues that it goes to. It returns nil if all have room.
-func (w *Worker) fullWindow(j *Job, queues []*topology.Queue) *blocker {
+func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if g := w.window(j.Source.ID()); !g.hasRoom() {
+	if g := w.window(in.group); !in.enters(g) {
 		return &g.full
 	}
 	for _, q := range queues {
-		if g := w.window(q.Group); !g.hasRoom() {
+		if g := w.window(q.Group); !in.enters(g) {
 			return &g.full
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // sourceGroup is a group whose messages nobody asks for.
@@ -18,7 +17,7 @@ type sourceGroup entry.GroupID
 func (g sourceGroup) ID() entry.GroupID                          { return entry.GroupID(g) }
 func (sourceGroup) HasQueue(context.Context, entry.QueueID) bool { return true }
 
-func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]queue.Message, error) {
+func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error) {
 	return nil, nil
 }
 

@@ -151,7 +151,8 @@ func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 	dead := u.declare(3, "there", nil)
 	stuck, free := u.declare(1, "stuck", deadTo("away")), u.declare(1, "free", deadTo("there"))
 	var waiting []chan struct{}
-	for range gateway.MaxInFlightCount + 20 {
+	for i := range gateway.MaxInFlightCount + 1 {
+		u.worker.AwaitInFlight(2, i) // Jobs that wait together would share a submission.
 		waiting = append(waiting, u.reject(stuck))
 	}
 	u.worker.AwaitBlocked(2)

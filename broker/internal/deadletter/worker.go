@@ -3,6 +3,7 @@ package deadletter
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +17,7 @@ import (
 const (
 	// lookupSize is how many messages are looked up at a time. Of the others the worker
 	// knows only the ranges of their ids.
-	lookupSize = 256
+	lookupSize = 16 << 10
 	// submitBytes is about how many bytes of dead letters are submitted together.
 	submitBytes = 256 << 10
 )
@@ -36,11 +37,12 @@ type Worker struct {
 		lastNumber uint64                     // of the job that was taken last
 		backlogs   map[entry.QueueID]*backlog // of the queues with jobs that are not done
 		runnable   []*backlog                 // with a job for the worker that nothing blocks
-		windows    map[entry.GroupID]*groupWindow
+		windows    []*groupWindow
 		// refreshed is the last job that was taken before the latest refresh of the
 		// topology began; staleTopology blocks jobs that need a later one.
 		refreshed     uint64
 		staleTopology blocker
+		movingTarget  blocker
 	}
 	changed sync.Cond   // of anything in mu
 	awaited atomic.Bool // somebody waits for handles
@@ -74,7 +76,7 @@ func New(c Config) *Worker {
 	if w.config.Now == nil {
 		w.config.Now = time.Now
 	}
-	w.mu.backlogs, w.mu.windows = make(map[entry.QueueID]*backlog), make(map[entry.GroupID]*groupWindow)
+	w.mu.backlogs = make(map[entry.QueueID]*backlog)
 	w.changed.L = &w.mu
 	return w
 }
@@ -83,6 +85,9 @@ func New(c Config) *Worker {
 // started. The worker does nothing before: a broker that comes back may lead at once, and
 // would drop dead letters to queues that it does not know yet. Called once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
+
+// IsTopologyReady reports whether TopologyReady was called. Any goroutine.
+func (w *Worker) IsTopologyReady() bool { return base.IsClosed(w.topologyReady) }
 
 // Take hands a job to the worker. It never blocks: who makes jobs bounds how many are
 // not done. Any goroutine.
@@ -94,7 +99,7 @@ func (w *Worker) Take(j *Job) {
 		return
 	}
 	w.mu.lastNumber++
-	j.open, j.number, j.rest = 1, w.mu.lastNumber, j.Ranges
+	j.open, j.number, j.rest = 1, w.mu.lastNumber, slices.Clip(j.Ranges)
 	w.enqueue(j)
 	w.changed.Broadcast()
 	w.mu.Unlock()
@@ -159,41 +164,23 @@ func (w *Worker) AwaitRouted() {
 	}
 }
 
-// Drain waits until all jobs are done, the worker stops, or ctx ends.
-func (w *Worker) Drain(ctx context.Context) {
-	if !base.IsClosed(w.topologyReady) {
-		return
-	}
-	unhook := context.AfterFunc(ctx, func() {
-		w.mu.Lock()
-		w.changed.Broadcast()
-		w.mu.Unlock()
-	})
-	defer unhook()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for len(w.mu.backlogs) > 0 && !w.mu.stopped && ctx.Err() == nil {
-		w.changed.Wait()
-	}
-}
-
 // handle submits the dead letters of a job, up to the first message that is blocked.
 func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
-	if j.cancelled.Load() {
+	if len(j.rest) == 0 || j.Cancelled() {
 		return nil, nil
 	}
 	if blocked := w.findQueue(ctx, j); blocked != nil || j.record == nil {
 		return blocked, nil
 	}
 	out := &deadLetters{job: j}
-	for len(j.rest) > 0 && !j.cancelled.Load() {
+	for len(j.rest) > 0 && !j.Cancelled() {
 		lookup, rest := cutRanges(j.rest, lookupSize)
 		messages, err := j.Source.Messages(ctx, j.Queue, lookup)
 		if err != nil {
 			return nil, err
 		}
-		for _, m := range messages {
-			blocked, err := w.add(out, m)
+		for in, m := range batches(w.config.Bodies, j.Source.ID(), messages) {
+			blocked, err := w.add(out, in, m)
 			if blocked != nil {
 				w.submit(out) // What came before the message need not wait.
 				j.rest = append(rangesFrom(lookup, m.ID), rest...)

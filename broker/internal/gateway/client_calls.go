@@ -231,7 +231,7 @@ func (c *Client) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty 
 	if err == nil && m.Code == ReplyDeadLettering {
 		// That may take long. So the wait is a call of its own: once ctx has ended nothing is
 		// deleted any more.
-		if _, err = c.callAndWait(ctx, Message{Kind: MsgAwaitDeadLetters, Queue: q}); err == nil {
+		if err = c.AwaitDeadLetters(ctx, q); err == nil {
 			m, err = c.callAndWait(ctx, Message{Kind: MsgDelete, Queue: q, N: flagBits(ifUnused, ifEmpty, true)})
 		}
 	}

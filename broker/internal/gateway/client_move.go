@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"math"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -42,12 +41,18 @@ const (
 )
 
 // MoverPriority is that of the consumer that brings a queue's messages to its next group. The clients' go first.
-const MoverPriority = math.MinInt32
+const MoverPriority = queue.MoverPriority
 
 // Expel has the clients' consumers of a queue that is in another group get nothing more here: their connections may take
 // long to attach them there.
 func (c *Client) Expel(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, N: DetachOthers})
+	return err
+}
+
+// AwaitDeadLetters waits until the messages of a queue that are dead by now are dead-lettered.
+func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
+	_, err := c.callAndWait(ctx, Message{Kind: MsgAwaitDeadLetters, Queue: q})
 	return err
 }
 

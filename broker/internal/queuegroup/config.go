@@ -37,6 +37,9 @@ type Config struct {
 	// View runs f with the topology.
 	View        func(f func(*topology.State))
 	DeadLetters DeadLetterWorker
+	// TopologyReady reports whether View shows all that was in the topology when this broker
+	// started; nil if it always does.
+	TopologyReady func() bool
 	// Clock is the wall clock, by which messages have aged while no broker ran; the loop's by
 	// default.
 	Clock func() time.Time

@@ -7,18 +7,63 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A group's leader hands dead messages to the dead-letter worker (package deadletter), and
-// remembers them until they are out of their queue.
+// A group's leader logs the deaths of messages, hands the messages to the dead-letter worker
+// (package deadletter), and remembers them until they are out of their queue.
 
-// deadLetterJob is messages that the worker has.
+// maxStartedDeaths is about how many dead messages of a queue are logged and with the worker.
+// Each costs every copy of the group 36 bytes. The others wait as ranges, at the leader.
+const maxStartedDeaths = 1 << 16
+
+// deadLettering is the leader's record of dead messages.
+type deadLettering struct {
+	queues map[entry.QueueID]*deadLetterJobs // in which messages have died
+	due    []*deadLetterJobs                 // may have jobs to start; one may be listed twice
+}
+
+// deadLetterJobs are the unfinished jobs of one queue, in order.
+type deadLetterJobs struct {
+	jobs     []*deadLetterJob
+	started  int    // jobs[:started] are on their way to the log, or with the worker
+	messages uint64 // of the started jobs
+	// stream and last are the stream and the highest sequence of the queue's deaths: see queue.Death.
+	stream, last uint64
+	// settled is the sequence up to which all dead messages have left the queue. It stops rising
+	// once stuck is set: the worker had to leave a message for the next leader.
+	settled uint64
+	stuck   bool
+}
+
+// jobsOf returns the unfinished jobs of a queue.
+func (d *deadLettering) jobsOf(q entry.QueueID) []*deadLetterJob {
+	if l := d.queues[q]; l != nil {
+		return l.jobs
+	}
+	return nil
+}
+
+// busy returns the queues with unfinished jobs, ascending.
+func (d *deadLettering) busy() (queues []entry.QueueID) {
+	for q, l := range d.queues {
+		if len(l.jobs) > 0 {
+			queues = append(queues, q)
+		}
+	}
+	slices.Sort(queues)
+	return queues
+}
+
+// deadLetterJob is messages of one queue that died of the same cause.
 type deadLetterJob struct {
 	*deadletter.Job
-	channel queue.ChannelID // that rejected the messages; 0 if none did
+	cause   queue.Cause
+	last    uint64          // the sequence of its last death; 0 while the deaths have none
+	channel queue.ChannelID // that rejected the messages under this leader; 0 if none did
 	// finish is set once the worker is done, and tells the gateway that rejected the messages.
 	// The jobs of a queue finish in order.
 	finish func()
@@ -43,7 +88,7 @@ func (g *Group) removeDead() {
 			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
 		}
 		if deadLetters {
-			g.deadLetter(q, deadletter.ReasonOf(why), 0, ranges, func() {})
+			g.deadLetter(q, why, 0, ranges, func() {})
 			return
 		}
 		g.ownOps = queue.AppendSettle(g.ownOps, q, ranges)
@@ -57,26 +102,77 @@ func (g *Group) removeDead() {
 // another channel since, is not dead-lettered again: done then waits for what is underway.
 func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
 	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
-		g.deadLetter(q, deadletter.Rejected, channel, held, done)
+		g.deadLetter(q, queue.Rejected, channel, held, done)
 	} else {
 		g.afterDeadLettering(q, done)
 	}
 }
 
-// deadLetter hands messages to the worker. REQUIRES: the dispatcher gives them to nobody.
-func (g *Group) deadLetter(q entry.QueueID, why deadletter.Reason, channel queue.ChannelID, ranges []entry.Range, done func()) {
-	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Reason: why, Ranges: ranges}, channel: channel}
+// deadLetter adds a job, for startDeadLettering. REQUIRES: the dispatcher gives the messages to
+// nobody.
+func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {
+	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Reason: deadletter.ReasonOf(why), Ranges: ranges}, cause: why, channel: channel}
 	j.Done = func() {
 		// If the loop has ended nobody is told. The gateway that rejected the messages still
 		// has them, and asks the next leader.
 		g.loop.Call(func() { g.deadLettered(j, done) })
 	}
-	g.deadLettering = append(g.deadLettering, j)
-	if why == deadletter.MaxLength && !g.refusesPublishes(q) {
-		g.dropBeforeDeadLetter(j)
+	l := g.deadLettering.queues[q]
+	if l == nil {
+		l = &deadLetterJobs{stream: base.RandomID()}
+		g.deadLettering.queues[q] = l
+	}
+	l.jobs = append(l.jobs, j)
+	g.deadLettering.due = append(g.deadLettering.due, l)
+	return j
+}
+
+// inheritDeadLettering makes the first jobs of a leader: the deaths that earlier ones logged.
+func (g *Group) inheritDeadLettering() {
+	g.deadLettering.queues = make(map[entry.QueueID]*deadLetterJobs)
+	for _, run := range g.dispatcher.InheritDead() {
+		g.deadLetter(run.Queue, run.Cause, 0, run.Ranges, func() {}).last = run.Last
+		g.deadLettering.queues[run.Queue].last = run.Last
+	}
+}
+
+// startDeadLettering logs the deaths of waiting jobs, and then hands the jobs to the worker.
+func (g *Group) startDeadLettering() {
+	// A broker that has just started may not know the format level yet.
+	if len(g.deadLettering.due) == 0 || g.config.TopologyReady != nil && !g.config.TopologyReady() {
 		return
 	}
-	g.config.DeadLetters.Take(j.Job)
+	var numbered bool
+	g.config.View(func(s *topology.State) { numbered = s.FormatLevel() >= 2 })
+	var jobs []*deadLetterJob
+	ops := raftgroup.TakeOps()
+	for _, l := range g.deadLettering.due {
+		for ; l.started < len(l.jobs) && l.messages < maxStartedDeaths; l.started++ {
+			if len(ops) >= raftgroup.MaxBatchBytes {
+				g.handOverAfter(ops, jobs)
+				ops, jobs = raftgroup.TakeOps(), nil
+			}
+			j := l.jobs[l.started]
+			l.messages += entry.Count(j.Ranges)
+			ops, jobs = g.appendDeaths(ops, l, j, numbered), append(jobs, j)
+		}
+	}
+	g.deadLettering.due = nil
+	g.handOverAfter(ops, jobs)
+}
+
+// appendDeaths appends the ops that have to be committed before a job's dead letters are published.
+func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, numbered bool) []byte {
+	switch {
+	case j.last > 0: // An earlier leader has logged them.
+	case numbered:
+		ops = queue.AppendDie(ops, j.Queue, j.cause, l.stream, l.last+1, j.Ranges)
+		l.last += entry.Count(j.Ranges)
+		j.last = l.last
+	case j.cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
+		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // The next leader may find room for them.
+	}
+	return ops
 }
 
 func (g *Group) refusesPublishes(q entry.QueueID) bool {
@@ -84,33 +180,40 @@ func (g *Group) refusesPublishes(q entry.QueueID) bool {
 	return info.Settings.Refuses()
 }
 
-// dropBeforeDeadLetter logs that messages are too many for their queue before the worker has
-// them. The next leader may find room for them, and would deliver messages whose dead letters
-// are published.
-func (g *Group) dropBeforeDeadLetter(j *deadLetterJob) {
+// handOverAfter hands jobs to the worker once ops are applied, if this broker still leads then.
+func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 	term := g.loop.Term()
-	g.loop.SubmitInternal(&raftgroup.Submission{Ops: queue.AppendDrop(raftgroup.TakeOps(), j.Queue, j.Ranges), OnApplied: []func(){func() {
-		if g.loop.Err() == nil && g.loop.Term() == term && slices.Contains(g.deadLettering, j) {
-			g.config.DeadLetters.Take(j.Job)
+	handOver := func() {
+		for _, j := range jobs {
+			if g.loop.Err() == nil && g.loop.Term() == term && !j.Cancelled() {
+				g.config.DeadLetters.Take(j.Job)
+			}
 		}
-	}}})
+	}
+	if len(ops) == 0 {
+		raftgroup.GiveOps(ops)
+		handOver()
+		return
+	}
+	g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops, OnApplied: []func(){handOver}})
 }
 
 // deadLettered finishes a job that the worker is done with.
 //
-// The worker may have left rejected messages in their queue. done has their channel forget
-// them, so the log first says that they are redelivered: a later leader delivers them again.
-// If that is not committed, the channel still has them, and its gateway asks the next leader.
+// The worker may have left rejected messages in their queue. Below format level 2 a later leader
+// delivers them again. done has their channel forget them, so the log first says that they are
+// redelivered. If that is not committed, the channel still has them, and its gateway asks the
+// next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	finish := func() {
-		if !slices.Contains(g.deadLettering, j) { // It was cancelled.
+		if j.Cancelled() {
 			done()
 			return
 		}
 		j.finish = done
 		g.finishDeadLettering(j.Queue)
 	}
-	if j.Reason != deadletter.Rejected || g.dispatcher == nil || !g.isLeft(j) {
+	if j.cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || !g.isLeft(j) {
 		finish()
 		return
 	}
@@ -139,42 +242,73 @@ func (g *Group) isLeft(j *deadLetterJob) bool {
 // finishDeadLettering finishes the jobs of a queue that are done and have no other before them.
 // A gateway that asked again waits for the last job, and may mean an earlier one.
 func (g *Group) finishDeadLettering(q entry.QueueID) {
-	for {
-		i := slices.IndexFunc(g.deadLettering, func(j *deadLetterJob) bool { return j.Queue == q })
-		if i < 0 || g.deadLettering[i].finish == nil {
-			return
+	l := g.deadLettering.queues[q]
+	for len(l.jobs) > 0 && l.jobs[0].finish != nil {
+		j := l.jobs[0]
+		l.jobs[0] = nil
+		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-entry.Count(j.Ranges)
+		if l.stuck = l.stuck || g.isLeft(j); !l.stuck {
+			l.settled = j.last
 		}
-		j := g.deadLettering[i]
-		g.deadLettering = slices.Delete(g.deadLettering, i, i+1)
 		j.finish()
 		j.runAfter()
 	}
-}
-
-// cancelDeadLettering has the worker skip the jobs of this group: another broker leads it.
-func (g *Group) cancelDeadLettering() {
-	for _, j := range g.deadLettering {
-		j.Cancel()
-		j.runAfter()
+	if l.started < len(l.jobs) {
+		g.deadLettering.due = append(g.deadLettering.due, l)
 	}
-	g.deadLettering = nil
+	g.forgetDeadLettering(q)
 }
 
-// isDeadLettering reports whether the worker has messages of a queue.
-func (g *Group) isDeadLettering(q entry.QueueID) bool {
-	return slices.ContainsFunc(g.deadLettering, func(j *deadLetterJob) bool { return j.Queue == q })
+// forgetDeadLettering drops the record of a queue that is deleted and has no jobs.
+func (g *Group) forgetDeadLettering(q entry.QueueID) {
+	if _, there := g.state.Queue(q); !there && !g.isDeadLettering(q) {
+		delete(g.deadLettering.queues, q)
+	}
 }
+
+// cancelDeadLettering has the worker skip the jobs of this group: this broker no longer leads it.
+func (g *Group) cancelDeadLettering() {
+	for _, q := range g.deadLettering.busy() {
+		for _, j := range g.deadLettering.jobsOf(q) {
+			j.Cancel()
+			j.runAfter()
+		}
+	}
+	g.deadLettering = deadLettering{}
+}
+
+// isDeadLettering reports whether a queue has unfinished jobs.
+func (g *Group) isDeadLettering(q entry.QueueID) bool { return len(g.deadLettering.jobsOf(q)) > 0 }
 
 // afterDeadLettering runs f once the worker has none of the messages of a queue that it has
 // now. A queue is deleted after that, so that its rejected messages are not deleted with it.
 func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
-	for _, j := range slices.Backward(g.deadLettering) {
-		if j.Queue == q {
-			j.after = append(j.after, f)
-			return
-		}
+	if jobs := g.deadLettering.jobsOf(q); len(jobs) > 0 {
+		j := jobs[len(jobs)-1]
+		j.after = append(j.after, f)
+		return
 	}
 	f()
+}
+
+// AwaitDeadLetters waits until the messages that are dead by now are dead-lettered, this broker
+// no longer leads the group, or ctx ends. Any goroutine.
+func (g *Group) AwaitDeadLetters(ctx context.Context) {
+	done := make(chan struct{})
+	waits, _ := raftgroup.Look(ctx, g.loop, func() bool {
+		queues := g.deadLettering.busy()
+		left := base.NewCountdown(len(queues), func() { close(done) })
+		for _, q := range queues {
+			g.afterDeadLettering(q, left.Done)
+		}
+		return len(queues) > 0
+	})
+	if waits {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // HasQueue implements deadletter.Source. Any goroutine.
@@ -184,12 +318,17 @@ func (g *Group) HasQueue(ctx context.Context, q entry.QueueID) bool {
 }
 
 // Messages implements deadletter.Source. Any goroutine.
-func (g *Group) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]queue.Message, error) {
-	return raftgroup.Ask(ctx, g.loop, func() (found []queue.Message) {
+func (g *Group) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
+	return raftgroup.Ask(ctx, g.loop, func() (found []deadletter.Message) {
+		var settled uint64
+		if l := g.deadLettering.queues[q]; l != nil {
+			settled = l.settled
+		}
+		found = make([]deadletter.Message, 0, entry.Count(ranges))
 		for _, r := range ranges {
 			for id := r.First; id <= r.Last; id++ {
 				if m, ok := g.state.Message(q, id); ok {
-					found = append(found, m)
+					found = append(found, deadletter.Message{Message: m, Death: g.state.Death(q, id), Settled: settled})
 				}
 			}
 		}

@@ -77,8 +77,8 @@ func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
 	order.stalled = false
 	u.Wake()
 	u.run()
-	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.deadLettering) != 0 {
-		t.Errorf("%d are answered; b2 has %v, %d die", answered, held.Ranges(), len(u.deadLettering))
+	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.deadLettering.busy()) != 0 {
+		t.Errorf("%d are answered; b2 has %v, %d die", answered, held.Ranges(), len(u.deadLettering.busy()))
 	}
 }
 
@@ -129,8 +129,8 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		}
 		order.stalled = true
 		u.run()
-		if n := u.dispatcher.Ready(newQueue); n != 2 || len(u.deadLettering) != 1 || len(u.config.DeadLetters.(*deadLetterLog).taken) > 0 {
-			t.Fatalf("%d ready, %d dying, %d taken", n, len(u.deadLettering), len(u.config.DeadLetters.(*deadLetterLog).taken))
+		if n := u.dispatcher.Ready(newQueue); n != 2 || len(u.deadLettering.busy()) != 1 || len(u.config.DeadLetters.(*deadLetterLog).taken) > 0 {
+			t.Fatalf("%d ready, %d dying, %d taken", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
 		}
 		return u, order
 	}
@@ -140,7 +140,7 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		u.Wake()
 		u.run()
 		all := u.config.DeadLetters.(*deadLetterLog).taken
-		if len(all) != 1 || all[0].Reason != deadletter.MaxLength || len(all[0].Ranges) != 1 || all[0].Ranges[0].Len() != 1 {
+		if len(all) != 1 || all[0].Reason != deadletter.ReasonOf(queue.MaxLength) || len(all[0].Ranges) != 1 || all[0].Ranges[0].Len() != 1 {
 			t.Errorf("taken: %v", all)
 		}
 	})
@@ -149,8 +149,8 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		order.deposed = true
 		u.Wake()
 		u.run()
-		if n := len(u.config.DeadLetters.(*deadLetterLog).taken); n > 0 || len(u.deadLettering) > 0 {
-			t.Errorf("%d taken, %d dying", n, len(u.deadLettering))
+		if n := len(u.config.DeadLetters.(*deadLetterLog).taken); n > 0 || len(u.deadLettering.busy()) > 0 {
+			t.Errorf("%d taken, %d dying", n, len(u.deadLettering.busy()))
 		}
 	})
 }

@@ -40,8 +40,8 @@ type Group struct {
 	ttl        queueTTL
 	left       map[entry.QueueID]struct{} // queues whose consumers go after them to another group
 	onArrival  map[entry.QueueID][]func() // what waits for messages that a queue had in another group
-	// deadLettering is what the dead-letter worker has of this group, in order.
-	deadLettering []*deadLetterJob
+	// deadLettering has the messages that wait for their dead letters.
+	deadLettering deadLettering
 	// receivers have deliveries that are sent at the end of the round.
 	receivers []*gateway.Receiver
 	// ownOps are ops of the group itself, for the next entry.

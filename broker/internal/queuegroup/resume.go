@@ -122,7 +122,10 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	if len(held) == 0 {
 		return nil
 	}
-	refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
+	// The messages of a session that was given up may have been copied to the queue's next group.
+	if refused = held; !g.state.Departed(q) || !g.MayBeReassigned(s.gateway.ID()) {
+		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
+	}
 	if len(refused) == 0 {
 		return nil
 	}
@@ -132,8 +135,8 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	for _, r := range refused {
 		lost.AddRange(r)
 	}
-	for _, j := range g.deadLettering {
-		if j.Queue == q && j.channel == channel {
+	for _, j := range g.deadLettering.jobsOf(q) {
+		if j.channel == channel {
 			lost.RemoveAll(j.Ranges)
 		}
 	}

@@ -3,7 +3,6 @@ package queuegroup
 import (
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -56,9 +55,9 @@ func (g *Group) unlogSession(from *gateway.Session) {
 		return
 	}
 	delete(l.logged, from.ID())
-	for _, j := range g.deadLettering {
-		if j.Reason == deadletter.Rejected { // Perhaps by this session.
-			g.ownOps = queue.AppendMarkRedelivered(g.ownOps, j.Queue)
+	for _, q := range g.deadLettering.busy() {
+		if slices.ContainsFunc(g.deadLettering.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 }) { // This session may have rejected them.
+			g.ownOps = queue.AppendMarkRedelivered(g.ownOps, q)
 		}
 	}
 	g.ownOps = queue.AppendRemoveRecipient(g.ownOps, from.ID())

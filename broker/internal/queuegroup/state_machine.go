@@ -54,6 +54,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	g.setClock(index, payload)
 	for _, q := range fx.Deleted {
 		delete(g.traffic, q)
+		g.forgetDeadLettering(q)
 		delete(g.inherited, q)
 	}
 	if g.dispatcher != nil {
@@ -81,6 +82,7 @@ func (g *Group) Lead(term uint64) {
 	g.releaseBodies()
 	g.startTTL()
 	g.startCounting()
+	g.inheritDeadLettering()
 	if g.config.OnLead != nil {
 		g.config.OnLead(g)
 	}
@@ -116,6 +118,7 @@ func (g *Group) AfterRound() {
 			}
 		}
 		g.sendDeliveries()
+		g.startDeadLettering()
 		if len(g.ownOps) > 0 {
 			g.proposeOwn()
 		}
@@ -136,7 +139,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	if g.dispatcher == nil {
 		return time.Time{}, true
 	}
-	if !g.server.Idle() || len(g.ownOps) > 0 {
+	if !g.server.Idle() || len(g.ownOps) > 0 || len(g.deadLettering.due) > 0 {
 		return time.Time{}, false
 	}
 	if expiry, any := g.dispatcher.NextExpiry(); any {
@@ -152,10 +155,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 // LoopEnded is called when the loop ends. Consumers learn of it when their connections end.
 func (g *Group) LoopEnded(err error) {
 	g.applied.end()
-	for _, j := range g.deadLettering {
-		j.runAfter()
-	}
-	g.deadLettering = nil
+	g.cancelDeadLettering()
 	g.loop.Logger().Debug("group ended", slog.Uint64("group", uint64(g.config.ID)), slog.Any("err", err))
 }
 

@@ -25,6 +25,9 @@ const (
 	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
 	// expelTime is how long consumers of a queue with a single active one may take to attach to the next group.
 	expelTime = 5 * time.Second
+	// deadLetterTime is how long a queue's messages wait for its earlier dead letters. Its consumers wait too, and a
+	// target of dead letters may be away for long.
+	deadLetterTime = 10 * time.Second
 	// stopTime is how long a carrier may take to bring what it has when it is to stop.
 	stopTime = time.Second
 )
@@ -117,7 +120,7 @@ func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
 func (c *carrier) run(ctx context.Context) {
 	// What the carrier has goes back, and comes once more: see Op.Former in package queue.
 	defer c.from.CloseChannel(c.channel, func() { close(c.ended) })
-	if !c.attach(ctx) {
+	if !c.depart(ctx) || !c.attach(ctx) {
 		return
 	}
 	c.bodies = c.config.Bodies(ctx)
@@ -144,6 +147,35 @@ func (c *carrier) run(ctx context.Context) {
 			pause = min(2*pause, longPause)
 		}
 	}
+}
+
+// depart keeps the queue's ready messages from dying in the former group, and waits for the dead letters of those that
+// have died: the new group's must not overtake them. It reports whether the carrier may go on.
+func (c *carrier) depart(ctx context.Context) bool {
+	left, err := c.from.Count(ctx, c.queue.ID)
+	if err != nil {
+		return errors.Is(err, queue.ErrNoQueue)
+	}
+	// The topology is read after the count. If the queue had come back by then, this broker knows it: all brokers take
+	// part in a move.
+	var now *topology.Queue
+	var level uint64
+	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })
+	if now == nil || now.Home() != c.queue.Home() {
+		return false
+	}
+	if level < 2 {
+		return true
+	}
+	if _, err := c.from.SubmitAndWait(ctx, queue.AppendDepart(raftgroup.TakeOps(), c.queue.ID, left.Number)); err != nil {
+		return false
+	}
+	waiting, cancel := context.WithTimeout(ctx, deadLetterTime)
+	defer cancel()
+	if err := c.from.AwaitDeadLetters(waiting, c.queue.ID); errors.Is(err, context.DeadlineExceeded) {
+		c.config.Logger.Warn("a queue moves on while its dead letters wait: later ones may overtake them", "queue", c.queue.Name, "vhost", c.queue.Vhost)
+	}
+	return true
 }
 
 // attach attaches the consumer in place of the clients', whose connections attach them to the next group, some later

@@ -4,6 +4,7 @@
 // messages that the former group has follow:
 //
 //  1. The broker that leads the former group attaches a consumer to the queue there, once the clients' have left.
+//     Before that it logs that ready messages die only in the new group from now on (queue.AppendDepart).
 //  2. What it is given it enqueues in the new group, with the same ids (queue.AppendMoved), and then settles it.
 //  3. When nothing is ready in the former group any more it says so (queue.AppendArrived): the messages that were
 //     published since are given out from now on.

@@ -1,0 +1,90 @@
+package deadletter
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// batchBytes is about how many bytes of messages the worker holds to put them in order.
+const batchBytes = 4 << 20
+
+// batch is dead messages that are read together. To read a message means to read its whole log
+// entry. So messages that died out of order are read in the order of the log, and kept until it
+// is their turn.
+type batch struct {
+	bodies   bodyReader
+	group    entry.GroupID
+	messages []Message // in the order of their deaths
+	size     int       // bytes of the messages
+	at       int       // index of the current message
+	kept     [][]byte  // encoded contents, as messages; nil until readAhead has read them
+	entered  []*groupWindow
+}
+
+// batches yields the messages in order, each as the current one of its batch.
+func batches(bodies bodyReader, group entry.GroupID, messages []Message) iter.Seq2[*batch, *Message] {
+	return func(yield func(*batch, *Message) bool) {
+		for rest := messages; len(rest) > 0; {
+			b, n := &batch{bodies: bodies, group: group}, 0
+			for ; n < len(rest) && (n == 0 || b.size+int(rest[n].Ref.Size) <= batchBytes); n++ {
+				b.size += int(rest[n].Ref.Size)
+			}
+			b.messages, rest = rest[:n], rest[n:]
+			for b.at = range b.messages {
+				if !yield(b, &b.messages[b.at]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// content returns the current message, which is valid until the next call.
+func (b *batch) content() (entry.Content, error) {
+	// The first message is read alone: if it is blocked, the others would be read in vain.
+	if b.at == 1 && !slices.IsSortedFunc(b.messages[1:], byEntry) {
+		b.readAhead()
+	}
+	if b.kept != nil && b.kept[b.at] != nil {
+		return entry.ParseContent(b.kept[b.at])
+	}
+	return b.bodies.Content(b.group, b.messages[b.at].Ref)
+}
+
+func byEntry(a, b Message) int { return cmp.Compare(a.Ref.Index, b.Ref.Index) }
+
+// readAhead keeps the messages from the current one on. It stops at an error, which content
+// meets again.
+func (b *batch) readAhead() {
+	order := make([]int, len(b.messages)-b.at)
+	for i := range order {
+		order[i] = b.at + i
+	}
+	slices.SortFunc(order, func(i, j int) int { return byEntry(b.messages[i], b.messages[j]) })
+	b.kept = make([][]byte, len(b.messages))
+	buffer := make([]byte, 0, b.size)
+	for _, i := range order {
+		c, err := b.bodies.Content(b.group, b.messages[i].Ref)
+		if err != nil {
+			return
+		}
+		start := len(buffer)
+		buffer = c.Append(buffer)
+		b.kept[i] = buffer[start:]
+	}
+}
+
+// enters reports whether the batch may submit to a group: its window has room, or had room for an
+// earlier message of the batch. REQUIRES: Worker.mu held.
+func (b *batch) enters(g *groupWindow) bool {
+	if slices.Contains(b.entered, g) {
+		return true
+	}
+	if g.hasRoom() {
+		b.entered = append(b.entered, g)
+	}
+	return g.hasRoom()
+}
