@@ -2,10 +2,13 @@ package broker
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // simDead is the name of the queue that dead letters go to.
@@ -69,8 +72,115 @@ func (ch *simChannel) reject(d simDelivery) bool {
 	ch.p.broker.metadata.View(func(state *topology.State) { record = state.QueueByID(d.Queue) })
 	s.tell("%s rejects %d/%d", ch, d.Queue, d.Message)
 	s.model.release(ch, d)
+	death := s.model.deaths.of(s.model.held(d).content)
+	death.rejections = append(death.rejections, simTurn{fmt.Sprint("the rejections of ", ch.id, " in group ", d.place().group), s.model.deaths.next()})
 	ch.settling++
 	d.gateway(ch).DeadLetter(ch.id, record, []entry.Range{{First: d.Message, Last: d.Message}}, func() { ch.settling-- })
+	return true
+}
+
+// simDeaths is the model of dead letters.
+type simDeaths struct {
+	byContent map[string]*simDeath
+	events    int            // numbers rejections, deaths and dead letters
+	reached   map[string]int // the last turn of each order whose dead letter has come
+}
+
+// simDeath is the death of one message.
+type simDeath struct {
+	// promised says that the message was published when all brokers numbered deaths.
+	promised   bool
+	rejections []simTurn
+	turns      []simTurn // its dead letter has to keep them
+	at         time.Duration
+	letters    []queue.Death // of the numbered dead letters that have come
+	arrived    int           // the event of its dead letter, 0 before that
+}
+
+// simTurn is a place in an order of events.
+type simTurn struct {
+	order string
+	event int
+}
+
+// simRemovals is the order of the deaths that no client asked for, in whichever group. A queue that
+// moves keeps it for simMovePatience.
+const (
+	simRemovals     = "the removals"
+	simMovePatience = 10 * time.Second
+)
+
+func newSimDeaths() simDeaths {
+	return simDeaths{byContent: make(map[string]*simDeath), reached: make(map[string]int)}
+}
+
+func (d *simDeaths) of(content string) *simDeath {
+	if d.byContent[content] == nil {
+		d.byContent[content] = new(simDeath)
+	}
+	return d.byContent[content]
+}
+
+func (d *simDeaths) next() int {
+	d.events++
+	return d.events
+}
+
+// numbersDeaths reports whether all brokers that serve know of format level 2.
+func (s *simulation) numbersDeaths() (all bool) {
+	for _, b := range s.brokers {
+		if p := b.process; p != nil && p.broker.deadLetters.IsTopologyReady() {
+			if all = p.broker.metadata.FormatLevel() >= 2; !all {
+				break
+			}
+		}
+	}
+	return all
+}
+
+// die notes the deaths that a group has committed.
+func (m *simModel) die(q *simQueue, op *queue.Op) {
+	for _, r := range op.Ranges {
+		for id := r.First; id <= r.Last && q != nil; id++ {
+			message := q.messages[id]
+			if message == nil || message.gone {
+				continue
+			}
+			m.s.tell("%s dies in group %d: %v", message.content, message.at.group, op.Cause)
+			death, event := m.deaths.of(message.content), m.deaths.next()
+			death.at, death.turns = m.s.now, []simTurn{{fmt.Sprint("the deaths in group ", message.at.group), event}}
+			if op.Cause != queue.Rejected {
+				death.turns = append(death.turns, simTurn{simRemovals, event})
+			} else if len(death.rejections) == 1 {
+				death.turns = append(death.turns, death.rejections[0])
+			}
+			message.deadLettered = true
+		}
+	}
+}
+
+// deadLetter reports whether a dead letter has to be enqueued. It expects one for each message, in the
+// order of the deaths and of each channel's rejections.
+func (m *simModel) deadLetter(op *queue.Op, content string) bool {
+	death := m.deaths.of(content)
+	if op.Death.Sequence > 0 {
+		if slices.Contains(death.letters, op.Death) {
+			m.s.counts.deadAgain++
+			return false
+		}
+		death.letters = append(death.letters, op.Death)
+	}
+	if death.arrived > 0 && death.promised {
+		m.s.fatalf("%s is dead-lettered twice, want once", content)
+	}
+	death.arrived = m.deaths.next()
+	for _, turn := range death.turns {
+		excused := !death.promised || turn.order == simRemovals && m.s.now >= death.at+simMovePatience
+		if turn.event < m.deaths.reached[turn.order] && !excused {
+			m.s.fatalf("the dead letter of %s comes behind a later one, want the order of %s", content, turn.order)
+		}
+		m.deaths.reached[turn.order] = turn.event
+	}
 	return true
 }
 
@@ -98,7 +208,7 @@ func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	}
 	expired := s.plan.ttl > 0 && m.groups[message.at.group].time-message.time >= s.plan.ttl.Nanoseconds()
 	overflown := s.plan.length > 0 && q.newest >= uint64(message.id)+uint64(s.plan.length)
-	if s.plan.rejects > 0 && m.deaths[message.content] == 0 || s.plan.rejects == 0 && !expired && !overflown {
+	if s.plan.rejects > 0 && m.deaths.of(message.content).arrived == 0 || s.plan.rejects == 0 && !expired && !overflown {
 		return false
 	}
 	message.gone, message.settled, message.settledAt = true, true, s.now

@@ -24,7 +24,7 @@ type simModel struct {
 	where    map[string]simEntry // of the first enqueue
 	numbered map[string]bool     // publishes of producers
 	confirms []*simConfirm
-	deaths   map[string]int // dead letters, by content
+	deaths   simDeaths
 	led      map[entry.GroupID]map[uint64]string
 }
 
@@ -69,7 +69,7 @@ type simMessage struct {
 	settledAt time.Duration
 	seen      bool // a client had it
 	acked     bool // by a client
-	// deadLettered says that it was too much and is dead-lettered, whoever leads.
+	// deadLettered says that it is dead-lettered, whoever leads.
 	deadLettered bool
 	// carried says that it went to the queue's next group.
 	carried bool
@@ -100,7 +100,7 @@ type simHold struct {
 func newSimModel(s *simulation) *simModel {
 	m := &simModel{
 		s: s, groups: make(map[entry.GroupID]*simModelGroup), queues: make(map[simPlace]*simQueue),
-		enqueued: make(map[string]int), where: make(map[string]simEntry), numbered: make(map[string]bool), deaths: make(map[string]int),
+		enqueued: make(map[string]int), where: make(map[string]simEntry), numbered: make(map[string]bool), deaths: newSimDeaths(),
 		led: map[entry.GroupID]map[uint64]string{entry.Topology: {}},
 	}
 	for g := range s.groups() {
@@ -173,7 +173,7 @@ func (m *simModel) op(p *simProcess, g *simModelGroup, op *queue.Op, payload []b
 			at.queue = op.QueueAt(i)
 			if body := strings.TrimRight(string(content.Body), " "); op.Former != 0 {
 				m.carry(at, op, body)
-			} else {
+			} else if !m.s.isDead(at.queue) || m.deadLetter(op, body) {
 				m.enqueue(at, op.Priority, body)
 			}
 		}
@@ -183,6 +183,8 @@ func (m *simModel) op(p *simProcess, g *simModelGroup, op *queue.Op, payload []b
 				m.settle(q, id)
 			}
 		}
+	case queue.Die:
+		m.die(q, op)
 	case queue.Drop, queue.Purge:
 		if q == nil {
 			return
@@ -226,7 +228,6 @@ func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 	*last++
 	q.messages[*last] = &simMessage{at: at, id: *last, content: content, time: m.groups[at.group].time}
 	if m.s.isDead(id) {
-		m.deaths[content]++ // At least once, in any order.
 		m.s.counts.dead++
 		return
 	}
@@ -235,6 +236,7 @@ func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 	}
 	q.order[publisher] = n
 	m.enqueued[content]++
+	m.deaths.of(content).promised = m.s.numbersDeaths()
 	m.where[content] = simEntry{at.group, uint64(len(m.groups[at.group].log))}
 }
 
@@ -302,7 +304,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	if message.settled && !excused && !message.late && !crossed && (message.acked || !ch.disturbed(s.now-simExcuse)) {
 		s.fatalf("%s gets %d/%d %s, which is settled", ch, d.Queue, d.Message, message.content)
 	}
-	if message.deadLettered {
+	if message.deadLettered && !ch.disturbed(s.now-simExcuse) { // A broker that was given up may still write what it had.
 		s.fatalf("%s gets %d/%d %s in term %d, which is dead-lettered", ch, d.Queue, d.Message, message.content, term)
 	}
 	switch {
@@ -330,10 +332,17 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 // ordered expects first deliveries of one publisher and priority to one consumer in
 // order.
 func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery) {
-	if d.Redelivered || message.given > 1 || m.s.isDead(d.Queue) {
+	if d.Redelivered || message.given > 1 {
 		return
 	}
 	publisher, number, _ := strings.Cut(message.content, "/")
+	if m.s.isDead(d.Queue) { // Dead letters count as one publisher's.
+		death := m.deaths.of(message.content)
+		if !death.promised {
+			return
+		}
+		publisher, number = simDead, strconv.Itoa(death.arrived)
+	}
 	if m.unordered(publisher) {
 		return
 	}

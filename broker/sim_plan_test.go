@@ -143,7 +143,7 @@ func drawPlan(seed uint64) simPlan {
 	if p.founders < p.brokers {
 		p.name += fmt.Sprintf(", %d join", p.brokers-p.founders)
 	}
-	if r.IntN(3) == 0 {
+	if r.IntN(3) == 0 || *simDeadly {
 		p.groups = 2 + r.IntN(2)
 		p.name += fmt.Sprintf(", %d groups", p.groups)
 	}
@@ -151,7 +151,7 @@ func drawPlan(seed uint64) simPlan {
 		p.leaves, p.least = 3, 15*time.Second
 		p.name += ", leaves"
 	}
-	if p.groups > 1 && r.IntN(2) == 0 {
+	if p.groups > 1 && (r.IntN(2) == 0 || *simDeadly) {
 		p.rehomes, p.least = 2, max(p.least, 8*time.Second)
 		p.work = []time.Duration{simWork, 20 * simWork, 60 * simWork}[r.IntN(3)]
 		p.name += ", rehomes"
@@ -159,6 +159,9 @@ func drawPlan(seed uint64) simPlan {
 	if p.length > 0 && r.IntN(2) == 0 {
 		p.policies, p.least = 2, max(p.least, 8*time.Second)
 		p.name += ", policies"
+	}
+	if p.groups > 1 && (r.IntN(3) == 0 || *simDeadly) { // Most can go wrong with dead letters that cross groups.
+		p.rejects, p.queues = 2, 4
 	}
 	return p
 }

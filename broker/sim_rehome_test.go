@@ -106,13 +106,12 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted takes over which messages the new group knows of. Those that came since go to its end: dead letters alone,
-// since clients publish nothing meanwhile.
+// adopted takes over which messages the new group knows of. Nothing is published meanwhile.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
 	}
-	if n := info.Published(); n != q.newest && !s.isDead(at.queue) {
+	if n := info.Published(); n != q.newest {
 		s.fatalf("queue %d comes to group %d with %d messages, and had %d in the former one", at.queue, at.group, n, q.newest)
 	}
 	q.last = []entry.MessageID{info.Last}

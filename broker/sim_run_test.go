@@ -50,7 +50,7 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 		t.Run(fmt.Sprintf("seeds %d to %d", first+uint64(from), first+uint64(to)-1), func(t *testing.T) {
 			t.Parallel()
 			out, err := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestSimulatedClustersKeepTheirPromises$",
-				"-test.v", "-test.timeout=0", fmt.Sprintf("-sim.steps=%d", *simSteps), fmt.Sprintf("-sim.linger=%v", *simLinger),
+				"-test.v", "-test.timeout=0", fmt.Sprintf("-sim.steps=%d", *simSteps), fmt.Sprintf("-sim.linger=%v", *simLinger), fmt.Sprintf("-sim.dead=%v", *simDeadly),
 				fmt.Sprintf("-sim.first=%d", first+uint64(from)), fmt.Sprintf("-sim.seeds=%d", to-from)).CombinedOutput()
 			t.Logf("%s", out)
 			if err != nil {

@@ -32,6 +32,7 @@ var (
 	simJobs   = flag.Int("sim.jobs", 1, "processes that share the seeds among them")
 	simSteps  = flag.Int("sim.steps", 60000, "steps of trouble in each run")
 	simLinger = flag.Duration("sim.linger", -1, "have acks wait so long for more to share an entry with; below 0: as the seed says")
+	simDeadly = flag.Bool("sim.dead", false, "give every seed dead letters, and queues that change their groups")
 	simTrace  = flag.Bool("sim.trace", false, "print what happens")
 	simLogs   = flag.Bool("sim.log", false, "print what the brokers log")
 )
@@ -112,7 +113,7 @@ type simCounts struct {
 	steps, published, confirmed, refused, delivered, acked, redelivered, excused, got, overtaken int
 	feigned                                                                                      int // deliveries that were marked, and the first
 	repeated, dropped                                                                            int // copies that producers published, and that were not enqueued
-	checkpoints, installed, unclean, forgotten, dead                                             int
+	checkpoints, installed, unclean, forgotten, dead, deadAgain                                  int
 	crashes, pauses, cuts, stops, transfers, moves, leaders, full, lost, stalls, breaks, torn    int
 	leaves, removed, rehomes, policies, rehomed, carried                                         int
 	quiescent                                                                                    int // ticks that loops left out
