@@ -57,9 +57,11 @@ func newTestServer(state *topology.State, g Group) *Server {
 // channel 1.
 func openingFrames() []byte { return openingFramesWith(0) }
 
-func openingFramesWith(heartbeat uint16) []byte {
+func openingFramesWith(heartbeat uint16) []byte { return openingFramesOf(nil, heartbeat) }
+
+func openingFramesOf(client amqp.Table, heartbeat uint16) []byte {
 	b := []byte(amqp.ProtocolHeader)
-	b = amqp.AppendMethod(b, 0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US"})
+	b = amqp.AppendMethod(b, 0, &amqp.ConnectionStartOk{ClientProperties: client, Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US"})
 	b = amqp.AppendMethod(b, 0, &amqp.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: heartbeat})
 	b = amqp.AppendMethod(b, 0, &amqp.ConnectionOpen{VirtualHost: "/"})
 	return amqp.AppendMethod(b, 1, &amqp.ChannelOpen{})

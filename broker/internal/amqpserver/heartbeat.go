@@ -83,16 +83,25 @@ const mayBeFull = 8 << 10
 //
 // While the connection is stalled nobody reads the socket, so bytes count when the kernel gets
 // them. Once the socket is full, the client's heartbeats are stuck behind its publishes. Then it
-// counts as alive as long as its host acknowledges the broker's heartbeats.
+// counts as alive as long as its host acknowledges the broker's heartbeats. So does a client
+// that pauses its heartbeats.
 func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 	before := h.received
 	h.received = c.reader.Received()
-	if !stalled {
+	paused := c.pausesHeartbeats()
+	if !stalled && !paused {
 		return h.received != before
 	}
 	s := inspect(c.socket)
 	h.received += s.unread
-	return h.received != before || !s.known || s.unread >= mayBeFull && !s.unanswered
+	return h.received != before || !s.known || (paused || s.unread >= mayBeFull) && !s.unanswered
+}
+
+// pausesHeartbeats reports whether the client is silent by design. The Rust client lapin writes
+// nothing between connection.blocked and connection.unblocked, which RabbitMQ tolerates. Only its
+// name tells it from a client that hangs.
+func (c *connection) pausesHeartbeats() bool {
+	return c.session.properties["product"] == "lapin" && c.outbox.blockState() == "blocked"
 }
 
 func (h *heartbeat) stop() {

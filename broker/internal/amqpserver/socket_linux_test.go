@@ -88,6 +88,32 @@ func TestBlockedPublishersThatHaveLeftUseUpNoLimit(t *testing.T) {
 	}
 }
 
+// loseHost drops all packets that arrive for a connection.
+func loseHost(t *testing.T, c *connection) {
+	control(c.socket, func(fd int) {
+		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestLapinMayBeSilentWhileItIsBlocked(t *testing.T) {
+	t.Parallel()
+	s := newTestServer(withQueue(t, "q"), &confirmingGroup{})
+	address := serveBlocked(t, s)
+	opening := openingFramesOf(amqp.Table{"product": "lapin"}, 1)
+	_, living := blockedPublisher(t, s, address, opening)
+	for range 2 { // The second round outlasts the living client's two intervals for certain.
+		_, lost := blockedPublisher(t, s, address, opening)
+		loseHost(t, lost)
+		expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)
+	}
+	if living.outbox.hasLeft() {
+		t.Error("a living client was dropped, want it kept")
+	}
+}
+
 func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 	t.Parallel()
 	g := &confirmingGroup{}
@@ -108,12 +134,7 @@ func TestHeartbeatsCountWhileAClientIsBlocked(t *testing.T) {
 	beating, stuck, deaf, lost := sending(amqp.AppendHeartbeat(nil)), sending(flood), sending(flood), sending(flood)
 	deaf.outbox.sendFrames(flood)
 	expectSoon(t, "the buffer to fill", func() bool { return inspect(lost.socket).unread >= mayBeFull })
-	control(lost.socket, func(fd int) {
-		dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll); err != nil {
-			t.Error(err)
-		}
-	})
+	loseHost(t, lost)
 	expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)
 	expectSoon(t, "a silent client to be dropped", sending(nil).outbox.hasLeft)
 	for name, c := range map[string]*connection{"sends heartbeats": beating, "can't send": stuck, "can't send and doesn't read": deaf} {
