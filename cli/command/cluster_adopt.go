@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -13,11 +14,14 @@ import (
 // adoptPoll is how often the cluster looks for a broker that somebody else starts, and for its end.
 const adoptPoll = 100 * time.Millisecond
 
+// adoptProofTime bounds one wait for such a broker's proof.
+const adoptProofTime = 5 * time.Second
+
 // adopt waits until somebody else starts the broker again, and then treats that process as run
 // treats its own. It can't know the exit code, because the process is not its child.
 func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started func()) error {
-	p := b.successor()
-	for ; p == nil; p = b.successor() { // It looks once more after ctx has ended.
+	p := b.successor(ctx)
+	for ; p == nil; p = b.successor(ctx) { // It looks once more after ctx has ended.
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -41,21 +45,31 @@ func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started f
 	})
 }
 
-// successor returns a running process that has opened the broker's data directory since the last
-// one, or nil. It tries each pid once, because the system reuses them.
-func (b *localBroker) successor() *os.Process {
+// successor returns the running process that has the broker's data directory, or nil.
+func (b *localBroker) successor(ctx context.Context) *os.Process {
 	access, err := localaccess.Read(b.data)
-	if err != nil || access.PID <= 0 || access.PID == b.lastPID {
+	if err != nil || access.PID <= 0 || access.Broker != b.name {
 		return nil
 	}
-	b.lastPID = access.PID
 	p, err := os.FindProcess(access.PID)
 	if err != nil {
 		return nil
 	}
-	if !isRunning(p) {
+	if !isRunning(p) || !provesItself(ctx, access) {
 		_ = p.Release()
 		return nil
 	}
 	return p
+}
+
+// provesItself reports whether the broker that wrote access still runs. The file outlives a crash,
+// also in copies of the directory, and the system may have given its pid to another program.
+func provesItself(ctx context.Context, access *localaccess.Access) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adoptProofTime)
+	defer cancel()
+	conn, err := access.Dial(ctx, "tcp", strings.TrimPrefix(access.API, "http://"))
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
 }

@@ -33,7 +33,6 @@ type localBroker struct {
 	amqp, http    string // URLs
 	out           *prefixed
 	pid           atomic.Int64  // 0 while it does not run
-	lastPID       int           // of its latest process; only supervise uses it
 	ended         chan struct{} // closed when it is not started any more
 	// stopError is how it ended when it was asked to, and removed says that it ended since it was removed
 	// from the cluster; read after ended.
@@ -130,7 +129,6 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 // watch returns the result of wait, which waits for the end of the broker's process. It stops the
 // process when ctx ends, and kills it when kill is closed after that.
 func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
-	b.lastPID = p.Pid
 	b.pid.Store(int64(p.Pid))
 	defer b.pid.Store(0)
 	started()
