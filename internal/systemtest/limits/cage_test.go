@@ -25,53 +25,23 @@ type cage struct {
 // newCage makes a control group of version 2, or of version 1.
 func newCage(t *testing.T, bytes int64) *cage {
 	t.Helper()
-	c := &cage{bytes: bytes}
-	var errs []error
-	for _, version := range []struct{ parent, limit, swap, noSwap, peak string }{
-		{"/sys/fs/cgroup", "memory.max", "memory.swap.max", "0", "memory.peak"},
-		{"/sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", strconv.FormatInt(bytes, 10), "memory.max_usage_in_bytes"},
-	} {
-		// Version 2 has the files only where the group above hands the controller down.
-		_ = set(filepath.Join(version.parent, "cgroup.subtree_control"), "+memory")
-		dir, err := os.MkdirTemp(version.parent, "mirrormq-limits-")
-		if err == nil {
-			err = set(filepath.Join(dir, version.limit), strconv.FormatInt(bytes, 10))
-			if err == nil {
-				_ = set(filepath.Join(dir, version.swap), version.noSwap) // There may be no swap.
-				t.Cleanup(func() { c.remove(t) })
-				c.dir, c.peak = dir, filepath.Join(dir, version.peak)
-				return c
-			}
-			err = errors.Join(err, os.Remove(dir))
+	group, err := systemtest.NewControlGroup(t, "memory")
+	if err == nil {
+		most := strconv.FormatInt(bytes, 10)
+		limit, swap, noSwap, peak := "memory.max", "memory.swap.max", "0", "memory.peak"
+		if group.Version == 1 {
+			limit, swap, noSwap, peak = "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", most, "memory.max_usage_in_bytes"
 		}
-		errs = append(errs, err)
+		if err = group.Set(limit, most); err == nil {
+			_ = group.Set(swap, noSwap) // There may be no swap.
+			return &cage{dir: group.Dir, peak: filepath.Join(group.Dir, peak), bytes: bytes}
+		}
 	}
 	if resident(os.Getpid(), "VmRSS:") == 0 {
-		systemtest.Impossible(t, fmt.Sprintf("this system bounds no process's memory, nor tells it: %v", errors.Join(errs...)))
+		systemtest.Impossible(t, fmt.Sprintf("this system bounds no process's memory, nor tells it: %v", err))
 	}
-	t.Logf("no control group, so the broker's resident size is watched: %v", errors.Join(errs...))
-	return c
-}
-
-// set writes to a file that is there.
-func set(path, value string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(value)
-	return errors.Join(err, f.Close())
-}
-
-// remove removes the group once its processes are gone.
-func (c *cage) remove(t *testing.T) {
-	for range 100 {
-		if err := os.Remove(c.dir); err == nil || errors.Is(err, os.ErrNotExist) {
-			return
-		}
-		wait(t, 20*time.Millisecond)
-	}
-	t.Errorf("%s is still in use", c.dir)
+	t.Logf("no control group, so the broker's resident size is watched: %v", err)
+	return &cage{bytes: bytes}
 }
 
 // command is a process that begins inside the cage, and may have so many files open: 0 for as

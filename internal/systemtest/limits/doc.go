@@ -1,7 +1,7 @@
 // Package limits has clients bring more than a broker can take, and sees that it refuses what
 // doesn't fit, stays up in little memory, and serves everybody else meanwhile.
 //
-// The broker is a process in a control group (cage.go) of 1 GiB, in which Linux ends it when it
+// The broker is a process in a control group (cage_test.go) of 1 GiB, in which Linux ends it when it
 // needs more. Where there are no control groups the process is watched, and ended as well.
 // A bystander publishes and consumes all the time. Each case of cases_test.go is played alone,
 // and then all at once; docs/limits.md has the bounds that they run into. Those of
