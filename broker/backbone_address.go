@@ -25,8 +25,23 @@ func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	if len(peers) == 0 {
 		return nil, refuseLoopback(c.Backbone, c.Join)
 	}
+	if cluster.IsFounder(c.Data, c.Name) && mayLeadTo(peers[c.Name], c.Backbone) {
+		return peers, nil
+	}
 	peers[c.Name] = currentAddress(c.Backbone, peers[c.Name], slices.Concat(c.Join, slices.Sorted(maps.Values(peers))))
 	return peers, nil
+}
+
+// mayLeadTo reports whether the address that an operator gave a founder may still lead to its listener: by DNS, or
+// by NAT from another network. A broker that joined has no such address, since it gave its listener's.
+func mayLeadTo(address, listens string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	if !everywhere(hostOf(listens)) {
+		ips, _ := net.LookupHost(host)
+		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
+	}
+	ip := net.ParseIP(host) // No network contains a name.
+	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
 // currentAddress returns the address at which others reach a member that starts again. If it listens on all of the
@@ -134,9 +149,14 @@ func isRemote(address string) bool {
 	if ip == nil || ip.IsLoopback() || ip.IsUnspecified() {
 		return false
 	}
+	return !hasNetwork(func(n *net.IPNet) bool { return n.IP.Equal(ip) })
+}
+
+// hasNetwork reports whether one of this machine's networks matches. It is true if the system doesn't list them.
+func hasNetwork(matches func(*net.IPNet) bool) bool {
 	own, err := net.InterfaceAddrs()
-	return err == nil && !slices.ContainsFunc(own, func(a net.Addr) bool {
+	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, is := a.(*net.IPNet)
-		return is && network.IP.Equal(ip)
+		return is && matches(network)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -40,6 +41,26 @@ func TestAMemberThatStartsAgainKnowsItsAddress(t *testing.T) {
 	} {
 		if got := currentAddress(c.listens, c.former, []string{freeAddress(t, nil), c.former}); got != c.want {
 			t.Errorf("listening on %s, formerly at %s: got %s, want %s", c.listens, c.former, got, c.want)
+		}
+	}
+}
+
+func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.T) {
+	for _, c := range []struct{ listens, former, want string }{
+		{"0.0.0.0:6222", "203.0.113.2:7000", "203.0.113.2:7000"},
+		{"0.0.0.0:6222", "b1.example:7000", "b1.example:7000"},
+		{"127.0.0.1:6222", "localhost:6222", "localhost:6222"},
+		{"127.0.0.1:6222", "203.0.113.2:6222", "127.0.0.1:6222"},
+		{"0.0.0.0:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
+	} {
+		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: []string{freeAddress(t, nil)}}
+		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().Changed()
+		m.Cluster, m.Brokers[0].Backbone = 1, c.former
+		if err := cluster.KeepSurvivor(config.Data, m); err != nil {
+			t.Fatal(err)
+		}
+		if peers, err := config.peers(nil); peers["b1"] != c.want {
+			t.Errorf("listening on %s, formerly at %s: got %s, %v, want %s", c.listens, c.former, peers["b1"], err, c.want)
 		}
 	}
 }

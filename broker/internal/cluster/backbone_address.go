@@ -28,12 +28,18 @@ func WithAddress(m *topology.Members, id uint64, address string) (*topology.Memb
 	return next, nil
 }
 
+// IsFounder reports whether the members in a data directory have a founder of that name.
+func IsFounder(data, name string) bool {
+	m, _ := readMembers(data) // Peers reports the error.
+	return m != nil && slices.Contains(m.Founders, name)
+}
+
 // hasLeft reports whether a broker has moved away from an address.
 func hasLeft(b *topology.Member, address string) bool {
 	return address != b.Backbone && slices.Contains(b.Announced, address)
 }
 
-// addressOf returns the address of a broker's backbone: the one in the members, unless the operator has given another.
+// addressOf returns the address of a broker's backbone: the one that it announced, unless the operator has given another.
 // A given address is outdated if the broker has left it, or if it belongs to a removed founder of the same name.
 //
 // A broker that has moved back believes its operator: the others may have moved back too, and can't tell it so.
@@ -46,7 +52,10 @@ func (c *Cluster) addressOf(b *topology.Member) string {
 	if hasLeft(b, given) && !c.movedBack || slices.Contains(founders, b.Name) && int(b.Number) > len(founders) {
 		return b.Backbone
 	}
-	return cmp.Or(given, b.Backbone, atStart)
+	if len(b.Announced) == 0 { // Each leader of release 0.2.0 writes its own flags there, which may work only for it.
+		return cmp.Or(given, atStart, b.Backbone)
+	}
+	return cmp.Or(given, b.Backbone)
 }
 
 // Address returns the address of a broker's backbone, "" if the cluster has no such broker.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -32,5 +33,22 @@ func TestAGivenAddressCountsUnlessItsBrokerHasLeftIt(t *testing.T) {
 		if got := b1.Address("b2"); got != c.want {
 			t.Errorf("%s: b2 is at %q, want %q", c.what, got, c.want)
 		}
+	}
+}
+
+// b2 runs release 0.2.0 with --cluster b2=0.0.0.0:6222, and has just become the topology's leader.
+func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
+	config := LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2"}}
+	m := foundingMembers(config, 0).Changed()
+	m.Member(2).Backbone = "0.0.0.0:6222"
+	b1, err := New(Config{
+		Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(),
+		Link: backbone.Config{Peers: map[string]string{"b2": "b2.example:6222"}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := b1.Address("b2"); got != "b2.example:6222" {
+		t.Errorf("b2 is at %q, want the address that b1 knew at its start", got)
 	}
 }
