@@ -106,12 +106,13 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted takes over which messages the new group knows of. Nothing is published meanwhile.
+// adopted takes over which messages the new group knows of. Nothing is published meanwhile, but the
+// waiting dead letters come at once if the move is taken back.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
 	}
-	if n := info.Published(); n != q.newest {
+	if n := info.Published(); n != q.newest && !s.isDead(at.queue) {
 		s.fatalf("queue %d comes to group %d with %d messages, and had %d in the former one", at.queue, at.group, n, q.newest)
 	}
 	q.last = []entry.MessageID{info.Last}
