@@ -154,3 +154,58 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		}
 	})
 }
+
+// raiseFormatLevel has the leader see a topology of a format level.
+func (u *leaderUnderTest) raiseFormatLevel(level uint64) {
+	s := topology.New()
+	batch := topology.AppendSubmission(topology.AppendBatch(nil, 1), 0, 0, topology.AppendRaiseFormatLevel(nil, level))
+	if err := s.Apply(1, batch, new(topology.Effects)); err != nil {
+		u.t.Fatal(err)
+	}
+	u.config.View = func(f func(*topology.State)) { f(s) }
+}
+
+// rejectEach has the first peer reject messages, each in a job of its own.
+func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
+	p := u.peers[0]
+	for _, id := range ids {
+		p.DeadLetter(p.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: id, Last: id}}, func() {})
+		u.run()
+	}
+}
+
+// Release 0.2.0 can't read a logged death.
+func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	u.config.DeadLetters = &deadLetterLog{}
+	u.peers[0].consume(1)
+	u.publish(2)
+	u.raiseFormatLevel(1)
+	u.rejectEach(1)
+	u.raiseFormatLevel(2)
+	u.rejectEach(2)
+	if before, after := u.state.Death(linkQueue, 1).Sequence, u.state.Death(linkQueue, 2).Sequence; before != 0 || after != 1 {
+		t.Errorf("the deaths have the sequences %d and %d, want 0 at level 1 and 1 at level 2", before, after)
+	}
+}
+
+// Targets drop the dead letters up to the settled sequence, also when the next leader publishes them.
+func TestTheSettledSequenceStaysBelowADeadMessageThatIsLeft(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	worker := &deadLetterLog{}
+	u.config.DeadLetters = worker
+	u.raiseFormatLevel(2)
+	u.peers[0].consume(1)
+	u.publish(3)
+	u.rejectEach(1, 2, 3)
+	published := []entry.Range{{First: 1, Last: 1}, {First: 3, Last: 3}}
+	u.peers[0].Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, published)})
+	u.run()
+	for _, j := range worker.taken {
+		j.Done()
+	}
+	u.run()
+	if l := u.deadLettering.queues[linkQueue]; l.settled != 1 || len(l.jobs) != 0 {
+		t.Errorf("deaths are settled up to %d with %d unfinished jobs, want up to 1 with none", l.settled, len(l.jobs))
+	}
+}
