@@ -92,6 +92,9 @@ func (b *Backlog) Next(m *Backlogged) bool {
 		m.Deliveries = 0
 	}
 	m.Redelivered = m.Deliveries > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
+	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
+		m.Redelivered = true // Its consumer's session may have left the log.
+	}
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))
 	}

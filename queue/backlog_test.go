@@ -186,3 +186,12 @@ func priorityOf(m *Machine, one *Backlogged) (priority uint8) {
 	})
 	return priority
 }
+
+func TestABacklogMarksARejectedMessageAsRedelivered(t *testing.T) {
+	s := sideWith(Settings{})
+	s.fill("ab")
+	s.apply(1, AppendDie(AppendDie(nil, 1, Rejected, 7, 1, one(1)), 1, MaxLength, 7, 2, one(2)))
+	if got := backlog(s.m, 1, nil); !got[0].Redelivered || got[1].Redelivered {
+		t.Errorf("got %+v, want only the first message marked as redelivered", got)
+	}
+}
