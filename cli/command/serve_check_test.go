@@ -117,7 +117,7 @@ func TestSystemdLeavesAloneWhatDoesNotMendItself(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d %d\n", exitUsage, exitNotFound, exitDamaged); !strings.Contains(string(unit), want) {
+	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d %d %d\n", exitUsage, exitNotFound, exitRefused, exitDamaged); !strings.Contains(string(unit), want) {
 		t.Errorf("the unit has no %q", want)
 	}
 }
