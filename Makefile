@@ -163,6 +163,7 @@ standstill: ## how long clients stand still when a broker of three is lost, TIME
 
 .PHONY: starved
 starved: ## three brokers and 40 busy loops share 60 % of a core for a minute; fails at a pause over 2 s (Linux, root)
+	@[ "$$(uname)" = Linux ] || { echo "starved: it needs Linux for a CPU quota: skipped"; exit 0; }; \
 	$(GO) test -count=1 -v ./internal/systemtest/testcluster -run MeasureStarvedBrokers -starved 1m $(if $(OLD),-binary $(abspath $(OLD)))
 
 catchup: ## what a mirror that was down while MESSAGES passed costs clients as it catches up

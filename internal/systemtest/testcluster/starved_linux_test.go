@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
@@ -27,7 +29,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 	}
 	quota, err := newCPUQuota(t)
 	if err != nil {
-		t.Skip("skipped: it needs Linux, root and a control group with a CPU quota:", err)
+		t.Skip("skipped: it needs root and a control group with a CPU quota:", err)
 	}
 	r := startConfig(t, Config{Dir: directory(t), Brokers: 3, Direct: true})
 	for _, b := range r.cluster.Brokers {
@@ -59,17 +61,16 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 	}
 }
 
-// newCPUQuota makes a control group that gets 60 % of a core. The quota keeps it from taking more,
-// and the highest weight keeps other programs from leaving it less.
+// newCPUQuota makes a control group that gets 60 % of a core.
 func newCPUQuota(t *testing.T) (systemtest.ControlGroup, error) {
 	g, err := systemtest.NewControlGroup(t, "cpu")
 	switch {
 	case err != nil:
 		return g, err
 	case g.Version == 1:
-		return g, errors.Join(g.Set("cpu.cfs_period_us", "100000"), g.Set("cpu.cfs_quota_us", "60000"), g.Set("cpu.shares", "102400"))
+		return g, errors.Join(g.Set("cpu.cfs_period_us", "100000"), g.Set("cpu.cfs_quota_us", "60000"))
 	}
-	return g, errors.Join(g.Set("cpu.max", "60000 100000"), g.Set("cpu.weight", "10000"))
+	return g, g.Set("cpu.max", "60000 100000")
 }
 
 // enter moves a running process into a control group.
@@ -91,14 +92,35 @@ func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
 		}
 	})
 	t.Cleanup(stop)
-	for range busyLoops {
+	for i := range busyLoops {
 		loop := exec.Command("sh", "-c", "while :; do :; done")
 		loop.SysProcAttr = attributes()
 		if err := loop.Start(); err != nil {
 			t.Fatal(err)
 		}
 		loops = append(loops, loop)
+		pin(t, loop, i)
 		enter(t, g, loop)
 	}
 	return stop
+}
+
+// pin deals the nth loop to a processor. The kernel may leave nearly all processes of a throttled
+// group on one processor, and runs would then differ tenfold.
+func pin(t *testing.T, loop *exec.Cmd, n int) {
+	t.Helper()
+	var allowed, one unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
+		t.Fatal(err)
+	}
+	var processors []int
+	for p := 0; len(processors) < allowed.Count(); p++ {
+		if allowed.IsSet(p) {
+			processors = append(processors, p)
+		}
+	}
+	one.Set(processors[n%len(processors)])
+	if err := unix.SchedSetaffinity(loop.Process.Pid, &one); err != nil {
+		t.Fatal(err)
+	}
 }
