@@ -190,7 +190,7 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-no-worse: build ## fail if this build is slower, or costs more, than the one at the path OLD (ten minutes)
+no-worse: build ## fail if this build is slower, or costs more, than the one at the path OLD (seven minutes)
 	./$(BINARY) bench compare --against "old=$(OLD)" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
 	--duration 5s --warm-up 2s $(ARGS)
 
