@@ -72,7 +72,7 @@ func (p *policy) appliesTo(queueType string) bool {
 	}
 }
 
-// policies are those of a vhost.
+// policies holds the policies of one vhost.
 type policies struct {
 	byKey  map[policyKey]*policy
 	index  policyIndex
