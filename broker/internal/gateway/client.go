@@ -62,6 +62,7 @@ type Client struct {
 		send       func(*Message) bool // to the leader, unless disconnected
 		waiting    []*Message          // for room on the link, in order; behind a submission
 		greetings  uint64              // numbers MsgHello
+		resumed    bool                // the leader has answered the last MsgResumed
 		greetedAt  time.Time
 		timeout    time.Duration // for the answer to MsgHello
 		epoch      uint32        // of Pause, when MsgHello was sent

@@ -31,7 +31,8 @@ func (c *Client) Receive(from string, m *Message) {
 		if c.mu.state != disconnected { // Else the link broke since, and the leader is greeted again.
 			c.mu.state = greeting
 			if m.Seq == c.mu.greetings {
-				c.mu.state, c.mu.timeout = accepted, helloTimeout
+				// The next answer may take as long as this one.
+				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
 			}
 		}
 		c.accepted.Broadcast()
@@ -43,6 +44,7 @@ func (c *Client) Receive(from string, m *Message) {
 		c.reassigned(m)
 		c.mu.Unlock()
 	case MsgResumed:
+		c.mu.resumed = true
 		news := !c.mu.ownerships.known(c.mu.epoch)
 		c.mu.ownerships.finish(c.mu.epoch)
 		c.mu.Unlock()

@@ -59,7 +59,11 @@ func (c *Client) LinkRestored(broker string) {
 func (c *Client) Tick() (calm bool) {
 	c.mu.Lock()
 	now := c.Now()
-	paused := c.Pause.Epoch() != c.mu.epoch
+	// A pause does not interrupt a resume. A starved broker pauses more often than a leader can
+	// answer, and each greeting discards the results of the one before.
+	resuming := c.mu.state != disconnected && !c.mu.resumed && now.Sub(c.mu.greetedAt) < maxHelloTimeout
+	stale := c.Pause.Epoch() != c.mu.epoch
+	paused := stale && !resuming
 	if c.mu.err == nil && c.mu.leader != "" && (paused || c.mu.state != accepted && now.Sub(c.mu.greetedAt) >= c.mu.timeout) {
 		if c.mu.state != disconnected && !paused {
 			c.mu.timeout = min(2*c.mu.timeout, maxHelloTimeout)
@@ -67,7 +71,7 @@ func (c *Client) Tick() (calm bool) {
 		c.resume()
 	}
 	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeEnds()
-	calm = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone
+	calm = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !stale
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(&Message{})
@@ -103,7 +107,7 @@ func (c *Client) resume() {
 		c.disconnect()
 		return
 	}
-	c.mu.state = greeting
+	c.mu.state, c.mu.resumed = greeting, false
 	c.hurry()
 	c.mu.greetings++
 	c.mu.epoch = c.Pause.Epoch() // Before what is unacked is sent.
