@@ -7,6 +7,10 @@ import "time"
 // mistake does not last.
 const retireFor = 5 * time.Second
 
+// busySilenceFactor stretches Config.Silence while this process has paused twice within busyFor.
+// On a busy machine, a peer that counts as down costs more time than its silence does.
+const busySilenceFactor = 3
+
 // peer is what this broker knows of another one's process. It is pure: time is an
 // argument, and each method returns what changed.
 type peer struct {
@@ -18,6 +22,8 @@ type peer struct {
 	seen    uint64 // epoch of the last hello that was not ignored
 	seenAt  time.Time
 	retired []retirement
+
+	paused [2]time.Time // the last two pauses of this process, the older one first
 }
 
 type retirement struct {
@@ -98,6 +104,12 @@ func (p *peer) unreachable() change {
 // tick detects silence. late is how long this process was paused.
 func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	p.heardAt, p.seenAt = p.heardAt.Add(late), p.seenAt.Add(late)
+	if late > 0 {
+		p.paused = [2]time.Time{p.paused[1], now}
+	}
+	if now.Sub(p.paused[0]) < busyFor {
+		silence *= busySilenceFactor
+	}
 	if now.Sub(p.seenAt) > silence {
 		p.seen = 0
 	}

@@ -30,6 +30,9 @@ const (
 	// stoodStill is the time between two ticks after which the silence of others proves
 	// nothing.
 	stoodStill = 5 * elect.BeatInterval
+	// busyFor is how long after a standstill this broker misses only brokers that are down. On a busy
+	// machine a short silence is usual, and a change of leaders would only add a pause.
+	busyFor = 10 * time.Second
 )
 
 // cutLink says that one broker misses another.
@@ -40,6 +43,7 @@ type missed struct {
 	// ticked is when Tick was called last, awake since when this process has run without a
 	// pause.
 	ticked, awake time.Time
+	busyUntil     time.Time // see busyFor
 
 	mu struct {
 		sync.Mutex
@@ -63,7 +67,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 	if m.ticked.IsZero() {
 		m.awake = now.Add(meetTime - missAfter)
 	} else if now.Sub(m.ticked) > stoodStill {
-		m.awake = now
+		m.awake, m.busyUntil = now, now.Add(busyFor)
 	}
 	m.ticked = now
 	m.mu.Lock()
@@ -96,6 +100,9 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 		return false // It is reached, and takes no part.
 	case peerAway:
 		return now.Sub(c.missed.awake) > missAfter
+	}
+	if now.Before(c.missed.busyUntil) {
+		return false
 	}
 	heard := c.backbone.Heard(name)
 	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter

@@ -145,3 +145,27 @@ func TestWhoNoticesADeathFirstIsNotMissed(t *testing.T) {
 		}
 	})
 }
+
+// silentBackbone keeps its peers up, but never hears them.
+type silentBackbone struct{ Backbone }
+
+func (silentBackbone) Heard(string) time.Time { return time.Time{} }
+
+func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startNetwork(t, "b1", "b2", "b3")
+		b := n["b1"]
+		b.meet("b2")
+		b.backbone = silentBackbone{b.backbone}
+		n.tick(meetTime)
+		<-time.After(2 * stoodStill)
+		n.tick(2 * missAfter)
+		if silent, down := b.misses(time.Now(), "b2"), b.misses(time.Now(), "b3"); silent || !down {
+			t.Errorf("the silent broker is missed: %v, the one that is down: %v; want only the second", silent, down)
+		}
+		n.tick(busyFor)
+		if !b.misses(time.Now(), "b2") {
+			t.Error("the silent broker is not missed long after the standstill, want it missed")
+		}
+	})
+}

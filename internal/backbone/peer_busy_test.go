@@ -1,0 +1,21 @@
+package backbone
+
+import (
+	"testing"
+	"time"
+)
+
+func TestABusyBrokerToleratesALongerSilence(t *testing.T) {
+	for pauses, tolerated := range []time.Duration{time.Second, time.Second, 3 * time.Second} {
+		now := time.Unix(1000, 0)
+		p := peer{up: true, heardAt: now}
+		for range pauses {
+			now = now.Add(time.Second)
+			p.tick(now, time.Second, time.Second)
+		}
+		now = now.Add(tolerated)
+		if p.tick(now, 0, time.Second).down || !p.tick(now.Add(tickEvery), 0, time.Second).down {
+			t.Errorf("after %d pauses, want the peer down just after a silence of %v", pauses, tolerated)
+		}
+	}
+}
