@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// ageStep is how exactly it is known when messages came. An entry gets a time of its own if the last one that has one
-// is so much older; others came within a step after the nearest before them.
+// ageStep is the resolution of enqueue times. An entry gets its own timestamp if the previous
+// timestamp is at least ageStep old. Other entries share the nearest earlier timestamp.
 const ageStep = int64(time.Second)
 
-// noteTime notes when the entry that is being applied came, if that has to be known.
+// noteTime records the time of the entry being applied, if the entry needs its own timestamp.
 func (m *Machine) noteTime() {
 	if m.now <= 0 {
 		return
@@ -21,7 +21,7 @@ func (m *Machine) noteTime() {
 	}
 }
 
-// forgetTime forgets when an entry came that is gone. The next one may have relied on it.
+// forgetTime removes a released entry's timestamp. The next entry inherits it if it has none.
 func (m *Machine) forgetTime(index uint64) {
 	at, ok := m.entryTimes.get(index)
 	if !ok {
@@ -35,14 +35,14 @@ func (m *Machine) forgetTime(index uint64) {
 	}
 }
 
-// CameAt is when a message came to its queue, within a second, in nanoseconds of the Unix epoch; 0 if that is not known.
-// One that has moved from another group came when it did.
+// CameAt returns when a message was enqueued, in Unix nanoseconds and accurate to a second, or 0 if
+// unknown. For a message that moved from another group, it returns the time of arrival here.
 func (m *Machine) CameAt(message Message) int64 {
 	at, _ := m.entryTimes.floor(message.Ref.Index)
 	return at
 }
 
-// Oldest is when the oldest message of a queue came: see CameAt. 0 if it has none. O(priorities).
+// Oldest returns the CameAt of a queue's oldest message, or 0 if the queue is empty. O(priorities).
 func (m *Machine) Oldest(q entry.QueueID) int64 {
 	s := m.find(q)
 	if s == nil {

@@ -9,12 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Apply applies the committed entry at index and fills fx with what that did.
+// Apply applies the committed entry at index and fills fx with its effects.
 // An empty payload is an entry without ops. Indexes ascend; gaps are entries
 // that were not for the state machine (membership changes).
 //
-// An error wraps ErrMalformed and means that a leader proposed malformed ops. Those before the
-// malformed one were applied, and the machine must not be used any more.
+// An error wraps ErrMalformed and means that a leader proposed a malformed op. The ops before it
+// were applied, and the machine must not be used any more.
 func (m *Machine) Apply(index uint64, payload []byte, fx *Effects) error {
 	if index <= m.applied || index > maxIndex {
 		panic(fmt.Sprintf("queue: entry %d applied after %d", index, m.applied))
@@ -108,7 +108,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		switch op.Kind {
 		case Delete, DeleteEmpty, Purge:
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
-		case Configure: // Settings that are malformed are so without their queue, too.
+		case Configure: // Malformed settings are an error even if the queue is gone.
 			_, err := op.Settings()
 			return err
 		}
@@ -117,7 +117,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	return m.applyTo(q, ordinal, op, fx)
 }
 
-// applyTo applies an op to the queue that it is for.
+// applyTo applies an op to its queue, which exists.
 func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
 	case Settle:
@@ -243,7 +243,7 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 	}
 }
 
-// touch names a queue in fx.Touched, once per entry.
+// touch adds a queue to fx.Touched, once per entry.
 func (m *Machine) touch(q *queueState, fx *Effects) {
 	if q.touched != m.applied {
 		q.touched = m.applied
@@ -251,8 +251,8 @@ func (m *Machine) touch(q *queueState, fx *Effects) {
 	}
 }
 
-// markRedelivered has messages redelivered that may have been delivered by now, of one queue
-// or, with 0, of all. O(queues).
+// markRedelivered marks as redelivered all messages that may have been delivered so far. It covers
+// one queue, or all queues if id is 0. O(queues).
 func (m *Machine) markRedelivered(id entry.QueueID) {
 	for _, q := range m.queues {
 		if id == 0 || q.id == id {
@@ -261,8 +261,8 @@ func (m *Machine) markRedelivered(id entry.QueueID) {
 	}
 }
 
-// remove takes messages first…last out of a queue. Neighbours are mostly of one entry, so
-// its references are counted down once for a run of them.
+// remove removes messages first…last from a queue. Adjacent messages usually share an entry, so the
+// entry's reference count is updated once per run.
 func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	var index uint64
 	var run uint32
@@ -341,8 +341,7 @@ func (q *queueState) hasOtherThan(ranges []entry.Range) (has bool) {
 	return has
 }
 
-// eachGap calls fn with the ranges up to upto that lie between those given. It sorts ranges
-// in place.
+// eachGap calls fn for each range in 0…upto that ranges does not cover. It sorts ranges in place.
 func eachGap(ranges []entry.Range, upto entry.MessageID, fn func(entry.Range)) {
 	byFirst := func(a, b entry.Range) int { return cmp.Compare(a.First, b.First) }
 	if !slices.IsSortedFunc(ranges, byFirst) {

@@ -12,47 +12,48 @@ import (
 	"github.com/mirrormq/mirrormq/internal/idset"
 )
 
-// A queue comes from another group in these steps:
+// A queue moves here from another group in these steps:
 //
-//  1. Adopt makes it, with all that the other group knows of it but its messages.
-//  2. New messages are enqueued behind the last id that it had there. Nobody is given them yet.
-//  3. The ready messages of before come one after the other (Moved), with the ids that they have,
-//     and are given out at once.
-//  4. Arrived says that they are all there. What is requeued in the other group later comes too, and
-//     goes to its place.
+//  1. Adopt creates the queue with all its state except the messages.
+//  2. New messages are enqueued after the former group's last id. They are not delivered yet.
+//  3. The former group's ready messages arrive one by one (Moved). They keep their ids
+//     and are delivered at once.
+//  4. Arrived says that all of them are here. A message that is requeued in the former group
+//     later also moves here, and keeps its position.
 //
-// With a single active consumer nobody is given anything before Arrived, which then waits until the
-// consumers have come from the other group: the one that was active there is so here.
+// A queue with a single active consumer delivers nothing before Arrived. Arrived is delayed until
+// the consumers have reattached here, so that the same consumer stays active.
 
-// arrival is what a queue has that came from another group.
+// arrival is the extra state of a queue that moved here from another group.
 type arrival struct {
-	number uint64 // tells it from one of the same id that was here before
+	number uint64 // distinguishes it from an earlier queue with the same id
 	since  int64  // batch time of Adopt
 	all    bool   // Arrived was applied
 	// limits are the last ids that the queue had in the other group, by rank.
 	limits []entry.MessageID
-	came   idset.Set // ids that its messages had there, of those that came
+	came   idset.Set // former ids of the messages that have arrived
 	past   []pastProducer
 }
 
-// pastProducer is which publishes of a producer the other group had, to any of its queues. Several may have
-// the same key: one for each group that the queue was in.
+// pastProducer is a producer's deduplication window from a former group. It covers all queues of
+// that group. A key may appear once for each group that the queue was in.
 type pastProducer struct {
 	key    string
 	window dedupWindow
 }
 
-// pastMemory is how lately a producer has published whose publishes are known in the next group: one that
-// publishes again what is unconfirmed does so as soon as it is connected again.
+// pastMemory limits which producers a moving queue takes along: they must have published within
+// this time. That is enough because a producer retries unconfirmed publishes as soon as it
+// reconnects.
 const pastMemory = 10 * time.Minute
 
-// maxPast is how many of these a queue takes along, the latest ones: each may have a KiB.
+// maxPast is the most producers that a queue takes along, newest first. Each takes up to 1 KiB.
 const maxPast = 100
 
-// arriving reports whether messages of before are still to come.
+// arriving reports whether the queue still expects messages from its former group.
 func (q *queueState) arriving() bool { return q.arrival != nil && !q.arrival.all }
 
-// withheld reports whether nobody may be given a message yet, because there may be others before it.
+// withheld reports whether a message must wait because older messages may still arrive.
 func (q *queueState) withheld(id uint64) bool {
 	return q.arriving() && (q.settings.SingleActive || id > uint64(q.arrival.limits[q.rankOf(id)]))
 }
@@ -61,7 +62,7 @@ func (q *queueState) withheld(id uint64) bool {
 // waits, so that its dead letter comes behind those of older messages.
 func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
 
-// rankOf is the rank of the level that levelOf returns.
+// rankOf returns the rank of levelOf(id).
 func (q *queueState) rankOf(id uint64) int {
 	if rank := id >> rankShift; rank <= uint64(len(q.lower)) {
 		return int(rank)
@@ -69,7 +70,8 @@ func (q *queueState) rankOf(id uint64) int {
 	return 0
 }
 
-// number tells the queue from others of the same id that the group had: 0 if it was made here.
+// number distinguishes the queue from earlier queues with the same id. It is 0 if the queue was
+// created in this group.
 func (q *queueState) number() uint64 {
 	if q.arrival == nil {
 		return 0
@@ -77,9 +79,9 @@ func (q *queueState) number() uint64 {
 	return q.arrival.number
 }
 
-// AppendAdopt appends the op by which another group takes over a queue; false if there is no such queue. number is
-// drawn at random. Only what is in the queue by now is known there: nobody may publish to it until the other group
-// has it.
+// AppendAdopt appends the op with which another group takes over a queue. It returns false if the
+// queue does not exist. The caller picks number at random. The op captures the queue's current
+// state, so publishes must be held back until the other group has the queue.
 func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]byte, bool) {
 	q := m.find(id)
 	if q == nil {
@@ -100,7 +102,7 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	return append(binary.AppendUvarint(dst, uint64(b.Len())), b.Bytes()...), true
 }
 
-// recentProducers are those that may publish to a queue again what they have published to it before.
+// recentProducers returns the producers that may still retry a publish to q.
 func (m *Machine) recentProducers(q *queueState) (past []pastProducer) {
 	for p := m.producers.newest; p != nil && len(past) < maxPast && m.now-p.seen < int64(pastMemory); p = p.prev {
 		if vhost, _, _ := splitProducer([]byte(p.key)); string(vhost) == q.settings.Vhost {
@@ -115,9 +117,9 @@ func (m *Machine) recentProducers(q *queueState) (past []pastProducer) {
 	return past
 }
 
-// AppendMoved appends what the group that a queue comes from knows of the message that the caller enqueues next, to
-// that queue alone. A message that has come before is ignored. One that was published there after Adopt was
-// made goes to the end of the queue.
+// AppendMoved appends a message's state from the queue's former group. The caller then appends an
+// enqueue to that queue only. A message that has already arrived is ignored. A message that was
+// published to the former group after AppendAdopt goes to the end of the queue.
 func AppendMoved(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
 	flag := byte(0)
 	if redelivered {
@@ -127,12 +129,13 @@ func AppendMoved(dst []byte, id entry.MessageID, deliveries uint32, redelivered 
 	return append(binary.AppendUvarint(dst, uint64(deliveries)), flag)
 }
 
-// MoverPriority is the priority of the consumer that brings a queue's messages to its next group.
+// MoverPriority is the priority of the consumer that moves a queue's messages to its next group.
 const MoverPriority = math.MinInt32
 
-// AppendDepart appends that a queue's ready messages are about to be copied to its next group. From then on only a
-// consumer with MoverPriority gets them, and none of them dies here: a later leader can't tell which ones were copied,
-// and both copies would be dead-lettered. number is as for AppendAbandon. Brokers read the op from format level 2 on.
+// AppendDepart appends a Depart: the queue's ready messages are about to be copied to its next
+// group. From then on only a consumer with MoverPriority gets them, and none of them dies here.
+// Otherwise both copies could be dead-lettered, because a later leader can't tell which messages
+// were copied. number is as for AppendAbandon. Brokers read the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }
@@ -143,16 +146,16 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 	return q != nil && q.departed
 }
 
-// AppendArrived appends that all ready messages of before have come.
+// AppendArrived appends an Arrived: all ready messages of the former group are here.
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
-// AppendAbandon appends the removal of a queue that another group has, unless it has come here again since: number
-// is then another one.
+// AppendAbandon appends the removal of a queue that has moved to another group. If the queue has
+// moved back since, it has a different number and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
 
-// moved reads a Moved, and the kind of the enqueue behind it.
+// moved reads a Moved, and the kind of the enqueue that follows.
 func (b *Batch) moved(op *Op) bool {
 	id := b.uvarint()
 	if b.err == nil && (id == 0 || id > maxMessage) {
@@ -165,8 +168,8 @@ func (b *Batch) moved(op *Op) bool {
 	return true
 }
 
-// adopt makes a queue that comes from another group. One that is left of an earlier stay has to be abandoned first:
-// this op may come late, when the queue is here and in use.
+// adopt creates a queue that moves here from another group. It never replaces an existing queue,
+// because a late Adopt may find the queue already in use. A stale queue must be abandoned first.
 func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error {
 	settings, err := op.Settings()
 	if err != nil {
@@ -191,7 +194,7 @@ func checkAdopted(op *Op, settings Settings) error {
 	return q.restoreAdopted(op.arrival, 0)
 }
 
-// restoreAdopted reads what AppendAdopt wrote behind the settings.
+// restoreAdopted reads what AppendAdopt wrote after the settings.
 func (q *queueState) restoreAdopted(b []byte, now int64) error {
 	in := &blockReader{r: bytes.NewReader(b), block: make([]byte, 0, min(max(len(b), maxMessageSize), checkpointBuffer))}
 	a := q.restoreArrival(in)
@@ -228,9 +231,9 @@ func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
 		if id > a.limits[rank] || uint64(id) == baseOf(rank) {
 			l = q.levelForOp(op)
 			l.Last++
-			id = l.Last // It was published there meanwhile.
+			id = l.Last // It was published to the former group after AppendAdopt.
 			if op.Restored.redelivered {
-				deliveries = max(deliveries, 1) // A mark up to its new id would be for all that wait.
+				deliveries = max(deliveries, 1) // Raising RedeliverTo would mark all waiting messages.
 			}
 		} else if op.Restored.redelivered {
 			l.RedeliverTo = max(l.RedeliverTo, id)
@@ -240,8 +243,8 @@ func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
 	}
 }
 
-// had reports whether the queue's former groups had a producer's publish; known is false if its sequence is too
-// low to tell.
+// had reports whether a former group of the queue enqueued a producer's publish. known is false if
+// the sequence is too old to check.
 func (q *queueState) had(op *Op) (had, known bool) {
 	if q.arrival == nil || len(q.arrival.past) == 0 {
 		return false, true
@@ -265,20 +268,21 @@ func (q *queueState) had(op *Op) (had, known bool) {
 	return false, true
 }
 
-// forgetPast forgets the producers of before when none of them has anything to publish again.
+// forgetPast drops the producers of former groups once producerMemory has passed.
 func (q *queueState) forgetPast(now int64) {
 	if a := q.arrival; a != nil && a.past != nil && now-a.since >= int64(producerMemory) {
 		a.past = nil
 	}
 }
 
-// hadPublish reports whether a producer's publish was in the queue before that came from another group.
+// hadPublish reports whether a former group of the queue already enqueued a producer's publish.
 func (q *queueState) hadPublish(op *Op) bool {
 	had, _ := q.had(op)
 	return had
 }
 
-// tooOldForQueue refuses a producer's publish if one of its queues can't tell whether it had it in another group.
+// tooOldForQueue refuses a publish whose sequence is below a window that one of its queues brought
+// from a former group. It reports whether it refused the publish.
 func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
@@ -296,7 +300,8 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// arrived updates what has come from queues' former groups. Messages may lie below those that were given out.
+// arrived handles fx.Moved and fx.Arrived. A moved message may have a lower id than messages that
+// were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
 	for _, m := range fx.Moved {
 		dq, id := d.open(m.Queue), uint64(m.Message)

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// append appends an arrival as a checkpoint has it.
+// append encodes an arrival in the checkpoint format.
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
@@ -55,13 +55,13 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	for range in.uvarint() {
 		n := in.uvarint()
 		if in.err != nil || n > 3*(2+maxProducerName) {
-			in.fail("producer of before")
+			in.fail("producer of a former group")
 			return a
 		}
 		p := pastProducer{key: string(in.take(int(n)))}
 		p.window.restore(in)
 		if in.err != nil || !validProducer(p.key) || len(a.past) > 0 && p.key < a.past[len(a.past)-1].key {
-			in.fail("producer of before")
+			in.fail("producer of a former group")
 			return a
 		}
 		a.past = append(a.past, p)
@@ -74,7 +74,7 @@ func (a *arrival) restoreCame(in *blockReader) {
 	for range in.uvarint() {
 		first, more := in.uvarint(), in.uvarint()
 		if in.err != nil || first < next || first > maxMessage || more > maxMessage-first {
-			in.fail("messages that came")
+			in.fail("ids of arrived messages")
 			return
 		}
 		a.came.AddWhole(entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + more)})

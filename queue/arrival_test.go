@@ -11,13 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// move plays a queue that goes from one group to another, with a client that has some of its messages.
+// move simulates moving a queue to another group while a client holds some of its messages.
 type move struct {
 	t        *testing.T
 	random   *rand.Rand
 	old, now *side
-	bodies   map[string]int // what is to be consumed, by its number
-	plain    int            // the last number that came without a mark
+	bodies   map[string]int // the number of each published body
+	plain    int            // the last number consumed without the redelivered flag
 	consumed int
 }
 
@@ -59,7 +59,7 @@ func (s *side) apply(now time.Duration, ops []byte) *Effects {
 }
 
 func (s *side) dispatch() (given []Delivery) {
-	for range 2 { // Some wait for a higher mark.
+	for range 2 { // Some messages wait for a higher mark.
 		s.d.DispatchPending(func(d Delivery) { given = append(given, d) })
 		if ops := s.d.AppendReserves(nil); len(ops) > 0 {
 			s.apply(0, ops)
@@ -79,28 +79,28 @@ func (p *move) publish(to *side, n int) {
 	}
 }
 
-// consume takes what a client gets, in order unless it is marked.
+// consume records a delivery, and checks that it is in order or marked as redelivered.
 func (p *move) consume(from *side, d Delivery) {
 	body := from.contents[d.Ref]
 	number, there := p.bodies[body]
 	if !there {
-		p.t.Fatalf("message %d, %s, comes again", d.Message, body)
+		p.t.Fatalf("message %d, %s, was delivered again, want it once", d.Message, body)
 	}
 	delete(p.bodies, body)
-	p.bodies["-"+body] = number // It counts for the next number.
+	p.bodies["-"+body] = number // Keep the map's size: publish derives the next number from it.
 	if p.consumed++; !d.Redelivered {
 		if number < p.plain {
-			p.t.Fatalf("message %d comes after %d", number, p.plain)
+			p.t.Fatalf("message %d was delivered after %d, want ascending order", number, p.plain)
 		}
 		p.plain = number
 	}
 }
 
-// carry has some of the old group's messages come to the new one, now and then twice.
+// carry moves some messages from the old group to the new one, sometimes twice.
 func (p *move) carry() {
 	for _, d := range p.old.dispatch() {
 		if d.Channel != mover {
-			p.t.Fatalf("the client, which has left, gets %d", d.Message)
+			p.t.Fatalf("message %d went to the detached client, want it to go to the mover", d.Message)
 		}
 		body := p.old.contents[d.Ref]
 		op := append(AppendEnqueue(AppendMoved(nil, d.Message, d.Deliveries, d.Redelivered), []entry.QueueID{movedQueue}, len(body)), body...)
@@ -113,7 +113,7 @@ func (p *move) carry() {
 	}
 }
 
-// restart has the new group go on from a checkpoint.
+// restart restarts the new group from a checkpoint.
 func (p *move) restart() {
 	var before, after bytes.Buffer
 	must(p.now.m.Checkpoint(&before))
@@ -121,7 +121,7 @@ func (p *move) restart() {
 	must(err)
 	must(m.Checkpoint(&after))
 	if !bytes.Equal(before.Bytes(), after.Bytes()) {
-		p.t.Fatal("a restored state has another checkpoint")
+		p.t.Fatal("the checkpoint of the restored state differs from the original")
 	}
 }
 
@@ -136,7 +136,7 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 
 		ops, ok := p.old.m.AppendAdopt(nil, movedQueue, 7)
 		if must(CheckOps(ops)); !ok {
-			t.Fatal("there is no queue")
+			t.Fatal("AppendAdopt did not find the queue")
 		}
 		p.now.apply(0, ops)
 		must(p.now.d.Attach(Consumer{ID: 1, Channel: client, Queue: movedQueue}))
@@ -147,7 +147,7 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 			if p.random.IntN(3) == 0 {
 				p.restart()
 			}
-			if n := len(held); n > 0 && p.random.IntN(2) == 0 { // The client acks a message of before, or gives it back.
+			if n := len(held); n > 0 && p.random.IntN(2) == 0 { // The client acks or requeues a message in the old group.
 				d := held[n-1]
 				held = held[:n-1]
 				if p.random.IntN(2) == 0 {
@@ -170,7 +170,7 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 			}
 		}
 		if left := len(p.bodies) - p.consumed; left != 0 {
-			t.Fatalf("seed %d: %d messages are left", seed, left)
+			t.Fatalf("seed %d: %d messages were not consumed, want 0", seed, left)
 		}
 	}
 }
@@ -185,22 +185,22 @@ func TestNobodyGetsANewMessageBeforeTheOldOnesHaveCome(t *testing.T) {
 		must(now.d.Attach(Consumer{ID: 1, Channel: client, Queue: movedQueue}))
 		now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{movedQueue}, 3), "new"...))
 		if given := now.dispatch(); len(given) != 0 {
-			t.Errorf("single %v: %+v is given out at once", single, given)
+			t.Errorf("single %v: delivered %+v before the old message arrived, want nothing", single, given)
 		}
 		now.apply(0, append(AppendEnqueue(AppendMoved(nil, 1, 2, true), []entry.QueueID{movedQueue}, 3), "old"...))
 		given := now.dispatch()
 		if want := 1; single != (len(given) == 0) || !single && (len(given) != want || given[0].Deliveries != 2 || !given[0].Redelivered) {
-			t.Errorf("single %v: %+v is given out when one has come", single, given)
+			t.Errorf("single %v: delivered %+v before Arrived, want nothing if single, else one redelivery with count 2", single, given)
 		}
 		now.apply(0, AppendArrived(nil, movedQueue))
 		given = append(given, now.dispatch()...)
 		if len(given) != 2 || now.contents[given[0].Ref] != "old" || now.contents[given[1].Ref] != "new" {
-			t.Errorf("single %v: %+v is given out in the end", single, given)
+			t.Errorf("single %v: delivered %+v, want the old message, then the new one", single, given)
 		}
 	}
 }
 
-// The single active consumer stays so when its queue goes to another group, whoever comes there first.
+// The active consumer stays active when its queue moves, even if another consumer reattaches first.
 func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q", SingleActive: true}))
@@ -220,11 +220,11 @@ func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 	var active []ConsumerID
 	now.d.NewlyActive(func(id ConsumerID) { active = append(active, id) })
 	if given := now.dispatch(); len(given) != 1 || given[0].Consumer != 2 || !slices.Equal(active, []ConsumerID{2}) {
-		t.Errorf("%+v, active %v", given, active)
+		t.Errorf("delivered %+v, newly active %v, want one delivery and consumer 2 for both", given, active)
 	}
 }
 
-// What a producer publishes again is recognized, though its first copy went to another group.
+// A producer's retry is recognized even though the first copy went to another group.
 func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(time.Minute, AppendCreate(AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q"}), 2, Settings{Vhost: "/"}))
@@ -234,25 +234,25 @@ func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 	fx := now.apply(2*time.Minute, publishes([]entry.QueueID{movedQueue, 3}, "p", 9000, 9001))
 	there := func(q entry.QueueID) int { return now.m.find(q).messages.live }
 	if there(movedQueue) != 1 || there(3) != 2 || fx.Duplicates != 1 {
-		t.Errorf("%d messages in the queue that moved, %d in the other, %d duplicates", there(movedQueue), there(3), fx.Duplicates)
+		t.Errorf("%d messages in the queue that moved, %d in the other, %d duplicates, want 1, 2 and 1", there(movedQueue), there(3), fx.Duplicates)
 	}
 	if fx = now.apply(2*time.Minute, publishes([]entry.QueueID{movedQueue}, "p", 3)); len(fx.TooOld) != 1 || there(movedQueue) != 1 {
-		t.Errorf("one that may have been enqueued is not refused: %+v", fx)
+		t.Errorf("a publish below the former group's window has effects %+v, want TooOld", fx)
 	}
 	again, _ := now.m.AppendAdopt(nil, movedQueue, 8)
 	third := newSide()
 	third.apply(3*time.Minute, again)
 	third.apply(3*time.Minute, publishes([]entry.QueueID{movedQueue}, "p", 9000, 9001, 9002))
 	if n := third.m.find(movedQueue).messages.live; n != 1 {
-		t.Errorf("%d messages after another move, not 1", n)
+		t.Errorf("%d messages after the queue moved again, want 1", n)
 	}
 	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{movedQueue}, "p", 3))
 	if q := third.m.find(movedQueue); q.messages.live != 2 || q.arrival.past != nil {
-		t.Error("what was published there before is remembered for more than a day")
+		t.Error("the former group's producers are still remembered after a day")
 	}
 }
 
-// A group gives up a queue that has gone, and not one that has come back.
+// Abandon removes a queue that has moved away, but not a queue that has moved back.
 func TestAnAbandonedQueueMayHaveComeBack(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q"}))
@@ -260,14 +260,14 @@ func TestAnAbandonedQueueMayHaveComeBack(t *testing.T) {
 	now.apply(0, there)
 	back, _ := now.m.AppendAdopt(nil, movedQueue, 8)
 	if fx := old.apply(0, back); len(fx.Results[0].Ops) != 1 || fx.Results[0].Ops[0].Code != Exists || old.m.find(movedQueue).number() != 0 {
-		t.Errorf("a queue that may be in use gives way: %+v", fx.Results)
+		t.Errorf("Adopt of an existing queue has results %+v, want Exists and the queue unchanged", fx.Results)
 	}
 	old.apply(0, append(AppendAbandon(nil, movedQueue, 0), back...))
 	old.apply(0, AppendAbandon(nil, movedQueue, 0))
 	if old.m.find(movedQueue) == nil {
-		t.Error("the queue that came back is gone")
+		t.Error("a stale Abandon removed the queue that moved back")
 	}
 	if now.apply(0, AppendAbandon(nil, movedQueue, 7)); now.m.find(movedQueue) != nil {
-		t.Error("the queue that went is still there")
+		t.Error("Abandon did not remove the queue that moved away")
 	}
 }

@@ -7,33 +7,33 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Backlog reads the messages of a snapshot in the order of the log, so that their contents are
-// read from the disk in one go. Within a queue, and within a priority, that is the order of
-// delivery. It belongs to one goroutine.
+// Backlog reads a snapshot's messages in log order, so that their contents can be read from disk
+// sequentially. Within one priority of a queue, that is also the delivery order. A Backlog belongs
+// to one goroutine.
 type Backlog struct {
 	now        int64
 	recipients bool
 	entryTimes tableImage[int64]
-	cursors    []*backlogCursor // a heap by the place of each cursor's message
+	cursors    []*backlogCursor // a heap, ordered by the log position of each cursor's message
 	messages   uint64
 	bytes      uint64
 }
 
-// Backlogged is a message in one queue, as a backup has it: unacked ones are ready.
+// Backlogged describes a message in one queue, for a backup. Unacked messages count as ready.
 type Backlogged struct {
 	Queue      entry.QueueID
 	Ref        entry.Ref
 	Deliveries uint32 // how often it was requeued
-	// Redelivered says that somebody may have been given it.
+	// Redelivered is set if a client may have seen the message.
 	Redelivered bool
-	// Dropped says that it is given to nobody, and waits for its dead letter.
+	// Dropped is set if the message only waits to be dead-lettered.
 	Dropped bool
-	// Expires says that it expires when Left is over.
+	// Expires is set if the message expires. Left is its remaining time to live.
 	Expires bool
 	Left    time.Duration
 }
 
-// backlogCursor is at a message of one priority of a queue.
+// backlogCursor iterates over the messages of one priority of a queue.
 type backlogCursor struct {
 	queue  *queueImage
 	level  Level
@@ -43,9 +43,9 @@ type backlogCursor struct {
 	record record
 }
 
-// Backlog returns a reader of the messages in the queues that keep reports true for; nil keeps all.
-// now is the time in nanoseconds of the Unix epoch: what is left of messages' time to live
-// counts from there. The snapshot is used up: what was read is given to the garbage collector.
+// Backlog returns a reader for the queues that keep selects, or for all queues if keep is nil.
+// Remaining TTLs are measured from now, in Unix nanoseconds. The reader consumes the snapshot and
+// frees messages as it goes.
 func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 	b := &Backlog{now: max(now, s.now), recipients: len(s.recipients) > 0, entryTimes: s.entryTimes}
 	for i := range s.queues {
@@ -75,12 +75,12 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 	return b
 }
 
-// Messages is how many there are in all, and Bytes the size of their contents.
+// Messages returns the total number of messages, and Bytes the total size of their contents.
 func (b *Backlog) Messages() uint64 { return b.messages }
 func (b *Backlog) Bytes() uint64    { return b.bytes }
 
-// Next reads the next message; false at the end. One that is in several queues comes once for
-// each, with the same Ref, one after the other.
+// Next reads the next message and returns false at the end. A message that is in several queues is
+// returned once per queue, consecutively and with the same Ref.
 func (b *Backlog) Next(m *Backlogged) bool {
 	if len(b.cursors) == 0 {
 		return false
@@ -93,7 +93,7 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	}
 	m.Redelivered = m.Deliveries > 0 || c.id <= uint64(c.level.RedeliverTo) || b.recipients && c.id <= uint64(c.level.HighWater)
 	if death, dead := c.queue.dead.find(c.id); dead && death.cause == Rejected {
-		m.Redelivered = true // Its consumer's session may have left the log.
+		m.Redelivered = true // Its consumer's session may no longer be a recipient.
 	}
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))
@@ -107,7 +107,7 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	return true
 }
 
-// expiry is when a cursor's message expires: see Machine.expiry.
+// expiry returns when a cursor's message expires: see Machine.expiry.
 func (b *Backlog) expiry(c *backlogCursor) int64 {
 	if at, ok := c.queue.expirations.find(c.id); ok {
 		return at

@@ -10,12 +10,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// apply applies one submission at a time.
+// applyOps applies ops as one submission at time now.
 func (m *Machine) applyOps(now time.Duration, ops []byte) {
 	must(m.Apply(m.applied+1, AppendSubmission(AppendBatch(nil, int64(now)), 0, 0, ops), new(Effects)))
 }
 
-// backlog is what a backup has of a machine.
+// backlog returns the messages that a backup of m would contain.
 func backlog(m *Machine, now time.Duration, keep func(*Settings) bool) (all []Backlogged) {
 	b := m.Snapshot().Backlog(int64(now), keep)
 	var one Backlogged
@@ -71,16 +71,16 @@ func TestABacklogHasEachMessageAsItsQueueHasIt(t *testing.T) {
 		{Queue: 3, Ref: at(7), Dropped: true},
 	}
 	if got := backlog(m, 4*time.Second, nil); !slices.Equal(got, want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
+		t.Errorf("backlog:\ngot  %+v\nwant %+v", got, want)
 	}
 	one := backlog(m, time.Hour, func(s *Settings) bool { return s.Name == "aging" })
 	if len(one) != 3 || one[0].Queue != 2 || one[0].Left != 0 || !one[0].Expires {
-		t.Errorf("of one queue: %+v", one)
+		t.Errorf("the filtered backlog is %+v, want 3 messages of queue 2, the first one expired", one)
 	}
 }
 
-// Whatever happened to the messages of a group: restored into another one, its queues have the same
-// in the same order.
+// After random changes, a backlog restored into another group has the same messages in the same
+// order.
 func TestARestoredBacklogIsTheSame(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -91,7 +91,7 @@ func TestARestoredBacklogIsTheSame(t *testing.T) {
 		m, now := NewMachine(), time.Duration(0)
 		other := NewMachine()
 		for q, s := range settings {
-			if q == 3 { // It has its time to live later: what was there before stays.
+			if q == 3 { // This queue gets its TTL later, so its earlier messages don't expire.
 				m.applyOps(now, AppendCreate(nil, q, Settings{}))
 			} else {
 				m.applyOps(now, AppendCreate(nil, q, s))
@@ -111,7 +111,7 @@ func TestARestoredBacklogIsTheSame(t *testing.T) {
 		for i := range before {
 			one := &before[i]
 			ops = AppendRestored(ops, one)
-			message := one.Ref.Index // The content says which it was: its priority, and its place.
+			message := one.Ref.Index // The entry index identifies the original message.
 			ops = AppendPriority(ops, priorityOf(m, one))
 			if one.Expires {
 				ops = AppendEnqueueExpiring(ops, one.Left, []entry.QueueID{one.Queue}, 8)
@@ -124,13 +124,13 @@ func TestARestoredBacklogIsTheSame(t *testing.T) {
 		after := backlog(other, now, nil)
 		same := func(a, b Backlogged) bool {
 			a.Ref, b.Ref = entry.Ref{}, entry.Ref{}
-			// What was given out later than messages before it may be flagged with them.
+			// Restoring a redelivered message may also mark the messages before it.
 			a.Left, b.Left = a.Left.Truncate(time.Millisecond), b.Left.Truncate(time.Millisecond)
 			a.Redelivered = a.Redelivered || b.Redelivered
 			return a == b
 		}
 		if !slices.EqualFunc(before, after, same) {
-			t.Fatalf("seed %d:\n%+v\n%+v", seed, before, after)
+			t.Fatalf("seed %d: the backlogs differ:\noriginal %+v\nrestored %+v", seed, before, after)
 		}
 		for q := range settings {
 			other.queues[q].check(t.Fatalf)
@@ -139,7 +139,7 @@ func TestARestoredBacklogIsTheSame(t *testing.T) {
 	}
 }
 
-// randomChanges are ops that put messages into queues and take some away.
+// randomChanges returns random ops that add and remove messages.
 func randomChanges(random *rand.Rand, m *Machine) (ops []byte) {
 	queues := []entry.QueueID{entry.QueueID(1 + random.IntN(5))}
 	if random.IntN(3) == 0 {
@@ -174,7 +174,7 @@ func randomChanges(random *rand.Rand, m *Machine) (ops []byte) {
 	}
 }
 
-// priorityOf is a message's priority, as far as its queue has such.
+// priorityOf returns a message's priority, or 0 if its queue has no priorities.
 func priorityOf(m *Machine, one *Backlogged) (priority uint8) {
 	q := m.queues[one.Queue]
 	m.Each(one.Queue, 0, func(it Message) bool {

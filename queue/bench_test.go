@@ -13,7 +13,7 @@ import (
 // spread over queues, every one a plain enqueue with a content of 32 bytes.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
-// fillRanked does so with priorities up to a highest, in turns.
+// fillRanked is like fill, but cycles through priorities 0 to highest.
 func fillRanked(m *Machine, queues, n, size int, highest uint8) {
 	var fx Effects
 	var ops, payload []byte
@@ -77,9 +77,8 @@ func BenchmarkApplyEnqueue(b *testing.B) {
 	}
 }
 
-// BenchmarkThrough is the way of a message through both: applied, given to one of two
-// consumers, settled in ranges, and the Settle applied, with a backlog of messages in the
-// queue.
+// BenchmarkThrough measures a message's whole path through machine and dispatcher, in a queue with
+// a backlog: enqueue, delivery to one of two consumers, ack in ranges, and the applied Settle.
 func BenchmarkThrough(b *testing.B) {
 	const size = 100
 	for _, c := range []struct {
@@ -181,7 +180,7 @@ func BenchmarkExpire(b *testing.B) {
 	}
 }
 
-// BenchmarkSettleOutOfOrder settles one message at a time in no order.
+// BenchmarkSettleOutOfOrder settles one message at a time in random order.
 func BenchmarkSettleOutOfOrder(b *testing.B) {
 	const backlog = 100_000
 	ids := make([]entry.MessageID, backlog)

@@ -16,12 +16,12 @@ const (
 	checkpointEnd     = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
 	checkpointBuffer = 64 << 10
-	// maxMessageSize bounds a message of a checkpoint, in bytes.
+	// maxMessageSize is the largest encoded size of a message in a checkpoint, in bytes.
 	maxMessageSize = 5 * binary.MaxVarintLen64
 )
 
-// Snapshot is a machine's state at one index. It doesn't change while the machine goes on,
-// and may be written on another goroutine.
+// Snapshot is a machine's state at one index. Later entries don't change it, so another goroutine
+// may write it.
 type Snapshot struct {
 	applied    uint64
 	now        int64
@@ -93,11 +93,11 @@ func (m *Machine) Snapshot() *Snapshot {
 	return s
 }
 
-// Applied is the index of the last entry in the snapshot.
+// Applied returns the index of the last entry in the snapshot.
 func (s *Snapshot) Applied() uint64 { return s.applied }
 
-// Checkpoint writes the state in the form that doc.go draws: O(messages), about
-// 8 bytes each. The error is w's.
+// Checkpoint writes the state in the format described in doc.go: O(messages), about 8 bytes each.
+// It fails only if w fails.
 func (m *Machine) Checkpoint(w io.Writer) error { return m.Snapshot().Checkpoint(w) }
 
 // Checkpoint writes the snapshot, as Machine.Checkpoint does.
@@ -137,8 +137,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	return out.err
 }
 
-// version returns the oldest version that can hold the state. So a release reads the checkpoints
-// of the next one as long as it reads its ops.
+// version returns the oldest version that can hold the state. So the previous release can read the
+// checkpoint as long as it can read all ops that were applied.
 func (s *Snapshot) version() byte {
 	switch {
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received.empty() }):
@@ -274,8 +274,7 @@ type blockWriter struct {
 	err error
 }
 
-// flush writes b out when there is no room for a message behind it, and
-// returns what to append to.
+// flush writes b out if it has no room for another message. It returns the buffer to append to.
 func (o *blockWriter) flush(b []byte) []byte {
 	if cap(b)-len(b) >= maxMessageSize {
 		return b

@@ -2,7 +2,7 @@ package queue
 
 import "math"
 
-// Chunks have room for one of these numbers of keys: minChunk << class.
+// A chunk's capacity is minChunk << class keys.
 const (
 	minChunk     = 8
 	maxChunk     = 256
@@ -13,13 +13,13 @@ const (
 
 // chunk is a sorted run of keys with their values, in a table.
 type chunk[V comparable] struct {
-	base uint64   // keys are kept as their difference to it
-	keys []uint32 // ascending. Invariant: its capacity is a class, and that of vals
+	base uint64   // keys are stored as offsets from base
+	keys []uint32 // ascending. Invariant: cap(keys) == cap(vals) == the size of a class
 	vals []V      // of the same length; the zero value where a key was deleted
 	live int      // keys not deleted. Invariant: > 0 while in a table
 	// Invariant: slot first is live, all before it are deleted.
 	first int
-	epoch uint64 // the table's when it was made: if older, a snapshot shares it
+	epoch uint64 // the table's epoch at creation; a snapshot shares chunks of older epochs
 }
 
 func (c *chunk[V]) full() bool            { return len(c.keys) == cap(c.keys) }
@@ -27,7 +27,7 @@ func (c *chunk[V]) key(slot int) uint64   { return c.base + uint64(c.keys[slot])
 func (c *chunk[V]) end() uint64           { return c.key(len(c.keys) - 1) }
 func (c *chunk[V]) holds(key uint64) bool { return key >= c.base && key-c.base <= math.MaxUint32 }
 
-// push appends a key above all others. REQUIRES: there is room, it fits.
+// push appends a key above all others. REQUIRES: !full() and holds(key).
 func (c *chunk[V]) push(key uint64, v V) {
 	c.keys = append(c.keys, uint32(key-c.base))
 	c.vals = append(c.vals, v)
@@ -44,9 +44,8 @@ func (c *chunk[V]) pushLive(from *chunk[V]) {
 	}
 }
 
-// search returns the first slot whose key is not below key, deleted or not.
-// REQUIRES: key >= base. Keys mostly follow one another without a gap, so
-// the place where key would be then is tried before the binary search.
+// search returns the first slot, deleted or not, whose key is at least key. Keys are usually
+// consecutive, so it tries slot key-base before a binary search. REQUIRES: key >= base.
 func (c *chunk[V]) search(key uint64) int {
 	offset := key - c.base
 	n := len(c.keys)
@@ -55,7 +54,7 @@ func (c *chunk[V]) search(key uint64) int {
 		if uint64(c.keys[offset]) == offset {
 			return int(offset)
 		}
-		hi = int(offset) // the keys are distinct, so a slot is never behind its key
+		hi = int(offset) // keys are distinct, so a key's slot is at most its offset
 	}
 	lo := 0
 	for lo < hi {
@@ -69,8 +68,8 @@ func (c *chunk[V]) search(key uint64) int {
 	return lo
 }
 
-// insert puts a key that is not there in its slot. REQUIRES: there is room or
-// a deleted slot beside it, and the key fits.
+// insert puts a new key in its slot. REQUIRES: holds(key), and the chunk has room or an adjacent
+// deleted slot.
 func (c *chunk[V]) insert(slot int, key uint64, v V) {
 	var zero V
 	offset := uint32(key - c.base)
@@ -107,7 +106,7 @@ func (c *chunk[V]) advanceFirst() {
 	}
 }
 
-// classOf is the smallest class with room for n keys.
+// classOf returns the smallest class with room for n keys.
 func classOf(n int) int {
 	class := 0
 	for minChunk<<class < n {

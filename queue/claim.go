@@ -2,18 +2,18 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// What operators do with single messages: look at them, and take some out of their queue.
+// This file lets operators browse messages and take individual messages out of a queue.
 
-// Browsed is a message that somebody looks at.
+// Browsed is a message reported by Browse.
 type Browsed struct {
 	Message
 	Redelivered bool
-	Unacked     bool  // a channel has it
+	Unacked     bool  // a channel holds it
 	CameAt      int64 // see Machine.CameAt
 }
 
-// Browse calls fn with the messages of a queue from an id on, ascending, until it returns false. It changes nothing: no
-// message counts as delivered. Those that are about to leave the queue are passed over.
+// Browse calls fn for a queue's messages in id order, starting at from, until fn returns false.
+// Browsing does not count as a delivery. Settling and dropped messages are skipped.
 func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Browsed) bool) {
 	dq := d.open(q)
 	if dq == nil {
@@ -32,8 +32,9 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 	})
 }
 
-// Claim takes ready messages for the owner, who brings them elsewhere: they are given to nobody until it calls Unclaim, or
-// proposes their Settle. It returns those that were ready. REQUIRES: the ranges are a few thousand messages.
+// Claim reserves the ready messages in ranges and returns them, so that the caller can move them
+// elsewhere. They are not delivered until the caller calls Unclaim; otherwise it proposes their
+// Settle. REQUIRES: the ranges cover at most a few thousand messages.
 func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []entry.Range) {
 	d.removeInherited()
 	dq := d.open(q)
@@ -60,7 +61,7 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 	return claimed
 }
 
-// Unclaim makes messages ready again that Claim has returned. REQUIRES: no Settle of them is proposed.
+// Unclaim makes claimed messages ready again. REQUIRES: no Settle was proposed for them.
 func (d *Dispatcher) Unclaim(q entry.QueueID, ranges []entry.Range) {
 	dq := d.find(q)
 	if dq == nil {

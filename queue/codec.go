@@ -14,7 +14,7 @@ const batchVersion = 1
 // batchHeadSize is the number of bytes that AppendBatch adds.
 const batchHeadSize = 1 + 8
 
-// Kind tells what an op does.
+// Kind is the type of an op.
 type Kind uint8
 
 // The kinds of op. Their values are in the log: never change one.
@@ -22,57 +22,57 @@ const (
 	Enqueue       Kind = 1 // put one message in one or more queues
 	Settle        Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
 	Return        Kind = 3 // requeue messages: delivery count + 1
-	Create        Kind = 4 // make a queue
+	Create        Kind = 4 // create a queue
 	Delete        Kind = 5 // remove a queue and its messages
-	Purge         Kind = 6 // remove all messages up to an id but some
-	MarkDelivered Kind = 7 // of older versions: a Reserve and a MarkRedelivered in one
+	Purge         Kind = 6 // remove all messages up to an id, with exceptions
+	MarkDelivered Kind = 7 // written by older versions: Reserve and MarkRedelivered in one
 	EndSession    Kind = 8 // forget a session's sequence
 	// EnqueueExpiring is an Enqueue of a message with an expiration of its own.
 	EnqueueExpiring Kind = 9
-	// ProducerSequence precedes an enqueue: it says which producer's it is, and its sequence.
+	// ProducerSequence precedes an enqueue: it carries the producer and its sequence.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
 	ProducerSequence Kind = 10
 	// Reserve raises a queue's delivery high-water mark.
 	Reserve Kind = 11
-	// AddRecipient allows a gateway's session to be given messages. RemoveRecipient says that
-	// it has none left.
+	// AddRecipient allows deliveries to a gateway's session. RemoveRecipient records that the session
+	// holds no more messages.
 	AddRecipient    Kind = 12
 	RemoveRecipient Kind = 13
-	// MarkRedelivered has all messages below the high-water mark redelivered, because a
+	// MarkRedelivered marks all messages up to the high-water mark as redelivered, because a
 	// recipient is gone.
 	MarkRedelivered Kind = 14
-	// ReportUnacked says how many messages of a queue that refuses publishes are unacked.
+	// ReportUnacked updates the unacked count of a queue that refuses publishes when full.
 	ReportUnacked Kind = 15
-	// Prioritized precedes an enqueue: it says which priority the message has.
+	// Prioritized precedes an enqueue: it carries the message's priority.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
 	Prioritized Kind = 16
-	// Drop gives messages to nobody any more.
+	// Drop excludes messages from delivery for good.
 	Drop Kind = 17
 	// DeleteEmpty removes a queue in which nothing is ready.
 	DeleteEmpty Kind = 18
-	// UserProducerSequence is a ProducerSequence that also says which user's the producer is.
+	// UserProducerSequence is a ProducerSequence that also carries the producer's user.
 	UserProducerSequence Kind = 19
 	// Restored precedes an enqueue: the message comes from a backup. Batch.NextOp returns both as
 	// one Op with the enqueue's kind.
 	Restored Kind = 20
-	// Adopt makes a queue that comes from another group, Moved precedes the enqueue of one of its messages as
-	// Restored does, and Arrived says that all have come: see arrival.go.
+	// Adopt creates a queue that moves here from another group. Moved precedes the enqueue of each of
+	// its messages, like Restored. Arrived records that all messages are here. See arrival.go.
 	Adopt   Kind = 21
 	Moved   Kind = 22
 	Arrived Kind = 23
-	// Abandon removes a queue that another group has.
+	// Abandon removes a queue that has moved to another group.
 	Abandon Kind = 24
-	// Configure gives a queue other settings.
+	// Configure changes a queue's settings.
 	Configure Kind = 25
 	// Die numbers messages that wait to be dead-lettered. DeadLetter precedes the enqueue of a dead
 	// letter, and has that number. Batch.NextOp returns both as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
-	// Depart says that a queue has gone to another group, and that its messages follow.
+	// Depart says that a queue has moved to another group, and that its messages follow.
 	Depart Kind = 28
 )
 
-// String is the op's name as `mirrormq log inspect` prints it. Users know these names: they
+// String returns the op's name as `mirrormq log inspect` prints it. Users know these names: they
 // stay when a constant is renamed.
 func (k Kind) String() string {
 	names := [...]string{"invalid", "enqueue", "settle", "return", "create", "delete", "purge", "mark", "end-session", "enqueue-expiring", "once",
@@ -119,14 +119,12 @@ func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.
 	return appendEnqueue(dst, queues, contentSize)
 }
 
-// AppendProducerSequence appends the producer and the sequence of the enqueue that the
-// caller appends next. It is then enqueued once, however often it comes and in whatever
-// submission, while its sequence is less than ProducerWindow below the producer's highest. A
-// lower one is refused, with the result TooOld. A publish that is refused because a queue is
-// full is in none of its queues, and may come again.
+// AppendProducerSequence appends the producer and sequence of the enqueue that the caller appends
+// next. The message is enqueued once, however often and in whichever submission it is retried. A
+// sequence that is ProducerWindow or more below the producer's highest is refused with TooOld. A
+// publish that a full queue refuses is in none of its queues, and may be retried.
 //
-// A producer is known by vhost, user and name. Release 0.1.0 knows it without a user: see
-// doc.go.
+// A producer is identified by vhost, user and name. Release 0.1.0 omits the user: see doc.go.
 //
 // REQUIRES: len(producer) is 1 to 255, len(vhost) and len(user) at most 255, sequence 1 to
 // maxSequence.
@@ -171,7 +169,7 @@ func AppendReturn(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Return, q), ranges)
 }
 
-// AppendCreate appends the creation of a queue. If one of that id exists it stays as it is,
+// AppendCreate appends the creation of a queue. If the id is taken, the existing queue is unchanged
 // and the result is Exists.
 func AppendCreate(dst []byte, q entry.QueueID, s Settings) []byte {
 	dst = appendOp(dst, Create, q)
@@ -179,9 +177,9 @@ func AppendCreate(dst []byte, q entry.QueueID, s Settings) []byte {
 	return s.append(dst)
 }
 
-// AppendDelete appends the removal of a queue with all its messages, or, if ifEmpty, only if
-// it has none, unacked ones included. The result has the number of messages removed; or
-// NotEmpty and the number in the queue; or NoQueue.
+// AppendDelete appends the removal of a queue and its messages. With ifEmpty, the queue must have
+// neither ready nor unacked messages. The result is OK with the number of messages removed,
+// NotEmpty with the number in the queue, or NoQueue.
 func AppendDelete(dst []byte, q entry.QueueID, ifEmpty bool) []byte {
 	dst = appendOp(dst, Delete, q)
 	if ifEmpty {
@@ -190,40 +188,40 @@ func AppendDelete(dst []byte, q entry.QueueID, ifEmpty bool) []byte {
 	return append(dst, 0)
 }
 
-// AppendDeleteEmpty appends the removal of a queue with the messages in notReady (what
-// Dispatcher.NotReady returned), only if it has no other when the op is applied. Results are
-// as those of AppendDelete.
+// AppendDeleteEmpty appends a conditional removal of a queue. It succeeds if all messages of the
+// queue are in notReady (from Dispatcher.NotReady) when the op is applied. The results are the same
+// as for AppendDelete.
 func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []byte {
 	return appendRanges(appendOp(dst, DeleteEmpty, q), notReady)
 }
 
-// AppendPurge appends the removal of all messages with an id ≤ upto but those in except
-// (what Dispatcher.PurgeArguments returned). The result has the number removed.
+// AppendPurge appends the removal of all messages that have an id ≤ upto and are not in except.
+// Dispatcher.PurgeArguments returns both arguments. The result has the number removed.
 func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Purge, q), uint64(upto))
 	return appendRanges(dst, except)
 }
 
-// AppendReserve appends that messages with an id ≤ upto, also those still to come, may be
-// delivered. The high-water mark never goes back.
+// AppendReserve appends an op that allows the delivery of ids ≤ upto, including future messages.
+// The high-water mark never decreases.
 func AppendReserve(dst []byte, q entry.QueueID, upto entry.MessageID) []byte {
 	return binary.AppendUvarint(appendOp(dst, Reserve, q), uint64(upto))
 }
 
-// AppendAddRecipient appends that a gateway's session may be given messages.
+// AppendAddRecipient appends an op that allows deliveries to a gateway's session.
 func AppendAddRecipient(dst []byte, session entry.SessionID) []byte {
 	return appendOp(dst, AddRecipient, entry.QueueID(session))
 }
 
-// AppendRemoveRecipient appends that a gateway's session has no messages: all it had were
-// settled or requeued before.
+// AppendRemoveRecipient appends a RemoveRecipient: all messages of the gateway's session have been
+// settled or requeued.
 func AppendRemoveRecipient(dst []byte, session entry.SessionID) []byte {
 	return appendOp(dst, RemoveRecipient, entry.QueueID(session))
 }
 
-// AppendMarkRedelivered appends that nobody knows which messages of a queue, 0 for all
-// queues, a recipient that is gone had. Those up to the high-water mark are redelivered from
-// then on. Delivery counts stay.
+// AppendMarkRedelivered appends an op that marks a queue's messages up to the high-water mark as
+// redelivered; q == 0 means all queues. It is used when a recipient is gone and its unacked
+// messages are unknown. Delivery counts don't change.
 func AppendMarkRedelivered(dst []byte, q entry.QueueID) []byte {
 	return appendOp(dst, MarkRedelivered, q)
 }

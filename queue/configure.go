@@ -7,26 +7,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// AppendConfigure appends that a queue has other settings from now on: a policy has changed. Its
-// priorities, and whether one consumer at a time is active, stay as they were made. From format
-// level 1 on.
+// AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
+// and SingleActive keep their original values. Brokers read the op from format level 1 on.
 //
-// As in RabbitMQ a new time to live is for the messages to come; those that are there expire when they
-// would have. Other limits count at once. Where the bytes were not limited before, a message counts with
-// its content: what its body alone has is not known any more.
+// As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. When a
+// byte limit is added, existing messages count with their whole content size, because their body
+// sizes were not recorded.
 func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	dst = appendOp(dst, Configure, q)
 	dst = binary.AppendUvarint(dst, uint64(s.size()))
 	return s.append(dst)
 }
 
-// Configured are the settings that a queue with settings s has after an AppendConfigure with next.
+// Configured returns the settings that result from applying a Configure with next to s.
 func (s Settings) Configured(next Settings) Settings {
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	return next
 }
 
-// configure applies a Configure. O(messages) if the time to live changes, or whether bytes are limited.
+// configure applies a Configure. O(messages) if the TTL changes, or a byte limit is added or
+// removed.
 func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	next, err := op.Settings()
 	if err != nil {
@@ -53,7 +53,7 @@ func (m *Machine) configure(q *queueState, op *Op, fx *Effects) error {
 	return nil
 }
 
-// keepExpiries has the messages of a queue expire when they would have, whatever its settings say later.
+// keepExpiries stores each message's current expiry time, so that a new TTL does not affect it.
 func (m *Machine) keepExpiries(q *queueState) {
 	q.messages.each(0, func(id uint64, r record) bool {
 		if q.expirations == nil {
@@ -63,7 +63,7 @@ func (m *Machine) keepExpiries(q *queueState) {
 			return true
 		}
 		at := m.expiry(q, id, r)
-		if q.settings.Expires && r.index() == m.applied { // The time of this entry is noted at its end.
+		if q.settings.Expires && r.index() == m.applied { // noteTime has not run for this entry yet.
 			at = deadline(m.now, q.settings.MessageTTL)
 		}
 		q.expirations.put(id, at)
@@ -71,7 +71,7 @@ func (m *Machine) keepExpiries(q *queueState) {
 	})
 }
 
-// configured has the dispatcher go by a queue's new settings.
+// configured updates the dispatcher after a queue's settings have changed.
 func (d *Dispatcher) configured(q entry.QueueID) {
 	dq := d.open(q)
 	if dq == nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// What was too much is dead-lettered, though the next leader finds no limit any more.
+// Dropped messages are dead-lettered even if the limit is gone when the next leader starts.
 func TestWhatWasDroppedStaysSoWithoutALimit(t *testing.T) {
 	m := NewMachine()
 	ops := AppendCreate(nil, 1, Settings{LimitsLength: true, MaxLength: 1})

@@ -19,31 +19,31 @@ type Consumer struct {
 	Queue        entry.QueueID
 	NoAck        bool
 	Exclusive    bool
-	Prefetch     uint32 // unacked deliveries at most, 0: no limit; ignored with NoAck
-	MaxUnwritten uint32 // deliveries at most that wait for Credit, 0: no limit
+	Prefetch     uint32 // limit on unacked deliveries, 0: none; ignored with NoAck
+	MaxUnwritten uint32 // limit on deliveries that wait for Credit, 0: none
 	Priority     int32  // higher is served first
-	Precedence   uint64 // as an earlier leader's Dispatcher.Precedence returned it; 0: new
+	Precedence   uint64 // from an earlier leader's Dispatcher.Precedence; 0 for a new consumer
 }
 
-// consumer is a Consumer and what it was given. What a channel got with Get belongs to a
-// consumer of its own for each queue (forGet), which never receives deliveries.
+// consumer is a Consumer and its delivery state. Messages fetched with Get belong to a placeholder
+// consumer per channel and queue (forGet), which is never dispatched to.
 type consumer struct {
 	Consumer
 	queue        *dispatchQueue
 	channel      *channel
 	slot         uint32   // its number in dispatchQueue.owners
-	unacked      uint32   // deliveries not settled, without those of NoAck
+	unacked      uint32   // unsettled deliveries, not counting NoAck
 	unwritten    uint32   // deliveries that wait for Credit
 	forGet       bool     // see above
 	detached     bool     // it is gone, but its channel still has some of its deliveries
 	woken        bool     // it left channel.waiting and has received nothing since
 	pauses       uint32   // see Dispatcher.Pause
-	lostAnswers  []uint64 // of forGet: answers that were lost on the way
+	lostAnswers  []uint64 // with forGet: Get responses that were lost in transit
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
-	// list is where it waits for a message: the list of its priority in the service
-	// queue, or channel.waiting; nil while its own limits allow no delivery.
+	// list is the list in which the consumer waits: its priority's list in the service queue, or
+	// channel.waiting. It is nil while the consumer's own limits allow no delivery.
 	list       *consumerList
 	prev, next *consumer
 }
@@ -66,9 +66,9 @@ type channel struct {
 	closing   bool
 	suspended bool // see Dispatcher.Suspend
 
-	// waiting has the consumers that were to be served when the prefetch was used up.
-	// Each settled delivery wakes one of them. If a woken consumer finds no message, it
-	// wakes the next: so free prefetch is never forgotten.
+	// waiting holds the consumers whose turn came while the prefetch was used up. Each settled
+	// delivery wakes one of them. A woken consumer that finds no message wakes the next, so free
+	// prefetch never goes unused.
 	waiting consumerList
 }
 
@@ -140,36 +140,35 @@ func (c *consumer) leaveList() {
 
 // dispatchQueue is a queue as the dispatcher sees it.
 //
-// Invariants: owners and returned are disjoint sets of the queue's messages. Those in returned
-// lie below the cursor of their level, and every message below the cursor is in one of the
-// two sets. So ready are those in returned, and from the cursor on those without an
-// owner.
+// Invariants: owners and returned are disjoint sets of the queue's messages. Messages in returned
+// are below their level's cursor, and every message below the cursor is in one of the two sets. So
+// a message is ready if it is in returned, or if it is at or above the cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
 	owners   table[uint32]   // of each message that is not ready: a slot, settling or returning
 	returned table[uint8]    // requeued messages, which are ready again
-	top      dispatchLevel   // of the highest priority
-	lower    []dispatchLevel // of the others, by rank from 1
+	top      dispatchLevel   // the highest priority
+	lower    []dispatchLevel // the other priorities, by rank from 1
 
 	// serviceQueue has the consumers that can receive: a list for each of their
 	// priorities, highest first.
 	serviceQueue []*consumerList
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
 	attached     int         // how many are attached
-	exclusive    bool        // the only one is exclusive
-	active       *consumer   // the one that gets messages, if only one may
+	exclusive    bool        // its only consumer is exclusive
+	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
 
 	pending       bool // in Dispatcher.pending
 	awaitsReserve bool // the next ready message lies above the high-water mark
 
-	// Of a queue whose messages expire:
-	expiry      int64 // when Removable looks at it. Invariant: not after the first ready message expires
+	// For a queue whose messages expire:
+	expiry      int64 // when Removable next checks the queue. Invariant: <= the first ready message's expiry
 	heapIndex   int   // in Dispatcher.expiries, from 1; 0: not there
 	newExpiring bool  // in Dispatcher.newExpiring
 
-	// Of a queue of limited length:
-	unackedSizes     table[uint32] // body sizes of messages with an owner, plus one, where bytes are limited
+	// For a queue of limited length:
+	unackedSizes     table[uint32] // with a byte limit: body size + 1 of each owned message
 	unackedBytes     uint64        // their sum
 	overLength       bool          // in Dispatcher.overLength
 	unackedChanged   bool          // in Dispatcher.unackedChanged
@@ -182,8 +181,8 @@ type dispatchQueue struct {
 
 // Owners of messages that are not ready. Slots are numbered from firstSlot on.
 const (
-	settling  = 1 // a Settle is on its way: acked, rejected, given without ack, or to be removed
-	returning = 2 // a Return is on its way, proposed by this leader
+	settling  = 1 // awaits a Settle: acked, rejected, delivered without ack, or removable
+	returning = 2 // awaits a Return that this leader proposed
 	firstSlot = 3 // delivered to the consumer with that slot
 )
 
@@ -198,7 +197,8 @@ func (dq *dispatchQueue) consumersAt(priority int32) *consumerList {
 	return dq.serviceQueue[i]
 }
 
-// nextConsumer is the consumer to serve next, nil if none can receive. O(priorities in use).
+// nextConsumer returns the consumer to serve next, or nil if none can receive. O(priorities in
+// use).
 func (dq *dispatchQueue) nextConsumer() *consumer {
 	for _, l := range dq.serviceQueue {
 		if l.first != nil {
@@ -231,5 +231,5 @@ func (d *Dispatcher) setOwner(dq *dispatchQueue, id uint64, owner uint32) {
 	}
 }
 
-// ready is the number of ready messages.
+// ready returns the number of ready messages.
 func (dq *dispatchQueue) ready() uint64 { return uint64(dq.state.messages.live - dq.owners.live) }

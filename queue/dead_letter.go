@@ -18,19 +18,19 @@ const (
 	maxStreamRuns = 1 << 17
 )
 
-// receivedLetters records which dead letters a queue has had.
+// receivedLetters records which dead letters a queue has received.
 type receivedLetters struct {
 	streams map[uint64]letterStream // by Death.Stream
-	// forgotten is the latest Death.At of the streams that were forgotten, 0 if none was. The queue
-	// can't tell whether it has had a dead letter that is as old.
+	// forgotten is the latest Death.At of all forgotten streams, or 0. The queue can't detect
+	// duplicates of dead letters that died at or before that time.
 	forgotten int64
 }
 
-// letterStream records the dead letters of one Death.Stream. The highest sequence would not do:
-// after a change of bindings, a second attempt may bring a lower one for the first time.
+// letterStream records the dead letters of one Death.Stream. The highest sequence alone is not
+// enough: after bindings change, a retry may bring a lower sequence for the first time.
 type letterStream struct {
 	latest int64 // the highest Death.At
-	// runs are the sequences that the queue has had, or that are settled at their source.
+	// runs are the sequences that the queue has received, or that are settled at their source.
 	// Invariant: they ascend and don't touch.
 	runs []sequenceRun
 }
@@ -61,16 +61,16 @@ func (s *letterStream) add(r sequenceRun) {
 	}
 }
 
-// AppendDeadLetter appends that the message which the caller enqueues next is the dead letter of a
-// death. Each of its queues takes it once, however often it comes. settled is a sequence up to
-// which all dead messages have left the source queue. Brokers read the op from format level 2 on.
+// AppendDeadLetter marks the enqueue that the caller appends next as the dead letter of a death.
+// Each target queue accepts it once, however often it is retried. All dead messages up to the
+// sequence settled have left the source queue. Brokers read the op from format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 	return binary.AppendUvarint(of.append(append(dst, byte(DeadLetter))), settled)
 }
 
-// deadLetter reads a DeadLetter, and the kind of the enqueue behind it.
+// deadLetter reads a DeadLetter, and the kind of the enqueue that follows.
 func (b *Batch) deadLetter(op *Op) bool {
 	op.Death, op.settled = Death{b.uint64(), b.uvarint(), int64(b.uint64())}, b.uvarint()
 	if op.Death.Sequence == 0 || max(op.Death.Sequence, op.settled) > maxSequence {
@@ -79,8 +79,8 @@ func (b *Batch) deadLetter(op *Op) bool {
 	return b.enqueueNext(op, "dead letter", Enqueue, EnqueueExpiring, Prioritized)
 }
 
-// enqueueDeadLetter puts a dead letter into those of its queues that have not had it. A full queue
-// refuses it for good, and the others take it.
+// enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
+// queue refuses it for good, but the other queues still accept it.
 func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
@@ -118,14 +118,14 @@ func (m *Machine) receive(q *queueState, op *Op) bool {
 	return true
 }
 
-// sweepStreams forgets old streams if a new streamSweep has begun since the time before.
+// sweepStreams forgets old streams once per streamSweep. before is the previous batch's time.
 func (m *Machine) sweepStreams(before int64) {
 	if m.streamRuns > 0 && m.now/int64(streamSweep) != before/int64(streamSweep) {
 		m.forgetStreams(m.now - int64(streamMemory))
 	}
 }
 
-// forgetStreams forgets the streams without a death after a time. O(queues + streams).
+// forgetStreams forgets the streams whose last death is at or before upTo. O(queues + streams).
 func (m *Machine) forgetStreams(upTo int64) {
 	for _, q := range m.queues {
 		streams := q.received.streams
@@ -179,7 +179,7 @@ func (r *receivedLetters) clone() receivedLetters {
 	return receivedLetters{streams, r.forgotten}
 }
 
-// append appends the record as a checkpoint and an Adopt have it.
+// append encodes the record for a checkpoint or an Adopt.
 func (r *receivedLetters) append(out *blockWriter, b []byte) []byte {
 	b = binary.AppendUvarint(appendTime(out.flush(b), r.forgotten), uint64(len(r.streams)))
 	for _, id := range slices.Sorted(maps.Keys(r.streams)) {

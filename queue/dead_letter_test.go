@@ -15,7 +15,7 @@ func letter(of Death, settled uint64, to ...entry.QueueID) []byte {
 	return append(AppendEnqueue(AppendDeadLetter(nil, of, settled), to, len(body)), body...)
 }
 
-// sideWith returns a group whose queues, from 1 on, have these settings.
+// sideWith returns a group with one queue per Settings. Queue ids start at 1.
 func sideWith(queues ...Settings) *side {
 	s := newSide()
 	for i, settings := range queues {
@@ -41,7 +41,7 @@ func (s *side) changeLeader() []DeadRun {
 	return s.d.InheritDead()
 }
 
-// expectLiving compares the contents of a queue. Redelivered ones end in r.
+// expectLiving checks the contents of a queue. Redelivered messages have the suffix r.
 func (s *side) expectLiving(t *testing.T, q entry.QueueID, want string) {
 	t.Helper()
 	var got []string
@@ -165,7 +165,7 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 			t.Errorf("delivered %v, want one message for the mover", given)
 		}
 
-		next.apply(1, AppendDepart(adopt, 1, 98)) // This Depart is left over from an earlier stay.
+		next.apply(1, AppendDepart(adopt, 1, 98)) // A stale Depart, from when the queue was last in this group.
 		next.fill("b")
 		next.expectRemoved(t, time.Minute, "") // It waits for the older message.
 		lifetime := map[bool]time.Duration{false: time.Hour}[settings.Expires]

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// This file is the side of the queue in which a message dies. dead_letter.go is the side of the
-// queues that get its dead letter. doc.go explains both.
+// This file handles the source queue, in which a message dies. dead_letter.go handles the target
+// queues, which receive the dead letter. doc.go explains both.
 
 // Death identifies the death of a message, and so every copy of its dead letter.
 type Death struct {
@@ -28,11 +28,11 @@ type loggedDeath struct {
 	cause Cause
 }
 
-// AppendDie appends that messages are dead: no later leader delivers them. They get the sequences
-// from first on, in the order of the ranges. Messages that are gone or dead already are ignored.
-// Brokers read the op from format level 2 on.
+// AppendDie appends an op that marks messages as dead, so that no later leader delivers them. Their
+// sequences start at first and follow the order of the ranges. Messages that are gone or already
+// dead are ignored. Brokers read the op from format level 2 on.
 //
-// REQUIRES: the dispatcher has the messages as settling, and first is above the sequences of the
+// REQUIRES: the messages are settling in the dispatcher, and first is above the sequences of the
 // queue's dead messages.
 func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ranges []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Die, q), uint64(why))
@@ -88,7 +88,7 @@ func (m *Machine) Death(q entry.QueueID, id entry.MessageID) Death {
 	return d.Death
 }
 
-// DeadRun is messages of a queue that died one after the other, of the same cause.
+// DeadRun lists messages of a queue that died consecutively, of the same cause.
 type DeadRun struct {
 	Queue  entry.QueueID
 	Cause  Cause
@@ -96,9 +96,9 @@ type DeadRun struct {
 	Last   uint64        // the sequence of the last death
 }
 
-// InheritDead returns the messages that died under earlier leaders, each queue's in the order of
-// their deaths, and makes them settling. The owner calls it right after NewDispatcher, and has
-// them dead-lettered. O(queues), and the dead messages are sorted.
+// InheritDead returns the messages that died under earlier leaders, by queue and in order of death,
+// and marks them as settling. The owner calls it right after NewDispatcher and dead-letters the
+// messages. It costs O(queues) plus a sort of the dead messages.
 func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 	type message struct {
 		loggedDeath
@@ -126,12 +126,12 @@ func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 		d.setOwner(d.open(m.queue), m.id, settling)
 	}
 	for _, run := range runs {
-		d.scheduleExpiry(d.find(run.Queue)) // The queue has another head now.
+		d.scheduleExpiry(d.find(run.Queue)) // The head of the queue has changed.
 	}
 	return runs
 }
 
-// append appends a death as ops and checkpoints have it.
+// append encodes a death for an op or a checkpoint.
 func (d Death) append(b []byte) []byte {
 	return appendTime(binary.AppendUvarint(binary.LittleEndian.AppendUint64(b, d.Stream), d.Sequence), d.At)
 }

@@ -19,10 +19,10 @@ var ErrMalformed = errors.New("queue: malformed")
 // or the decoder's buffer until the next op is read.
 type Op struct {
 	Kind     Kind
-	Queue    entry.QueueID   // all but enqueues and ops of sessions
+	Queue    entry.QueueID   // all kinds except enqueues and session ops
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
-	Ranges   []entry.Range   // Settle, Return, Drop, Die; Purge: what is spared; DeleteEmpty: what is not ready
+	Ranges   []entry.Range   // Settle, Return, Drop, Die; Purge: ids to keep; DeleteEmpty: ids that are not ready
 	UpTo     entry.MessageID // Purge, MarkDelivered, Reserve
 	IfEmpty  bool            // Delete
 	Session  entry.SessionID // EndSession, AddRecipient, RemoveRecipient
@@ -33,24 +33,23 @@ type Op struct {
 	Sequence uint64          // enqueues: the producer's sequence, 0 for none
 	Priority uint8           // enqueues
 	Restored restoredFields  // enqueues
-	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 if it comes from none
-	Number   uint64          // Adopt, Depart, Abandon: which of the queues with that id it is
+	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message moved
+	Number   uint64          // Adopt, Depart, Abandon: see queueState.number
 	Cause    Cause           // Die
 	Death    Death           // Die: of the first message, without At; enqueues: Sequence is 0 unless it is a dead letter
 	settled  uint64          // dead letters: see AppendDeadLetter
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
 	queues   []byte          // enqueues: 8 bytes each
-	// producer is the key of an enqueue's producer, if it has a Sequence: see splitProducer.
-	// withoutUser is the part that producers had for a key before they had a user; nil if this
-	// is all.
+	// producer is the producer key of an enqueue with a Sequence: see splitProducer. withoutUser is
+	// the same key minus the user, as release 0.1.0 wrote it. It is nil if the key has no user.
 	producer, withoutUser []byte
 }
 
-// Queues is the number of queues that an enqueue names.
+// Queues returns the number of queues that an enqueue names.
 func (o *Op) Queues() int { return len(o.queues) / 8 }
 
-// QueueAt is the i-th queue that an enqueue names.
+// QueueAt returns the i-th queue that an enqueue names.
 func (o *Op) QueueAt(i int) entry.QueueID {
 	return entry.QueueID(binary.LittleEndian.Uint64(o.queues[8*i:]))
 }
@@ -61,10 +60,10 @@ func (o *Op) Producer() (vhost, producer, user []byte) { return splitProducer(o.
 // Settings decodes the settings of a Create.
 func (o *Op) Settings() (Settings, error) { return parseSettings(o.settings) }
 
-// Batch reads a payload: NextSubmission, then NextOp until it is false, and so on. It
-// decodes in place and checks every length. An op's ranges go to a buffer that grows with
-// the payload, never with what the payload claims. The first error ends the reading; Err
-// returns it.
+// Batch decodes a payload. Call NextSubmission, then NextOp until it returns false, and repeat.
+// Batch decodes in place and checks every length. Its range buffer grows with the bytes actually
+// read, never with a count that the payload claims. Decoding stops at the first error, which Err
+// returns.
 type Batch struct {
 	Now     int64           // the leader's time, nanoseconds of the Unix epoch
 	Session entry.SessionID // of the current submission
@@ -77,8 +76,7 @@ type Batch struct {
 	err     error
 }
 
-// Open starts reading payload, which must not change meanwhile. The buffer of
-// an earlier reading is kept.
+// Open starts decoding payload, which must not change meanwhile. It reuses the range buffer.
 func (b *Batch) Open(payload []byte) error {
 	*b = Batch{payload: payload, ranges: b.ranges[:0]}
 	switch {
@@ -96,8 +94,7 @@ func (b *Batch) Open(payload []byte) error {
 	return nil
 }
 
-// close lets go of the caller's memory, and of a buffer that one large batch made too large
-// to keep.
+// close releases the payload, and the range buffer if it has grown too large to keep.
 func (b *Batch) close() {
 	b.payload = nil
 	if cap(b.ranges) > 1<<16 {
@@ -105,11 +102,11 @@ func (b *Batch) close() {
 	}
 }
 
-// Err is the first error met, wrapping ErrMalformed.
+// Err returns the first decoding error, which wraps ErrMalformed.
 func (b *Batch) Err() error { return b.err }
 
 // NextSubmission goes to the next submission and skips ops of the current one that were not
-// read. It is false at the end and after an error.
+// read. It returns false at the end and after an error.
 func (b *Batch) NextSubmission() bool {
 	if b.err != nil {
 		return false
@@ -130,7 +127,7 @@ func (b *Batch) NextSubmission() bool {
 	return true
 }
 
-// NextOp reads the current submission's next op. It is false at the
+// NextOp reads the current submission's next op. It returns false at the
 // submission's end and after an error.
 func (b *Batch) NextOp(op *Op) bool {
 	if b.at >= b.end || b.err != nil {
@@ -217,7 +214,7 @@ func (b *Batch) enqueue(op *Op) bool {
 }
 
 // producerSequence reads a ProducerSequence, with or without a user, and the kind of the
-// enqueue behind it.
+// enqueue that follows.
 func (b *Batch) producerSequence(op *Op) bool {
 	at := b.at
 	vhost, producer := b.bytes(), b.bytes()
@@ -238,7 +235,7 @@ func (b *Batch) producerSequence(op *Op) bool {
 	return b.err == nil && b.enqueueNext(op, "producer", Enqueue, EnqueueExpiring, Prioritized)
 }
 
-// priority reads a Prioritized, and the kind of the enqueue behind it.
+// priority reads a Prioritized, and the kind of the enqueue that follows.
 func (b *Batch) priority(op *Op) bool {
 	if b.at == b.end {
 		b.fail("priority")
@@ -314,7 +311,7 @@ func (b *Batch) uvarint() uint64 {
 	return n
 }
 
-// fail keeps the first error and stops the reading.
+// fail records the first error and stops decoding.
 func (b *Batch) fail(what string) error {
 	if b.err == nil {
 		b.err = fmt.Errorf("%w batch: %s at byte %d of %d", ErrMalformed, what, b.at, len(b.payload))
@@ -323,8 +320,8 @@ func (b *Batch) fail(what string) error {
 	return b.err
 }
 
-// CheckOps returns the error with which ops would fail to be applied, nil if they are
-// well-formed. A malformed batch in the log stops every replica.
+// CheckOps returns the error that applying ops would cause, or nil if they are well-formed. A
+// malformed batch in the log stops every replica.
 func CheckOps(ops []byte) error {
 	var op Op
 	b := Batch{payload: ops, end: len(ops)}

@@ -2,25 +2,25 @@ package queue
 
 import "slices"
 
-// ProducerWindow is how many sequences, down from a producer's highest, are remembered one
-// by one.
+// ProducerWindow is the number of sequences remembered per producer, counting down from its
+// highest.
 const ProducerWindow = 8192
 
 // maxSequence is the highest sequence that a publish may have.
 const maxSequence = 1<<63 - 1
 
-// dedupWindow is which sequences of a producer were enqueued, among the last ProducerWindow. It
-// is a bitmap that starts at the oldest missing sequence, so it takes next to nothing for a
-// producer whose sequences come in order, and at most 1 KiB.
+// dedupWindow records which of a producer's last ProducerWindow sequences were enqueued. It is a
+// bitmap that starts at the oldest missing sequence. So it takes almost no memory if sequences
+// arrive in order, and at most 1 KiB.
 //
-// The last word has the highest sequence. Of the sequences before words[0], those from first on
-// were all enqueued, and those below first were not.
+// The last word holds the highest sequence. A sequence below words[0] was enqueued if and only if
+// it is at least first.
 type dedupWindow struct {
-	highest, first uint64 // 0 before the first
+	highest, first uint64 // 0 while the window is empty
 	words          []uint64
 }
 
-// base is the first sequence of words, a multiple of 64.
+// base returns the first sequence of words, a multiple of 64.
 func (w *dedupWindow) base() uint64 { return (w.highest/64 + 1 - uint64(len(w.words))) * 64 }
 
 // below reports whether seq lies below the window: it is unknown whether it was enqueued.
@@ -66,12 +66,12 @@ func (w *dedupWindow) raise(seq uint64) {
 	clear(w.words[n:])
 }
 
-// lower makes seq the first: none between it and the previous first was enqueued.
+// lower sets first to seq. No sequence between seq and the old first was enqueued.
 func (w *dedupWindow) lower(seq uint64) {
 	base := w.base()
 	more := make([]uint64, (base-seq&^63)/64, int((base-seq&^63)/64)+len(w.words))
 	for i := range more {
-		// Sequences from the previous first on were enqueued; there was no word for them.
+		// Sequences from the old first on were enqueued, but had no word yet.
 		switch at := seq&^63 + uint64(i)*64; {
 		case at >= w.first:
 			more[i] = ^uint64(0)
@@ -83,7 +83,7 @@ func (w *dedupWindow) lower(seq uint64) {
 	w.first = seq
 }
 
-// trim drops the words at the front whose content follows from first.
+// trim drops leading words whose bits are implied by w.first.
 func (w *dedupWindow) trim() {
 	n, base := 0, w.base()
 	for n < len(w.words) && w.words[n] == ^uint64(0)<<(max(w.first, base)-base) {
@@ -92,7 +92,7 @@ func (w *dedupWindow) trim() {
 	w.drop(n)
 }
 
-// drop drops n words at the front, and memory that it is unlikely to need again.
+// drop removes n leading words and frees excess capacity.
 func (w *dedupWindow) drop(n int) {
 	if n == 0 {
 		return

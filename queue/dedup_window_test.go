@@ -21,7 +21,7 @@ func upTo(first, last uint64) (seqs []uint64) {
 	return seqs
 }
 
-// What a window takes is bounded, and little for a producer that used little.
+// A window's memory is bounded, and small for a producer that used few sequences.
 func TestADedupWindowTakesLittleMemory(t *testing.T) {
 	every := func(n, last uint64) (seqs []uint64) {
 		for seq := n; seq <= last; seq += n {
@@ -51,7 +51,7 @@ func TestADedupWindowTakesLittleMemory(t *testing.T) {
 				t.Errorf("%d words with room for %d, want %d", len(w.words), cap(w.words), c.words)
 			}
 			if !w.valid() {
-				t.Errorf("not valid: %+v", w)
+				t.Errorf("the window breaks its invariants: %+v", w)
 			}
 		})
 	}
@@ -77,7 +77,7 @@ func TestADedupWindowDoesWhatAMapDoes(t *testing.T) {
 						continue
 					}
 					if w.has(seq) != seen[seq] {
-						t.Fatalf("%d was seen: %v, %+v", seq, seen[seq], w)
+						t.Fatalf("has(%d) is wrong, want %v; window %+v", seq, seen[seq], w)
 					}
 					if !seen[seq] {
 						w.add(seq)
@@ -90,11 +90,11 @@ func TestADedupWindowDoesWhatAMapDoes(t *testing.T) {
 					return
 				}
 				if !w.valid() || len(w.words) > ProducerWindow/64+1 {
-					t.Fatalf("not valid: %+v", w)
+					t.Fatalf("the window is too large or breaks its invariants: %+v", w)
 				}
 				for seq := w.highest - min(w.highest-1, ProducerWindow-1); seq <= w.highest; seq++ {
 					if w.below(seq) || w.has(seq) != seen[seq] {
-						t.Fatalf("%d was seen: %v, %+v", seq, seen[seq], w)
+						t.Fatalf("sequence %d: want it inside the window and has = %v; window %+v", seq, seen[seq], w)
 					}
 				}
 				if w.highest > ProducerWindow && !w.below(w.highest-ProducerWindow) {

@@ -15,14 +15,14 @@ type Delivery struct {
 	Ref         entry.Ref
 	Deliveries  uint32 // how often it was requeued before
 	Redelivered bool
-	NoAck       bool // it is settling already: the owner proposes its Settle once it is written
+	NoAck       bool // already settling: the owner proposes a Settle once the delivery is written
 }
 
-// DispatchPending gives ready messages to consumers, as many as their limits allow, in every
-// queue in which messages became ready, or consumers could receive again, since the last call.
-// In each queue the message with the lowest id comes first. Consumers of the highest priority
-// are served first, and round-robin within a priority. Consumers that wait for their channel's
-// prefetch are woken round-robin, whatever their priority. fn must not call the dispatcher.
+// DispatchPending delivers as many ready messages as the consumers' limits allow. It visits each
+// queue that has gained ready messages or consumer capacity since the last call. The lowest id goes
+// first. Consumers are served by priority, and round-robin within a priority. Consumers that wait
+// for their channel's prefetch are woken round-robin, regardless of priority. fn must not call the
+// dispatcher.
 func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 	d.removeInherited()
 	for i := 0; i < len(d.pending); i++ { // it may grow meanwhile
@@ -45,7 +45,7 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 		if !ok {
 			break
 		}
-		if c.channel.full() { // Without acks too, as in RabbitMQ: nothing is counted, but it waits.
+		if c.channel.full() { // As in RabbitMQ, a no-ack consumer waits too, though it uses no prefetch.
 			c.leaveList()
 			c.woken = false
 			c.channel.waiting.push(c)
@@ -56,7 +56,7 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 			break
 		}
 		c.leaveList()
-		// Without acks it uses no prefetch, and wakeNext lets the next one have it.
+		// A no-ack consumer uses no prefetch, so wakeNext offers the room to the next consumer.
 		c.woken = c.woken && c.NoAck
 		delivery := d.deliver(dq, l, c, id, r, c.NoAck)
 		c.unwritten++
@@ -73,10 +73,10 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	}
 }
 
-// wakeNext ends a dispatch. A consumer that was woken because its channel had room, and
-// found no message, lets the next one of the channel compete.
+// wakeNext ends a dispatch. If a woken consumer did not use its channel's free prefetch, wakeNext
+// wakes the channel's next waiting consumer.
 func (d *Dispatcher) wakeNext(dq *dispatchQueue) {
-	for i := 0; i < len(dq.woken); i++ { // it grows if the next is of this queue too
+	for i := 0; i < len(dq.woken); i++ { // wake may append to dq.woken
 		if c := dq.woken[i]; c.woken {
 			c.woken = false
 			d.wake(c.channel)
@@ -99,7 +99,7 @@ func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, i
 	return describe(dq, l, c, id, r)
 }
 
-// describe is the delivery of a message to a consumer. NoAck is that of the consumer.
+// describe builds the Delivery of a message to c. It copies NoAck from c.
 func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record) Delivery {
 	return Delivery{
 		Consumer:    c.ID,
@@ -113,9 +113,9 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 	}
 }
 
-// Get gives the ready message with the lowest id to a channel, whatever its limits.
-// remaining is the number of messages that are ready after it; messages that expired behind
-// another are among them.
+// Get gives the ready message with the lowest id to a channel, ignoring the channel's limits.
+// remaining is the number of messages still ready, including expired messages that have not reached
+// the head.
 //
 // If ok is false and remaining is 0, nothing is ready or there is no such queue. If ok is
 // false and remaining is not 0, the next message lies above the high-water mark: Get may be

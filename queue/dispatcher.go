@@ -7,10 +7,10 @@ import (
 )
 
 var (
-	// ErrNoQueue is returned where a queue doesn't exist.
+	// ErrNoQueue is returned when a queue doesn't exist.
 	ErrNoQueue = errors.New("queue: no such queue")
-	// ErrExclusiveUse is returned where an exclusive consumer is, or would be,
-	// beside another.
+	// ErrExclusiveUse is returned when an exclusive consumer would share a queue with another
+	// consumer.
 	ErrExclusiveUse = errors.New("queue: in exclusive use")
 	// ErrConsumer is returned for a consumer id that is in use, or 0.
 	ErrConsumer = errors.New("queue: consumer id is in use")
@@ -22,12 +22,12 @@ var (
 // It reads its Machine and never changes it. The owner proposes the ops that the methods
 // ask for, and calls Applied after each entry.
 //
-// A leader makes a dispatcher once it has applied all entries of earlier terms, and drops
-// it when it steps down. Consumers and channels are known from the first call that names
-// them. Each channel must be closed in the end.
+// A leader creates a dispatcher once it has applied all entries of earlier terms, and drops it when
+// it steps down. The first call that names a consumer or channel registers it. Each channel must
+// eventually be closed.
 //
-// An unacked message costs 8 bytes. Giving out and settling cost O(1) in order, else
-// O(log messages), whatever the number of queues and consumers.
+// An unacked message costs 8 bytes. Delivering and settling cost O(1) in id order and O(log
+// messages) otherwise, regardless of the number of queues and consumers.
 type Dispatcher struct {
 	machine   *Machine
 	queues    map[entry.QueueID]*dispatchQueue
@@ -39,21 +39,21 @@ type Dispatcher struct {
 
 	ownerPool    pool[uint32]
 	returnedPool pool[uint8]
-	cancelled    []Consumer // what Applied returns
+	cancelled    []Consumer // reused for the result of Applied
 
-	// Lists of queues for which there is something to do. A queue has a flag for each, so
-	// that it is listed once.
+	// Work lists, each with the method that drains it. A queue has a flag per list, so that it is
+	// listed once.
 	pending        []*dispatchQueue // DispatchPending: messages or consumers may be ready
-	removable      []*dispatchQueue // Removable: messages are to leave them
+	removable      []*dispatchQueue // Removable: the queue has messages to remove
 	inherited      []*dispatchQueue // removeInherited: an earlier leader may have left removals unfinished
 	overLength     []*dispatchQueue // dropHeads: more may be ready than the queue allows
 	unackedChanged []*dispatchQueue // AppendUnackedReports: the reported count may be out of date
-	newExpiring    []*dispatchQueue // Removable: messages that expire have come since its last call
+	newExpiring    []*dispatchQueue // Removable: expiring messages were enqueued since the last call
 
 	lowLevels    []lowLevel // AppendReserves: deliveries come near the high-water mark
 	needsReserve bool       // a ready message waits for a higher mark that is not proposed yet
 
-	// Of queues with a single active consumer: see single.go.
+	// For queues with a single active consumer: see single.go.
 	recovered      bool         // Recovered was called
 	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
 	newlyActive    []ConsumerID // since the last call of NewlyActive
@@ -62,7 +62,7 @@ type Dispatcher struct {
 	expiries expiryHeap
 }
 
-// NewDispatcher starts with nothing given out. O(queues).
+// NewDispatcher returns a dispatcher in which all messages are ready. O(queues).
 func NewDispatcher(m *Machine) *Dispatcher {
 	d := &Dispatcher{
 		machine:   m,
@@ -102,8 +102,8 @@ func (d *Dispatcher) Attach(spec Consumer) error {
 	return nil
 }
 
-// Detach removes a consumer. What it was given stays with its channel. An unknown consumer
-// is ignored.
+// Detach removes a consumer. Its unacked messages stay with its channel. An unknown consumer is
+// ignored.
 func (d *Dispatcher) Detach(id ConsumerID) {
 	c := d.consumers[id]
 	if c == nil {
@@ -111,7 +111,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	}
 	delete(d.consumers, id)
 	c.detached = true
-	c.leaveList() // If it was woken, wakeNext wakes the channel's next.
+	c.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
 	d.noteUnackedChange(c.queue)
 	c.queue.attached--
 	c.queue.exclusive = false
@@ -142,7 +142,7 @@ func (d *Dispatcher) Credit(id ConsumerID, n uint32) {
 	}
 }
 
-// Ready is the number of messages that wait to be given out.
+// Ready returns the number of messages that wait for delivery.
 func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
 		return dq.ready()
@@ -153,8 +153,8 @@ func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	return 0
 }
 
-// Unacked is the number of messages that are delivered, settling or returning. With Ready it
-// makes up all messages of the queue.
+// Unacked returns the number of messages that are delivered, settling or returning. Ready plus
+// Unacked is the queue's total.
 func (d *Dispatcher) Unacked(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
 		return uint64(dq.owners.live)
@@ -162,7 +162,7 @@ func (d *Dispatcher) Unacked(q entry.QueueID) uint64 {
 	return 0
 }
 
-// Consumers is the number of consumers attached to the queue.
+// Consumers returns the number of consumers attached to the queue.
 func (d *Dispatcher) Consumers(q entry.QueueID) int {
 	if dq := d.find(q); dq != nil {
 		return dq.attached
@@ -170,8 +170,8 @@ func (d *Dispatcher) Consumers(q entry.QueueID) int {
 	return 0
 }
 
-// PurgeArguments returns the arguments of an AppendPurge of what is ready now. Messages that
-// are given out before that purge is applied are purged all the same.
+// PurgeArguments returns the AppendPurge arguments that remove the messages ready now. These
+// messages are purged even if they are delivered before the purge is applied.
 func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, except []entry.Range) {
 	s := d.machine.find(q)
 	if s == nil {
@@ -202,7 +202,7 @@ func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	return unready
 }
 
-// find returns a queue as the dispatcher knows it, nil if it doesn't yet.
+// find returns the dispatcher's state for a queue, or nil if it has none yet.
 func (d *Dispatcher) find(q entry.QueueID) *dispatchQueue {
 	if dq := d.lastUsed; dq != nil && dq.state.id == q {
 		return dq
@@ -214,8 +214,7 @@ func (d *Dispatcher) find(q entry.QueueID) *dispatchQueue {
 	return dq
 }
 
-// open returns a queue, made known to the dispatcher if it wasn't. It is nil if there is no
-// such queue.
+// open is like find, but creates the state if needed. It returns nil if the queue does not exist.
 func (d *Dispatcher) open(q entry.QueueID) *dispatchQueue {
 	if dq := d.find(q); dq != nil {
 		return dq
@@ -270,7 +269,7 @@ func (d *Dispatcher) joinServiceQueue(c *consumer) {
 	}
 }
 
-// schedule has DispatchPending look at a queue.
+// schedule adds a queue to the work list of DispatchPending.
 func (d *Dispatcher) schedule(dq *dispatchQueue) {
 	if !dq.pending {
 		dq.pending = true
@@ -293,10 +292,10 @@ func (d *Dispatcher) wake(ch *channel) {
 	d.joinServiceQueue(c)
 }
 
-// RestoreUnacked records that a channel already has messages, given to it by an earlier
-// leader: to a consumer that was attached again, or, if that is 0 or unknown, as answers to
-// Get. It returns the messages that are not the channel's: they are gone, dropped, settling,
-// or delivered to another channel.
+// RestoreUnacked records messages that an earlier leader delivered to a channel. They are assigned
+// to the reattached consumer id, or count as Get responses if id is 0 or unknown. It returns the
+// messages that the channel can't keep because they are gone, dropped, settling, or delivered to
+// another channel.
 func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID, ranges []entry.Range) (refused []entry.Range) {
 	dq := d.open(q)
 	if dq == nil {
@@ -321,7 +320,7 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 			}
 			owner, owned := dq.owners.get(id)
 			switch {
-			case one.deliveries() == droppedCount: // Its dead letter may be out.
+			case one.deliveries() == droppedCount: // Its dead letter may already be published.
 				return true
 			case !owned:
 				dq.returned.delete(id)

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// act does one thing that a broker may do.
+// act performs one random broker action.
 func (w *dispatchModel) act(t *rapid.T) {
 	ch, q := ChannelID(1+die(t, 4)), entry.QueueID(1+die(t, 5))
 	switch die(t, 32) {
@@ -84,7 +84,7 @@ func (w *dispatchModel) act(t *rapid.T) {
 	}
 }
 
-// claim has the owner of the dispatcher take some messages, and settle them or give them back.
+// claim claims some messages, or settles or unclaims the claimed messages.
 func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 	if w.given[q] == nil {
 		return
@@ -101,7 +101,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 				delete(w.given[q], id)
 			}
 		}
-		w.removeReturned(q) // Earlier leaders may have had them requeued.
+		w.removeReturned(q) // Earlier leaders may have requeued them.
 		return
 	}
 	var asked, want []entry.Range
@@ -166,7 +166,7 @@ func (w *dispatchModel) attach(t *rapid.T, ch ChannelID, q entry.QueueID) {
 		w.specs[c.ID] = c
 		w.unwrittenCount[c.ID] = 0
 		if w.d.Attach(c) != ErrConsumer {
-			t.Fatalf("attached twice: %+v", c)
+			t.Fatalf("a second Attach of %+v did not return ErrConsumer", c)
 		}
 	}
 }
@@ -180,20 +180,20 @@ func (w *dispatchModel) get(t *rapid.T, q entry.QueueID, ch ChannelID) {
 	before := len(w.ready(q))
 	if info, _ := w.m.Queue(q); before > 0 && levelIn(info, w.ready(q)[0].ID).HighWater < w.ready(q)[0].ID {
 		if _, remaining, ok := w.d.Get(q, ch, noAck); ok || remaining != uint64(before) || !w.awaitsReserve(q, w.ready(q)[0].ID) {
-			t.Fatalf("get: %v, %d remain of %d above the mark", ok, remaining, before)
+			t.Fatalf("Get above the mark: ok %v, %d remaining, want false, %d and a pending Reserve", ok, remaining, before)
 		}
 		return
 	}
 	d, remaining, ok := w.d.Get(q, ch, noAck)
 	if ok != (before > 0) || ok && remaining != uint64(before-1) {
-		t.Fatalf("get: %v, %d remain of %d", ok, remaining, before)
+		t.Fatalf("Get: ok %v, %d remaining of %d, want it to take one message if any is ready", ok, remaining, before)
 	}
 	if !ok {
 		return
 	}
 	w.check(t, d)
 	if d.Consumer != 0 || d.Channel != ch || d.NoAck != noAck {
-		t.Fatalf("get by %d gave %+v", ch, d)
+		t.Fatalf("Get on channel %d returned %+v, want that channel, no consumer and the requested NoAck", ch, d)
 	}
 	w.given[q][d.Message] = &modelDelivery{channel: ch, settling: noAck}
 	if noAck {
@@ -264,17 +264,17 @@ func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 		t.Fatalf("channel %d gets %v again, want %v", ch, got, again)
 	}
 	if len(changes) != len(returned) {
-		t.Fatalf("returned %v, want %v", changes, returned)
+		t.Fatalf("requeued %v, want %v", changes, returned)
 	}
 	for _, c := range changes {
 		if !slices.Equal(c.Ranges, returned[c.Queue]) {
-			t.Fatalf("returned %v, want %v", changes, returned)
+			t.Fatalf("requeued %v, want %v", changes, returned)
 		}
 		w.propose(AppendReturn(nil, c.Queue, c.Ranges))
 	}
 }
 
-// rare does what happens rarely: purges, reserves, deleted queues, changes of the leader.
+// rare performs a rare action: a purge, a reserve, a queue deletion or a change of leader.
 func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 	switch die(t, 15) {
 	case 13:
@@ -315,7 +315,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 			w.specs[id] = c
 		}
 		held := maps.Clone(w.given)
-		specs := w.specs // lead makes new ones
+		specs := w.specs // lead replaces w.specs
 		told := die(t, 2) == 1
 		if !told {
 			w.apply(AppendMarkRedelivered(nil, 0))
@@ -330,7 +330,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 	}
 }
 
-// recovered has ready messages redelivered that lie below one that was given out.
+// recovered marks ready messages as redelivered if they precede a delivered message.
 func (w *dispatchModel) recovered() {
 	w.d.Recovered()
 	for _, q := range w.m.Queues() {
@@ -351,8 +351,7 @@ func (w *dispatchModel) recovered() {
 	}
 }
 
-// restoreUnacked attaches the consumers of the old leader to the new one, with what they
-// have.
+// restoreUnacked reattaches the old leader's consumers and restores their unacked messages.
 func (w *dispatchModel) restoreUnacked(t *rapid.T, held map[entry.QueueID]map[entry.MessageID]*modelDelivery, specs map[ConsumerID]Consumer) {
 	ids := slices.Sorted(maps.Keys(specs))
 	for len(ids) > 0 { // In any order.
@@ -403,8 +402,8 @@ func (w *dispatchModel) drawUnacked(t *rapid.T, ch ChannelID, q entry.QueueID) [
 	return ranges
 }
 
-// settle has a channel settle or requeue messages. Those that it doesn't have are not
-// proposed, as in a broker.
+// settle settles or requeues messages on a channel. Like a broker, it proposes ops only for the
+// messages that the channel holds.
 func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges []entry.Range) {
 	want, back := uint64(0), die(t, 2) == 1
 	var mine []entry.Range
@@ -429,9 +428,9 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 	}
 }
 
-// resubmit proposes again an op that was submitted to an earlier leader. A Return may be
-// about messages that another channel has by now, or has settled. A Settle may not: it would
-// have been applied before they were given out again.
+// resubmit proposes an op that was already submitted to an earlier leader. A Return may name
+// messages that another channel now holds or has settled. A Settle may not, because it would have
+// been applied before they were redelivered.
 func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	info, ok := w.m.Queue(q)
 	if !ok {
@@ -465,8 +464,7 @@ func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	}
 }
 
-// write has deliveries without ack reach their consumers, which settle them, or get lost on
-// the way.
+// write completes the pending no-ack deliveries. Each one is either settled or lost in transit.
 func (w *dispatchModel) write(t *rapid.T) {
 	for _, d := range w.unwritten {
 		one := []entry.Range{{First: d.Message, Last: d.Message}}

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// dispatchModel is a slow model of the dispatcher: a map says who has which message, and
+// dispatchModel is a slow model of the dispatcher: a map holds each message's owner, and
 // every question is answered by a search through everything. It drives a dispatcher as a
 // broker would: ops are proposed, and applied some time later, in order.
 type dispatchModel struct {
@@ -23,7 +23,7 @@ type dispatchModel struct {
 	specs          map[ConsumerID]Consumer
 	unwrittenCount map[ConsumerID]uint32
 	pauses         map[ConsumerID]int
-	unwritten      []Delivery // without ack
+	unwritten      []Delivery // no-ack deliveries
 	prefetches     map[ChannelID]uint32
 	suspended      map[ChannelID]bool
 	lostAnswers    map[ChannelID]map[entry.QueueID][]entry.MessageID // answers to Get that were lost
@@ -31,7 +31,7 @@ type dispatchModel struct {
 	now            int64
 	redeliverUpTo  map[entry.QueueID]map[entry.MessageID]entry.MessageID // by rank: see dispatchLevel.redeliverUpTo
 	checked        map[entry.QueueID]Info                                // as it was at the last Removable
-	removable      map[modelRemoval][]entry.MessageID                    // since then
+	removable      map[modelRemoval][]entry.MessageID                    // removed since the last Removable
 	claimed        map[entry.QueueID][]entry.Range
 }
 
@@ -75,7 +75,7 @@ func (w *dispatchModel) lead() {
 	}
 }
 
-// removeInherited removes what an earlier leader did not come to remove.
+// removeInherited finishes the removals of an earlier leader.
 func (w *dispatchModel) removeInherited() {
 	for _, q := range w.m.Queues() {
 		w.removeReturned(q)
@@ -111,7 +111,7 @@ func (w *dispatchModel) apply(ops []byte) {
 
 func (w *dispatchModel) propose(ops []byte) { w.proposed = append(w.proposed, ops) }
 
-// ready is the messages that have no owner, ascending.
+// ready returns the messages that have no owner, ascending.
 func (w *dispatchModel) ready(q entry.QueueID) (ready []Message) {
 	w.m.Each(q, 0, func(m Message) bool {
 		if w.given[q][m.ID] == nil {
@@ -122,7 +122,7 @@ func (w *dispatchModel) ready(q entry.QueueID) (ready []Message) {
 	return ready
 }
 
-// countUnacked counts deliveries that count towards limits and for which is is true.
+// countUnacked returns how many deliveries count towards limits and match the predicate.
 func (w *dispatchModel) countUnacked(is func(*modelDelivery) bool) (n uint32) {
 	for _, all := range w.given {
 		for _, one := range all {
@@ -134,7 +134,7 @@ func (w *dispatchModel) countUnacked(is func(*modelDelivery) bool) (n uint32) {
 	return n
 }
 
-// active is the consumer of a queue that was attached first.
+// active returns the queue's oldest consumer.
 func (w *dispatchModel) active(q entry.QueueID) (active ConsumerID) {
 	for id, c := range w.specs {
 		if c.Queue == q && (active == 0 || id < active) {
@@ -164,7 +164,7 @@ func (w *dispatchModel) deliver(t *rapid.T, d Delivery) {
 	w.check(t, d)
 	c, ok := w.specs[d.Consumer]
 	if !ok || c.Queue != d.Queue || c.Channel != d.Channel || c.NoAck != d.NoAck {
-		t.Fatalf("delivery %+v for consumer %+v", d, c)
+		t.Fatalf("delivery %+v does not match its consumer %+v", d, c)
 	}
 	if !w.canReceive(c) {
 		t.Fatalf("delivery %+v is above the limits of %+v", d, c)
@@ -172,7 +172,7 @@ func (w *dispatchModel) deliver(t *rapid.T, d Delivery) {
 	for _, other := range w.specs {
 		shared := w.prefetches[other.Channel] > 0 // A consumer of another queue may be served first.
 		if other.Queue == d.Queue && other.Priority > c.Priority && w.canReceive(other) && !shared {
-			t.Fatalf("delivery %+v for %+v, before %+v", d, c, other)
+			t.Fatalf("delivery %+v went to %+v, want the higher-priority consumer %+v", d, c, other)
 		}
 	}
 	w.unwrittenCount[c.ID]++
@@ -186,16 +186,16 @@ func (w *dispatchModel) check(t *rapid.T, d Delivery) {
 	w.removeExpired(d.Queue, d.Message)
 	ready := w.ready(d.Queue)
 	if at, ok := w.m.Expiry(d.Queue, d.Message); ok && at <= w.now && (at != immediately || d.Message <= levelIn(w.checked[d.Queue], d.Message).Last) {
-		t.Fatalf("delivery %+v at %d, expired at %d", d, w.now, at)
+		t.Fatalf("delivery %+v at %d, but the message expired at %d", d, w.now, at)
 	}
 	if len(ready) == 0 || ready[0].ID != d.Message {
-		t.Fatalf("delivery %+v, ready are %v", d, ready)
+		t.Fatalf("delivery %+v, want the first of the ready messages %v", d, ready)
 	}
 	m := ready[0]
 	info, _ := w.m.Queue(d.Queue)
 	level := levelIn(info, m.ID)
 	if d.Ref != m.Ref || d.Deliveries != m.Deliveries || d.Redelivered != (m.Deliveries > 0 || m.ID <= max(level.RedeliverTo, w.redeliverUpTo[d.Queue][m.ID>>54])) || m.ID > level.HighWater {
-		t.Fatalf("delivery %+v of %+v, queue %+v", d, m, info)
+		t.Fatalf("delivery %+v does not match message %+v or the marks of queue %+v", d, m, info)
 	}
 	if d.Redelivered {
 		return
@@ -204,7 +204,7 @@ func (w *dispatchModel) check(t *rapid.T, d Delivery) {
 		w.firstTime[d.Queue] = map[entry.MessageID]bool{}
 	}
 	if w.firstTime[d.Queue][d.Message] {
-		t.Fatalf("delivery %+v again", d)
+		t.Fatalf("delivery %+v is a repeat, want it marked as redelivered", d)
 	}
 	w.firstTime[d.Queue][d.Message] = true
 }
@@ -216,15 +216,15 @@ func (w *dispatchModel) dispatch(t *rapid.T) {
 			continue
 		}
 		if dq := w.d.queues[c.Queue]; dq.awaitsReserve {
-			id, _, ok := dq.peek() // An ack that was submitted to an earlier leader may have taken what was ready.
+			id, _, ok := dq.peek() // An ack that was submitted to an earlier leader may have removed the ready messages.
 			if ok && !w.awaitsReserve(c.Queue, entry.MessageID(id)) || !ok && len(w.ready(c.Queue)) > 0 {
-				t.Fatalf("consumer %+v got nothing, and waits for no mark", c)
+				t.Fatalf("consumer %+v got nothing, want a delivery or a pending Reserve", c)
 			}
 			continue
 		}
 		w.removeExpired(c.Queue, 0)
 		if len(w.ready(c.Queue)) > 0 {
-			t.Fatalf("consumer %+v got nothing, ready are %v", c, w.ready(c.Queue))
+			t.Fatalf("consumer %+v got nothing, want one of the ready messages %v", c, w.ready(c.Queue))
 		}
 	}
 	if w.d.NeedsReserve() {
@@ -240,8 +240,8 @@ func (w *dispatchModel) awaitsReserve(q entry.QueueID, id entry.MessageID) bool 
 	return id > mark && (w.d.queues[q].levelOf(uint64(id)).reserved > uint64(mark) || w.d.NeedsReserve())
 }
 
-// removeExpired removes expired messages at the head of a queue, up to a message, or, with
-// 0, at the head of each of its priorities.
+// removeExpired removes expired messages from the head of a queue, up to message upto. If upto is
+// 0, it removes them from the head of each priority.
 func (w *dispatchModel) removeExpired(q entry.QueueID, upto entry.MessageID) {
 	done := map[entry.MessageID]bool{}
 	for _, m := range w.ready(q) {
@@ -258,7 +258,7 @@ func (w *dispatchModel) removeExpired(q entry.QueueID, upto entry.MessageID) {
 	}
 }
 
-// levelIn is the level of a message.
+// levelIn returns the level of a message.
 func levelIn(info Info, id entry.MessageID) Level {
 	return append([]Level{info.Level}, info.Lower...)[id>>54]
 }
@@ -297,7 +297,7 @@ func (w *dispatchModel) settleRemovable(t *rapid.T) {
 			at := modelRemoval{q, why}
 			slices.Sort(w.removable[at])
 			if !slices.Equal(got[at], w.removable[at]) {
-				t.Fatalf("queue %d: %v are %v, want %v", q, got[at], why, w.removable[at])
+				t.Fatalf("queue %d: removed %v as %v, want %v", q, got[at], why, w.removable[at])
 			}
 			delete(w.removable, at)
 		}
@@ -359,7 +359,7 @@ func (w *dispatchModel) commit() {
 	}
 }
 
-// close is what CloseChannel should return.
+// close returns the expected result of CloseChannel.
 func (w *dispatchModel) close(ch ChannelID) (changes []Change) {
 	for q := entry.QueueID(1); q < 30; q++ {
 		var ids []entry.MessageID
@@ -416,13 +416,13 @@ func (w *dispatchModel) compare(t *rapid.T) {
 		purged := func(id entry.MessageID) bool { return id <= upto && !within(except, id) }
 		w.m.Each(q, 0, func(m Message) bool {
 			if purged(m.ID) != (w.given[q][m.ID] == nil) {
-				t.Fatalf("queue %d: purge up to %d spares %v, not %d", q, upto, except, m.ID)
+				t.Fatalf("queue %d: purge up to %d spares %v, which is wrong for message %d: want exactly the ready messages purged", q, upto, except, m.ID)
 			}
 			return true
 		})
 		for rank := range entry.MessageID(len(info.Lower) + 1) {
 			if next := levelIn(info, rank<<54).Last + 1; purged(next) {
-				t.Fatalf("queue %d: purge up to %d, but %v, takes %d, which is still to come", q, upto, except, next)
+				t.Fatalf("queue %d: purge up to %d, except %v, covers the future id %d, want it spared", q, upto, except, next)
 			}
 		}
 	}
@@ -441,7 +441,7 @@ func TestDispatcherDoesWhatItsModelDoes(t *testing.T) {
 	})
 }
 
-// limits are those that consumers and channels set.
+// limits are the values to choose from for consumer and channel limits.
 var limits = []uint32{0, 1, 2, 5, 40}
 
 // die throws a die. rapid's own integers are mostly small, which makes some choices nearly

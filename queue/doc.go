@@ -1,4 +1,4 @@
-// Package queue is the pure part of a queue group: it knows no I/O, no clock and no
+// Package queue is the pure part of a queue group: it does no I/O, reads no clock and starts no
 // goroutine.
 //
 //   - Machine is the replicated state machine. Every replica applies the same
@@ -9,21 +9,21 @@
 // The leader's loop (broker/internal/queuegroup) owns both, on one goroutine:
 //
 //  1. Machine.Apply applies an entry and fills an Effects.
-//  2. Dispatcher.Applied learns from the Effects what came, left and was requeued.
+//  2. Dispatcher.Applied learns from the Effects which messages were added, removed or requeued.
 //  3. Dispatcher.DispatchPending gives ready messages to consumers.
-//  4. What consumers and the dispatcher want changed is proposed as ops of the next
+//  4. Changes that consumers or the dispatcher ask for are proposed as ops of the next
 //     entry. The dispatcher never changes its Machine.
 //
 // # Which consumer gets the next message
 //
 //  1. The ready message with the lowest id is next. Its priority is part of its id.
 //  2. It goes to the consumer with the highest priority; among equals, round-robin.
-//  3. Consumers are skipped while their prefetch or that of their channel is used up, while
+//  3. Consumers are skipped while their own or their channel's prefetch is used up, while
 //     too many of their deliveries are unwritten, while they are suspended or paused, and
 //     while another one is the queue's single active consumer.
 //  4. A message above the delivery high-water mark waits until a higher mark is applied.
 //
-// # Where things happen
+// # Index of the code
 //
 //	a committed entry is applied                    apply.go: Machine.Apply
 //	a full queue refuses a publish                  overflow.go: Machine.refuses
@@ -39,12 +39,12 @@
 //	a queue is too long and drops its head          max_length.go: Dispatcher.dropHeads
 //	the single active consumer is replaced          single.go: Dispatcher.replaceActive
 //	a gateway's link breaks, and it resumes         suspend.go: Dispatcher.Suspend, Resume
-//	a new leader learns who has which message       dispatcher.go: Dispatcher.RestoreUnacked
+//	a new leader learns the unacked messages        dispatcher.go: Dispatcher.RestoreUnacked
 //	a checkpoint is written, and read               checkpoint.go, restore.go
 //	a backup is read, and restored                  backlog.go, restored.go
 //	a death is numbered, and inherited              death.go
 //	a repeated dead letter is recognized            dead_letter.go: Machine.receive
-//	a queue comes from another group                arrival.go
+//	a queue moves from another group                arrival.go
 //
 // # The states of a message
 //
@@ -65,7 +65,7 @@
 // A returning message was requeued, and the op that says so (Return) is not applied yet.
 // Everything but ready counts as unacked.
 //
-// # What the log has, and what only the leader knows
+// # Replicated state and leader-only state
 //
 //	in the log (Machine)                         on the leader alone (Dispatcher)
 //	-------------------------------------------  -----------------------------------------
@@ -75,33 +75,31 @@
 //	which gateways' sessions are recipients      which messages have expired or are too many
 //	delivery high-water marks
 //
-// So a new leader starts with all messages ready, until the gateways tell what their
-// channels have (RestoreUnacked).
+// So a new leader starts with all messages ready, until the gateways report which messages their
+// channels hold (RestoreUnacked).
 //
-// A dropped message (Drop) is given to nobody any more, whoever leads: it waits for its dead
-// letter to be published. A message that a full queue refuses with reject-publish-dlx comes
-// to the queue in that state.
+// No leader delivers a dropped message (Drop): it only waits for its dead letter to be published. A
+// message that a full queue refuses with reject-publish-dlx is enqueued in that state.
 //
 // # Redelivery
 //
-// A consumer has to be told (redelivered) when somebody may have seen a message before.
-// The rules:
+// A delivery must be marked as redelivered if a client may have seen the message before. The rules:
 //
 //  1. A message that was requeued is redelivered. Its delivery count says so.
 //  2. Before a message leaves the leader, two things are in the log: its id is at most
 //     the queue's delivery high-water mark (Reserve), and the session of the consumer's
 //     gateway is a recipient (AddRecipient). The mark runs ahead of deliveries, so that
 //     they rarely wait for the log.
-//  3. A session stops being a recipient (RemoveRecipient) when all it had is settled or
+//  3. A session stops being a recipient (RemoveRecipient) when all its messages are settled or
 //     requeued.
-//  4. A new leader hears from each recipient what it holds. If all answer, the leader
-//     knows of every message whether anybody may have seen it.
+//  4. Each recipient reports its unacked messages to a new leader. If all answer, the leader
+//     knows exactly which messages clients may have seen.
 //  5. If a recipient doesn't answer, all messages up to the high-water marks are
-//     redelivered (MarkRedelivered). Those are more than were delivered, but none that
-//     came to the queue later. Delivery counts stay.
-//  6. If all answered, a message that nobody has may still lie below one that was
+//     redelivered (MarkRedelivered). That includes undelivered messages, but none that
+//     are enqueued later. Delivery counts don't change.
+//  6. If all answered, a message that no channel holds may still precede a message that was
 //     delivered: it was lost between the old leader and one of several consumers. It is
-//     redelivered, since whoever gets it may have had later ones: see Recovered.
+//     redelivered, since its next consumer may have seen later messages: see Recovered.
 //
 // # Batch: the payload of one log entry
 //
@@ -109,7 +107,7 @@
 //	submission = session(8) | sequence(v) | length of ops(v) | op*
 //	op         = kind(1) | fields
 //
-// The names are those that `mirrormq log inspect` prints; in brackets those of the code.
+// The table uses the names that `mirrormq log inspect` prints. Names in the code are in brackets.
 //
 //	enqueue          1 | queues(v) | queue(8)… | content size(v) | content
 //	settle           2 | queue(8) | ranges
@@ -164,14 +162,14 @@
 //   - A number below those 8192 is refused: it is unknown whether it was enqueued.
 //   - A publish that no queue took, because its queues are gone, is not remembered.
 //
-// A producer is known by vhost, user and name: nobody else can use up its numbers. Release
-// 0.1.0 had no user there (once, instead of once-by). What it enqueued is remembered under
-// vhost and name until the day after the upgrade, and looked up there too, so that a publish
-// that comes again after the upgrade is recognized. One exception is left: a first copy that
-// is still on its way, without a user, when its repetition has been enqueued with one.
+// A producer is identified by vhost, user and name, so another user can't use up its numbers.
+// Release 0.1.0 did not record the user (once, instead of once-by). Its sequences stay under vhost
+// and name for a day after the upgrade. Lookups check that key too, so a publish that is retried
+// after the upgrade is recognized. One duplicate remains possible: the first copy, without a user,
+// arrives after the retry, with a user, has been enqueued.
 //
-// Producers are forgotten after a day without a publish. Above 100,000 producers or
-// 64 MiB the ones that were idle for longest are forgotten.
+// Producers are forgotten after a day without a publish. Above 100,000 producers or 64 MiB, the
+// least recently active producers are forgotten.
 //
 // # Dead letters
 //
@@ -181,46 +179,47 @@
 //
 //  1. The leader logs the death before it publishes anything (Die). That gives the message a
 //     stream and a sequence. Later leaders publish it with the same ones, in the same order.
-//  2. Each target queue remembers the sequences that it has had of each stream, and takes that
-//     record along to another group.
+//  2. Each target queue remembers which sequences of each stream it has received, and keeps that
+//     record when the queue moves to another group.
 //  3. Each dead letter says up to which sequence the source has settled its dead messages. That
-//     closes the gaps of dead letters that went to other queues, so the record stays small.
+//     closes the gaps left by dead letters that went to other queues, so the record stays small.
 //
 // A stream is forgotten a day after its last death, or earlier above maxStreamRuns. A dead letter
-// that may belong to a forgotten stream is enqueued, and it and the messages before it are marked
-// as redelivered.
+// that may belong to a forgotten stream is enqueued. That letter and the messages before it are
+// marked as redelivered.
 //
-// The rules of producers would lose dead letters: they refuse a sequence below the window, count
-// for a whole group, and let one full queue keep a message from all the others.
+// Reusing producer deduplication would lose dead letters. It refuses a sequence below the window,
+// it keeps one record for the whole group, and one full queue keeps a message out of all the
+// others.
 //
 // # Priorities
 //
 // Messages are delivered in the order of their ids. A queue with priorities 0 to n
-// numbers the messages of each priority separately, behind a rank of n minus the priority:
+// numbers the messages of each priority separately, prefixed by a rank (n minus the priority):
 //
 //	id = rank << 54 | number
 //
-// So a requeued message goes back to its place in its priority. The high-water mark and
-// what is redelivered up to an id are kept per priority.
+// So a requeued message goes back to its place in its priority. Each priority has its own
+// high-water mark and redelivery mark (Level).
 //
 // # Queues of limited length
 //
-// The limits count ready messages, and only the leader knows which those are. Who decides
-// depends on x-overflow:
+// The limits count ready messages, and only the leader knows which messages are ready. x-overflow
+// determines which component enforces the limits:
 //
-//   - drop-head: the dispatcher finds what is too much after it has dispatched, and
-//     removes the oldest messages. A later leader might have room for them. So those that
-//     are to be dead-lettered are dropped in the log first.
+//   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
+//     fits. A later leader might have room for them, so messages that will be dead-lettered are
+//     dropped in the log first.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has
 //     one outcome, however often it is submitted. It counts the queue's messages less the
 //     unacked ones, which the leader reports (ReportUnacked) ahead of the publishes of a
-//     batch. With consumers that count is up to two entries old; without it is exact.
+//     batch. With consumers that count is up to two entries old; otherwise it is exact.
 //
-// A message counts with the bytes of its body.
+// Only a message's body counts towards a byte limit.
 //
-// The machine remembers which publishes of a session it refused, to answer the same when
-// they are submitted again: the last 1024 runs of ops. Earlier ones that may have met a full
-// queue are answered as refused too: a refusal does not promise that a message is in no queue.
+// The machine remembers each session's refused publishes (the last 1024 runs of ops), so that a
+// resubmission gets the same results. An older publish that may have hit a full queue is reported
+// as refused too: a refusal does not promise that the message is in no queue.
 //
 // # Checkpoint
 //

@@ -2,36 +2,36 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// Effects is what one entry did, for the broker to act upon. Apply fills it
-// from empty; its memory is reused by the next Apply, and so is all that its
-// slices point to.
+// Effects describes the changes that one entry made, so that the broker can act on them. Apply
+// resets and fills it. The next Apply reuses its memory, including all nested slices.
 type Effects struct {
 	// Results has one Result per submission, in order.
 	Results []Result
-	// Touched names each queue once whose messages changed, or of which more may
-	// be delivered, in order of the first change. A deleted queue may be among them.
+	// Touched lists the queues whose messages changed or that may deliver more. Each queue appears
+	// once, in order of first change. Deleted queues may be included.
 	Touched []entry.QueueID
-	// Expiring names each queue once that got messages that expire.
+	// Expiring lists, once each, the queues that received expiring messages.
 	Expiring []entry.QueueID
-	// Created and Deleted name queues that were made or removed.
+	// Created and Deleted list the queues that were created or deleted.
 	Created, Deleted []entry.QueueID
-	// Configured names queues that have other settings.
+	// Configured lists the queues whose settings changed.
 	Configured []entry.QueueID
 	// Released has the indexes of entries that no message needs any more,
 	// possibly the applied one itself.
 	Released []uint64
-	// Settled and Returned are the ops as they came, with ids that were gone before.
+	// Settled and Returned hold the ops' ranges unfiltered, including ids that were already gone.
 	Settled, Returned []Change
 	// Purged has the purges.
 	Purged []Purged
-	// Duplicates counts the publishes that were not enqueued because their producer's
-	// sequence was enqueued before. TooOld has those whose sequence is too low to tell.
+	// Duplicates counts the publishes that were skipped because their producer's sequence was already
+	// enqueued. TooOld lists the publishes whose sequence is too old to check.
 	Duplicates int
 	TooOld     []SequencedPublish
 
 	// Overflowed has the messages that full queues with RejectPublishDLX refused.
 	Overflowed []OverflowedMessage
-	// Moved has the messages that came from their queues' former groups, and Arrived the queues of which all have.
+	// Moved lists the messages that arrived from a queue's former group. Arrived lists the queues
+	// that now have all such messages.
 	Moved   []MovedMessage
 	Arrived []entry.QueueID
 	// Unacked has the changes of unacked counts that leaders reported.
@@ -51,11 +51,11 @@ type Result struct {
 
 // OpResult is the outcome of one op that has a result.
 type OpResult struct {
-	Op   int  // which of the submission's ops, from 0
+	Op   int  // index of the op in the submission
 	Kind Kind // its kind
 	Code Code
-	// N is the number of messages purged or deleted; with NotEmpty, of those in the queue;
-	// with TooOld, the producer's highest sequence.
+	// N is the number of messages purged or deleted. With NotEmpty it is the number of messages in
+	// the queue. With TooOld it is the producer's highest sequence.
 	N uint64
 }
 
@@ -63,7 +63,7 @@ type OpResult struct {
 // refused.
 type Code uint8
 
-// The outcomes. A Create that is OK has no OpResult, nor has an enqueue.
+// The outcomes. A successful Create or enqueue has no OpResult.
 const (
 	OK       Code = iota
 	Exists        // Create: the queue exists, and stays as it is
@@ -73,7 +73,7 @@ const (
 	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused it
 )
 
-// String is the code's name.
+// String returns the code's name.
 func (c Code) String() string {
 	names := [...]string{"ok", "exists", "no-queue", "not-empty", "too-old", "full"}
 	if int(c) < len(names) {
@@ -82,13 +82,13 @@ func (c Code) String() string {
 	return "invalid"
 }
 
-// Change is messages of one queue.
+// Change identifies some messages of one queue.
 type Change struct {
 	Queue  entry.QueueID
 	Ranges []entry.Range
 }
 
-// Purged is a purge: all messages up to UpTo but Except.
+// Purged describes a purge of all messages up to UpTo that are not in Except.
 type Purged struct {
 	Queue  entry.QueueID
 	UpTo   entry.MessageID
@@ -108,7 +108,7 @@ type MovedMessage struct {
 	Message entry.MessageID
 }
 
-// UnackedChange is by how much a queue's unacked count has changed.
+// UnackedChange is a change in a queue's unacked count.
 type UnackedChange struct {
 	Queue           entry.QueueID
 	Messages, Bytes int64
@@ -120,8 +120,7 @@ type SequencedPublish struct {
 	Sequence, Highest uint64
 }
 
-// Reset empties it and keeps its memory, unless one large entry made it so
-// large that keeping it would cost more than making it again.
+// Reset empties fx. It keeps the memory for reuse, unless a large entry has grown it too much.
 func (fx *Effects) Reset() {
 	const keep = 1 << 16
 	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Moved) > keep {
@@ -138,7 +137,7 @@ func (fx *Effects) Reset() {
 	fx.ops, fx.ranges = fx.ops[:0], fx.ranges[:0]
 }
 
-// keep copies ranges, which live in the decoder's buffer. An append that moves fx.ranges
+// keep copies ranges, which live in the decoder's buffer. An append that reallocates fx.ranges
 // leaves earlier copies intact.
 func (fx *Effects) keep(ranges []entry.Range) []entry.Range {
 	start := len(fx.ranges)

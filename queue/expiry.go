@@ -7,27 +7,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// maxTTL is the longest time that a message may wait before it expires, in
-// milliseconds.
+// maxTTLMillis is maxTTL in milliseconds.
 const maxTTLMillis = 1 << 43
 
 // maxTTL is the longest TTL and expiration: 279 years.
 const maxTTL = maxTTLMillis * time.Millisecond
 
 const (
-	// never is the time of messages that don't expire.
+	// never is the expiry time of messages that don't expire.
 	never = math.MaxInt64
-	// immediately is the time of messages with a time to live of 0: they are given to a
-	// consumer that can receive them when they come, or to nobody.
+	// immediately is the expiry time of messages with a TTL of 0. They are delivered only if a
+	// consumer can receive them on arrival.
 	immediately = 1
 )
 
-// milliseconds is d in whole milliseconds, from 0 to maxTTL.
+// milliseconds returns d in whole milliseconds, clamped to 0 … maxTTL.
 func milliseconds(d time.Duration) uint64 {
 	return uint64(min(max(d.Milliseconds(), 0), maxTTLMillis))
 }
 
-// deadline is when a message expires that came at now.
+// deadline returns the expiry time of a message that is enqueued at now.
 func deadline(now int64, lifetime time.Duration) int64 {
 	switch {
 	case lifetime == 0:
@@ -43,15 +42,14 @@ func (q *queueState) expires() bool {
 	return q.settings.Expires || q.expirations != nil && q.expirations.live > 0
 }
 
-// setExpiry records when a message expires that came to the queue.
+// setExpiry records the expiry time of a newly enqueued message.
 //
-// Where the queue's TTL decides, nothing is kept per message: the time of the batch is kept
-// with its entry, as long as the entry has messages. So an old message keeps no more than
-// its own entry's time in memory.
+// If the queue's TTL applies, nothing is stored per message. Instead the batch time is stored per
+// entry, as long as the entry has messages. So an old message keeps only one timestamp in memory.
 func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
-	case own, op.Restored.is: // What comes from elsewhere has the time that it had there: see keepExpiries.
+	case own, op.Restored.is: // A restored or moved message keeps its remaining TTL: see keepExpiries.
 		if q.expirations == nil {
 			q.expirations = &table[int64]{pool: &m.times}
 		}
@@ -69,7 +67,7 @@ func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	}
 }
 
-// expiry is when a message expires.
+// expiry returns when a message expires.
 func (m *Machine) expiry(q *queueState, id uint64, r record) int64 {
 	if q.expirations != nil {
 		if at, ok := q.expirations.get(id); ok {
@@ -83,8 +81,8 @@ func (m *Machine) expiry(q *queueState, id uint64, r record) int64 {
 	return deadline(stamp, q.settings.MessageTTL)
 }
 
-// Expiry is when a message expires, in nanoseconds of the Unix epoch; false if it doesn't,
-// or is gone. A message with a time to live of 0 has a time long past.
+// Expiry returns when a message expires, in Unix nanoseconds. ok is false if the message never
+// expires or is gone. A TTL of 0 gives a time far in the past.
 func (m *Machine) Expiry(q entry.QueueID, id entry.MessageID) (at int64, ok bool) {
 	s := m.find(q)
 	if s == nil {

@@ -6,8 +6,8 @@ import "container/heap"
 // large backlog that expires at once doesn't hold up the group.
 const maxRemovals = 1 << 16
 
-// expiryHeap is a heap of the queues whose messages expire, by when Removable has to look at
-// them. That may be too early, if the message that was to expire then is gone.
+// expiryHeap orders the queues with expiring messages by when Removable must next check them. The
+// time may be too early if the message that set it is gone.
 type expiryHeap []*dispatchQueue
 
 func (a expiryHeap) Len() int           { return len(a) }
@@ -35,12 +35,12 @@ func (a *expiryHeap) Pop() any {
 	return dq
 }
 
-// AdvanceClock sets the time by which messages expire, in nanoseconds of the Unix epoch. It
-// never goes back, nor behind the machine's.
+// AdvanceClock sets the current time for expiry, in Unix nanoseconds. The clock never goes back and
+// never lags the machine's.
 func (d *Dispatcher) AdvanceClock(now int64) { d.now = max(d.now, now, d.machine.now) }
 
-// NextExpiry is when Removable has to be called next because messages expire, in nanoseconds of the
-// Unix epoch; false if none do.
+// NextExpiry returns when Removable must next be called to expire messages, in Unix nanoseconds. It
+// returns false if no expiry is scheduled.
 func (d *Dispatcher) NextExpiry() (at int64, any bool) {
 	if len(d.expiries) == 0 {
 		return 0, false
@@ -82,9 +82,8 @@ func (d *Dispatcher) removeExpired() {
 	}
 }
 
-// nextUnexpired returns the message that peek returns once the expired ones before it are
-// removed. A message with a time to live of 0 is still given to a consumer if it came since
-// the last Removable.
+// nextUnexpired is like peek, but first removes expired messages from the head. A message with a
+// TTL of 0 is still delivered if it was enqueued since the last Removable.
 func (d *Dispatcher) nextUnexpired(dq *dispatchQueue) (id uint64, r record, ok bool) {
 	id, r, ok = dq.peek()
 	for ok && dq.state.expires() {
@@ -113,14 +112,13 @@ func (d *Dispatcher) expireHeads(dq *dispatchQueue, limit int) (n int) {
 	return n
 }
 
-// remove makes the message settling that peek or firstReady returned, and has Removable
-// report it.
+// remove marks a message from peek or firstReady as settling. The next Removable reports it.
 func (d *Dispatcher) remove(dq *dispatchQueue, id uint64, why Cause) {
 	d.assign(dq, dq.levelOf(id), id, settling)
 	d.noteRemovable(dq, id, why)
 }
 
-// scheduleExpiry has Removable look at a queue when the first ready message of any priority
+// scheduleExpiry schedules a check by Removable for when the first ready message of any priority
 // expires. REQUIRES: it is called whenever that message may have changed.
 func (d *Dispatcher) scheduleExpiry(dq *dispatchQueue) {
 	at := int64(never)

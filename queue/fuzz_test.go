@@ -49,7 +49,8 @@ func sampleOps() []byte {
 	return appendEndSession(ops, 9)
 }
 
-// appendSampleMove has queue 6 come from another group, where a producer has published to it.
+// appendSampleMove appends ops that move queue 6 here from a group where a producer published to
+// it.
 func appendSampleMove(ops []byte) []byte {
 	old := newSide()
 	old.apply(1, append(AppendCreate(nil, 6, Settings{MaxPriority: 1}), publishes([]entry.QueueID{6}, "p", 1, 3)...))
@@ -73,7 +74,7 @@ func FuzzOps(f *testing.F) {
 	f.Add(sampleOps())
 	there := Settings{Vhost: "/", Name: "q"}
 	cut := there.append(binary.AppendUvarint(appendOp(nil, Adopt, 6), uint64(there.size())))
-	f.Add(append(cut, 0))                                                               // Nothing of it would be read.
+	f.Add(append(cut, 0))                                                               // An Adopt with an empty arrival, which Apply does not use.
 	f.Add(append(binary.AppendUvarint(appendOp(nil, Configure, 99), 8), "00000000"...)) // There is no such queue.
 	f.Fuzz(func(t *testing.T, ops []byte) {
 		checked := CheckOps(ops)
@@ -81,7 +82,7 @@ func FuzzOps(f *testing.F) {
 		var fx Effects
 		err := m.Apply(4, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx)
 		if (checked == nil) != (err == nil) || err != nil && !errors.Is(err, ErrMalformed) {
-			t.Fatalf("check says %v, apply %v", checked, err)
+			t.Fatalf("CheckOps returned %v and Apply %v, want both nil or both ErrMalformed", checked, err)
 		}
 		if err != nil {
 			return
@@ -92,7 +93,7 @@ func FuzzOps(f *testing.F) {
 		m.entries.check(t.Fatalf)
 		m.producers.check(t.Fatalf)
 		restored(t, m)
-		// A second time, what the ops refer to is other or gone.
+		// Apply the ops again, now that their queues and messages have changed or are gone.
 		if err := m.Apply(5, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,7 @@ func FuzzBatch(f *testing.F) {
 		for id := range m.queues {
 			info, _ := m.Queue(id)
 			if d.Ready(id)+d.Unacked(id) != info.Messages {
-				t.Fatalf("queue %d: %d ready, %d unacked of %d", id, d.Ready(id), d.Unacked(id), info.Messages)
+				t.Fatalf("queue %d: %d ready, %d unacked, want %d in total", id, d.Ready(id), d.Unacked(id), info.Messages)
 			}
 		}
 		restored(t, m)
@@ -155,7 +156,7 @@ func FuzzRestore(f *testing.F) {
 		for _, q := range m.Queues() {
 			m.Each(q, 0, func(msg Message) bool {
 				if !m.Live(msg.Ref.Index) {
-					t.Fatalf("%v is not live", msg)
+					t.Fatalf("the entry of message %v is not live", msg)
 				}
 				return true
 			})

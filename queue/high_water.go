@@ -2,21 +2,21 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// The delivery high-water mark runs ahead of deliveries by a margin, so that none waits for
-// the log. The best margin is as many messages as are delivered while an entry is committed:
-// with less, deliveries wait; with more, more messages are redelivered in vain after a broker
-// is lost. So the margin starts small, and doubles each time that a delivery had to wait.
+// The high-water mark runs ahead of deliveries by a margin, so that they don't wait for the log.
+// The ideal margin is the number of messages delivered during one commit. A smaller margin stalls
+// deliveries. A larger one needlessly marks messages as redelivered after a broker is lost. So the
+// margin starts small and doubles whenever a delivery has to wait.
 //
-// The mark is raised as soon as a consumer is attached, so messages that are published later
-// rarely wait. Where a backlog meets its first consumer, the first delivery does.
+// The mark is raised as soon as a consumer attaches, so messages that are published later rarely
+// wait. If the queue already has a backlog, the first delivery waits.
 const (
 	minMargin = 64
 	maxMargin = 4096
 )
 
-// AppendReserves appends a Reserve for each queue whose deliveries come near its high-water
-// mark. The owner puts them into a submission with session 0, beside what else it proposes;
-// if NeedsReserve is true, without waiting for anything else.
+// AppendReserves appends a Reserve for each queue whose deliveries approach its high-water mark.
+// The owner adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
+// true, it proposes them at once.
 func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 	for _, s := range d.lowLevels {
 		l := s.level
@@ -34,8 +34,8 @@ func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 // NeedsReserve reports whether ready messages wait for the ops of AppendReserves.
 func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 
-// mayDeliver reports whether a message lies below the high-water mark, and no other may come before it. If not,
-// the queue's ready messages wait until a higher mark is applied, or the others have come.
+// mayDeliver reports whether a message is at or below the high-water mark and not withheld.
+// Otherwise the queue's ready messages wait for a higher mark, or for the older messages to arrive.
 func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
 		return false // Until Arrived is applied.
@@ -58,8 +58,8 @@ func (d *Dispatcher) awaitReserve(dq *dispatchQueue, l *dispatchLevel, id uint64
 	}
 }
 
-// retryAwaiting has a queue dispatched again whose next message may no longer be the one
-// that waits for a higher mark: with priorities, those behind it need not wait.
+// retryAwaiting reschedules a queue that waits for a higher mark, because its next message may have
+// changed. A message of another priority may not have to wait.
 func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
 	if dq.awaitsReserve {
 		dq.awaitsReserve = false
@@ -67,8 +67,7 @@ func (d *Dispatcher) retryAwaiting(dq *dispatchQueue) {
 	}
 }
 
-// checkReserve has AppendReserves raise the mark of a level once half of the margin below it
-// is used up by id.
+// checkReserve lists a level for AppendReserves once id is within half a margin of its mark.
 func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64) {
 	if !l.low && id+l.margin/2 > l.reserved {
 		l.low = true
@@ -76,7 +75,7 @@ func (d *Dispatcher) checkReserve(dq *dispatchQueue, l *dispatchLevel, id uint64
 	}
 }
 
-// assignedUpTo is the id of a level up to which every message was given out, or gone before.
+// assignedUpTo returns the id up to which all messages of a level were assigned or removed.
 func (dq *dispatchQueue) assignedUpTo(l *dispatchLevel) uint64 {
 	reached := uint64(l.ids.Last)
 	if id, _, ok := dq.state.messages.next(l.cursor); ok {

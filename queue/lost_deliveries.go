@@ -1,24 +1,25 @@
 package queue
 
-// Recovered is called once by a new leader, when gateways have told what their channels
-// have: every recipient did, and what they settled is applied or was passed to Resubmitted;
-// or a MarkRedelivered is proposed for those that did not.
+// Recovered ends a new leader's recovery. The leader calls it once, in one of two cases:
+//   - All recipients have reported their unacked messages, and their Settles are applied or were
+//     passed to Resubmitted.
+//   - Some recipient has not reported, and a MarkRedelivered is proposed.
 //
-// A message that nobody has may then lie below one that was given out. An example with two
-// consumers, A and B:
+// A ready message may then have a lower id than a delivered message. An example with two consumers,
+// A and B:
 //
 //  1. The old leader sends message 1 to A and message 2 to B, and is lost.
 //  2. Message 1 never arrives. B has message 2.
 //  3. The new leader has message 1 ready, and may give it to B, after message 2.
 //
-// So message 1 is marked as redelivered, like all that comes out of order. The order could
-// only be kept by giving B nothing before A has received what is in front of it.
+// So message 1 is marked as redelivered, like every out-of-order delivery. Keeping the order would
+// mean sending B nothing until A has received all earlier messages.
 //
-// Messages that were requeued count as given out. Each priority is looked at on its own, since
-// a message of a higher priority may simply have been published later.
+// Requeued messages count as delivered. Each priority is checked separately, since a message of a
+// higher priority may simply have been published later.
 //
-// O(queues + unacked messages + messages below the high-water marks / 256), and O(1) for
-// each of these that lies above all settled and unacked ones.
+// O(queues + unacked messages + messages below the high-water marks / 256), plus O(1) for each
+// message between the highest settled or unacked id and the mark.
 func (d *Dispatcher) Recovered() {
 	d.recovered = true
 	d.confirmActive()

@@ -16,8 +16,7 @@ import (
 // less than a byte for the chunks they lie in. A message with an expiration of its own costs
 // 12 more, and so does an entry with messages of a queue with a TTL.
 //
-// It belongs to one goroutine, readers included: lookups move the places that its tables
-// remember.
+// A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
 	applied  uint64
 	now      int64
@@ -28,7 +27,7 @@ type Machine struct {
 	entries    table[uint32] // references to each entry's messages; key: its index
 	current    uint32        // references to the entry that is being applied
 	entryTimes table[int64]  // times of some entries, by their indexes: see noteTime
-	needsTime  bool          // the entry that is being applied has such messages
+	needsTime  bool          // the entry being applied has messages that expire by a queue's TTL
 	producers  producers
 	streamRuns int // in the streams of all queues: see maxStreamRuns
 	deathPool  pool[loggedDeath]
@@ -45,34 +44,33 @@ type queueState struct {
 	id       entry.QueueID
 	settings Settings
 	Level
-	lower        []Level       // of a queue with priorities: the others, by rank from 1
+	lower        []Level       // the lower priorities, if any, by rank from 1
 	bytes        uint64        // of all contents
 	messages     table[record] // key: the message's id
 	touched      uint64        // index of the last entry that touched it
 	lastExpiring uint64        // index of the last entry with a message that expires
-	// expirations has when messages expire that do so earlier than by the queue's TTL, by
-	// their ids; nil until there is one.
+	// expirations maps ids to expiry times that override the queue's TTL. It is nil until needed.
 	expirations *table[int64]
-	// bodySizes has the body sizes of messages, plus one, by their ids, if the queue's bytes
-	// are limited; nil until there is one. bodyBytes is their sum.
+	// bodySizes maps ids to body size + 1 if the queue has a byte limit. It is nil until needed.
+	// bodyBytes is the sum of the body sizes.
 	bodySizes *table[uint32]
 	bodyBytes uint64
-	// Of a queue that refuses publishes: what the leader reported last of its unacked
-	// messages, and of how many more messages its consumers could receive.
+	// For a queue that refuses publishes, as last reported by the leader: the unacked messages, and
+	// how many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
-	arrival  *arrival // of a queue that came from another group
-	dropped  bool     // it may have dropped messages, whatever its settings say by now
+	arrival  *arrival // nil unless the queue moved here from another group
+	dropped  bool     // it may hold dropped messages, even if its settings have changed since
 	departed bool     // see AppendDepart
-	// deaths has the deaths of the dead messages, by their ids; nil while there is none.
+	// deaths maps the ids of dead messages to their deaths. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received receivedLetters
 }
 
-// session is what a machine remembers of a gateway's session.
+// session is the machine's record of a gateway's session.
 type session struct {
 	seq     uint64   // of its last submission
-	seen    int64    // the batch time of that
+	seen    int64    // batch time of that submission
 	refused refusals // which of its publishes were refused
 }
 
@@ -113,7 +111,7 @@ type Info struct {
 	Messages uint64  // unacked ones included
 	Bytes    uint64  // of their contents
 	Number   uint64  // of its arrival: see AppendAbandon
-	Arriving bool    // messages that it had in another group are still to come
+	Arriving bool    // more messages will arrive from its former group
 	Level            // of its highest priority
 	Lower    []Level // of the others, descending
 }
@@ -122,7 +120,7 @@ type Info struct {
 type Message struct {
 	ID         entry.MessageID
 	Ref        entry.Ref
-	Deliveries uint32 // how often it was requeued; stays at 65534
+	Deliveries uint32 // how often it was requeued; saturates at 65534
 }
 
 // NewMachine returns the state before the first entry.
@@ -141,8 +139,8 @@ func (m *Machine) newQueue(id entry.QueueID, s Settings) *queueState {
 	return q
 }
 
-// find returns a queue's state, nil if there is none. Most ops of an entry are of the same
-// queue, so the last one is remembered.
+// find returns a queue's state, or nil. It caches the last result, because most ops of an entry are
+// for the same queue.
 func (m *Machine) find(id entry.QueueID) *queueState {
 	if q := m.lastUsed; q != nil && q.id == id {
 		return q
@@ -154,10 +152,10 @@ func (m *Machine) find(id entry.QueueID) *queueState {
 	return q
 }
 
-// Applied is the index of the last entry applied.
+// Applied returns the index of the last entry applied.
 func (m *Machine) Applied() uint64 { return m.applied }
 
-// Now is the leader's time of the last batch, in nanoseconds of the Unix
+// Now returns the leader's time of the last batch, in nanoseconds of the Unix
 // epoch. It never goes back.
 func (m *Machine) Now() int64 { return m.now }
 
@@ -199,8 +197,7 @@ func (m *Machine) Message(q entry.QueueID, id entry.MessageID) (Message, bool) {
 	return Message{}, false
 }
 
-// Each calls fn with the queue's messages from id from on, ascending, until it
-// returns false.
+// Each calls fn for the queue's messages in id order, starting at from, until fn returns false.
 func (m *Machine) Each(q entry.QueueID, from entry.MessageID, fn func(Message) bool) {
 	if s := m.find(q); s != nil {
 		s.messages.each(uint64(from), func(id uint64, r record) bool { return fn(r.message(id)) })
@@ -213,7 +210,7 @@ func (m *Machine) Live(index uint64) bool {
 	return ok
 }
 
-// retain counts n more references to an entry.
+// retain adds n references to an entry.
 func (m *Machine) retain(index uint64, n uint32) {
 	if p := m.entries.ref(index); p != nil {
 		*p += n
@@ -222,8 +219,7 @@ func (m *Machine) retain(index uint64, n uint32) {
 	}
 }
 
-// release counts n fewer references to an entry, and names it in fx.Released if none is
-// left.
+// release drops n references to an entry, and adds the entry to fx.Released if none is left.
 func (m *Machine) release(index uint64, n uint32, fx *Effects) {
 	if index == m.applied {
 		m.current -= n

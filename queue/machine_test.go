@@ -134,7 +134,7 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			err := NewMachine().Apply(1, c.payload, &Effects{})
 			if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, want one that has %q", err, c.want)
+				t.Errorf("got error %v, want ErrMalformed containing %q", err, c.want)
 			}
 		})
 	}
@@ -146,12 +146,12 @@ func TestRestoreRejectsTruncatedCheckpoints(t *testing.T) {
 	must(sampleMachine().Checkpoint(&b))
 	for n := range b.Len() {
 		if _, err := Restore(bytes.NewReader(b.Bytes()[:n])); !errors.Is(err, ErrMalformed) {
-			t.Errorf("cut to %d of %d: %v", n, b.Len(), err)
+			t.Errorf("Restore of %d of %d bytes returned %v, want ErrMalformed", n, b.Len(), err)
 		}
 	}
 	b.WriteByte(0)
 	if _, err := Restore(&b); !errors.Is(err, ErrMalformed) {
-		t.Errorf("a byte too much: %v", err)
+		t.Errorf("Restore with a trailing byte returned %v, want ErrMalformed", err)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestUnknownSettingsAreKept(t *testing.T) {
 	m := restored(t, sampleMachine())
 	info, ok := m.Queue(1)
 	if !ok || info.Settings.Name != "a" || !bytes.Equal(info.Settings.Extra, []byte{120, 1, 'x'}) {
-		t.Errorf("%+v", info)
+		t.Errorf("the restored queue is %+v, want name a and the unknown field in Extra", info)
 	}
 }
 
@@ -176,11 +176,11 @@ func TestConfirmsOfPlainPublishesAreOneResult(t *testing.T) {
 	payload := AppendSubmission(AppendBatch(nil, 1), 4, 9, ops)
 	must(m.Apply(m.Applied()+1, payload, &fx))
 	if len(fx.Results) != 1 || fx.Results[0].Session != 4 || fx.Results[0].Seq != 9 || fx.Results[0].Ops != nil {
-		t.Errorf("%+v", fx.Results)
+		t.Errorf("the results are %+v, want one for session 4, sequence 9, without op results", fx.Results)
 	}
 }
 
-// A large message that stayed in each group could keep a memory alarm on for ever.
+// If each group kept its last payload, large messages could keep a memory alarm on forever.
 func TestAMachineKeepsNoPayload(t *testing.T) {
 	m := NewMachine()
 	fill(m, 1, 1, 1)
@@ -199,7 +199,7 @@ func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 	var fx Effects
 	must(m.Apply(5, nil, &fx))
 	if m.Applied() != 5 || !slices.Equal(fx.Released, []uint64{5}) || len(fx.Results) != 0 {
-		t.Errorf("applied %d, %+v", m.Applied(), fx)
+		t.Errorf("applied %d with effects %+v, want entry 5 applied and released, without results", m.Applied(), fx)
 	}
 }
 
@@ -225,19 +225,19 @@ func TestSnapshotStaysWhileTheMachineGoesOn(t *testing.T) {
 		t.Error("the snapshot changed")
 	}
 	if s.Applied() == m.Applied() {
-		t.Error("the machine stood still")
+		t.Error("the machine applied no entry after the snapshot")
 	}
 }
 
-// Earlier versions wrote checkpoints without priorities; before that without limits of
-// length; then without recipients, without producers, and at first without times.
+// Each older checkpoint version lacks one more feature: priorities, length limits, recipients,
+// producers and finally times.
 func TestCheckpointsOfEarlierVersionsAreRead(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
 	ops := appendMarkDelivered(AppendCreate(nil, 1, Settings{Name: "q"}), 1, 2)
 	must(m.Apply(1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx))
 	fill(m, 1, 3, 2)
-	m.entryTimes.clear() // Only those of queues with a time to live were kept.
+	m.entryTimes.clear() // Old versions kept times only for queues with a TTL.
 	var b bytes.Buffer
 	must(m.Checkpoint(&b))
 	for version, without := range map[byte]int{1: 3, 2: 1, 3: 0, 4: 0} {
@@ -247,16 +247,16 @@ func TestCheckpointsOfEarlierVersionsAreRead(t *testing.T) {
 		}
 		end := len(old) - len(checkpointEnd)
 		if !bytes.Equal(old[end-3:], []byte("\x00\x00\x00"+checkpointEnd)) {
-			t.Fatalf("a checkpoint without times and producers ends in %q", old[end-3:])
+			t.Fatalf("a checkpoint without times and producers ends in %q, want three zeros and the end marker", old[end-3:])
 		}
 		old = append(old[:end-without:end-without], checkpointEnd...)
 		old[len(checkpointMagic)] = version
 		again, err := Restore(bytes.NewReader(old))
 		if err != nil {
-			t.Fatal(version, err)
+			t.Fatalf("restoring version %d: %v", version, err)
 		}
 		if info, _ := again.Queue(1); info.Messages != 3 || len(again.producers.byKey) != 0 || info.HighWater != 2 || info.RedeliverTo != 2 {
-			t.Errorf("version %d: %+v", version, info)
+			t.Errorf("version %d: the queue is %+v, want 3 messages, both marks at 2 and no producers", version, info)
 		}
 	}
 }
@@ -274,12 +274,12 @@ func TestAQueueFromBeforePrioritiesHasNone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if info, _ := restored(t, again).Queue(1); info.Settings.MaxPriority != 0 || info.Lower != nil {
-		t.Errorf("%+v", info)
+		t.Errorf("the restored queue is %+v, want no priorities", info)
 	}
 }
 
-// withoutLimits removes from a checkpoint of one queue, without times and producers, what
-// version 5 added.
+// withoutLimits strips the fields that version 5 added. The checkpoint must have one queue, and no
+// times or producers.
 func withoutLimits(t *testing.T, checkpoint []byte) []byte {
 	end := len(checkpoint) - len(checkpointEnd)
 	if !bytes.Equal(checkpoint[end-7:end], make([]byte, 7)) {
@@ -288,8 +288,8 @@ func withoutLimits(t *testing.T, checkpoint []byte) []byte {
 	return slices.Delete(slices.Clone(checkpoint), end-6, end-2)
 }
 
-// withoutRecipients removes from a checkpoint, of a machine without sessions and with queue
-// 1 alone, what version 4 added.
+// withoutRecipients strips the fields that version 4 added. The checkpoint must have only queue 1,
+// and no sessions.
 func withoutRecipients(t *testing.T, checkpoint []byte) []byte {
 	recipients := len(checkpointMagic) + 1 + 1 + 8 + 1
 	old := slices.Delete(slices.Clone(checkpoint), recipients, recipients+1)

@@ -6,11 +6,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// The leader's part in limiting the length of queues: it removes messages from the head, and
-// reports to the state machine, which refuses publishes, how many messages are unacked.
+// This file is the leader's part of queue length limits. The leader removes messages from the head.
+// It also reports unacked counts, which the state machine needs to refuse publishes.
 
-// openLimited is open for queues of limited length, nil for others. Such a queue can be too
-// long before it ever had a consumer.
+// openLimited is like open, but returns nil unless the queue has a length limit. Such a queue can
+// be too long before it ever has a consumer.
 func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	if s := d.machine.find(q); s != nil && s.settings.limited() {
 		return d.open(q)
@@ -46,12 +46,12 @@ func (d *Dispatcher) subtractUnackedBytes(dq *dispatchQueue, id uint64) {
 	}
 }
 
-// tooLong reports whether more is ready than the queue allows.
+// tooLong reports whether the ready messages exceed the queue's limits.
 func (dq *dispatchQueue) tooLong() bool {
 	return dq.state.settings.exceededBy(dq.ready(), dq.state.bodyBytes-dq.unackedBytes)
 }
 
-// checkLength has dropHeads look at a queue that may have become too long.
+// checkLength lists a drop-head queue for dropHeads if the queue is too long.
 func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 	if dq.state.settings.dropsHead() && !dq.overLength && dq.tooLong() {
 		dq.overLength = true
@@ -59,8 +59,8 @@ func (d *Dispatcher) checkLength(dq *dispatchQueue) {
 	}
 }
 
-// dropHeads removes what is too much from the head of queues that are too long. It waits
-// where a consumer is there for the messages and only the high-water mark is too low.
+// dropHeads removes excess messages from the head of queues that are too long. It skips a queue
+// while a consumer could take the messages and only waits for a higher high-water mark.
 func (d *Dispatcher) dropHeads() {
 	kept := d.overLength[:0]
 	left := maxRemovals
@@ -93,14 +93,14 @@ func (d *Dispatcher) removeOverflowed(fx *Effects) {
 			continue
 		}
 		if r, ok := dq.state.messages.get(id); !ok || r.deliveries() != droppedCount {
-			continue // It was purged, or its queue deleted and made again, in the same entry.
+			continue // It was purged, or its queue deleted and recreated, in the same entry.
 		}
 		d.setOwner(dq, id, settling)
 		d.noteRemovable(dq, id, MaxLength)
 	}
 }
 
-// noteUnackedChange has AppendUnackedReports look at a queue.
+// noteUnackedChange lists a queue for AppendUnackedReports.
 func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 	if !dq.unackedChanged && dq.state.settings.Refuses() {
 		dq.unackedChanged = true
@@ -108,10 +108,10 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 	}
 }
 
-// AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and
-// whose unacked count, or capacity, is not what the log says. That is worth no entry of its
-// own: the owner puts it into a batch, before its publishes. The owner must propose what is
-// appended, unless this broker stops leading. O(consumers) of each such queue.
+// AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
+// unacked count or capacity differs from the log. Reports are not worth their own entry: the owner
+// adds them to a batch, ahead of the publishes. The owner must propose them unless this broker
+// stops leading. O(consumers) per such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {
 		dq.unackedChanged = false
@@ -132,7 +132,7 @@ func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	return dst
 }
 
-// reportsApplied updates what is proposed but not applied.
+// reportsApplied subtracts applied reports from the queues' proposed totals.
 func (d *Dispatcher) reportsApplied(fx *Effects) {
 	for _, a := range fx.Unacked {
 		if dq := d.find(a.Queue); dq != nil {
@@ -141,7 +141,7 @@ func (d *Dispatcher) reportsApplied(fx *Effects) {
 	}
 }
 
-// capacity is how many messages the consumers could receive now.
+// capacity returns how many messages the consumers could receive now.
 func (dq *dispatchQueue) capacity() (capacity uint64) {
 	for _, c := range dq.consumers {
 		if c.canReceive() {
@@ -151,8 +151,8 @@ func (dq *dispatchQueue) capacity() (capacity uint64) {
 	return min(capacity, math.MaxUint32)
 }
 
-// capacity is how many messages a consumer could receive if the others of its channel
-// received none. REQUIRES: canReceive.
+// capacity returns how many messages c could receive if its channel's other consumers received
+// none. REQUIRES: canReceive.
 func (c *consumer) capacity() uint32 {
 	n := uint32(math.MaxUint32)
 	if c.channel.full() {

@@ -2,8 +2,7 @@
 
 package queue
 
-// What is here counts bytes, which are others under the race detector, and takes
-// minutes there.
+// These tests measure memory. Under the race detector the sizes differ and the tests take minutes.
 
 import (
 	"runtime"
@@ -21,7 +20,7 @@ func heapInUse() uint64 {
 	return s.HeapAlloc
 }
 
-// The promise of the design: at most 40 bytes a waiting message, all included.
+// The design promises at most 40 bytes per waiting message, including all overhead.
 func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 	const n = 1_000_000
 	for _, c := range []struct {
@@ -41,14 +40,14 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 			each := float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes a message", each)
 			if each > 40 {
-				t.Errorf("%.1f bytes a message", each)
+				t.Errorf("%.1f bytes per message, want at most 40", each)
 			}
 
 			m = restored(t, m)
 			each = float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes a message when restored", each)
 			if each > 40 {
-				t.Errorf("%.1f bytes a message when restored", each)
+				t.Errorf("%.1f bytes per message after Restore, want at most 40", each)
 			}
 
 			d := NewDispatcher(m)
@@ -59,8 +58,8 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 			d.DispatchPending(func(Delivery) { given++ })
 			each = float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes a message when all are given out", each)
-			if given != n || each > 44 { // that they are given out takes 8 of them
-				t.Errorf("%.1f bytes a message with %d given out", each, given)
+			if given != n || each > 44 { // includes 8 bytes per unacked message
+				t.Errorf("%.1f bytes per message with %d delivered, want at most 44 with all delivered", each, given)
 			}
 			runtime.KeepAlive(d)
 		})
@@ -101,8 +100,8 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 			}
 			each := float64(heapInUse()-before) / n
 			t.Logf("%.1f bytes a message", each)
-			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes says 29
-				t.Errorf("%.1f bytes a message", each)
+			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes measures 29
+				t.Errorf("%.1f bytes per message, want at most 45", each)
 			}
 			m = restored(t, m)
 			d := NewDispatcher(m)
@@ -116,7 +115,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 				})
 			}
 			if expired != n {
-				t.Errorf("%d expired", expired)
+				t.Errorf("%d messages expired, want %d", expired, n)
 			}
 		})
 	}
@@ -137,8 +136,8 @@ func TestOldMessagesKeepLittleMemory(t *testing.T) {
 	info, _ := m.Queue(1)
 	left := heapInUse() - before
 	t.Logf("%d bytes for %d messages", left, info.Messages)
-	if info.Messages != n/keep || left > 600_000 { // of which the pools have 500,000
-		t.Errorf("%d bytes for %d messages", left, info.Messages)
+	if info.Messages != n/keep || left > 600_000 { // the pools account for 500,000
+		t.Errorf("%d bytes for %d messages, want at most 600,000 for 1,000", left, info.Messages)
 	}
 	runtime.KeepAlive(m)
 }

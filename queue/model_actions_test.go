@@ -34,7 +34,7 @@ func TestMachineDoesWhatItsModelDoes(t *testing.T) {
 	})
 }
 
-// drawOp makes an op that mostly concerns something that exists.
+// drawOp returns a random op, usually for an existing queue or message.
 func (w *model) drawOp(t *rapid.T) modelOp {
 	kinds := []Kind{
 		Enqueue, Enqueue, Enqueue, Enqueue, EnqueueExpiring, EnqueueExpiring, Enqueue, Enqueue, Enqueue, Settle, Settle, Settle, Settle, Settle,
@@ -104,7 +104,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 	return o
 }
 
-// act applies an entry, at times one with many messages.
+// act applies a random entry, sometimes with many messages.
 func (w *model) act(t *rapid.T, m *Machine, fx *Effects) {
 	if die(t, 8) == 7 {
 		var ops []modelOp
@@ -126,7 +126,7 @@ func (w *model) act(t *rapid.T, m *Machine, fx *Effects) {
 	w.step(t, m, fx, uint64(1+die(t, 3)), subs)
 }
 
-// step applies one entry to both and compares the effects.
+// step applies one entry to machine and model, and compares the effects.
 func (w *model) step(t *rapid.T, m *Machine, fx *Effects, gap uint64, subs []modelSubmission) {
 	index, now := w.applied+gap, w.now+int64(gap)-2
 	if die(t, 20) == 0 {

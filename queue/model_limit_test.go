@@ -30,8 +30,8 @@ func (q *queueState) bodySizeIn(id uint64) (size uint32, ok bool) {
 	return q.bodySizes.get(id)
 }
 
-// bodySize is the bytes of a message that count. Contents of the model are no entry.Content,
-// and count as a whole.
+// bodySize returns the size that counts towards a byte limit. The model's contents don't parse as
+// entry.Content, so all their bytes count.
 func (q *modelQueue) bodySize(m Message) uint64 {
 	if !q.settings.LimitsBytes {
 		return 0
@@ -70,7 +70,7 @@ func (q *modelQueue) refuses(size int) bool {
 	return s.LimitsLength && ready+1 > s.MaxLength || s.LimitsBytes && bytes+uint64(size) > s.MaxBytes
 }
 
-// full reports whether one of its queues refuses an enqueue.
+// full reports whether any target queue refuses an enqueue.
 func (w *model) full(o modelOp) bool {
 	for _, id := range o.queues {
 		if q := w.queues[id]; q != nil && q.refuses(len(o.content)) {
@@ -80,7 +80,7 @@ func (w *model) full(o modelOp) bool {
 	return false
 }
 
-// overflow is an enqueue that some of its queues refuse. The others get the message, unless
+// overflow applies an enqueue that some of its queues refuse. The others get the message, unless
 // it has a producer's sequence.
 func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Effects) {
 	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
@@ -104,7 +104,7 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 	}
 }
 
-// repeatResult repeats for a duplicate submission that an op was refused.
+// repeatResult repeats an op's refusal for a duplicate submission.
 func (w *model) repeatResult(ordinal int, o modelOp, r *Result) {
 	if !o.enqueues() || !w.refused[fmt.Sprint(r.Session, " ", r.Seq, " ", ordinal)] {
 		return
@@ -126,7 +126,7 @@ func (w *dispatchModel) dropHead(q entry.QueueID) {
 	}
 }
 
-// readyTotals is how many messages are ready, and their bytes.
+// readyTotals returns the number and total size of the ready messages.
 func (w *dispatchModel) readyTotals(q entry.QueueID) (n, bytes uint64) {
 	for _, m := range w.ready(q) {
 		n, bytes = n+1, bytes+uint64(m.Ref.Size)
@@ -134,8 +134,7 @@ func (w *dispatchModel) readyTotals(q entry.QueueID) (n, bytes uint64) {
 	return n, bytes
 }
 
-// reportUnacked has the machine know the unacked count, once all that is proposed is
-// applied.
+// reportUnacked reports the unacked counts, applies all proposals and checks the machine's count.
 func (w *dispatchModel) reportUnacked(t *rapid.T) {
 	w.propose(w.d.AppendUnackedReports(nil))
 	for len(w.proposed) > 0 {
@@ -152,6 +151,6 @@ func (w *dispatchModel) reportUnacked(t *rapid.T) {
 	info, _ := w.m.Queue(5)
 	n, bytes := w.readyTotals(5)
 	if q.unacked.messages != info.Messages-n || q.unacked.bytes != info.Bytes-bytes {
-		t.Fatalf("%+v away, want %d and %d bytes", q.unacked, info.Messages-n, info.Bytes-bytes)
+		t.Fatalf("the machine's unacked totals are %+v, want %d messages and %d bytes", q.unacked, info.Messages-n, info.Bytes-bytes)
 	}
 }

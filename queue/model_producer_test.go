@@ -7,15 +7,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// modelProducer is what the model remembers of a producer: all of its sequences.
+// modelProducer is the model's record of a producer. It keeps every sequence.
 type modelProducer struct {
 	name      string
-	user      string // "" for one of release 0.1.0
+	user      string // "" for a producer of release 0.1.0
 	seen      int64
 	sequences map[uint64]bool
 }
 
-// modelProducers bounds them: few, so that some are forgotten.
+// modelProducers is the limit on producers. It is low so that some are forgotten.
 const modelProducers = 3
 
 func (p *modelProducer) highest() (highest uint64) {
@@ -48,8 +48,8 @@ func (w *model) touch(p *modelProducer) {
 	}
 }
 
-// isNew reports whether an enqueue is to be enqueued, by its producer's sequence, and by
-// that of the producer without a user.
+// isNew reports whether an enqueue's sequence is new, both to its producer and to the userless
+// producer of the same name.
 func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 	if o.sequence == 0 {
 		return true
@@ -138,7 +138,7 @@ func (w *model) compareProducers(fail func(string, ...any), m *Machine) {
 		}
 		for n := range model.sequences {
 			if !p.window.below(n) && !p.window.has(n) {
-				fail("producer %s: %d is not there", model.name, n)
+				fail("producer %s: sequence %d is missing from its window", model.name, n)
 			}
 		}
 		p = p.next

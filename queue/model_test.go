@@ -12,11 +12,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// model is the machine again in plain slices and maps, as simple as possible.
+// model reimplements the machine as simply as possible, with plain slices and maps.
 type model struct {
 	applied    uint64
 	now        int64
-	came       map[uint64]int64 // when each entry did
+	came       map[uint64]int64 // the time of each entry
 	sessions   map[entry.SessionID]uint64
 	refused    map[string]bool // by session, sequence and op
 	recipients map[entry.SessionID]bool
@@ -42,7 +42,7 @@ func newModelQueue(s Settings) *modelQueue {
 	return q
 }
 
-// level is the level of an id.
+// level returns the level of an id.
 func (q *modelQueue) level(id entry.MessageID) *Level {
 	if rank := int(id >> 54); rank < len(q.levels) {
 		return &q.levels[rank]
@@ -50,7 +50,7 @@ func (q *modelQueue) level(id entry.MessageID) *Level {
 	return &q.levels[0]
 }
 
-// enqueue puts a message behind those of its priority and of higher ones.
+// enqueue inserts a message after all messages of the same or a higher priority.
 func (q *modelQueue) enqueue(ref entry.Ref, priority uint8) entry.MessageID {
 	l := &q.levels[len(q.levels)-1-min(int(priority), len(q.levels)-1)]
 	l.Last++
@@ -199,7 +199,7 @@ func (w *model) live() map[uint64]bool {
 	return all
 }
 
-// apply is what Machine.Apply should do. It returns the effects.
+// apply is the model of Machine.Apply. It returns the expected effects.
 func (w *model) apply(index uint64, now int64, subs []modelSubmission, contents []entry.Ref) Effects {
 	var fx Effects
 	before := w.live()
@@ -308,7 +308,7 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 		touch(o.queue)
 	case o.kind == Return:
 		for i, m := range q.messages {
-			for _, r := range o.ranges { // a range twice counts twice
+			for _, r := range o.ranges { // a repeated range counts twice
 				if r.First <= m.ID && m.ID <= r.Last && m.Deliveries != droppedCount {
 					if q.settings.Refuses() {
 						q.unacked = q.unacked.minus(1, q.bodySize(m))
@@ -368,9 +368,8 @@ func sortedRanges(ranges []entry.Range) []entry.Range {
 	return ranges
 }
 
-// print renders effects for comparison. Order within Released is free, and a
-// queue that is made again under its id, which happens only here, is named
-// twice.
+// print normalizes and formats effects for comparison. Released may be in any order. A queue that
+// is recreated with the same id, which happens only in this test, may be listed twice.
 func (fx *Effects) print() string {
 	released := slices.Sorted(slices.Values(fx.Released))
 	once := func(queues []entry.QueueID) (named []entry.QueueID) {
@@ -433,7 +432,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 		}
 		m.queues[id].check(fail)
 		if s := m.queues[id]; s.unacked != q.unacked || s.capacity != q.capacity {
-			fail("queue %d: %v away, room for %d, want %v and %d", id, s.unacked, s.capacity, q.unacked, q.capacity)
+			fail("queue %d: unacked %v, capacity %d, want %v and %d", id, s.unacked, s.capacity, q.unacked, q.capacity)
 		}
 	}
 	w.compareProducers(fail, m)
@@ -441,7 +440,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	m.entryTimes.check(fail)
 	m.entryTimes.each(0, func(index uint64, _ int64) bool {
 		if !m.Live(index) {
-			fail("entry %d has a stamp and no message", index)
+			fail("entry %d has a timestamp but no message", index)
 		}
 		return true
 	})
@@ -456,7 +455,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	}
 }
 
-// lifetimes are those of messages.
+// lifetimes are the message TTLs to choose from.
 var lifetimes = []time.Duration{0, time.Millisecond, 2 * time.Millisecond, 2 * time.Millisecond, 7 * time.Millisecond, time.Hour}
 
 // check checks the invariants of its tables.
@@ -468,13 +467,13 @@ func (q *queueState) check(fail func(string, ...any)) {
 	sum := uint64(0)
 	q.messages.each(0, func(id uint64, r record) bool {
 		if _, ok := q.bodySizeIn(id); ok != q.settings.LimitsBytes {
-			fail("queue %d: message %d weighs something: %v", q.id, id, ok)
+			fail("queue %d: message %d has a body size: %v, want one exactly if the queue has a byte limit", q.id, id, ok)
 		}
 		sum += uint64(q.bodySizeOf(id))
 		return true
 	})
 	if q.bodyBytes != sum || q.bodySizes != nil && q.bodySizes.live != q.messages.live {
-		fail("queue %d weighs %d, want %d", q.id, q.bodyBytes, sum)
+		fail("queue %d has %d body bytes, want %d", q.id, q.bodyBytes, sum)
 	}
 	if q.expirations == nil {
 		return
@@ -482,7 +481,7 @@ func (q *queueState) check(fail func(string, ...any)) {
 	q.expirations.check(fail)
 	q.expirations.each(0, func(id uint64, _ int64) bool {
 		if _, ok := q.messages.get(id); !ok {
-			fail("queue %d: message %d expires and isn't there", q.id, id)
+			fail("queue %d: message %d is gone but still has an expiry time", q.id, id)
 		}
 		return true
 	})
@@ -507,8 +506,8 @@ func restored(t interface {
 	return again
 }
 
-// appendEndSession appends that a session is over: its last sequence is forgotten, so
-// nothing of it may be submitted again.
+// appendEndSession appends an EndSession. The machine forgets the session's last sequence, so the
+// session must not resubmit anything.
 func appendEndSession(dst []byte, session entry.SessionID) []byte {
 	return appendOp(dst, EndSession, entry.QueueID(session))
 }

@@ -7,18 +7,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Overflow is what happens to messages beyond the length that a queue may have (x-overflow).
+// Overflow selects how a queue handles messages beyond its length limit (x-overflow).
 type Overflow uint8
 
-// The overflows. Only ready messages count.
+// The overflow modes. Only ready messages count.
 const (
 	DropHead         Overflow = iota // the oldest messages leave the queue
 	RejectPublish                    // new messages are refused
 	RejectPublishDLX                 // new messages are refused, and dead-lettered
 )
 
-// droppedCount is the delivery count of a dropped message, which is given to nobody any more:
-// a Drop says so, or it came to a full queue with RejectPublishDLX.
+// droppedCount is the delivery count that marks a message as dropped, never to be delivered. A Drop
+// sets it, and so does an enqueue to a full queue with RejectPublishDLX.
 const droppedCount = maxDeliveries
 
 // limited reports whether the length of the queue is limited.
@@ -33,7 +33,7 @@ func (s *Settings) dropsHead() bool { return s.limited() && s.Overflow == DropHe
 // dropsMessages reports whether the queue may have dropped messages.
 func (s *Settings) dropsMessages() bool { return s.limited() && s.Overflow != RejectPublish }
 
-// exceededBy reports whether so much is more than the queue may have ready.
+// exceededBy reports whether this many ready messages or bytes exceed the queue's limits.
 func (s *Settings) exceededBy(messages, bytes uint64) bool {
 	return s.LimitsLength && messages > s.MaxLength || s.LimitsBytes && bytes > s.MaxBytes
 }
@@ -41,12 +41,12 @@ func (s *Settings) exceededBy(messages, bytes uint64) bool {
 // totals are a number of messages and the bytes of their bodies.
 type totals struct{ messages, bytes uint64 }
 
-// minus subtracts. What would be negative is 0.
+// minus subtracts, stopping at 0.
 func (l totals) minus(messages, bytes uint64) totals {
 	return totals{l.messages - min(messages, l.messages), l.bytes - min(bytes, l.bytes)}
 }
 
-// plus adds, or subtracts negative numbers. What would be negative is 0.
+// plus adds signed amounts, stopping at 0.
 func (l totals) plus(messages, bytes int64) totals {
 	if messages < 0 {
 		l = l.minus(uint64(-messages), 0)
@@ -59,8 +59,8 @@ func (l totals) plus(messages, bytes int64) totals {
 	return totals{l.messages + uint64(messages), l.bytes + uint64(bytes)}
 }
 
-// bodySize is the bytes of a content that count towards a queue's length: its body, as in
-// RabbitMQ. Bytes that are no content count as a whole.
+// bodySize returns the size that counts towards a byte limit: the body only, as in RabbitMQ. If
+// content does not parse, all its bytes count.
 func bodySize(content []byte) uint32 {
 	c, err := entry.ParseContent(content)
 	if err != nil {
@@ -69,7 +69,7 @@ func bodySize(content []byte) uint32 {
 	return uint32(len(c.Body))
 }
 
-// addBodySize records the body size of a message that came to a queue.
+// addBodySize records the body size of a newly enqueued message.
 func (m *Machine) addBodySize(q *queueState, id uint64, size uint32) {
 	if q.bodySizes == nil {
 		q.bodySizes = &table[uint32]{pool: &m.counts}
@@ -78,7 +78,7 @@ func (m *Machine) addBodySize(q *queueState, id uint64, size uint32) {
 	q.bodyBytes += uint64(size)
 }
 
-// bodySizeOf is the body size of a message, 0 if the queue's bytes are not limited.
+// bodySizeOf returns a message's body size, or 0 if the queue has no byte limit.
 func (q *queueState) bodySizeOf(id uint64) uint32 {
 	if q.bodySizes == nil {
 		return 0
@@ -97,9 +97,8 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 // full reports whether the queue refuses a message with a body of that size. It refuses as
 // RabbitMQ's classic queues do. REQUIRES: settings.Refuses().
 //
-// Consumers may have had capacity when the leader made the batch. As many ready messages as
-// that don't count, because they are as good as delivered. Their bytes are taken for the
-// average.
+// Consumers may have had spare capacity when the leader built the batch. That many ready messages
+// are about to be delivered, so they don't count. They are assumed to be of average size.
 func (q *queueState) full(size uint32) bool {
 	ready := totals{uint64(q.messages.live), q.bodyBytes}.minus(q.unacked.messages, q.unacked.bytes)
 	if q.capacity > 0 && ready.messages < q.capacity {
@@ -111,7 +110,7 @@ func (q *queueState) full(size uint32) bool {
 	return q.settings.exceededBy(ready.messages+1, ready.bytes+uint64(size))
 }
 
-// subtractUnacked counts unacked messages that were settled or requeued.
+// subtractUnacked removes settled or requeued messages from the unacked count.
 func (q *queueState) subtractUnacked(messages, bytes uint64) {
 	q.unacked = q.unacked.minus(messages, bytes)
 }
@@ -130,12 +129,12 @@ func (m *Machine) requeue(q *queueState, r entry.Range) {
 	})
 }
 
-// AppendDrop appends that messages are given to nobody any more, whoever leads, until their
-// Settle. Ids that are gone are ignored.
+// AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
+// queue until their Settle. Ids that are gone are ignored.
 //
-// It is for messages that DropHead removes and that are to be dead-lettered. Only the leader
-// knows which messages those are, and a later leader might have room for them after their
-// dead letters were published.
+// It is used for messages that DropHead removes and that will be dead-lettered. Only the leader
+// knows these messages, and a later leader might have room for them after their dead letters were
+// published.
 func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Drop, q), ranges)
 }
@@ -167,15 +166,14 @@ func (m *Machine) refuses(op *Op) bool {
 	return false
 }
 
-// enqueuedBodySize is the body size of an enqueue's content.
+// enqueuedBodySize returns the body size of an enqueue's content.
 func (m *Machine) enqueuedBodySize(op *Op) uint32 {
 	return bodySize(m.batch.payload[op.Offset : op.Offset+op.Size])
 }
 
-// AppendReportUnacked appends by how many messages, and bytes of bodies, the leader's
-// unacked count of a queue has changed since its last report, and how many more messages the
-// queue's consumers could receive. It is for queues that refuse publishes, which depends on
-// the ready messages.
+// AppendReportUnacked appends the change in a queue's unacked messages and body bytes since the
+// leader's last report. capacity is how many more messages the consumers could receive. Queues that
+// refuse publishes need these numbers to count their ready messages.
 func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)

@@ -2,21 +2,21 @@ package queue
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// rankShift is where an id has its message's rank: 0 for the highest priority. So ids ascend
-// in the order of delivery, and whatever goes by ids respects priorities.
+// rankShift is the bit position of the rank in a message id. Rank 0 is the highest priority. So ids
+// ascend in delivery order, and code that iterates by id respects priorities.
 const rankShift = 54
 
 // HighestPriority is the highest priority that a queue can have.
 const HighestPriority = 255
 
-// Level is the ids of one priority of a queue. A queue without priorities has one level.
+// Level holds the ids of one priority of a queue. A queue without priorities has one level.
 type Level struct {
-	Last        entry.MessageID // the newest message's id; if there was none, the id before the first
+	Last        entry.MessageID // the newest message's id, or the level's base if it never had a message
 	HighWater   entry.MessageID // the delivery high-water mark: only ids up to it may be delivered
 	RedeliverTo entry.MessageID // ids up to it are redelivered, whatever their delivery counts say
 }
 
-// addLowerLevels makes the levels below the highest that the settings ask for.
+// addLowerLevels creates a level for each priority below the highest.
 func (q *queueState) addLowerLevels() {
 	if q.settings.MaxPriority == 0 {
 		return
@@ -28,10 +28,10 @@ func (q *queueState) addLowerLevels() {
 	}
 }
 
-// baseOf is the id before the first of a rank.
+// baseOf returns the id just before a rank's first id.
 func baseOf(rank int) uint64 { return uint64(rank) << rankShift }
 
-// levelFor is the level of a priority. A priority above the queue's highest counts as the
+// levelFor returns the level of a priority. A priority above the queue's highest counts as the
 // highest.
 func (q *queueState) levelFor(priority uint8) *Level {
 	if rank := len(q.lower) - int(priority); rank > 0 {
@@ -40,7 +40,7 @@ func (q *queueState) levelFor(priority uint8) *Level {
 	return &q.Level
 }
 
-// levelForOp is the level of a message that is enqueued.
+// levelForOp returns the level for an enqueue's priority.
 func (q *queueState) levelForOp(op *Op) *Level {
 	if q.lower == nil {
 		return &q.Level
@@ -48,7 +48,7 @@ func (q *queueState) levelForOp(op *Op) *Level {
 	return q.levelFor(op.Priority)
 }
 
-// levelOf is the level of an id, the highest level if the id has an unknown rank.
+// levelOf returns the level of an id, or the highest level if the id's rank is unknown.
 func (q *queueState) levelOf(id uint64) *Level {
 	if q.lower == nil {
 		return &q.Level
@@ -63,16 +63,16 @@ func (q *queueState) lowerOf(id uint64) *Level {
 	return &q.Level
 }
 
-// assigned reports whether a message of that id came to the queue, ever.
+// assigned reports whether the queue has ever assigned this id.
 func (q *queueState) assigned(id uint64) bool {
 	l := q.levelOf(id)
 	return id > 0 && id <= uint64(l.Last) && (l == &q.Level || id != baseOf(int(id>>rankShift)))
 }
 
-// inLogOrder reports whether a message with a higher id lies in no earlier entry.
+// inLogOrder reports whether id order is guaranteed to match log order.
 func (q *queueState) inLogOrder() bool { return q.lower == nil && q.arrival == nil }
 
-// indexDelta encodes a message's entry index relative to that of the message before, for a
+// indexDelta encodes a message's entry index relative to the previous message's, for a
 // checkpoint. With priorities the later message may lie in an earlier entry.
 func (q *queueState) indexDelta(index, previous uint64) uint64 {
 	d := index - previous
@@ -90,7 +90,7 @@ func (q *queueState) indexAfter(previous, delta uint64) uint64 {
 	return previous + uint64(decodeZigzag(delta))
 }
 
-// eachLevel calls fn with each level, by rank, and the id before its first.
+// eachLevel calls fn with each level and its base id, in rank order.
 func (q *queueState) eachLevel(fn func(l *Level, base uint64)) {
 	fn(&q.Level, 0)
 	for i := range q.lower {
@@ -98,7 +98,7 @@ func (q *queueState) eachLevel(fn func(l *Level, base uint64)) {
 	}
 }
 
-// Published is the number of messages that came to the queue, ever.
+// Published returns the number of messages ever enqueued.
 func (i *Info) Published() uint64 {
 	n := uint64(i.Last)
 	for rank, l := range i.Lower {
@@ -107,8 +107,8 @@ func (i *Info) Published() uint64 {
 	return n
 }
 
-// purgeable returns the arguments of a purge of all messages: the highest id, and the ranges
-// below it that are still unused, which belong to messages to come.
+// purgeable returns the arguments for purging all messages: the highest id, and the unused ranges
+// below it, which are spared for future messages.
 func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 	upto = q.Last
 	for i := range q.lower {
@@ -122,30 +122,30 @@ func (q *queueState) purgeable() (upto entry.MessageID, spared []entry.Range) {
 type dispatchLevel struct {
 	ids           *Level
 	base          uint64 // the id before the first
-	cursor        uint64 // ids from it on were never given out
+	cursor        uint64 // ids at or above it were never assigned
 	delivered     uint64 // the highest id that was delivered
 	redeliverUpTo uint64 // ids up to it are redelivered: see Dispatcher.Recovered
 
-	reserved uint64 // the high-water mark, with the Reserves that are proposed
-	margin   uint64 // by how much the mark is to be ahead of deliveries
-	grownAt  uint64 // what reserved was when margin grew last
+	reserved uint64 // the high-water mark, including proposed Reserves
+	margin   uint64 // how far the mark should run ahead of deliveries
+	grownAt  uint64 // the value of reserved when margin last grew
 	low      bool   // in Dispatcher.lowLevels
 
-	checked uint64 // ids up to it were there at the last Removable, where messages expire
+	checked uint64 // for expiry: ids up to it existed at the last Removable
 }
 
 func newDispatchLevel(level *Level, base uint64) dispatchLevel {
 	return dispatchLevel{ids: level, base: base, cursor: base, reserved: uint64(level.HighWater), margin: minMargin, checked: uint64(level.Last)}
 }
 
-// addLowerLevels makes the levels below the highest that the queue has.
+// addLowerLevels creates a level for each priority below the highest.
 func (dq *dispatchQueue) addLowerLevels() {
 	for i := range dq.state.lower {
 		dq.lower = append(dq.lower, newDispatchLevel(&dq.state.lower[i], baseOf(i+1)))
 	}
 }
 
-// levelOf is the level of a message.
+// levelOf returns the level of a message.
 func (dq *dispatchQueue) levelOf(id uint64) *dispatchLevel {
 	if dq.lower == nil {
 		return &dq.top
@@ -153,7 +153,7 @@ func (dq *dispatchQueue) levelOf(id uint64) *dispatchLevel {
 	return dq.levelAt(int(id >> rankShift))
 }
 
-// levelAt is the level of a rank.
+// levelAt returns the level of a rank.
 func (dq *dispatchQueue) levelAt(rank int) *dispatchLevel {
 	if rank == 0 {
 		return &dq.top
@@ -161,11 +161,10 @@ func (dq *dispatchQueue) levelAt(rank int) *dispatchLevel {
 	return &dq.lower[rank-1]
 }
 
-// ranks is the number of levels.
+// ranks returns the number of levels.
 func (dq *dispatchQueue) ranks() int { return 1 + len(dq.lower) }
 
-// firstReady returns the ready message with the lowest id in the levels of some ranks, both
-// included. O(ranks).
+// firstReady returns the ready message with the lowest id in ranks first…last, inclusive. O(ranks).
 func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bool) {
 	for rank := first; rank <= last; rank++ {
 		l := dq.levelAt(rank)

@@ -9,23 +9,21 @@ import (
 const (
 	// producerMemory is how long a producer is remembered after its last publish.
 	producerMemory = 24 * time.Hour
-	// maxProducers and maxProducerBytes bound the producers of a group. Above them, those
-	// that were idle for longest are forgotten.
+	// maxProducers and maxProducerBytes bound the producers of a group. Above either limit, the least
+	// recently active producers are forgotten.
 	maxProducers     = 100_000
 	maxProducerBytes = 64 << 20
-	// maxProducerName is the maximum size of a producer's name, and of its vhost's and user's, in
-	// bytes.
+	// maxProducerName is the maximum size of a producer, vhost or user name, in bytes.
 	maxProducerName = 255
-	// producerBytes is about what a producer takes beside its name and its window.
+	// producerBytes estimates a producer's memory, excluding its name and window.
 	producerBytes = 160
 )
 
-// producers is what a machine remembers of producers, which number their publishes, so that a
-// publish that comes again in another session is enqueued once. It follows from the entries
-// applied alone, also which producers are forgotten.
+// producers tracks the clients that number their publishes, so that a publish retried in another
+// session is enqueued once. Its state, including eviction, depends only on the applied entries.
 type producers struct {
 	byKey              map[string]*producer
-	withoutUser        int       // of byKey
+	withoutUser        int       // how many producers in byKey have no user
 	oldest, newest     *producer // a list in the order of their last publishes
 	bytes              int
 	maxCount, maxBytes int       // the bounds
@@ -33,7 +31,7 @@ type producers struct {
 	epoch              uint64    // raised by each snapshot: see producer.epoch
 }
 
-// producer is one producer.
+// producer is the deduplication state of one producer.
 type producer struct {
 	key         string // see splitProducer
 	hasUser     bool
@@ -61,8 +59,8 @@ func splitProducer(key []byte) (vhost, producer, user []byte) {
 	return parts[0], parts[1], parts[2]
 }
 
-// find returns a producer, nil if it is unknown. Most publishes of an entry are of the same
-// producer, so the last one is remembered.
+// find returns a producer, or nil. It caches the last result, because most publishes of an entry
+// are from the same producer.
 func (ps *producers) find(key []byte) *producer {
 	if p := ps.last; p != nil && p.key == string(key) {
 		return p
@@ -159,8 +157,8 @@ func (ps *producers) unlink(p *producer) {
 	}
 }
 
-// isNew reports whether a producer's publish is to be enqueued. If not, it records in fx
-// why.
+// isNew reports whether a producer's publish should be enqueued. If not, it records the reason in
+// fx.
 func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	if p := m.producers.find(op.producer); p != nil {
 		m.producers.touch(p, m.now)
@@ -177,10 +175,10 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// had returns the producer of which a publish was enqueued before, or may have been because
-// its sequence lies below the window; nil if the publish is new. That is the publish's own
-// producer, or the one that release 0.1.0 knew by the same name, without a user. The latter
-// is forgotten a day after the upgrade, since nothing is recorded there any more.
+// had returns nil if a publish is new. Otherwise it returns the producer that has already enqueued
+// the sequence, or whose window has passed it. It checks the publish's own producer, then the
+// userless producer of the same name from release 0.1.0. The latter gets no new sequences, so it is
+// forgotten a day after the upgrade.
 func (ps *producers) had(op *Op) *producer {
 	if p := ps.find(op.producer); p != nil && p.had(op.Sequence) {
 		return p
@@ -197,13 +195,12 @@ func (p *producer) had(sequence uint64) bool {
 	return p.window.below(sequence) || p.window.has(sequence)
 }
 
-// repeatResults gives a submission that was applied before the same results as the first
-// time, since the gateway that submits it again never heard them. Only refused publishes are
-// reported again. Two answers may be stricter than the first time, because a refusal does not
-// promise that the message is in no queue:
+// repeatResults reproduces the results of a submission that was already applied, because the
+// gateway never received them. Only refused publishes are reported again. A refusal does not
+// promise that the message is in no queue, so two results may be stricter than the first time:
 //
 //   - A publish whose sequence is too low by now is TooOld.
-//   - A publish that may have met a full queue is Full if it is no longer known whether it did.
+//   - A publish that may have hit a full queue is Full if its result has been forgotten.
 func (m *Machine) repeatResults(fx *Effects) {
 	s := m.sessions[m.batch.Session]
 	for ordinal := 0; m.batch.NextOp(&m.op); ordinal++ {
@@ -215,7 +212,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				if p.window.below(m.op.Sequence) {
 					p.refuse(ordinal, &m.op, fx)
 				}
-				continue // Or it was enqueued, then or in another session since.
+				continue // Unless too old, it was enqueued: the first time, or later in another session.
 			}
 		}
 		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {
@@ -224,8 +221,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 	}
 }
 
-// mayRefuse reports whether a queue of an enqueue is of limited length and refuses
-// publishes.
+// mayRefuse reports whether any target queue of an enqueue refuses publishes when full.
 func (m *Machine) mayRefuse(op *Op) bool {
 	for i := range op.Queues() {
 		if q := m.find(op.QueueAt(i)); q != nil && q.settings.Refuses() {

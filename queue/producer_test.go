@@ -16,7 +16,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 	var prev *producer
 	for p := ps.oldest; p != nil; p = p.next {
 		if p.prev != prev || ps.byKey[p.key] != p || prev != nil && prev.seen > p.seen || !p.window.valid() {
-			fail("producer %q: %+v", p.key, p)
+			fail("producer %q breaks an invariant: %+v", p.key, p)
 		}
 		if n++; n > len(ps.byKey) {
 			fail("more producers in the list than %d", len(ps.byKey))
@@ -25,11 +25,11 @@ func (ps *producers) check(fail func(string, ...any)) {
 		prev = p
 	}
 	if ps.newest != prev || n != len(ps.byKey) || size != ps.bytes {
-		fail("%d producers of %d bytes, %d are listed, of %d", len(ps.byKey), ps.bytes, n, size)
+		fail("the map (%d producers, %d bytes) does not match the list (%d producers, %d bytes)", len(ps.byKey), ps.bytes, n, size)
 	}
 }
 
-// publishes is what a producer publishes to queues, one message a sequence.
+// publishes returns a producer's enqueue ops, one per sequence.
 func publishes(queues []entry.QueueID, producer string, sequences ...uint64) (ops []byte) {
 	for _, sequence := range sequences {
 		ops = AppendProducerSequence(ops, "/", "", []byte(producer), sequence)
@@ -38,7 +38,7 @@ func publishes(queues []entry.QueueID, producer string, sequences ...uint64) (op
 	return ops
 }
 
-// producerTest is a machine with two queues, and what came of the last entry.
+// producerTest is a machine with two queues, and the effects of the last entry.
 type producerTest struct {
 	*testing.T
 	m  *Machine
@@ -51,7 +51,7 @@ func newProducerTest(t *testing.T) *producerTest {
 	return p
 }
 
-// apply applies an entry of a leader at a time.
+// apply applies ops as one entry at time now.
 func (p *producerTest) apply(now int64, ops []byte) {
 	p.Helper()
 	if err := p.m.Apply(p.m.Applied()+1, AppendSubmission(AppendBatch(nil, now), 0, 0, ops), &p.fx); err != nil {
@@ -60,7 +60,7 @@ func (p *producerTest) apply(now int64, ops []byte) {
 	p.m.producers.check(p.Fatalf)
 }
 
-// expect expects so many messages in the queues, and so many duplicates in the last entry.
+// expect checks the message counts of both queues and the duplicates in the last entry.
 func (p *producerTest) expect(first, second uint64, dropped int) {
 	p.Helper()
 	a, _ := p.m.Queue(1)
@@ -70,8 +70,8 @@ func (p *producerTest) expect(first, second uint64, dropped int) {
 	}
 }
 
-// A producer's publish is enqueued once to all of its queues, whatever comes between, in
-// whatever order and entry.
+// A producer's publish is enqueued once in each of its queues, however its retries are ordered and
+// batched.
 func TestAProducersPublishIsEnqueuedOnce(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1, 2}, "p", 1, 2, 1, 4))
@@ -83,7 +83,7 @@ func TestAProducersPublishIsEnqueuedOnce(t *testing.T) {
 	p.apply(4, publishes([]entry.QueueID{2}, "p", 4))
 	p.expect(6, 6, 1)
 	if len(p.fx.Results[0].Ops) != 0 {
-		t.Errorf("who publishes again is told %+v", p.fx.Results)
+		t.Errorf("the retry has results %+v, want no op results", p.fx.Results)
 	}
 	p.m = restored(t, p.m)
 	p.apply(5, publishes([]entry.QueueID{1}, "p", 5, 6))
@@ -99,7 +99,7 @@ func TestProducersOfTwoVhostsAreDistinct(t *testing.T) {
 	}
 }
 
-// publishAs is what a user's producer publishes to the first queue.
+// publishAs returns the enqueue ops of a user's producer, for the first queue.
 func publishAs(user, producer string, sequences ...uint64) (ops []byte) {
 	for _, sequence := range sequences {
 		ops = append(AppendEnqueue(AppendProducerSequence(ops, "/", user, []byte(producer), sequence), []entry.QueueID{1}, 1), '!')
@@ -113,19 +113,19 @@ func TestNobodyUsesUpTheNumbersOfAnotherUsersProducer(t *testing.T) {
 	p.apply(1, publishAs("shop", "p", 1, 2, 3, 2))
 	p.expect(6, 0, 1)
 	if p.m = restored(t, p.m); len(p.fx.TooOld) > 0 {
-		t.Errorf("refused: %v", p.fx.TooOld)
+		t.Errorf("refused as too old: %v, want none", p.fx.TooOld)
 	}
 	p.apply(1, publishAs("shop", "p", 3, 4))
 	p.expect(7, 0, 1)
 }
 
-// What release 0.1.0 enqueued for a producer, without a user, is recognized for a day.
+// Sequences that release 0.1.0 recorded without a user are recognized for a day.
 func TestAPublishThatComesAgainAfterTheUpgradeIsDropped(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("", "p", 1, 2))
 	var b bytes.Buffer
 	if err := p.m.Checkpoint(&b); err != nil || b.Bytes()[len(checkpointMagic)] != 6 {
-		t.Errorf("%v, a checkpoint of version %d, which 0.1.0 refuses", err, b.Bytes()[len(checkpointMagic)])
+		t.Errorf("Checkpoint returned %v and wrote version %d, want version 6, which 0.1.0 reads", err, b.Bytes()[len(checkpointMagic)])
 	}
 	p.apply(2, publishAs("shop", "p", 2, 3))
 	p.expect(3, 0, 1)
@@ -158,14 +158,14 @@ func TestAPublishBelowTheWindowIsRefused(t *testing.T) {
 	p.expect(3, 0, 1)
 	want := []OpResult{{Op: 1, Kind: Enqueue, Code: TooOld, N: 1 + ProducerWindow}}
 	if !slices.Equal(p.fx.Results[0].Ops, want) {
-		t.Errorf("%+v, want %+v", p.fx.Results[0].Ops, want)
+		t.Errorf("the op results are %+v, want %+v", p.fx.Results[0].Ops, want)
 	}
 	if want := []SequencedPublish{{"/", "p", 1, 1 + ProducerWindow}}; !slices.Equal(p.fx.TooOld, want) {
-		t.Errorf("%+v, want %+v", p.fx.TooOld, want)
+		t.Errorf("TooOld is %+v, want %+v", p.fx.TooOld, want)
 	}
 }
 
-// A submission that comes again, because its results never arrived, has the same results.
+// A submission that is retried because its results were lost gets the same results.
 func TestAResubmittedPublishIsRefusedAgain(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 1+ProducerWindow))
@@ -177,14 +177,14 @@ func TestAResubmittedPublishIsRefusedAgain(t *testing.T) {
 	}
 	p.expect(3, 0, 0)
 	if results[0] != results[1] || results[0] == "[]" {
-		t.Errorf("%s, and again %s", results[0], results[1])
+		t.Errorf("the results are %s, then %s, want the same refusal twice", results[0], results[1])
 	}
 	if !p.fx.Results[0].Duplicate {
-		t.Errorf("%+v", p.fx.Results)
+		t.Errorf("the results are %+v, want a duplicate", p.fx.Results)
 	}
 }
 
-// A publish that no queue took may come again when there is a queue for it.
+// A publish that reached no queue can be retried once its queue exists.
 func TestAPublishWithoutAQueueIsNotRemembered(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{3, 4}, "p", 1))
@@ -212,20 +212,20 @@ func TestAProducerIsForgottenAfterADay(t *testing.T) {
 	const day = int64(producerMemory)
 	p.apply(10, publishes([]entry.QueueID{1}, "p", 1))
 	p.apply(20, publishes([]entry.QueueID{1}, "another", 1))
-	p.apply(10+day-1, publishes([]entry.QueueID{1}, "p", 1)) // It is there, so it is not idle.
+	p.apply(10+day-1, publishes([]entry.QueueID{1}, "p", 1)) // Even a duplicate counts as activity.
 	p.expect(2, 0, 1)
 	p.m = restored(t, p.m)
 	p.apply(20+day, publishes([]entry.QueueID{1}, "another", 1))
 	p.expect(3, 0, 0)
 	p.apply(10+2*day-1, nil)
 	if len(p.m.producers.byKey) != 1 {
-		t.Errorf("%d producers", len(p.m.producers.byKey))
+		t.Errorf("%d producers are remembered, want 1", len(p.m.producers.byKey))
 	}
 	p.apply(10+2*day-1, publishes([]entry.QueueID{1}, "p", 1))
 	p.expect(4, 0, 0)
 }
 
-// Above the limit, the producers are forgotten that were idle for longest.
+// Above the limit, the least recently active producers are forgotten.
 func TestTheNumberOfProducersIsBounded(t *testing.T) {
 	p := newProducerTest(t)
 	p.m.producers.maxCount = 3
@@ -240,7 +240,7 @@ func TestTheNumberOfProducersIsBounded(t *testing.T) {
 	p.apply(1, publishes([]entry.QueueID{1}, "c", 1))
 	p.expect(6, 0, 0)
 	if len(p.m.producers.byKey) != 3 {
-		t.Errorf("%d producers", len(p.m.producers.byKey))
+		t.Errorf("%d producers are remembered, want 3", len(p.m.producers.byKey))
 	}
 }
 
@@ -248,23 +248,23 @@ func TestTheMemoryOfProducersIsBounded(t *testing.T) {
 	p := newProducerTest(t)
 	p.m.producers.maxBytes = 10 * (ProducerWindow/8 + 200)
 	for i := range 100 {
-		// Only each second: nothing of the window can be told in short.
+		// Leave gaps between sequences, so that the window can't be trimmed.
 		for seq := range uint64(2 * ProducerWindow / 100) {
 			p.apply(1, publishes([]entry.QueueID{1}, fmt.Sprint("p", i), 2*seq*50+1))
 		}
 	}
 	if n := len(p.m.producers.byKey); n < 8 || n > 10 {
-		t.Errorf("%d producers of %d bytes", n, p.m.producers.bytes)
+		t.Errorf("%d producers take %d bytes, want 8 to 10 producers", n, p.m.producers.bytes)
 	}
 	p.m.producers.maxBytes = 1
 	p.apply(1, publishes([]entry.QueueID{1}, "alone", 1))
 	p.apply(1, publishes([]entry.QueueID{1}, "alone", 1))
 	if len(p.m.producers.byKey) != 1 || p.fx.Duplicates != 1 {
-		t.Error("the last one is forgotten too")
+		t.Error("want exactly the newest producer remembered, even above the byte limit")
 	}
 }
 
-// A snapshot doesn't have what producers publish later.
+// Later publishes don't change a snapshot.
 func TestASnapshotOfProducersStays(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 1, 3, 70, 9000))

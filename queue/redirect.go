@@ -6,10 +6,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// PublishOp is an enqueue among encoded ops, which can be encoded again for others of its queues.
+// PublishOp is an encoded enqueue that can be re-encoded for a subset of its queues.
 type PublishOp struct {
 	Queues     []entry.QueueID
-	head, tail []byte // what is before the number of queues, and behind the queues
+	head, tail []byte // the bytes before the queue count, and after the queue ids
 }
 
 // Append appends the op for some of its queues.
@@ -21,7 +21,7 @@ func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
 	return append(dst, p.tail...)
 }
 
-// EachPublish calls fn with the ops, which are all enqueues. What it is given aliases ops.
+// EachPublish calls fn for each op. All ops must be enqueues. The PublishOp aliases ops.
 func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	var op Op
 	b := Batch{payload: ops, end: len(ops)}

@@ -22,11 +22,11 @@ func TestPublishesAreEncodedAgainForSomeOfTheirQueues(t *testing.T) {
 	}
 	must(EachPublish(build(many...), func(p *PublishOp) {
 		if !slices.Equal(p.Queues, many) {
-			t.Errorf("%d queues", len(p.Queues))
+			t.Errorf("the op's queues are %v, want %v", p.Queues, many)
 		}
 		all, some = p.Append(all, p.Queues), p.Append(some, p.Queues[3:5])
 	}))
 	if !bytes.Equal(all, build(many...)) || !bytes.Equal(some, build(4, 5)) {
-		t.Error("other ops than were built for these queues")
+		t.Error("the re-encoded ops differ from ops built directly for the same queues")
 	}
 }

@@ -5,12 +5,11 @@ import (
 	"slices"
 )
 
-// maxRefusals is how many runs of refused publishes are remembered of a session.
+// maxRefusals is how many runs of refused publishes are remembered per session.
 const maxRefusals = 1024
 
-// refusals are the publishes of a session that were refused because a queue was full. A
-// submission that comes again, to a later leader, gets the same results. Of submissions below
-// floor nothing is known any more.
+// refusals records which of a session's publishes a full queue refused, so that a resubmission to a
+// later leader gets the same results. Submissions below floor have been forgotten.
 type refusals struct {
 	floor uint64
 	runs  []refusal // ascending

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// One submission may have more runs of refused publishes than are remembered. Then nothing
-// is known of it, and the state can still be restored.
+// A single submission may exceed maxRefusals. The machine then forgets all its refusals, and the
+// state can still be restored.
 func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
@@ -25,19 +25,19 @@ func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 			ops = append(AppendEnqueue(ops, []entry.QueueID{q}, 1), 'z')
 		}
 	}
-	for index := uint64(2); index < 4; index++ { // It comes again.
+	for index := uint64(2); index < 4; index++ { // The second pass is a resubmission.
 		if n := len(apply(index, 2, ops)); n != maxRefusals+1 {
-			t.Errorf("%d are refused by entry %d", n, index)
+			t.Errorf("%d publishes are refused by entry %d, want %d", n, index, maxRefusals+1)
 		}
 	}
-	// What comes next is remembered.
+	// Later refusals are remembered.
 	few := append(AppendEnqueue(nil, []entry.QueueID{1}, 1), 'z')
 	for index := uint64(4); index < 6; index++ {
 		if n := len(apply(index, 3, few)); n != 1 {
-			t.Errorf("%d are refused by entry %d", n, index)
+			t.Errorf("%d publishes are refused by entry %d, want 1", n, index)
 		}
 	}
 	if refused, known := m.sessions[5].refused.has(3, 0); !refused || !known {
-		t.Errorf("refused %v, known %v", refused, known)
+		t.Errorf("submission 3: refused %v, known %v, want both true", refused, known)
 	}
 }

@@ -19,7 +19,7 @@ const (
 	causeCount    = int(Rejected)        // the causes that Removable reports
 )
 
-// String is the cause's name.
+// String returns the cause's name.
 func (c Cause) String() string {
 	if c <= Rejected {
 		return [...]string{"expired", "delivery-limit", "max-length", "rejected"}[c]
@@ -27,19 +27,16 @@ func (c Cause) String() string {
 	return "invalid"
 }
 
-// Removable calls fn with the messages that are to leave their queues for another cause than
-// a consumer's ack, by queue and cause. They are settling from then on: the owner has them
-// dead-lettered if the queue says so, and proposes their Settle. The ranges belong to fn,
-// and come in any order.
+// Removable calls fn, by queue and cause, with the messages that must be removed without a
+// consumer's ack. They are settling from then on. The owner dead-letters them if the queue is
+// configured to, and proposes their Settle. fn may keep the ranges, which are unordered.
 //
-// Call it after each dispatch, and regularly while nothing happens, since messages expire. A
-// new leader calls it once RestoreUnacked was called for all that channels have. O(1) if
-// nothing is to leave.
+// Call it after each dispatch, and periodically while idle, since messages expire. A new leader
+// must first restore all unacked messages with RestoreUnacked. O(1) if there is nothing to remove.
 //
-// Messages expire at the head of their queue, as in RabbitMQ's quorum queues. A message that
-// expired behind one that has not stays in the queue, though nobody gets it. Delivered
-// messages don't expire until they are requeued, nor do those that wait for a higher
-// high-water mark.
+// Messages expire at the head of their queue, as in RabbitMQ's quorum queues. An expired message
+// behind an unexpired one stays in the queue, but is never delivered. Messages don't expire while
+// they are unacked or wait for a higher high-water mark.
 func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entry.Range)) {
 	d.removeInherited()
 	d.removeExpired()
@@ -57,7 +54,7 @@ func (d *Dispatcher) Removable(fn func(q entry.QueueID, why Cause, ranges []entr
 	d.removable = d.removable[:0]
 }
 
-// noteRemovable has the next Removable report a message, which is settling.
+// noteRemovable lists a settling message for the next Removable.
 func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	if !dq.hasRemovable {
 		dq.hasRemovable = true
@@ -66,8 +63,8 @@ func (d *Dispatcher) noteRemovable(dq *dispatchQueue, id uint64, why Cause) {
 	dq.removable[why] = entry.AppendID(dq.removable[why], entry.MessageID(id))
 }
 
-// removalCause reports whether a message has to leave whoever leads, and why: it was
-// dropped, or requeued too often.
+// removalCause reports whether every leader must remove a message, and why: it was dropped, or
+// requeued too often.
 func (q *queueState) removalCause(r record) (why Cause, ok bool) {
 	if r.deliveries() == droppedCount {
 		return MaxLength, true
@@ -93,7 +90,7 @@ func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 }
 
 // openInherited opens the queues in which an earlier leader may have left removals
-// unfinished. It goes by id, so that what follows is the same in each simulated run.
+// unfinished. It sorts them by id to keep simulations deterministic.
 func (d *Dispatcher) openInherited() {
 	var queues []entry.QueueID
 	for id, q := range d.machine.queues {
@@ -116,9 +113,9 @@ func (d *Dispatcher) openInherited() {
 }
 
 // removeInherited finishes the removals of an earlier leader. It is called by the first
-// dispatch, Get or Removable: by then all gateways have told what their channels have.
+// dispatch, Get or Removable: by then all gateways have reported their unacked messages.
 //
-// O(messages) of queues with a delivery limit, and of those that may drop messages.
+// O(messages) for each queue that has a delivery limit or may drop messages.
 func (d *Dispatcher) removeInherited() {
 	for _, dq := range d.inherited {
 		if d.queues[dq.state.id] != dq {

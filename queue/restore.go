@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Restore reads what Checkpoint wrote, to the end of r. Other bytes give an error that wraps
-// ErrMalformed, and take no more memory than a few times their number.
+// Restore reads a checkpoint, up to the end of r. Invalid input returns an error that wraps
+// ErrMalformed, and uses memory of at most a few times its size.
 func Restore(r io.Reader) (*Machine, error) {
 	in := &blockReader{r: r, block: make([]byte, 0, checkpointBuffer)}
 	m := NewMachine()
@@ -89,7 +89,7 @@ func (m *Machine) restore(in *blockReader) {
 	}
 }
 
-// restoreQueue returns the queue, and after an error what was read of it before.
+// restoreQueue reads a queue. After an error it returns the partly read queue.
 func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64) *queueState {
 	q := m.newQueue(id, Settings{})
 	size := in.uvarint()
@@ -118,7 +118,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	q.restoreLevels(in, version)
 
 	count := in.uvarint()
-	var message, index uint64 // of the message before
+	var message, index uint64 // of the previous message
 	var run uint32            // messages of entry index not yet counted
 	for range count {
 		b := in.peek(maxMessageSize)
@@ -279,7 +279,7 @@ func (w *dedupWindow) restore(in *blockReader) {
 
 // producerKey reads a producer's key: see splitProducer. It is valid until the next call.
 func (in *blockReader) producerKey(version uint64) (key []byte, hasUser bool) {
-	least := []uint64{0, 1, 0} // of vhost, name and user
+	least := []uint64{0, 1, 0} // minimum lengths of vhost, name and user
 	if version < 7 {
 		least = least[:2]
 	}
@@ -306,8 +306,8 @@ func (in *blockReader) producerKey(version uint64) (key []byte, hasUser bool) {
 
 func (in *blockReader) time() int64 { return int64(in.uint64()) }
 
-// readTable reads what tableImage.append wrote into an empty table. Each key has to be
-// known.
+// readTable decodes the output of tableImage.append into an empty table. It rejects keys for which
+// known returns false.
 func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64) bool, value func() V) {
 	var zero V
 	key := uint64(0)
@@ -326,14 +326,14 @@ func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64
 // blockReader reads large blocks and keeps the first error.
 type blockReader struct {
 	r     io.Reader
-	block []byte // all the memory
-	buf   []byte // what was read and not yet taken, in block
+	block []byte // the backing buffer
+	buf   []byte // the unconsumed part of block
 	at    int64  // bytes taken
 	eof   bool
 	err   error
 }
 
-// more reports whether n bytes can be had, n ≤ maxSettings.
+// more reports whether n more bytes are available. REQUIRES: n ≤ maxSettings.
 func (in *blockReader) more(n int) bool {
 	for len(in.buf) < n && !in.eof && in.err == nil {
 		if cap(in.buf) < n || len(in.buf) == cap(in.buf) {

@@ -2,19 +2,19 @@ package queue
 
 import "encoding/binary"
 
-// restoredFields are what a backup knows of a message beside its content.
+// restoredFields holds a message's delivery state from a backup.
 type restoredFields struct {
 	is          bool
 	deliveries  uint64
 	redelivered bool
 }
 
-// AppendRestored appends what a backup knows of the message that the caller enqueues next: its
-// delivery count, and whether somebody may have been given it. The queues' limits don't refuse
-// it: it was in them before. Brokers read it from format level 1 on.
+// AppendRestored appends the backed-up delivery count and redelivered flag of the message that the
+// caller enqueues next. Length limits never refuse the message, because it was in its queues
+// before. Brokers read the op from format level 1 on.
 //
-// A dropped message (Backlogged.Dropped) waits for its dead letter again if the queue refuses
-// publishes. In a queue that drops its head it is ready: what is too much is dropped anew.
+// In a RejectPublishDLX queue, a dropped message (Backlogged.Dropped) waits for its dead letter
+// again. In a drop-head queue it becomes ready, and any excess is dropped again.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
 	deliveries := uint64(of.Deliveries)
 	if of.Dropped {
@@ -27,7 +27,7 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 	return append(binary.AppendUvarint(append(dst, byte(Restored)), deliveries), flag)
 }
 
-// restored reads a Restored, and the kind of the enqueue behind it.
+// restored reads a Restored, and the kind of the enqueue that follows.
 func (b *Batch) restored(op *Op) bool {
 	op.Restored = restoredFields{is: true, deliveries: b.uvarint()}
 	if b.err != nil || b.at == b.end || op.Restored.deliveries > maxDeliveries || b.payload[b.at] > 1 {
@@ -56,8 +56,8 @@ func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered {
-			// Messages come in the order of their ids, and those that were given out before the
-			// others: so this flags no more than the backup does, unless the queue had messages.
+			// Messages arrive in id order, and delivered messages have the lowest ids. So this marks only
+			// the messages that the backup marks, unless the queue was not empty.
 			l := &q.Level
 			if q.lower != nil {
 				l = q.levelFor(op.Priority)

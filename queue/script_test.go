@@ -12,16 +12,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// script runs testdata/*.txt: what a broker would do to a machine and its dispatcher, one
-// directive a step. Ops are proposed and wait; `commit` applies them all, or the first few, in
-// one entry, one submission each.
+// script runs testdata/*.txt. Each directive is one broker action on a machine and its dispatcher.
+// Proposed ops stay pending until `commit` applies all of them, or the first few, in one entry with
+// one submission each.
 type script struct {
 	m        *Machine
 	d        *Dispatcher
 	fx       Effects
 	now      int64 // set by clock
 	proposed []modelSubmission
-	raw      [][]byte // ops of each
+	raw      [][]byte // the encoded ops of each proposal
 	out      strings.Builder
 }
 
@@ -90,7 +90,7 @@ func (a args) ids(name string) []entry.Range {
 	return ranges
 }
 
-// id reads what named writes.
+// id parses the output of named.
 func (a args) id(text string) entry.MessageID {
 	rank, number, ranked := strings.Cut(text, ":")
 	if !ranked {
@@ -99,12 +99,12 @@ func (a args) id(text string) entry.MessageID {
 	r, err1 := strconv.Atoi(rank)
 	n, err2 := strconv.ParseUint(number, 10, 64)
 	if err1 != nil || err2 != nil {
-		a.td.Fatalf(a.t, "id %q", text)
+		a.td.Fatalf(a.t, "invalid id %q, want number or rank:number", text)
 	}
 	return entry.MessageID(baseOf(r) + n)
 }
 
-// named is an id with its rank before it, unless that is 0.
+// named formats an id as rank:number, omitting rank 0.
 func named(id entry.MessageID) string {
 	if rank := int(id >> rankShift); rank > 0 {
 		return fmt.Sprintf("%d:%d", rank, uint64(id)-baseOf(rank))
@@ -154,7 +154,7 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 			} else {
 				ops = AppendEnqueue(ops, queues, 4)
 			}
-			ops = append(ops, "body"...) // This is no entry.Content, so all 4 bytes count.
+			ops = append(ops, "body"...) // This is not an entry.Content, so all 4 bytes count.
 		}
 		s.propose(a, ops)
 	case "ack":
@@ -298,7 +298,7 @@ func (s *script) dispatcherStep(a args) {
 	}
 }
 
-// since prints the number of a consumer of a queue with a single active one.
+// precedence prints a consumer's precedence, in a queue with a single active consumer.
 func (s *script) precedence(id ConsumerID) {
 	switch n := s.d.Precedence(id); {
 	case n >= activeFlag:

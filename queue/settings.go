@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Settings is what a machine knows of a queue beside its messages. The encoding is a list of
+// Settings is the configuration of a queue in the machine. The encoding is a list of
 // tagged fields; empty fields are not written. A version that doesn't know a tag keeps the
 // field and passes it on, so brokers of two versions keep equal states.
 type Settings struct {
@@ -23,15 +23,15 @@ type Settings struct {
 	LimitsDeliveries bool
 	DeliveryLimit    uint32
 	// LimitsLength and LimitsBytes say that at most MaxLength messages, and MaxBytes
-	// bytes of bodies, may be ready. Overflow is what happens to more.
+	// bytes of bodies, may be ready. Overflow selects how the excess is handled.
 	LimitsLength, LimitsBytes bool
 	MaxLength, MaxBytes       uint64
 	Overflow                  Overflow
 	// UnusedFor is how long the queue may be unused before it is deleted (x-expires), a whole
-	// number of milliseconds, at most maxTTL; 0: it stays. The machine ignores it: only the
+	// number of milliseconds, at most maxTTL; 0 means forever. The machine ignores it: only the
 	// leader knows whether a queue is used.
 	UnusedFor    time.Duration
-	MaxPriority  uint8  // the highest priority of a message; 0: there are none
+	MaxPriority  uint8  // the highest priority of a message; 0: no priorities
 	SingleActive bool   // only one of its consumers at a time gets messages
 	Extra        []byte // encoded fields with tags that this version doesn't know
 }
@@ -64,7 +64,7 @@ func (s *Settings) fields() [3]struct {
 	}{{tagVhost, &s.Vhost}, {tagName, &s.Name}, {tagAckQuorum, &s.AckQuorum}}
 }
 
-// numbers are the numeric fields, and whether each is set.
+// numbers returns the numeric fields, and whether each is set.
 func (s *Settings) numbers() [8]struct {
 	tag   byte
 	given bool
@@ -145,7 +145,7 @@ func (s *Settings) number(tag uint64, value []byte) error {
 	return nil
 }
 
-// parseSettings decodes b. It copies what it keeps.
+// parseSettings decodes b. The result does not alias b.
 func parseSettings(b []byte) (Settings, error) {
 	var s Settings
 	previous := uint64(0)

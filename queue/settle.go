@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Settle records that a channel acked messages, or rejected them without a dead letter, and
-// returns how many of them it had. The consumers' prefetch is free at once. The messages are
-// settling until the Settle that the owner proposes is applied.
+// Settle records that a channel acked messages, or rejected them without a dead letter. It returns
+// how many of them the channel held. Their prefetch is freed at once. The owner proposes a Settle,
+// and the messages are settling until it is applied.
 func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, settling, func(uint64) { n++ })
 	return n
@@ -23,16 +23,15 @@ func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range
 	return n
 }
 
-// RequeueUndelivered requeues messages that were delivered without ack and never reached
-// their consumer: the owner proposes their Return. REQUIRES: they were given to nobody
-// since.
+// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The owner
+// proposes their Return. REQUIRES: they have not been delivered again since.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.returnSettling(ranges)
 	}
 }
 
-// returnSettling makes messages returning that were settling.
+// returnSettling changes the settling messages in ranges to returning.
 func (dq *dispatchQueue) returnSettling(ranges []entry.Range) {
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(_ uint64, owner *uint32) bool {
@@ -44,16 +43,16 @@ func (dq *dispatchQueue) returnSettling(ranges []entry.Range) {
 	}
 }
 
-// Reject is Settle for messages that are to be dead-lettered. It returns those that the
-// channel had. The others are gone, settling, or delivered to another channel by now, and
-// must not be dead-lettered.
+// Reject is like Settle, for messages that will be dead-lettered. It returns the messages that the
+// channel held. The others are gone, settling, or delivered to another channel by now, and must not
+// be dead-lettered.
 func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range) (held []entry.Range) {
 	d.takeFrom(ch, q, ranges, settling, func(id uint64) { held = entry.AppendID(held, entry.MessageID(id)) })
 	return held
 }
 
-// takeFrom makes settling, or returning, those of the messages that a channel has, and calls
-// had with each.
+// takeFrom finds the messages in ranges that a channel holds, marks them as settling or returning
+// (to), and calls had for each.
 func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, had func(id uint64)) {
 	dq := d.find(q)
 	if dq == nil {
@@ -74,9 +73,9 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 	}
 }
 
-// Resubmitted is told of ops that a gateway submitted to an earlier leader and submits
-// again. They will be applied, so the ready and returning messages that they settle are
-// given to nobody: they are settling. Messages that are delivered stay so until then.
+// Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops
+// will be applied, so it marks the ready and returning messages that they settle as settling.
+// Delivered messages keep their owner until the ops are applied.
 //
 // REQUIRES: the ops were not applied before. Else a message that was requeued since would
 // stay settling for ever. O(ops + messages settled).
@@ -94,7 +93,7 @@ func (d *Dispatcher) Resubmitted(ops []byte) {
 	}
 }
 
-// settleResubmitted makes settling what is ready or returning of a range.
+// settleResubmitted marks the ready and returning messages in r as settling.
 func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 	dq.state.messages.each(uint64(r.First), func(id uint64, _ record) bool {
 		if id > uint64(r.Last) {
@@ -115,10 +114,10 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 // Applied has to be called after each Machine.Apply, with its effects:
 //
 //   - Requeued messages are ready, unless they were delivered since.
-//   - Settled and purged messages are forgotten, whoever had them.
+//   - Settled and purged messages are forgotten, regardless of their owner.
 //   - Queues with new messages are dispatched by the next DispatchPending.
-//   - Consumers of deleted queues are detached. The result has them, for their clients to be
-//     told, by queue as in fx and then by id. The slice is reused.
+//   - Consumers of deleted queues are detached and returned, so that the caller can notify their
+//     clients. They are ordered by queue as in fx, then by id. The slice is reused.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	// The order of the three lists doesn't matter: a removed message leaves both owners
 	// and returned, and only a message with an owner can become returned.
@@ -176,16 +175,16 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady makes the returning messages of an applied Return ready. The Return may have
-// been proposed to an earlier leader, or for a broker that was given up meanwhile. Then the
-// messages may have another owner since, who keeps them.
+// makeReady makes the returning messages of an applied Return ready. The Return may be stale:
+// proposed to an earlier leader, or for a broker that has been given up since. A message that has a
+// new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type given struct {
 		id    uint64
 		owner uint32
 	}
 	var kept []given
-	d.noteUnackedChange(dq) // The machine no longer counts them as unacked, whoever has them.
+	d.noteUnackedChange(dq) // The machine no longer counts them as unacked, even with a new owner.
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
 			if owner != returning {
@@ -219,8 +218,8 @@ func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range) {
 	}
 }
 
-// releaseOwner updates the counts of a consumer whose message is gone. As a rule the message
-// was settling before. It was still delivered if a purge removed it, or an op that was
+// releaseOwner updates the counts of a consumer whose message is gone. Usually the message was
+// settling and has no consumer. It still has one if it was removed by a purge, or by an op
 // submitted to an earlier leader.
 func (d *Dispatcher) releaseOwner(owner uint32) {
 	if owner >= firstSlot {
@@ -231,9 +230,9 @@ func (d *Dispatcher) releaseOwner(owner uint32) {
 // closeQueue forgets a deleted queue and detaches its consumers.
 func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.forget(dq, entry.Range{First: 0, Last: math.MaxUint64})
-	dq.active = nil // Nobody takes over.
+	dq.active = nil // No other consumer takes over.
 	first := len(d.cancelled)
-	for _, c := range slices.Clone(dq.consumers) { // which leave the original
+	for _, c := range slices.Clone(dq.consumers) { // the loop removes from dq.consumers
 		if c.forGet {
 			d.removeConsumer(c)
 		} else {
@@ -248,25 +247,25 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.lastUsed = nil
 }
 
-// CloseChannel forgets a channel: its consumers are detached. The messages that it had are
-// returning. The result has them by queue, ascending: the owner proposes their Return.
+// CloseChannel forgets a channel and detaches its consumers. It marks the channel's unacked
+// messages as returning and returns them, sorted by queue. The owner proposes their Return.
 //
-// O(unacked messages) of each queue of which the channel had any: there is no list of
-// messages per channel.
+// It costs O(unacked messages) for each queue from which the channel held a message, because there
+// is no list of messages per channel.
 func (d *Dispatcher) CloseChannel(id ChannelID) []Change { return d.CloseChannels(id) }
 
-// CloseChannels is CloseChannel for many at the cost of one, for when a broker is lost, or
-// many clients go at once.
+// CloseChannels closes many channels at the cost of one CloseChannel. Use it when a broker is lost
+// or many clients disconnect at once.
 func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	var queues []*dispatchQueue
-	held := map[*dispatchQueue]uint64{} // what is to be found in each
+	held := map[*dispatchQueue]uint64{} // how many messages the channels hold, per queue
 	for _, id := range ids {
 		ch := d.channels[id]
 		if ch == nil || ch.closing {
 			continue
 		}
 		ch.closing = true
-		for _, c := range slices.Clone(ch.consumers) { // some leave the original
+		for _, c := range slices.Clone(ch.consumers) { // the loop removes from ch.consumers
 			if c.unacked > 0 && held[c.queue] == 0 {
 				queues = append(queues, c.queue)
 			}
@@ -293,7 +292,7 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	return changes
 }
 
-// requeueClosing makes returning what closing channels have of a queue, n messages.
+// requeueClosing marks as returning the n messages of a queue that closing channels hold.
 func (d *Dispatcher) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
 	dq.owners.update(0, math.MaxUint64, func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot {

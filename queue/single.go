@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// A queue with a single active consumer gives messages to one of its consumers only: the one
-// that was attached first. When that goes, the next one becomes active.
+// A queue with a single active consumer delivers only to the consumer that attached first. When
+// that consumer detaches, the next one becomes active.
 //
-// The active consumer has to stay the same when the leader changes. So each consumer has a
-// precedence, which the leader tells its gateway, and the gateway the next leader:
+// The active consumer must stay the same when the leader changes. So each consumer has a
+// precedence. The leader sends it to the consumer's gateway, which passes it to the next leader:
 //
 //  1. A consumer that is attached gets the next number.
 //  2. A consumer that becomes active gets the next number with activeFlag, before it gets any
 //     message.
 //  3. With a new leader the highest number with activeFlag is active; without any, the lowest
-//     number. The last one to become active counts, because a leader may have given up an
+//     number. The latest activation wins, because a leader may have given up an
 //     active consumer that comes back to the next leader.
-//     So it is where a queue comes from another group, until all its messages have: see arrival.go.
-//  4. An active consumer that comes after Recovered has lost its precedence, and gets a new
+//     The same rule applies while a queue moves here from another group: see arrival.go.
+//  4. An active consumer that reattaches after Recovered has lost its precedence, and gets a new
 //     number.
 
 // activeFlag is set in the precedence of consumers that became active.
@@ -41,10 +41,10 @@ func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 	return 0
 }
 
-// NewlyActive calls fn with the consumers that became active since the last call because
-// another one went, or because of Recovered. Their precedence has changed: the owner tells
-// their gateways before it dispatches. Messages of the previous active consumer may still be
-// returning: the owner pauses the new one until they are ready.
+// NewlyActive calls fn for each consumer that became active since the last call, through a Detach
+// or Recovered. Its precedence has changed, so the owner notifies its gateway before dispatching.
+// The previous active consumer's messages may still be returning: the owner pauses the new consumer
+// until they are ready.
 func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 	for _, id := range d.newlyActive {
 		if c := d.consumers[id]; c != nil && c.queue.active == c {
@@ -67,7 +67,7 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		return
 	}
 	d.lastPrecedence = max(d.lastPrecedence, c.Consumer.Precedence&^activeFlag, d.machine.applied<<16)
-	decided := d.recovered && !dq.state.arriving() // Else others may still come that were there before.
+	decided := d.recovered && !dq.state.arriving() // Otherwise older consumers may still reattach.
 	if c.Consumer.Precedence == 0 || decided && c.Consumer.Precedence >= activeFlag {
 		d.lastPrecedence++
 		c.Consumer.Precedence = d.lastPrecedence
@@ -77,8 +77,8 @@ func (d *Dispatcher) setPrecedence(c *consumer) {
 		d.activate(c)
 	case dq.active == nil:
 		dq.active = c
-	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader consumers come in any order.
-		dq.active.leaveList() // If it was woken, wakeNext wakes the channel's next.
+	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence): // After a change of leader consumers reattach in any order.
+		dq.active.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
 		dq.active = c
 	}
 }
@@ -90,7 +90,7 @@ func (d *Dispatcher) activate(c *consumer) {
 	c.queue.active = c
 }
 
-// replaceActive makes the next consumer active after the active one went. O(consumers of the
+// replaceActive makes the next consumer active after the active one left. O(consumers of the
 // queue).
 func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	dq.active = nil
@@ -102,16 +102,15 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 	if dq.active == nil {
 		return
 	}
-	if d.recovered && !dq.state.arriving() { // Else one with precedence may still come.
+	if d.recovered && !dq.state.arriving() { // Otherwise an older consumer may still reattach.
 		d.activate(dq.active)
 	}
 	d.newlyActive = append(d.newlyActive, dq.active.ID)
 	d.joinServiceQueue(dq.active)
 }
 
-// confirmActive gives the active consumers a new precedence after a change of leader, for
-// later leaders too: a consumer that earlier leaders know to come first may have been given
-// up. O(queues).
+// confirmActive gives each active consumer a new precedence after a change of leader. Later leaders
+// then prefer it to a formerly active consumer that this leader has given up. O(queues).
 func (d *Dispatcher) confirmActive() {
 	var single []*dispatchQueue
 	for _, dq := range d.queues {

@@ -7,9 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Suspend gives the consumers of channels nothing more until Resume, because the link to
-// their gateway is broken. They stay attached and keep what they have. Unknown channels are
-// ignored.
+// Suspend stops deliveries to channels until Resume, because the link to their gateway is broken.
+// Their consumers stay attached and keep their unacked messages. Unknown channels are ignored.
 func (d *Dispatcher) Suspend(ids ...ChannelID) {
 	for _, id := range ids {
 		ch := d.channels[id]
@@ -24,13 +23,13 @@ func (d *Dispatcher) Suspend(ids ...ChannelID) {
 	}
 }
 
-// Pause gives a consumer nothing until Unpause was called as often: requeued messages that it
-// is to get first are not ready yet. Unknown consumers are ignored.
+// Pause stops deliveries to a consumer until a matching Unpause; calls nest. It is used while the
+// consumer waits for requeued messages that it must get first. Unknown consumers are ignored.
 func (d *Dispatcher) Pause(id ConsumerID) {
 	if c := d.consumers[id]; c != nil {
 		c.pauses++
 		d.noteUnackedChange(c.queue)
-		c.leaveList() // If it was woken, wakeNext wakes the channel's next.
+		c.leaveList() // If it was woken, wakeNext wakes the channel's next consumer.
 	}
 }
 
@@ -52,24 +51,22 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 	return c != nil
 }
 
-// Resume ends Suspend for channels whose gateway has a link again. What they were given and
-// did not receive is sent again.
+// Resume ends Suspend for channels whose gateway has reconnected, and resends lost deliveries.
 //
-// has reports whether a channel has a message. nil means that it has all that it was given.
+// has reports whether a channel received a message. If has is nil, no delivery was lost.
 //
-// resend is called with each delivery that a consumer is to be sent again, in the order of
-// each queue. It must not call the dispatcher.
+// resend is called for each lost delivery, in queue order. It must not call the dispatcher.
 //
-// The result is what was lost on the way to consumers that were detached since, by queue,
-// ascending. It is returning: the owner proposes its Return.
+// Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These
+// messages are returning: the owner proposes their Return.
 //
-// Lost answers to Get are not sent again: the channel's next Gets return them. Deliveries
-// without ack are not looked at: the owner knows them, and calls Resend.
+// Lost Get responses are not resent: the channel's next Gets return them. Resume ignores no-ack
+// deliveries: the owner tracks them and calls Resend.
 //
-// O(unacked messages) of each queue of which the channels have any.
+// It costs O(unacked messages) for each queue from which the channels hold a message.
 func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (returned []Change) {
 	resumed := map[*channel]bool{}
-	left := map[*dispatchQueue]uint32{} // how many messages the channels have of each
+	left := map[*dispatchQueue]uint32{} // how many messages the channels hold, per queue
 	for _, id := range ids {
 		ch := d.channels[id]
 		if ch == nil || !ch.suspended {
@@ -99,7 +96,7 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 	return returned
 }
 
-// resume is Resume for one queue, of which the resumed channels have n messages.
+// resume implements Resume for one queue. The resumed channels hold n of its messages.
 func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bool, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (returned []entry.Range) {
 	dq.owners.update(0, ^uint64(0), func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot || n == 0 {
@@ -130,8 +127,8 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 	return returned
 }
 
-// Resend describes once more a message that was given to a consumer without acks and lost on
-// the way. ok is false if the message or the consumer is gone.
+// Resend rebuilds a no-ack delivery that was lost in transit. ok is false if the message or the
+// consumer is gone.
 func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery Delivery, ok bool) {
 	c := d.consumers[id]
 	if c == nil {
@@ -148,7 +145,7 @@ func (d *Dispatcher) Resend(id ConsumerID, message entry.MessageID) (delivery De
 	return describe(c.queue, c.queue.levelOf(uint64(message)), c, uint64(message), r), true
 }
 
-// nextLostAnswer takes the next of a channel's answers to Get that were lost on the way.
+// nextLostAnswer pops the channel's next lost Get response.
 func (c *consumer) nextLostAnswer() (id uint64, r record, ok bool) {
 	for len(c.lostAnswers) > 0 && !ok {
 		id, c.lostAnswers = c.lostAnswers[0], c.lostAnswers[1:]
@@ -159,7 +156,7 @@ func (c *consumer) nextLostAnswer() (id uint64, r record, ok bool) {
 	return id, r, ok
 }
 
-// inOrder returns the queues with messages left to look at, by id.
+// inOrder returns the queues with a nonzero count, sorted by id.
 func inOrder(left map[*dispatchQueue]uint32) (queues []*dispatchQueue) {
 	for dq, n := range left {
 		if n > 0 {

@@ -6,18 +6,18 @@ import (
 )
 
 // table is a sorted map from ids to small values: the messages of a queue, the reference
-// counts of entries, the owners of deliveries. It is the leaves of a B+ tree under a plain
-// list of them (the spine).
+// counts of entries, the owners of deliveries. It consists of B+ tree leaves (chunks) in a plain
+// slice (the spine).
 //
 // A key costs 4 bytes beside its value while the table is dense; there is no map entry,
 // pointer or allocation per key. Chunks shrink and merge as keys go: if one key of a
 // thousand is left, the table takes a few times what the keys need, not a thousand times. So
 // a few old messages keep little memory.
 //
-// Ids mostly come and go in order. In order, put, get, next and deleteRange are O(1) a key:
-// the table remembers the places of two interleaved walks (acks at the front, deliveries
-// further on). Out of order they are O(log keys). When a chunk in the middle comes or goes,
-// the spine behind it moves, 8 bytes per 256 keys.
+// Ids are mostly added and removed in order. Then put, get, next and deleteRange are O(1) per key:
+// the table caches the positions of two interleaved scans (acks at the front, deliveries further
+// on). Out of order they are O(log keys). Adding or removing a chunk in the middle shifts the rest
+// of the spine, 8 bytes per 256 keys.
 //
 // The zero value of V marks deleted slots and can't be stored.
 type table[V comparable] struct {
@@ -94,7 +94,7 @@ func (t *table[V]) next(from uint64) (key uint64, v V, ok bool) {
 	return c.key(c.first), c.vals[c.first], true
 }
 
-// floor is the value of the last key that is not above key.
+// floor returns the value of the last key that is not above key.
 func (t *table[V]) floor(key uint64) (v V, ok bool) {
 	var zero V
 	for i := t.locate(key); i >= 0; i-- {
@@ -114,10 +114,10 @@ func (t *table[V]) floor(key uint64) (v V, ok bool) {
 	return zero, false
 }
 
-// last is the value of the last key.
+// last returns the value of the last key.
 func (t *table[V]) last() (v V, ok bool) { return t.floor(math.MaxUint64) }
 
-// maxKey is not below any key; 0 if the table is empty. The last key may be deleted.
+// maxKey returns an upper bound on the keys, or 0 if the table is empty. It may be a deleted key.
 func (t *table[V]) maxKey() uint64 {
 	if t.live == 0 {
 		return 0
@@ -125,8 +125,8 @@ func (t *table[V]) maxKey() uint64 {
 	return t.chunks[len(t.chunks)-1].end()
 }
 
-// highestGap returns the highest number up to upto that is no key. O(chunks) where the keys
-// follow one another.
+// highestGap returns the highest number ≤ upto that is not a key. O(chunks) if keys are
+// consecutive.
 func (t *table[V]) highestGap(upto uint64) uint64 {
 	var zero V
 	for i := t.locate(upto); i >= 0 && t.chunks[i].end() >= upto; i-- {
@@ -163,8 +163,8 @@ func (t *table[V]) each(from uint64, fn func(key uint64, v V) bool) {
 	}
 }
 
-// update calls fn with all keys of first…last, both included, until it returns
-// false. It may change the value, not to zero, and must not change the table.
+// update calls fn for each key in first…last, inclusive, until fn returns false. fn may set the
+// value to anything but zero, and must not change the table.
 func (t *table[V]) update(first, last uint64, fn func(key uint64, v *V) bool) {
 	var zero V
 	for i := max(t.locate(first), 0); i < len(t.chunks) && t.chunks[i].base <= last; i++ {
@@ -181,8 +181,7 @@ func (t *table[V]) update(first, last uint64, fn func(key uint64, v *V) bool) {
 	}
 }
 
-// ref returns the place of a key's value, nil if there is none; it holds until
-// the table changes.
+// ref returns a pointer to a key's value, or nil. The pointer is valid until the table changes.
 func (t *table[V]) ref(key uint64) *V {
 	var zero V
 	i := t.locate(key)
@@ -210,7 +209,7 @@ func (t *table[V]) put(key uint64, v V) {
 	t.insert(key, v)
 }
 
-// insert is put where the tail has no room for the key, or it is not the last.
+// insert is the slow path of put, for keys that can't be appended to the last chunk.
 func (t *table[V]) insert(key uint64, v V) {
 	var zero V
 	i := t.locate(key)
@@ -260,7 +259,7 @@ func (t *table[V]) makeRoom(i int) {
 		t.replace(i, i+1, classOf(c.live*2))
 		return
 	}
-	// More than half of the largest class are live, so both halves have some.
+	// More than maxChunk/2 keys are live, so both halves have live keys.
 	half := len(c.keys) / 2
 	upper := t.pool.get(chunkClasses-1, c.key(half), t.epoch)
 	var zero V
@@ -274,8 +273,7 @@ func (t *table[V]) makeRoom(i int) {
 	t.chunks = slices.Insert(t.chunks, i+1, upper)
 }
 
-// replace puts one new chunk of a class in the place of chunks i…j-1, with
-// their live keys.
+// replace replaces chunks i…j-1 with one chunk of the given class that holds their live keys.
 func (t *table[V]) replace(i, j, class int) {
 	old := t.chunks[i]
 	c := t.pool.get(class, old.key(old.first), t.epoch)
@@ -292,8 +290,8 @@ func (t *table[V]) delete(key uint64) {
 	t.deleteRange(key, key, func(uint64, V) {})
 }
 
-// deleteRange removes the keys of first…last, both included, and calls fn with
-// each before; it must not change the table. O(chunks touched).
+// deleteRange removes the keys in first…last, inclusive. It calls fn before removing each key; fn
+// must not change the table. O(chunks touched).
 func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 	start := max(t.locate(first), 0)
 	i, emptied := start, start // emptied: one past the last chunk without keys

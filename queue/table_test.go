@@ -17,7 +17,7 @@ func (t *table[V]) check(fail func(string, ...any)) {
 	for i, c := range t.chunks {
 		live := 0
 		if len(c.keys) != len(c.vals) || c.live <= 0 || cap(c.keys) != minChunk<<classOf(cap(c.keys)) || cap(c.keys) > maxChunk || cap(c.vals) != cap(c.keys) {
-			fail("chunk %d: %d keys, %d values, %d live, room %d", i, len(c.keys), len(c.vals), c.live, cap(c.keys))
+			fail("chunk %d breaks a size invariant: %d keys, %d values, %d live, room %d", i, len(c.keys), len(c.vals), c.live, cap(c.keys))
 		}
 		if started && c.base <= previous {
 			fail("chunk %d: base %d is not above %d", i, c.base, previous)
@@ -33,7 +33,7 @@ func (t *table[V]) check(fail func(string, ...any)) {
 			}
 		}
 		if live != c.live || c.vals[c.first] == zero {
-			fail("chunk %d: %d live, not %d; first %d", i, live, c.live, c.first)
+			fail("chunk %d: counted %d live keys, want %d; first %d", i, live, c.live, c.first)
 		}
 		for slot := range c.first {
 			if c.vals[slot] != zero {
@@ -43,7 +43,7 @@ func (t *table[V]) check(fail func(string, ...any)) {
 		total += live
 	}
 	if total != t.live {
-		fail("%d live, not %d", total, t.live)
+		fail("counted %d live keys, want %d", total, t.live)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestTableIsASortedMap(t *testing.T) {
 			})
 			for k := range model {
 				if k >= first && k <= last {
-					t.Fatalf("%d is left of %d…%d", k, first, last)
+					t.Fatalf("key %d remains after deleting %d…%d", k, first, last)
 				}
 			}
 		}
@@ -165,14 +165,14 @@ func TestTableIsASortedMap(t *testing.T) {
 					t.Fatalf("get %d: %d %v, want %d", k, v, ok, model[k])
 				}
 				if p := tab.ref(k); (p != nil) != (model[k] != 0) {
-					t.Fatalf("ref %d: %v", k, p)
+					t.Fatalf("ref(%d) = %v, want nil exactly if the key is absent", k, p)
 				}
 				absent := k
 				for model[absent] != 0 {
-					absent-- // 0, if it is one, is preceded by the highest number.
+					absent-- // If 0 is a key, this wraps around.
 				}
 				if got := tab.highestGap(k); got != absent {
-					t.Fatalf("absent up to %d: %d, want %d", k, got, absent)
+					t.Fatalf("highestGap(%d) = %d, want %d", k, got, absent)
 				}
 				want, found := uint64(math.MaxUint64), false
 				for have := range model {
