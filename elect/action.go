@@ -1,11 +1,11 @@
 package elect
 
-// ActionKind is what an Action asks the group's owner to do.
+// ActionKind is the type of an Action.
 type ActionKind uint8
 
-// What an Elector asks for.
+// The actions that an Elector requests.
 const (
-	// Send sends Message to broker To as a datagram on the link of beats. It may get
+	// Send sends Message to broker To as a datagram on the link that carries beats. It may get
 	// lost.
 	Send ActionKind = iota + 1
 	// ForgetLeader calls raft's ForgetLeader, without which this mirror ignores votes.
@@ -26,7 +26,7 @@ const (
 
 var actionNames = [...]string{"nothing", "send", "forget", "campaign", "transfer", "fence", "promoted"}
 
-// String is the kind's name.
+// String returns the kind's name.
 func (k ActionKind) String() string {
 	if int(k) < len(actionNames) {
 		return actionNames[k]
@@ -34,17 +34,17 @@ func (k ActionKind) String() string {
 	return "unknown"
 }
 
-// Action is one thing that an Elector asks of the group's owner. The owner does them in
-// order, before it steps another message into raft.
+// Action is a request from an Elector to the group's owner. The owner performs actions in order,
+// before it steps another message into raft.
 type Action struct {
 	Kind ActionKind
-	// To is the broker of a Send or TransferLeader.
+	// To is the target broker of a Send or TransferLeader.
 	To string
-	// Term is that of a Fence or a Campaign.
+	// Term is set for Fence and Campaign.
 	Term uint64
-	// Message is what to Send.
+	// Message is set for Send.
 	Message Message
-	// Promotion is that of Promoted, nil for any other action.
+	// Promotion is set for Promoted, and nil otherwise.
 	Promotion *Promotion
 }
 
@@ -55,8 +55,8 @@ func (e *Elector) send(to string, m Message) {
 	e.act(Action{Kind: Send, To: to, Message: m})
 }
 
-// broadcast sends m to every other voter, also to those that seem dead: the backbone
-// may notice later than they do that they are back.
+// broadcast sends m to every other voter, even if it seems dead: a voter may be back before the
+// backbone notices.
 func (e *Elector) broadcast(m Message) {
 	for i := range e.voters {
 		if i != e.self {

@@ -3,8 +3,7 @@ package elect
 import "time"
 
 const (
-	// timeoutFactor is how many times the longest recent gap between two beats a
-	// silence has to last before the leader counts as lost.
+	// timeoutFactor sets the timeout as a multiple of the longest recent gap between beats.
 	timeoutFactor = 3
 	// gapMemory is roughly how long a gap is remembered.
 	gapMemory = 5 * time.Second
@@ -15,8 +14,8 @@ const (
 // covers all leaders that this broker has heard.
 type adaptiveTimeout struct{ longestGap time.Duration }
 
-// observe records the gap between two signs of life. It counts as at most most, so that
-// the mirrors of a leader that was paused do not wait for too long afterwards.
+// observe records the gap between two signs of life. The gap is capped by the parameter most, so
+// that one pause of the leader does not inflate later timeouts too much.
 func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	gap = min(max(gap, 0), most)
 	p.longestGap = max(gap, p.longestGap-time.Duration(float64(p.longestGap)*gap.Seconds()/gapMemory.Seconds()))
@@ -28,9 +27,8 @@ func (p *adaptiveTimeout) scale(d, timeout time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(p.adapt(timeout)) / float64(timeout))
 }
 
-// adapt returns the timeout to use where it would be timeout if no beat were late:
-// timeoutFactor times the longest gap, but at least timeout and at most three times
-// that.
+// adapt stretches a base timeout. It returns timeoutFactor times the longest gap, clamped to
+// between one and three times the base.
 func (p *adaptiveTimeout) adapt(timeout time.Duration) time.Duration {
 	return min(max(timeout, timeoutFactor*p.longestGap), timeoutFactor*timeout)
 }

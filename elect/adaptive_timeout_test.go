@@ -11,7 +11,7 @@ func TestTimeoutsAdaptToLateBeats(t *testing.T) {
 	want := func(what string, least, most time.Duration) {
 		t.Helper()
 		if got := p.adapt(silence); got < least || got > most {
-			t.Errorf("%s: %v, want %v to %v", what, got, least, most)
+			t.Errorf("%s: the timeout is %v, want %v to %v", what, got, least, most)
 		}
 	}
 	want("at first", silence, silence)

@@ -3,15 +3,15 @@ package elect
 import "time"
 
 const (
-	// backoffMemory is how long after the last useless change of leaders all of them are forgotten.
+	// backoffMemory is the time without a useless change of leader after which the count resets.
 	backoffMemory = 30 * time.Second
 	// maxBackoffDoublings bounds how often a wait doubles.
 	maxBackoffDoublings = 4
 )
 
-// backoff counts useless changes of leaders: those that replaced a broker which was only slow. On
-// a busy machine the next leader is as slow, and each change costs a pause. So each useless change
-// doubles the wait for the next one.
+// backoff counts useless changes of leader. A change is useless if the former leader was only slow.
+// On a busy machine the next leader is just as slow, and each change causes a pause. So each
+// useless change doubles the wait for the next one.
 //
 // A change counts as useless until the backbone loses the former leader.
 type backoff struct {
@@ -26,7 +26,7 @@ func (b *backoff) replaced(now time.Time, leader string) {
 	*b = backoff{useless: min(b.count(now)+1, maxBackoffDoublings), from: leader, at: now}
 }
 
-// lost takes the last change back if it replaced the broker that is lost now.
+// lost uncounts the last change if the broker that it replaced turns out to be lost.
 func (b *backoff) lost(broker string) {
 	if broker == b.from {
 		b.useless, b.from = b.useless-1, ""

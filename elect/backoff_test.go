@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// replaceSilentLeader waits until the mirror opens a round, and lets another broker win that. It
+// replaceSilentLeader waits until the mirror opens a round, and lets another broker win it. It
 // returns how long the mirror has waited.
 func (l *lone) replaceSilentLeader(by string) time.Duration {
 	begun := l.now

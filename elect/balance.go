@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// BalanceLimiter lets one group of this broker at a time move to its preferred leader.
+// BalanceLimiter limits a broker to one transfer of leadership to a preferred leader at a time.
 // All electors of the broker share it; it is safe for concurrent use.
 type BalanceLimiter struct {
 	mu struct {
@@ -14,10 +14,10 @@ type BalanceLimiter struct {
 	}
 }
 
-// balanceInterval is how far apart two groups may move: more than a transfer takes.
+// balanceInterval is the minimum time between two such transfers. It is longer than a transfer.
 const balanceInterval = time.Second
 
-// take reports whether the caller may move its group now.
+// take reports whether the caller may transfer leadership now.
 func (g *BalanceLimiter) take(now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -48,13 +48,13 @@ func (e *Elector) balance(now time.Time) {
 	}
 }
 
-// mayFollow reports whether the group has stayed where it is for long enough to move to v.
+// mayFollow reports whether the cooldown for a transfer of leadership to v has passed.
 func (e *Elector) mayFollow(now time.Time, v *voter) bool {
 	cooldown := e.balanceCooldown(now, v)
 	return now.Sub(e.leader.since) >= cooldown && now.Sub(v.transferredAt) >= cooldown && now.Sub(v.missedAt) >= cooldown
 }
 
-// balanceCooldown is how long the group stays where it is before it may move to v.
+// balanceCooldown returns how long to wait before leadership may move to v.
 func (e *Elector) balanceCooldown(now time.Time, v *voter) time.Duration {
 	cooldown := e.config.Timing.BalanceCooldown
 	if v.losses == 0 || now.Sub(v.lostAt) > lossMemory*cooldown {

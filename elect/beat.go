@@ -14,9 +14,9 @@ import (
 // BeatInterval is how often a broker sends the datagram of Beater.Make.
 const BeatInterval = 50 * time.Millisecond
 
-// DefaultHang is how long a log's oldest write may wait for its fsync before the log
-// counts as hanging. The owner allows a disk that was slow lately up to 1 s, by
-// reporting the write as younger than it is.
+// DefaultHang is how long a log's oldest write may wait for its fsync before the log counts as
+// hanging. If the disk was slow recently, the owner extends this to at most 1 s by reporting the
+// write as younger than it is.
 const DefaultHang = 250 * time.Millisecond
 
 // Beat says that a broker leads a group, and that the group's loop and log make
@@ -50,8 +50,8 @@ type ledGroup struct {
 	reportedAt time.Time
 }
 
-// NewBeater makes a Beater for a broker whose log counts as hanging when a write waits
-// for its fsync longer than hang; 0 is DefaultHang.
+// NewBeater returns a Beater. The log counts as hanging when a write waits longer than hang for its
+// fsync; 0 means DefaultHang.
 func NewBeater(hang time.Duration) *Beater {
 	if hang <= 0 {
 		hang = DefaultHang
@@ -59,10 +59,10 @@ func NewBeater(hang time.Duration) *Beater {
 	return &Beater{hang: hang}
 }
 
-// Lead reports that this broker leads a group. The group's loop calls it at each of its
-// ticks. A group whose loop has not done so for as long as a log may hang is left out
-// of the beats: the loop itself hangs. Time in which Make was not called either does
-// not count, since then the whole broker was paused.
+// Lead records that this broker leads a group. The group's loop calls it on every tick. A loop that
+// has not called it within the hang limit counts as hanging, and its group is left out of the
+// beats. Time in which Make was not called either does not count, because the whole broker was
+// paused.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,8 +73,8 @@ func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.led[at] = ledGroup{beat: beat, reportedAt: now}
 }
 
-// Quiesce reports that a group which this broker leads is quiescent: its loop does not call
-// Lead until something happens. It does nothing if the broker does not lead the group.
+// Quiesce records whether a group that this broker leads is quiescent. The loop of a quiescent
+// group need not call Lead. Quiesce does nothing if the broker does not lead the group.
 func (b *Beater) Quiesce(now time.Time, group entry.GroupID, quiescent bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,15 +83,15 @@ func (b *Beater) Quiesce(now time.Time, group entry.GroupID, quiescent bool) {
 	}
 }
 
-// Quiescent reports whether all groups that this broker leads are quiescent: half as many beats
-// will do.
+// Quiescent reports whether all groups that this broker leads are quiescent. The caller may then
+// halve the rate of beats.
 func (b *Beater) Quiescent() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !slices.ContainsFunc(b.mu.led, func(l ledGroup) bool { return !l.beat.Quiescent })
 }
 
-// Resign reports that this broker does not lead the group.
+// Resign records that this broker does not lead the group.
 func (b *Beater) Resign(group entry.GroupID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -107,9 +107,9 @@ func (b *Beater) find(group entry.GroupID) (at int, found bool) {
 	})
 }
 
-// Make appends the datagram to dst. It returns false if there is nothing to send: no
-// group is led, or the log hangs. oldest is since when the log's oldest write waits for
-// its fsync, zero if none does.
+// Make appends the datagram to dst. It returns false if there is nothing to send, because this
+// broker leads no group or its log hangs. oldest is the start time of the oldest unsynced write, or
+// zero if there is none.
 func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -152,7 +152,7 @@ func quiescentByte(quiescent bool) byte {
 	return 0
 }
 
-// hangs reports whether a log hangs whose oldest write waits since oldest.
+// hangs reports whether the write that started at oldest has waited longer than hang.
 func hangs(now, oldest time.Time, hang time.Duration) bool {
 	return !oldest.IsZero() && now.Sub(oldest) > hang
 }

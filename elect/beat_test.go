@@ -22,7 +22,7 @@ func beatsOf(t *testing.T, datagram []byte) []Beat {
 func TestABeatTellsAllGroupsThatAreLed(t *testing.T) {
 	b := NewBeater(0)
 	if _, ok := b.Make(start, time.Time{}, nil); ok {
-		t.Error("it beats for nothing")
+		t.Error("Make returned a datagram, want none while no group is led")
 	}
 	want := []Beat{
 		{Group: 1, Term: 3, Position: entry.Position{Term: 3, Index: 900}},
@@ -36,10 +36,10 @@ func TestABeatTellsAllGroupsThatAreLed(t *testing.T) {
 	b.Resign(10)
 	datagram, ok := b.Make(start, time.Time{}, []byte("kept"))
 	if !ok || string(datagram[:4]) != "kept" || !IsBeats(datagram[4:]) {
-		t.Fatalf("%t %x", ok, datagram)
+		t.Fatalf("Make returned %t, %x, want beats appended to the existing bytes", ok, datagram)
 	}
 	if got := beatsOf(t, datagram[4:]); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("the beats are %+v, want %+v", got, want)
 	}
 }
 
@@ -51,10 +51,10 @@ func TestABrokerWhoseLogHangsBeatsNoMore(t *testing.T) {
 		t.Error("a slow write is taken for a hanging one")
 	}
 	if _, ok := b.Make(now, now.Add(-DefaultHang-1), nil); ok {
-		t.Error("it beats while its log hangs")
+		t.Error("Make returned beats, want none while the log hangs")
 	}
 	if _, ok := b.Make(now, time.Time{}, nil); !ok {
-		t.Error("it doesn't beat any more")
+		t.Error("Make returned no beats after the log recovered")
 	}
 }
 
@@ -64,21 +64,21 @@ func TestAGroupWhoseLoopHangsBeatsNoMore(t *testing.T) {
 	b.Lead(start.Add(DefaultHang), Beat{Group: 2, Term: 3})
 	datagram, _ := b.Make(start.Add(DefaultHang+1), time.Time{}, nil)
 	if got := beatsOf(t, datagram); len(got) != 1 || got[0].Group != 2 {
-		t.Errorf("%+v", got)
+		t.Errorf("the beats are %+v, want only group 2", got)
 	}
 }
 
-// The loops of a broker that stood still have not said anything either.
+// While the whole broker is paused its loops can't call Lead, so they must not count as hanging.
 func TestAGroupWhoseWholeBrokerStoodStillBeats(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start, Beat{Group: 1, Term: 3})
 	b.Make(start, time.Time{}, nil)
 	now := start.Add(3 * DefaultHang)
 	if datagram, _ := b.Make(now, time.Time{}, nil); len(beatsOf(t, datagram)) != 1 {
-		t.Error("it doesn't beat after it stood still")
+		t.Error("want one beat right after the broker's pause")
 	}
 	if _, ok := b.Make(now.Add(BeatInterval), time.Time{}, nil); ok {
-		t.Error("it beats though its loop still hangs")
+		t.Error("Make returned beats, want none while the group's loop hangs")
 	}
 }
 
@@ -88,7 +88,7 @@ func TestBeatsAreSmall(t *testing.T) {
 		b.Lead(start, Beat{Group: entry.GroupID(g), Term: 40, Position: entry.Position{Term: 40, Index: 1 << 30}})
 	}
 	if datagram, _ := b.Make(start, time.Time{}, nil); len(datagram) > 64*8+2 {
-		t.Errorf("%d bytes for 64 groups", len(datagram))
+		t.Errorf("%d bytes for 64 groups, want at most 8 per group plus the header", len(datagram))
 	}
 }
 

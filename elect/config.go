@@ -19,21 +19,20 @@ type Config struct {
 	// first. Every broker must be given the same order, which also decides between
 	// equal positions. A learner is not among them, and only listens.
 	Voters []string
-	// Listeners are brokers that do not vote but are told of each promotion.
+	// Listeners are brokers that do not vote but are notified of each promotion.
 	Listeners []string
 	// Jitter returns a random number in [0, 1). It spreads repeated campaigns.
 	Jitter func() float64
-	// BalanceLimiter lets one group of this broker at a time move to its preferred
-	// leader. All electors of a broker share one; nil turns balancing off.
+	// BalanceLimiter paces transfers of leadership to preferred leaders. All electors of a broker
+	// share one; nil turns balancing off.
 	BalanceLimiter *BalanceLimiter
-	// Timing is how long things take. Fields that are zero get their defaults.
+	// Timing holds the timeouts. Fields that are zero get their defaults.
 	Timing Timing
 }
 
-// Timing has an Elector's timeouts and intervals. If beats came late in the last
-// seconds, LeaderTimeout is stretched to three times the longest gap between them, at
-// most to three times itself, and JoinTimeout, PositionLifetime and CampaignStagger in
-// proportion.
+// Timing holds an Elector's timeouts and intervals. If recent beats were late, LeaderTimeout grows
+// to three times the longest gap between them, but at most triples. JoinTimeout, PositionLifetime
+// and CampaignStagger grow in proportion.
 type Timing struct {
 	// LeaderTimeout is how long a mirror waits for a beat before it opens a round. 300
 	// ms by default.
@@ -41,13 +40,11 @@ type Timing struct {
 	// JoinTimeout is how long a mirror must have missed the leader to join a round that
 	// another opened; until then it objects. 200 ms by default.
 	JoinTimeout time.Duration
-	// RouteLossGrace is how long after the loss of the leader's route beats are
-	// ignored: they may have been on their way before. More than BeatInterval. 60 ms by
-	// default.
+	// RouteLossGrace is how long beats are ignored after the route to the leader is lost, because
+	// they may have been in flight already. It must exceed BeatInterval. 60 ms by default.
 	RouteLossGrace time.Duration
-	// MinRound is how long a round lasts at least before somebody campaigns: the last
-	// entries of a dead leader may still arrive and change the positions. 5 ms by
-	// default.
+	// MinRound is the minimum time from the start of a round to a campaign. A dead leader's last
+	// entries may still arrive and change the positions. 5 ms by default.
 	MinRound time.Duration
 	// GatherTimeout is how long a round waits for living peers that do not answer. 50
 	// ms by default.
@@ -78,16 +75,15 @@ type Timing struct {
 	// TransferTimeout is how long a transfer of leadership may take before another
 	// mirror is tried. 300 ms by default.
 	TransferTimeout time.Duration
-	// FencedMirrorTimeout is how long a leader lets a mirror be fenced against it
-	// before it transfers leadership, which raises the term above the fence. 1 s by
-	// default.
+	// FencedMirrorTimeout is how long a leader tolerates a mirror that has fenced it out. The leader
+	// then transfers leadership, which raises the term past the fence. 1 s by default.
 	FencedMirrorTimeout time.Duration
 	// PreferredUptime is how long the preferred leader must have been alive and caught
 	// up before it is given leadership. 3 s by default.
 	PreferredUptime time.Duration
-	// BalanceCooldown is how long after a promotion a group is not balanced. It doubles
-	// each time that the preferred broker is lost while it leads; that is forgotten
-	// after 32 cooldowns. 10 s by default.
+	// BalanceCooldown is how long balancing pauses after a promotion. It doubles each time the
+	// preferred broker is lost while leading, and resets after 32 cooldowns without such a loss. 10 s
+	// by default.
 	BalanceCooldown time.Duration
 }
 

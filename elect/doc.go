@@ -1,11 +1,11 @@
 // Package elect decides, for each group, when its leader is lost and which mirror should
-// follow it: the most caught-up one that is alive. raft holds the election itself. An
+// replace it: the most caught-up one that is alive. raft holds the election itself. An
 // Elector tells the group's owner when to make raft forget the leader, campaign, or
 // transfer leadership.
 //
-// The package is pure: it has no goroutine, clock, I/O or randomness of its own. Time
-// comes with each input, and what to do comes back as actions. Its owner is package
-// cluster, which passes the actions to package replicate.
+// The package is pure: it has no goroutine, clock, I/O or randomness of its own. Each input carries
+// the time, and the output is a list of actions. The owner is package cluster, which passes the
+// actions to package replicate.
 //
 //	beats of other brokers ──▶ ParseBeats ──▶ Elector.Beat ┐
 //	datagrams of other brokers ▶ ParseMessages ▶ .Receive  │
@@ -18,19 +18,18 @@
 //
 // # A round
 //
-// A round is how the mirrors of a group agree that the leader is lost, and compare their
-// positions. Times are the defaults of Timing, stretched up to three times while beats
-// come late.
+// In a round, the mirrors of a group agree that the leader is lost and compare their positions. The
+// times below are the defaults of Timing. They grow up to threefold while beats arrive late.
 //
 //  1. A mirror opens a round when it has had no beat for 300 ms (LeaderTimeout), or when
 //     the backbone has lost the route to the leader. It makes raft forget the leader and
 //     sends its position to the others.
 //  2. A mirror that has missed the leader for 200 ms (JoinTimeout) joins the round, and
-//     sends its position too. One that hears the leader objects. So a mirror that is deaf
-//     alone deposes nobody: a round needs a majority.
+//     sends its position too. A mirror that still hears the leader objects. A round needs a
+//     majority, so a single cut-off mirror cannot depose the leader.
 //  3. Once every living peer has answered, or after 50 ms (GatherTimeout), each mirror
-//     ranks the positions. The best campaigns at once, and again until there is a leader.
-//     Each next one campaigns 150 ms later (CampaignStagger) than the one before it.
+//     ranks the positions. The best mirror campaigns at once, and retries until there is a leader.
+//     Each further mirror campaigns 150 ms later (CampaignStagger) than the one before it.
 //  4. The round ends when a leader of its term or a later one is known, or when the old
 //     leader is heard again.
 //
@@ -39,29 +38,31 @@
 //
 // # Useless changes
 //
-// A change of leaders was useless if the former leader was only slow. Each such change doubles
-// how long the next leader may be silent (up to 900 ms) or missed (up to 3.2 s), until there was
-// none for 30 s. A lost route still counts at once.
+// A change of leader is useless if the former leader was only slow. Each such change doubles how
+// long the next leader may be silent (up to 900 ms) or missed (up to 3.2 s). The limits reset after
+// 30 s without a useless change. A lost route always counts at once.
 //
 // # Quiescent groups
 //
-// Where nothing happens for half a second a group is quiescent: its leader's beats say so, and no
-// loop or elector of it does anything. A [Watch] hears the beats for all such groups of a broker.
-// It has the electors go on when a beat says something new, or none has come for 150 ms: so a lost
-// leader is found as soon as any other.
+// A group that has been idle for half a second is quiescent: its leader's beats say so, and its
+// loops and electors stop ticking. A [Watch] receives the beats for all quiescent groups of a
+// broker. It wakes a group's elector when the beat changes, or after 180 ms without a beat. So a
+// lost leader is detected as quickly as in an active group.
 //
 // # A link is cut
 //
-// Where a link between two brokers is cut, each misses the other, though a third one may
-// reach both. A round gets nowhere then: the third one hears the leader. So brokers tell one
-// another whom they can't reach, and the owner counts by how many living ones each broker is
-// missed (LocalState.Missed). A leader that others have missed for 200 ms (missedTime)
-// transfers leadership to the mirror that the fewest miss, if these are fewer. It goes back
-// as balancing does, but not to a broker that was missed within the cooldown; that doubles
-// each time, so that a link which comes and goes moves leaders ever more rarely.
+// When the link between two brokers is cut, each misses (cannot reach) the other, though a third
+// broker may reach both. A round then fails, because the third broker still hears the leader. So
+// brokers exchange lists of the peers that they can't reach, and the owner counts how many living
+// brokers miss each broker (LocalState.Missed).
 //
-// The alternative was to have the third broker campaign. It knows only its own links: where
-// two links are cut, brokers would depose one another in turn.
+// A leader that has been missed for 200 ms (missedTime) transfers leadership to the least missed
+// mirror, if fewer brokers miss that mirror. Balancing moves leadership back later, but not to a
+// broker that was missed within the cooldown. The cooldown doubles each time, so a flapping link
+// causes fewer and fewer transfers.
+//
+// The alternative was to let the third broker campaign. But it knows only its own links: with two
+// links cut, brokers would depose one another in turn.
 //
 // # Ack quorums below a majority
 //
@@ -82,7 +83,7 @@
 //
 // # Messages
 //
-// Integers are uvarints, strings a uvarint length and bytes. A datagram has one beat of
+// Integers are uvarints, strings a uvarint length and bytes. A datagram has one beat for
 // each group that its sender leads, or any number of messages.
 //
 //	beats:     1 | 'b' | n × { group | term | position term | position index }

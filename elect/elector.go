@@ -7,8 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Role is this broker's role in the group's raft. The values are those of replicate's
-// Role.
+// Role is this broker's raft role in the group. The values match replicate.Role.
 type Role uint8
 
 // The roles.
@@ -22,43 +21,42 @@ const (
 // LocalState is this broker's own state in the group.
 type LocalState struct {
 	Role Role
-	// Term is raft's.
+	// Term is raft's current term.
 	Term uint64
 	// Leader is the name of the leader that raft knows, "" for none.
 	Leader string
-	// Last is the position of raft's last entry, durable or not: what votes compare.
+	// Last is the position of raft's last entry, durable or not. Voters compare this position.
 	Last entry.Position
 	// Fence is the term below which this member durably refuses leaders, as the action
 	// Fence asks: no such leader can append anything after Last.
 	Fence uint64
-	// OldestWrite is since when the log's oldest write waits for its fsync, zero if
-	// none does.
+	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
 	// SmallestQuorum is the smallest ack quorum in use in the group, 0 if it is not
 	// known. If 1 < SmallestQuorum < majority, rounds wait for fenced positions.
 	SmallestQuorum int
-	// Missed is how many living brokers can't reach a broker, by its name; nil if each
-	// reaches all. It may include brokers that don't vote, and must not be changed.
+	// Missed maps a broker's name to the number of living brokers that can't reach it. It is nil if
+	// all links work. It may include brokers that don't vote, and must not be changed.
 	Missed map[string]int
-	// Mirrors is what a leader knows of the others; some may be missing. The owner may
+	// Mirrors is the leader's view of the other voters; some may be missing. The owner may
 	// reuse it after SetState returns.
 	Mirrors []Mirror
 }
 
-// Mirror is what a leader knows of another voter.
+// Mirror is the leader's view of another voter.
 type Mirror struct {
 	Name string
-	// Match is the highest index that it is known to have.
+	// Match is the highest index that the mirror is known to have.
 	Match uint64
 	// Active is whether it answered within an election timeout.
 	Active bool
 }
 
-// voter is what this broker knows of a voter; one of them is this broker itself.
+// voter is this broker's view of a voter, possibly itself.
 type voter struct {
 	name string
-	// up is whether the backbone reaches it. stopping is whether it has begun to stop
-	// since it was last up: it would hand on any leadership at once.
+	// up is whether the backbone reaches the voter. stopping is whether the voter has begun to shut
+	// down since it came up; it would pass on any leadership at once.
 	up, stopping bool
 
 	// The position that it sent last, and when; positionAt is zero if the position no
@@ -71,13 +69,13 @@ type voter struct {
 	// leaderAliveAt is when it last objected to a round.
 	leaderAliveAt time.Time
 
-	// What a leader knows of it. activeAt is when it was last active. caughtUpSince is
-	// since when it is alive and lacks at most caughtUp entries, zero if it is not.
-	// transferredAt is when it was last given leadership.
+	// Maintained on the leader only. activeAt is when the voter was last active. caughtUpSince is the
+	// time since which it has been alive and at most caughtUp entries behind, or zero. transferredAt
+	// is when it was last given leadership.
 	match                                  uint64
 	activeAt, caughtUpSince, transferredAt time.Time
-	// While it is alive: since when others have missed it, zero if they don't, and when they
-	// last had for missedTime.
+	// missedSince is when other brokers began to miss this living voter, or zero. missedAt is the
+	// last time at which that had lasted for missedTime.
 	missedSince, missedAt time.Time
 
 	// losses is how often it was lost while it led, lostAt when that last happened.
@@ -85,12 +83,11 @@ type voter struct {
 	lostAt time.Time
 }
 
-// stallAfter is how long no input may come before this broker counts as having been
-// paused itself, in which case the leader's silence means nothing. Owners tick more
-// often than that.
+// stallAfter is the gap between inputs after which this broker assumes that it was paused itself.
+// The leader's silence then proves nothing. Owners tick more often than this.
 const stallAfter = 150 * time.Millisecond
 
-// drainTime is how long after a pause messages may come that were sent before it.
+// drainTime is how long stale messages may keep arriving after a pause.
 const drainTime = 20 * time.Millisecond
 
 // Elector watches the leader of one group on one broker. One goroutine owns it.
@@ -112,16 +109,16 @@ type Elector struct {
 	// fenceTerm. Invariant: fenceTerm <= refusedBelow.
 	fenceTerm, refusedBelow uint64
 	round                   *round
-	// lastCampaign is this broker's last one.
+	// lastCampaign is this broker's latest campaign.
 	lastCampaign campaign
 	// transferring is the last transfer that this broker or a leader announced.
 	transferring announcedTransfer
 	// stopping is whether this broker is being stopped, stoppingSentAt when it last
-	// told the others.
+	// sent Stopping.
 	stopping       bool
 	stoppingSentAt time.Time
-	// pendingPromotion is a promotion that this broker saw. Until pendingUntil it waits
-	// for the new leader's own report. earlyPromotion is a report that came before the
+	// pendingPromotion is a promotion that this broker observed. It is held until pendingUntil, in
+	// case the new leader's own report arrives. earlyPromotion is a report that arrived before the
 	// leader's first beat.
 	pendingPromotion *Promotion
 	pendingUntil     time.Time
@@ -130,7 +127,7 @@ type Elector struct {
 	actions []Action
 }
 
-// New makes the elector of a group, with no leader known and every peer down.
+// New returns the elector of a group, with no leader known and every peer down.
 //
 // Errors: ErrConfig.
 func New(config Config, now time.Time) (*Elector, error) {
@@ -195,16 +192,15 @@ func (e *Elector) SetState(now time.Time, local LocalState) {
 	e.step(now)
 }
 
-// Tick lets time pass. The owner calls it every 10 to 50 ms unless the group is quiescent, and
-// when Wake says, and first passes on what other brokers sent.
+// Tick advances time. The owner calls it every 10 to 50 ms unless the group is quiescent, and at
+// the time that Wake returns. The owner first passes in any received messages.
 func (e *Elector) Tick(now time.Time) {
 	e.noteInput(now)
 	e.step(now)
 }
 
-// noteInput records that an input came. If none came for stallAfter, this broker was
-// paused: the silence of others proves nothing, since their messages may be in a queue
-// that it did not read.
+// noteInput records the time of an input. A gap above stallAfter means that this broker was paused.
+// The silence of other brokers then proves nothing, because their messages may still be unread.
 func (e *Elector) noteInput(now time.Time) {
 	if gap := now.Sub(e.lastInput); gap > stallAfter {
 		e.leader.silentSince, e.staleUntil = now, now.Add(drainTime)
@@ -215,7 +211,7 @@ func (e *Elector) noteInput(now time.Time) {
 	e.lastInput = now
 }
 
-// Wake is when Tick must be called before the owner's next one is due, zero if that will do.
+// Wake returns the time of an extra Tick, or zero if the next regular tick is soon enough.
 func (e *Elector) Wake() time.Time {
 	if e.round != nil {
 		return e.lastInput.Add(5 * time.Millisecond)
@@ -260,7 +256,7 @@ func (e *Elector) Receive(now time.Time, from string, m Message) {
 	}
 	switch m.Kind {
 	case LeaderMissing:
-		if !now.Before(e.staleUntil) { // an old one may describe the past; it will be repeated
+		if !now.Before(e.staleUntil) { // it may be stale, and the sender will repeat it
 			e.receivePosition(now, v, m)
 		}
 	case LeaderAlive:
@@ -279,7 +275,7 @@ func (e *Elector) Receive(now time.Time, from string, m Message) {
 	e.step(now)
 }
 
-// PeerUp tells that the backbone reaches a broker.
+// PeerUp records that the backbone reaches a broker.
 func (e *Elector) PeerUp(now time.Time, name string) {
 	e.noteInput(now)
 	if v := e.voter(name); v != nil && !v.up {
@@ -291,7 +287,7 @@ func (e *Elector) PeerUp(now time.Time, name string) {
 	e.step(now)
 }
 
-// PeerDown tells that the backbone lost the route to a broker, or that the broker
+// PeerDown records that the backbone lost the route to a broker, or that the broker
 // announced its stop.
 func (e *Elector) PeerDown(now time.Time, name string) {
 	e.noteInput(now)
@@ -305,7 +301,7 @@ func (e *Elector) PeerDown(now time.Time, name string) {
 	e.step(now)
 }
 
-// Actions appends to dst what the owner has to do since the last call.
+// Actions appends the actions requested since the last call to dst.
 func (e *Elector) Actions(dst []Action) []Action {
 	dst = append(dst, e.actions...)
 	clear(e.actions)
@@ -318,10 +314,10 @@ func (e *Elector) Actions(dst []Action) []Action {
 // does. Only while Leads is true may it send beats, confirm and deliver.
 func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name == e.config.Self }
 
-// RefusesBelow is the term below which the owner keeps appends, heartbeats and
-// snapshots from raft, 0 for none. While a majority agrees that a leader is lost, its
-// messages only disturb the election: each would end a candidacy here and change the
-// position. Unlike a Fence it ends when the leader is heard again.
+// RefusesBelow returns a term, or 0 for none. The owner must drop appends, heartbeats and snapshots
+// of lower terms. Once a majority agrees that the leader is lost, its messages only disturb the
+// election: each would end a candidacy here and change the position. Unlike a Fence, the refusal
+// ends when the leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
 // DisablesElectionTimeout reports whether raft's ticks must not start elections: raft
@@ -338,7 +334,7 @@ func (e *Elector) voter(name string) *voter {
 	return nil
 }
 
-// majority is how many votes elect a leader.
+// majority returns how many votes elect a leader.
 func (e *Elector) majority() int { return len(e.voters)/2 + 1 }
 
 // unfit reports whether this broker should not lead: its log hangs, or it is being

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// lone is one elector without the others: the test speaks for them.
+// lone is a single elector. The test plays its peers.
 type lone struct {
 	t   *testing.T
 	now time.Time
@@ -17,7 +17,7 @@ type lone struct {
 	local LocalState
 }
 
-// newLone is mirror b2 of three, b1 the leader of term 1, at position 1/100.
+// newLone returns mirror b2 of three, at position 1/100. b1 leads term 1.
 func newLone(t *testing.T) *lone {
 	t.Helper()
 	e, err := New(Config{Group: 7, Self: "b2", Voters: []string{"b1", "b2", "b3"}, Jitter: func() float64 { return 0 }, BalanceLimiter: new(BalanceLimiter)}, start)
@@ -33,7 +33,7 @@ func newLone(t *testing.T) *lone {
 	return l
 }
 
-// take returns what is asked for, but for messages.
+// take drains the actions. It returns sent messages separately from the other actions.
 func (l *lone) take() (kinds []ActionKind, sent []Message) {
 	for _, a := range l.Actions(nil) {
 		if a.Kind == Send {
@@ -45,7 +45,7 @@ func (l *lone) take() (kinds []ActionKind, sent []Message) {
 	return kinds, sent
 }
 
-// pass lets time pass in ticks and returns what was asked for.
+// pass ticks for d and returns the actions, like take.
 func (l *lone) pass(d time.Duration) (kinds []ActionKind, sent []Message) {
 	for end := l.now.Add(d); l.now.Before(end); {
 		l.now = l.now.Add(10 * millisecond)
@@ -61,7 +61,7 @@ func (l *lone) missing(from string, index uint64) {
 func (l *lone) want(kinds []ActionKind, want ...ActionKind) {
 	l.t.Helper()
 	if !slices.Equal(kinds, want) {
-		l.t.Errorf("it asks for %v, want %v", kinds, want)
+		l.t.Errorf("the actions are %v, want %v", kinds, want)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestAMirrorThatHearsItsLeaderRefusesARound(t *testing.T) {
 	kinds, sent := l.take()
 	l.want(kinds)
 	if len(sent) != 1 || sent[0].Kind != LeaderAlive || sent[0].Name != "b1" || sent[0].Term != 1 {
-		t.Errorf("it says %+v", sent)
+		t.Errorf("sent %+v, want one LeaderAlive for b1 in term 1", sent)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestAMirrorJoinsARoundBeforeItWouldOpenOne(t *testing.T) {
 	kinds, _ := l.take()
 	l.want(kinds, ForgetLeader)
 	if l.Status().Round != 2 {
-		t.Errorf("%+v", l.Status())
+		t.Errorf("the status is %+v, want round 2", l.Status())
 	}
 }
 
@@ -107,7 +107,7 @@ func TestAlternativesOfARound(t *testing.T) {
 			kinds, _ := l.pass(c.after)
 			l.want(kinds, c.want...)
 			if l.RefusesBelow() != 2 {
-				t.Errorf("it refuses terms below %d", l.RefusesBelow())
+				t.Errorf("RefusesBelow() = %d, want 2", l.RefusesBelow())
 			}
 		})
 	}
@@ -123,7 +123,7 @@ func TestACampaignIsRepeatedUntilALeaderIsKnown(t *testing.T) {
 		campaigns += len(slices.DeleteFunc(kinds, func(k ActionKind) bool { return k != Campaign }))
 	}
 	if campaigns != 10 {
-		t.Errorf("%d campaigns in 500 ms", campaigns)
+		t.Errorf("%d campaigns in 500 ms, want 10", campaigns)
 	}
 	l.local = LocalState{Term: 2, Leader: "b3", Last: l.local.Last}
 	l.SetState(l.now, l.local)
@@ -131,7 +131,7 @@ func TestACampaignIsRepeatedUntilALeaderIsKnown(t *testing.T) {
 	kinds, sent := l.pass(150 * millisecond)
 	l.want(kinds)
 	if len(sent) > 0 {
-		t.Errorf("it still says %+v", sent)
+		t.Errorf("sent %+v, want nothing once a leader is known", sent)
 	}
 }
 
@@ -150,13 +150,13 @@ func TestACandidateWaitsForItsVotesUnlessTheyAreSplit(t *testing.T) {
 			again = again || slices.Contains(kinds, Campaign)
 		}
 		if again != split {
-			t.Errorf("split %t: campaigned again %t", split, again)
+			t.Errorf("split %t: campaigned again %t, want a new campaign exactly if the vote is split", split, again)
 		}
 	}
 }
 
-// On a machine with too much to do votes took longer than a candidacy, and a group
-// had no leader for 15 s.
+// Regression test: on an overloaded machine, votes took longer than a candidacy, and a group had no
+// leader for 15 s.
 func TestACandidateWaitsLongerEachTimeForItsVotes(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")
@@ -185,12 +185,12 @@ func TestABeatThatWasOnItsWayWhenTheRouteBrokeProvesNothing(t *testing.T) {
 	l.take()
 	l.Beat(l.now.Add(10*millisecond), "b1", Beat{Group: 7, Term: 1})
 	if l.Status().Round == 0 {
-		t.Error("the round ended")
+		t.Error("a stale beat ended the round")
 	}
 	l.pass(60 * millisecond)
 	l.Beat(l.now, "b1", Beat{Group: 7, Term: 1})
 	if v := l.Status(); v.Round != 0 || v.Leader != "b1" || l.RefusesBelow() != 0 {
-		t.Errorf("%+v", v)
+		t.Errorf("the status is %+v, want no round, leader b1 and no refused terms", v)
 	}
 }
 
@@ -201,16 +201,16 @@ func TestAMirrorThatWasHeldUpDoesNotBlameItsLeader(t *testing.T) {
 	kinds, sent := l.take()
 	l.want(kinds)
 	if len(sent) > 0 {
-		t.Errorf("it says %+v", sent)
+		t.Errorf("sent %+v, want nothing right after the pause", sent)
 	}
-	// What waited meanwhile is no news.
+	// Messages that queued up during the pause are stale.
 	l.missing("b3", 100)
 	if l.Status().Round != 0 {
-		t.Error("it joined a round of long ago")
+		t.Error("the mirror joined a round from before its pause")
 	}
 	l.pass(310 * millisecond)
 	if l.Status().Round == 0 {
-		t.Error("it waits for ever")
+		t.Error("the mirror opened no round although the leader stayed silent")
 	}
 }
 
@@ -221,10 +221,10 @@ func TestBeatsOfTheWrongTermOrSenderCountForNothing(t *testing.T) {
 		l.Beat(l.now, "b3", Beat{Group: 7, Term: 1}) // does not lead
 		l.Beat(l.now, "b1", Beat{Group: 7, Term: 0})
 		l.Beat(l.now, "b1", Beat{Group: 8, Term: 1})
-		l.Beat(l.now, "b9", Beat{Group: 7, Term: 9}) // no member
+		l.Beat(l.now, "b9", Beat{Group: 7, Term: 9}) // not a member
 	}
 	if l.Status().Round == 0 {
-		t.Error("it hears a leader")
+		t.Error("no round is open, want the invalid beats ignored")
 	}
 }
 
@@ -237,7 +237,7 @@ func TestAMirrorWhoseDiskHangsRanksLast(t *testing.T) {
 	kinds, sent := l.pass(140 * millisecond)
 	l.want(kinds, ForgetLeader)
 	if len(sent) == 0 || !sent[0].Unfit {
-		t.Errorf("it says %+v", sent)
+		t.Errorf("sent %+v, want a position marked as unfit", sent)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestALearnerOnlyListens(t *testing.T) {
 	kinds, sent := l.pass(time.Second)
 	l.want(kinds)
 	if len(sent) > 0 {
-		t.Errorf("it says %+v", sent)
+		t.Errorf("the learner sent %+v, want nothing", sent)
 	}
 }
 
@@ -265,7 +265,7 @@ func (l *lone) led() {
 	l.take()
 }
 
-// lead passes time as a leader and returns when leadership was transferred.
+// lead ticks as the leader for up to d, and returns how long it took to transfer leadership.
 func (l *lone) lead(d time.Duration) (at time.Duration, transferred bool) {
 	began := l.now
 	for l.now.Sub(began) < d {
@@ -281,11 +281,11 @@ func TestLeadershipGoesToThePreferredBrokerAfterAWhile(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	if at, ok := l.lead(time.Minute); !ok || at < 10*time.Second || at > 11*time.Second {
-		t.Errorf("%t after %v", ok, at)
+		t.Errorf("transferred: %t after %v, want a transfer after 10 to 11s", ok, at)
 	}
-	// It did not take it: not again at once.
+	// The preferred broker did not take over. The retry must wait for the cooldown.
 	if at, ok := l.lead(time.Minute); !ok || at < 9*time.Second {
-		t.Errorf("%t after %v", ok, at)
+		t.Errorf("transferred: %t after %v, want a retry after at least 9s", ok, at)
 	}
 }
 
@@ -294,11 +294,11 @@ func TestLeadershipStaysWhereThePreferredBrokerLags(t *testing.T) {
 	l.led()
 	l.local.Mirrors[0].Match = 10
 	if at, ok := l.lead(time.Minute); ok {
-		t.Errorf("transferred after %v", at)
+		t.Errorf("transferred after %v, want no transfer to a lagging broker", at)
 	}
 	l.local.Mirrors[0].Match = 190
 	if at, ok := l.lead(time.Minute); !ok || at < 3*time.Second || at > 4*time.Second {
-		t.Errorf("%t after %v", ok, at)
+		t.Errorf("transferred: %t after %v, want a transfer after 3 to 4s", ok, at)
 	}
 }
 
@@ -310,14 +310,14 @@ func TestTheBalanceCooldownGrowsWithEachLoss(t *testing.T) {
 	l.voter("b1").lostAt = l.now
 	l.led()
 	if at, ok := l.lead(time.Minute); !ok || at < 40*time.Second {
-		t.Errorf("%t after %v", ok, at)
+		t.Errorf("transferred: %t after %v, want a transfer after at least 40s", ok, at)
 	}
 }
 
 func TestOneGroupMovesAtATime(t *testing.T) {
 	g := new(BalanceLimiter)
 	if !g.take(start) || g.take(start.Add(balanceInterval-1)) || !g.take(start.Add(balanceInterval)) {
-		t.Error("the gate is open for two")
+		t.Error("the limiter should allow exactly one transfer per balanceInterval")
 	}
 }
 
@@ -337,21 +337,21 @@ func TestAHandOverTriesTheNextWhenOneDoesNotTakeIt(t *testing.T) {
 		l.Tick(l.now)
 	}
 	if len(to) < 3 || to[0] != "b1" || to[1] != "b3" {
-		t.Errorf("handed to %v", to)
+		t.Errorf("transferred leadership to %v, want b1, then b3, then more attempts", to)
 	}
 	if l.HandedOver() {
-		t.Error("it says that it does not lead")
+		t.Error("HandedOver is true although no mirror took over")
 	}
 }
 
 func TestTransferTo(t *testing.T) {
 	l := newLone(t)
 	if err := l.TransferTo(l.now, "b3"); !errors.Is(err, ErrTransfer) {
-		t.Errorf("a mirror transfers: %v", err)
+		t.Errorf("TransferTo on a mirror returned %v, want ErrTransfer", err)
 	}
 	l.led()
 	if err := l.TransferTo(l.now, "b9"); !errors.Is(err, ErrTransfer) {
-		t.Errorf("to a stranger: %v", err)
+		t.Errorf("TransferTo a non-member returned %v, want ErrTransfer", err)
 	}
 	if err := l.TransferTo(l.now, "b2"); err != nil {
 		t.Error(err)
@@ -362,11 +362,11 @@ func TestTransferTo(t *testing.T) {
 	kinds, sent := l.take()
 	l.want(kinds, TransferLeader)
 	if len(sent) != 2 || sent[0].Kind != Transferring || sent[0].Name != "b3" || sent[0].Reason != Ordered {
-		t.Errorf("it says %+v", sent)
+		t.Errorf("sent %+v, want two announcements of an ordered transfer to b3", sent)
 	}
 	l.PeerDown(l.now, "b1")
 	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, ErrTransfer) {
-		t.Errorf("to a dead one: %v", err)
+		t.Errorf("TransferTo a dead broker returned %v, want ErrTransfer", err)
 	}
 }
 
@@ -394,7 +394,7 @@ func TestAMirrorTellsAPromotionAsItsLeaderDoesOrAsItSawIt(t *testing.T) {
 			}
 		}
 		if len(promotions) != 1 || promotions[0].From != "b1" || promotions[0].To != "b3" || promotions[0].Clean == told || promotions[0].Reason != Gone {
-			t.Errorf("told %t: %+v", told, promotions)
+			t.Errorf("report received %t: promotions %+v, want one from b1 to b3 with reason Gone, unclean only if reported", told, promotions)
 		}
 	}
 }
@@ -406,10 +406,10 @@ func TestAHistoryKeepsTheNewest(t *testing.T) {
 	}
 	kept := h.Promotions()
 	if len(kept) != 3 || kept[0].Term != 2 || kept[2].Term != 4 {
-		t.Errorf("%+v", kept)
+		t.Errorf("kept %+v, want terms 2 to 4", kept)
 	}
 	if total, unclean := h.Counts(); total != 5 || unclean != 1 {
-		t.Errorf("%d, %d", total, unclean)
+		t.Errorf("Counts() = %d, %d, want 5, 1", total, unclean)
 	}
 }
 
@@ -423,7 +423,7 @@ func TestAConfigurationIsChecked(t *testing.T) {
 		{Self: "a", Voters: []string{"a"}},
 	} {
 		if _, err := New(c, start); !errors.Is(err, ErrConfig) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("New(%+v) returned %v, want ErrConfig", c, err)
 		}
 	}
 }
@@ -448,14 +448,14 @@ func BenchmarkTickOfAMirror(b *testing.B) {
 	}
 }
 
-// A winner whose round had got another number since it campaigned told of those
-// alone whose positions it had heard again by then, and that it was clean.
+// Regression test: if the round was renumbered after the campaign, the winner reported only the
+// positions that it had received since, and called the promotion clean.
 func TestAPromotionTellsWhatWasComparedWhenItCampaigned(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")
 	l.missing("b3", 90)
 	if kinds, _ := l.pass(50 * millisecond); !slices.Contains(kinds, Campaign) {
-		t.Fatalf("it asks for %v", kinds)
+		t.Fatalf("the actions are %v, want a campaign", kinds)
 	}
 	l.Receive(l.now, "b3", Message{Kind: LeaderMissing, Group: 7, Term: 2, Round: 3, Last: entry.Position{Term: 1, Index: 95}})
 	l.local = LocalState{Term: 2, Leader: "b2", Role: Leader, Last: l.local.Last}
@@ -465,9 +465,9 @@ func TestAPromotionTellsWhatWasComparedWhenItCampaigned(t *testing.T) {
 			continue
 		}
 		if p := a.Promotion.Positions; len(p) != 2 || p[1].Broker != "b3" || p[1].Position.Index != 90 {
-			t.Errorf("%+v", a.Promotion)
+			t.Errorf("the promotion is %+v, want two positions, with b3 second at index 90", a.Promotion)
 		}
 		return
 	}
-	t.Error("it tells of no promotion")
+	t.Error("the elector reported no promotion")
 }

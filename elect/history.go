@@ -26,7 +26,7 @@ func (h *History) Add(p Promotion) {
 	h.kept = append(h.kept, p)
 }
 
-// Promotions returns a copy of those that are kept, oldest first.
+// Promotions returns a copy of the kept promotions, oldest first.
 func (h *History) Promotions() []Promotion { return slices.Clone(h.kept) }
 
 // Counts returns how many promotions were ever added, and how many of them were

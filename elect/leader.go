@@ -6,18 +6,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// leader is what this broker knows of the group's leader.
+// leader is this broker's view of the group's leader.
 type leader struct {
 	// name is "" if no leader is known; previous is then the last one.
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
-	// position is that of its last beat, which may have said that the group is quiescent.
+	// position and quiescent come from the leader's last beat.
 	position  entry.Position
 	quiescent bool
-	// since is when it became known.
+	// since is when this broker learned of the leader.
 	since time.Time
-	// heardAt is when it was last heard; without a leader, since when there is none.
+	// heardAt is when the leader was last heard or, without a leader, when leadership was lost.
 	heardAt time.Time
 	// silentSince is heardAt, or the end of a later pause of this broker. Invariant:
 	// silentSince >= heardAt.
@@ -51,10 +51,10 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 	case name != e.leader.name:
 		return
 	case !e.leader.routeLostAt.IsZero() && now.Sub(e.leader.routeLostAt) < e.config.Timing.RouteLossGrace:
-		return // It was on its way before the route was lost.
+		return // The beat was in flight before the route was lost.
 	default:
 		gap := now.Sub(e.leader.heardAt)
-		if e.leader.quiescent { // Then there are half as many beats.
+		if e.leader.quiescent { // Quiescent groups beat at half the rate.
 			gap -= BeatInterval
 		}
 		e.timeout.observe(gap, e.config.Timing.LeaderTimeout)
@@ -63,8 +63,8 @@ func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 	e.closeRound()
 }
 
-// isLeaderMissing reports whether the route to the leader is lost, or the leader silent
-// for timeout, as toleratedSilence stretches it.
+// isLeaderMissing reports whether the route to the leader is lost, or the leader has been silent
+// for toleratedSilence(now, timeout).
 func (e *Elector) isLeaderMissing(now time.Time, timeout time.Duration) bool {
 	return !e.leader.routeLostAt.IsZero() || now.Sub(e.leader.silentSince) >= e.toleratedSilence(now, timeout)
 }
@@ -88,7 +88,7 @@ func (e *Elector) clearLeader(now time.Time) {
 	e.leader = leader{previous: e.config.Self, term: e.leader.term, since: now, heardAt: now, silentSince: now}
 }
 
-// nameOrPrevious is who led last, "" if nobody is known.
+// nameOrPrevious returns the current or last leader, or "" if none is known.
 func (l leader) nameOrPrevious() string {
 	if l.name != "" {
 		return l.name

@@ -9,10 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// MessageKind is what one Elector tells another.
+// MessageKind is the type of a Message.
 type MessageKind uint8
 
-// What electors tell one another.
+// The kinds of message between electors.
 const (
 	// LeaderMissing: the sender misses the leader, and its last entry is at Last.
 	LeaderMissing MessageKind = iota + 1
@@ -26,11 +26,11 @@ const (
 	Stopping
 )
 
-// Message is what one Elector tells another about one group.
+// Message is sent from one Elector to another and concerns one group.
 type Message struct {
 	Kind  MessageKind
 	Group entry.GroupID
-	// Term is the sender's, or that of the leader whom the message names.
+	// Term is the sender's term, or the term of the leader that the message names.
 	Term uint64
 	// Round is the number of the sender's round, or of the one to which it objects.
 	Round uint64
@@ -44,12 +44,12 @@ type Message struct {
 	Unfit bool
 	// Campaigning is whether the sender has asked for votes in Term.
 	Campaigning bool
-	// Reason is that of a Transferring or Elected.
+	// Reason is set for Transferring and Elected.
 	Reason Reason
 	// Name is the leader that is alive, or the one that gets leadership.
 	Name string
-	// Promotion is that of Elected, nil for other kinds. Its Group, Term and Reason are
-	// the message's; When is not sent.
+	// Promotion is set for Elected, and nil otherwise. Its Group, Term and Reason are copied from the
+	// message; When is not sent.
 	Promotion *Promotion
 }
 
@@ -57,7 +57,7 @@ const (
 	version      = 1
 	kindBeats    = 'b'
 	kindMessages = 'm'
-	// kindQuiescentBeats are beats with a byte more each. Release 0.1.0 can't read them.
+	// kindQuiescentBeats marks beats that have an extra byte each. Release 0.1.0 can't read them.
 	kindQuiescentBeats = 'q'
 
 	flagFenced      = 1 << 0
@@ -70,7 +70,7 @@ const (
 	maxVoters = 64
 )
 
-// ErrMessage is returned for bytes that no broker sends.
+// ErrMessage is returned for a malformed datagram.
 var ErrMessage = errors.New("elect: malformed datagram")
 
 // AppendMessage appends m to dst, a datagram that is empty or has messages already.
@@ -136,8 +136,7 @@ func flags(fenced, needsFences, unfit, campaigning bool) byte {
 	return b
 }
 
-// IsBeats reports whether a datagram has beats, for ParseBeats; any other is for
-// ParseMessages.
+// IsBeats reports whether a datagram should go to ParseBeats rather than ParseMessages.
 func IsBeats(b []byte) bool {
 	return len(b) >= 2 && b[0] == version && (b[1] == kindBeats || b[1] == kindQuiescentBeats)
 }
@@ -161,7 +160,7 @@ func ParseMessages(b []byte, fn func(Message)) error {
 	return nil
 }
 
-// reader decodes a datagram piece by piece. Once it is bad it returns zeros.
+// reader decodes a datagram piece by piece. After an error it returns zeros.
 type reader struct {
 	rest []byte
 	bad  bool

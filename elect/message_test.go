@@ -33,14 +33,14 @@ func TestMessagesComeOutAsTheyWentIn(t *testing.T) {
 		datagram = AppendMessage(datagram, m)
 	}
 	if IsBeats(datagram) {
-		t.Error("they look like beats")
+		t.Error("IsBeats is true for a datagram of messages")
 	}
 	var got []Message
 	if err := ParseMessages(datagram, func(m Message) { got = append(got, m) }); err != nil {
 		t.Fatal(err)
 	}
 	if want := everyMessage(); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("parsed %+v, want %+v", got, want)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 				continue // no messages
 			}
 			if err := ParseMessages(datagram[:n], func(Message) {}); !errors.Is(err, ErrMessage) {
-				t.Errorf("%d of %d bytes: %v", n, len(datagram), err)
+				t.Errorf("parsing %d of %d bytes returned %v, want ErrMessage", n, len(datagram), err)
 			}
 		}
 	}
@@ -61,7 +61,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 func TestAPositionIsSmall(t *testing.T) {
 	m := Message{Kind: LeaderMissing, Group: 200, Term: 30, Round: 31, Last: entry.Position{Term: 30, Index: 1 << 30}}
 	if n := len(AppendMessage(nil, m)); n > 20 {
-		t.Errorf("%d bytes", n)
+		t.Errorf("a position takes %d bytes, want at most 20", n)
 	}
 }
 
@@ -78,7 +78,7 @@ func FuzzParse(f *testing.F) {
 		if err := ParseMessages(b, func(m Message) { again = AppendMessage(again, m) }); err == nil && len(b) > 2 {
 			var third []byte
 			if err := ParseMessages(again, func(m Message) { third = AppendMessage(third, m) }); err != nil || !bytes.Equal(again, third) {
-				t.Errorf("%x became %x, then %x: %v", b, again, third, err)
+				t.Errorf("%x was re-encoded as %x, then as %x (error %v), want a stable encoding", b, again, third, err)
 			}
 		} else if err != nil && !errors.Is(err, ErrMessage) {
 			t.Error(err)

@@ -2,16 +2,17 @@ package elect
 
 import "time"
 
-// missedTime is how long others must have missed a broker before that counts: one that has
-// just come meets them one after the other.
+// missedTime is how long a broker must be missed before that counts. A broker that has just started
+// connects to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// missedLeads is how long a broker leads at least that others miss. After a standstill each may
-// hear that the other misses it, and they would hand leadership to and fro until both know better.
+// missedLeads is the minimum time that a missed broker keeps leadership. After a pause, two brokers
+// may each hear that the other misses it. They would pass leadership back and forth until both have
+// fresh reports.
 const missedLeads = 500 * time.Millisecond
 
-// updateMissed takes which brokers others miss. One that is dead is missed by all, which says
-// nothing of its links.
+// updateMissed updates the voters from LocalState.Missed. It skips dead brokers: all peers miss a
+// dead broker, which says nothing about its links.
 func (e *Elector) updateMissed(now time.Time) {
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -26,5 +27,5 @@ func (e *Elector) updateMissed(now time.Time) {
 	}
 }
 
-// isMissed reports whether others miss this broker.
+// isMissed reports whether other brokers have missed this one for long enough to act.
 func (e *Elector) isMissed(now time.Time) bool { return e.voters[e.self].missedAt.Equal(now) }

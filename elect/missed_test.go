@@ -9,7 +9,7 @@ func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
 	cases := []struct {
 		what   string
 		missed map[string]int
-		to     string // "" if it goes on
+		to     string // "" if it keeps leadership
 	}{
 		{"all reach all", nil, ""},
 		{"one misses it", map[string]int{"b2": 1}, "b1"},
@@ -32,17 +32,17 @@ func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
 			}
 			switch {
 			case c.to == "" && len(to) > 0:
-				t.Errorf("it hands over to %v", to)
+				t.Errorf("transferred leadership to %v, want no transfer", to)
 			case c.to != "" && (len(to) != 1 || to[0] != c.to):
-				t.Errorf("it hands over to %v, want %s", to, c.to)
+				t.Errorf("transferred leadership to %v, want %s", to, c.to)
 			case c.to != "" && l.now.Sub(begun) < missedTime:
-				t.Errorf("it hands over after %v", l.now.Sub(begun))
+				t.Errorf("transferred leadership after %v, want at least missedTime", l.now.Sub(begun))
 			}
 		})
 	}
 }
 
-// A group that had to leave its leader went to the first broker in line, which could not reach a fourth.
+// Regression test: PassOn chose the first broker in the list, although a fourth broker missed it.
 func TestAGroupIsPassedOnToTheBrokerThatTheFewestMiss(t *testing.T) {
 	for _, c := range []struct {
 		missed map[string]int
@@ -54,33 +54,33 @@ func TestAGroupIsPassedOnToTheBrokerThatTheFewestMiss(t *testing.T) {
 		l.SetState(l.now, l.local)
 		l.PassOn(l.now, []string{"b3", "b1"})
 		if to := transfers(l); len(to) != 1 || to[0] != c.to {
-			t.Errorf("missed by others: %v: it goes to %v, want %s", c.missed, to, c.to)
+			t.Errorf("missed by others: %v: leadership went to %v, want %s", c.missed, to, c.to)
 		}
 	}
 }
 
-// A link that loses much is cut again and again.
+// A lossy link is cut again and again.
 func TestLeadershipDoesNotReturnToABrokerThatOthersMissedLately(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Missed = map[string]int{"b1": 1}
 	if at, ok := l.lead(time.Minute); ok {
-		t.Fatalf("it returns after %v, though b3 does not reach b1", at)
+		t.Fatalf("leadership went back to b1 after %v, though b3 does not reach b1", at)
 	}
 	l.local.Missed = nil
 	if at, ok := l.lead(time.Minute); !ok || at < 9*time.Second {
-		t.Errorf("it returns after %v (%t)", at, ok)
+		t.Errorf("leadership went back after %v (transferred: %t), want a transfer after at least 9s", at, ok)
 	}
 }
 
-// After a standstill two brokers passed leadership to and fro every 3 ms.
+// Regression test: after a pause, two brokers passed leadership back and forth every 3 ms.
 func TestALeaderThatOthersMissLeadsForAWhile(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Missed = map[string]int{"b2": 1}
 	for range 3 {
 		if at, ok := l.lead(time.Second); !ok || at < missedLeads {
-			t.Errorf("it hands over after %v (%t)", at, ok)
+			t.Errorf("handed over after %v (transferred: %t), want a transfer after at least missedLeads", at, ok)
 		}
 		l.local.Role, l.local.Term, l.local.Leader = Follower, l.local.Term+1, "b1"
 		l.SetState(l.now, l.local)

@@ -24,8 +24,8 @@ const (
 	Balanced
 	// Ordered: an operator asked for it.
 	Ordered
-	// Unstuck: a broker could not go on with the leader, though others could. It did not
-	// reach the leader, or its mirror was fenced against it, so that the term had to rise.
+	// Unstuck: one broker could not work with the leader, though others could. Either it could not
+	// reach the leader, or its mirror had fenced the leader out and needed a higher term.
 	Unstuck
 	// Raft: raft's own election timeout, or an unknown reason.
 	Raft
@@ -35,7 +35,7 @@ var reasonNames = [...]string{
 	"unknown", "started", "silent", "gone", "handed over", "balanced", "ordered", "unstuck", "raft",
 }
 
-// String is the reason as status shows it.
+// String returns the reason as shown in status output.
 func (r Reason) String() string {
 	if int(r) < len(reasonNames) {
 		return reasonNames[r]
@@ -43,11 +43,11 @@ func (r Reason) String() string {
 	return reasonNames[0]
 }
 
-// MirrorPosition is how far one mirror was in a round.
+// MirrorPosition is one mirror's log position in a round.
 type MirrorPosition struct {
 	Broker   string
 	Position entry.Position
-	// Fenced is whether no earlier leader could append behind Position any more.
+	// Fenced is whether earlier leaders could no longer append after Position.
 	Fenced bool
 	// Unfit is whether the mirror's log hung or its broker was being stopped.
 	Unfit bool
@@ -61,7 +61,7 @@ type Promotion struct {
 	When time.Time
 	// From is the previous leader, "" if none was known; To is the new one.
 	From, To string
-	// Term is the new leader's.
+	// Term is the new leader's term.
 	Term   uint64
 	Reason Reason
 	// Clean is false if a quorum below the majority was in use and too few positions
@@ -70,7 +70,7 @@ type Promotion struct {
 	// Leaderless is how long the group had no leader, from the last sign of life of the
 	// previous one.
 	Leaderless time.Duration
-	// Positions are those that were compared, best first.
+	// Positions lists the positions that were compared, best first.
 	Positions []MirrorPosition
 }
 
@@ -123,7 +123,7 @@ func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 		e.record(p)
 	case known:
 		e.pendingPromotion, e.pendingUntil = &p, now.Add(promotionWait)
-	default: // It led before this broker started.
+	default: // The leader was elected before this broker started.
 	}
 	return p.Reason
 }

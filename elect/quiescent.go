@@ -2,11 +2,12 @@ package elect
 
 import "time"
 
-// A quiescent group's elector gets no input. Its leader's beats say so, with the position up to
-// which all members have everything; a Watch hears them in the place of the followers' electors.
+// A quiescent group's elector gets no input. The leader's beats mark the group as quiescent and
+// carry the position that all members have reached. On followers, a Watch receives these beats
+// instead of the elector.
 
-// MayQuiesce reports whether nothing but an input needs this elector. On a follower the leader's
-// beats have to say that the group is quiescent, at the position that this broker has.
+// MayQuiesce reports whether the elector can do without ticks until its next input. On a follower,
+// the leader's beats must mark the group as quiescent at this broker's position.
 func (e *Elector) MayQuiesce(now time.Time) bool {
 	if e.self < 0 || e.round != nil || e.pendingPromotion != nil || e.stopping || e.local.Missed != nil || e.isLeaderMissing(now, lateBeat) {
 		return false
@@ -17,7 +18,7 @@ func (e *Elector) MayQuiesce(now time.Time) bool {
 	return !e.hasStuckMirror(now) && now.Sub(e.transferring.at) > transferExplains && !e.BalanceDue(now)
 }
 
-// BalanceDue reports whether a broker that is there is to lead in place of this one by now.
+// BalanceDue reports whether leadership should now move to a preferred broker that is up.
 func (e *Elector) BalanceDue(now time.Time) bool {
 	if e.config.BalanceLimiter == nil || e.leader.ordered || !e.Leads() {
 		return false
@@ -30,17 +31,17 @@ func (e *Elector) BalanceDue(now time.Time) bool {
 	return false
 }
 
-// LeaderQuiescent reports whether the leader's last beat said that the group is quiescent: then raft
-// hears nothing of the leader.
+// LeaderQuiescent reports whether the leader's last beat marked the group as quiescent. raft then
+// gets no heartbeats from the leader.
 func (e *Elector) LeaderQuiescent() bool { return e.leader.name != "" && e.leader.quiescent }
 
-// LastBeat is what the leader's last beat said, and since when there has been none.
+// LastBeat returns the leader, its last beat, and the start of the current silence.
 func (e *Elector) LastBeat() (leader string, beat Beat, heard time.Time) {
 	beat = Beat{Group: e.config.Group, Term: e.leader.term, Position: e.leader.position, Quiescent: e.leader.quiescent}
 	return e.leader.name, beat, e.leader.silentSince
 }
 
-// Roused tells when the leader of a group that was quiescent was heard last, before any other input.
+// Roused ends quiescence. heard is when the leader was last heard. Call it before any other input.
 func (e *Elector) Roused(now, heard time.Time) {
 	e.lastInput = now
 	e.leader.heardAt, e.leader.silentSince = heard, heard

@@ -16,10 +16,10 @@ func TestBeatsOfQuiescentGroups(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start, Beat{Group: 7, Term: 1, Position: quiet.Position})
 	b.Lead(start, Beat{Group: 9, Term: 4})
-	b.Quiesce(start, 8, true) // It is led elsewhere.
+	b.Quiesce(start, 8, true) // Another broker leads group 8.
 	plain, _ := b.Make(start, time.Time{}, nil)
 	if plain[1] != kindBeats || b.Quiescent() {
-		t.Errorf("release 0.1.0 can't read % x", plain)
+		t.Errorf("the datagram is % x, want plain beats while no group is quiescent", plain)
 	}
 	b.Quiesce(start, 7, true)
 	now := start
@@ -30,17 +30,17 @@ func TestBeatsOfQuiescentGroups(t *testing.T) {
 		}
 		return datagram, any
 	}
-	datagram, _ := pass() // The loop of 7 does nothing, that of 9 hangs.
+	datagram, _ := pass() // Group 7 is quiescent, and the loop of group 9 hangs.
 	if got := beatsOf(t, datagram); !IsBeats(datagram) || !reflect.DeepEqual(got, []Beat{quiet}) || b.Quiescent() {
-		t.Errorf("%+v", got)
+		t.Errorf("the beats are %+v, want only group 7's, and a Beater that is not quiescent", got)
 	}
 	b.Quiesce(now, 7, false)
 	if _, any := pass(); any {
-		t.Error("a loop that hangs since it was roused is taken for quiescent")
+		t.Error("Make returned beats, want none for a loop that hangs after waking")
 	}
 }
 
-// A watched group is told of silence before its elector would miss the leader, and of nothing else.
+// A Watch reports a silent leader before the elector would miss it, and raises no false alarms.
 func TestAWatchRousesGroupsWhoseLeadersAreSilent(t *testing.T) {
 	other := Beat{Group: 3, Term: 1, Quiescent: true}
 	for name, c := range map[string]struct {
@@ -69,20 +69,20 @@ func TestAWatchRousesGroupsWhoseLeadersAreSilent(t *testing.T) {
 				silent = w.Silent(now)
 			}
 			if len(silent) > 0 {
-				t.Fatalf("%v are silent after %v", silent, now.Sub(start))
+				t.Fatalf("groups %v are silent after %v, want none yet", silent, now.Sub(start))
 			}
 			now = now.Add(BeatInterval + c.pause)
 			c.beats(&w, now)
 			if _, heard := w.Remove(now, 7); heard != c.heard {
-				t.Errorf("when b1 was heard is known: %t", heard)
+				t.Errorf("Remove returned known = %t, want %t", heard, c.heard)
 			}
 			w.Add(start, "b1", quiet)
 			c.beats(&w, now)
 			if silent = w.Silent(now); !slices.Equal(silent, c.silent) {
-				t.Errorf("silent are %v, want %v", silent, c.silent)
+				t.Errorf("the silent groups are %v, want %v", silent, c.silent)
 			}
 			if now.Sub(start) >= 300*time.Millisecond && c.pause == 0 {
-				t.Errorf("it took %v", now.Sub(start))
+				t.Errorf("detecting the silence took %v, want less than 300ms", now.Sub(start))
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestAWatchPassesOnWhatIsNew(t *testing.T) {
 		"it goes on": {"b1", busy, false}, "another group": {"b1", Beat{Group: 8, Quiescent: true}, false},
 	} {
 		if got := w.Heard(start, c.from, c.beat); got != c.old {
-			t.Errorf("%s: %t", name, got)
+			t.Errorf("%s: Heard() = %t, want %t", name, got, c.old)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestAWatchPassesOnWhatIsNew(t *testing.T) {
 func TestWhenAMirrorMayQuiesce(t *testing.T) {
 	l := newLone(t)
 	if l.MayQuiesce(l.now) {
-		t.Error("its leader goes on")
+		t.Error("MayQuiesce is true although the leader is active")
 	}
 	behind := quiet
 	behind.Position.Index++
@@ -121,27 +121,27 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 		want bool
 	}{{behind, false}, {quiet, true}} {
 		if l.Beat(l.now, "b1", c.beat); l.MayQuiesce(l.now) != c.want {
-			t.Errorf("at %v, where its leader is at %v: %t", l.local.Last, c.beat.Position, !c.want)
+			t.Errorf("mirror at %v, leader at %v: MayQuiesce() = %t, want %t", l.local.Last, c.beat.Position, !c.want, c.want)
 		}
 	}
 	l.Receive(l.now, "b3", Message{Kind: Stopping, Group: 7})
 	l.PeerDown(l.now, "b1")
 	if l.MayQuiesce(l.now) {
-		t.Error("it has lost its leader")
+		t.Error("MayQuiesce is true although the leader is lost")
 	}
 }
 
-// The silence of a leader counts from its last beat, though the elector did not hear that one.
+// A leader's silence counts from its last beat, even if only the Watch received that beat.
 func TestARousedMirrorMissesItsLeaderInTime(t *testing.T) {
 	l := newLone(t)
 	l.Beat(l.now, "b1", quiet)
 	l.now = l.now.Add(time.Hour)
 	l.Roused(l.now, l.now.Add(-200*time.Millisecond))
 	if _, sent := l.pass(90 * time.Millisecond); len(sent) > 0 {
-		t.Errorf("it opens a round after 290 ms: %+v", sent)
+		t.Errorf("sent %+v after 290 ms, want no round yet", sent)
 	}
 	if _, sent := l.pass(20 * time.Millisecond); len(sent) == 0 {
-		t.Error("it opens no round after 310 ms")
+		t.Error("the mirror opened no round after 310 ms")
 	}
 }
 
@@ -150,22 +150,22 @@ func TestWhenALeaderMayQuiesce(t *testing.T) {
 	l.led()
 	l.lead(promotionWait)
 	if !l.MayQuiesce(l.now) {
-		t.Error("b1 is there, but may lead only later")
+		t.Error("MayQuiesce is false although the transfer to b1 is not due yet")
 	}
 	l.now = l.now.Add(l.config.Timing.BalanceCooldown)
 	l.Roused(l.now, l.now)
 	l.SetState(l.now, l.local)
 	if l.MayQuiesce(l.now) {
-		t.Error("b1 is to lead in its place")
+		t.Error("MayQuiesce is true although the transfer to b1 is due")
 	}
 	l.PeerDown(l.now, "b1")
 	l.take()
-	l.lead(2 * transferExplains) // It was given leadership, and did not take it.
+	l.lead(2 * transferExplains) // b1 was offered leadership and did not take it.
 	if !l.MayQuiesce(l.now) {
-		t.Error("nobody is to lead in its place")
+		t.Error("MayQuiesce is false although no transfer is due")
 	}
 	l.HandOver(l.now)
 	if l.MayQuiesce(l.now) {
-		t.Error("its broker stops")
+		t.Error("MayQuiesce is true although the broker is stopping")
 	}
 }

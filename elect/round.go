@@ -13,21 +13,21 @@ type round struct {
 	opened time.Time
 	reason Reason
 
-	// sentAt is when this broker last sent its position, message what it sent.
+	// sentAt is when this broker last sent its position, and message is a copy of it.
 	sentAt  time.Time
 	message Message
-	// rankedAt is since when the ranking is complete and best leads it, zero before.
+	// rankedAt is when the broker best came first in a complete ranking, or zero.
 	rankedAt time.Time
 	best     string
-	// nextCampaign is the earliest time of the next campaign, campaignedAt that of the
-	// last. failedCampaigns is how many did not get their votes in time.
+	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
+	// campaign. failedCampaigns counts the campaigns that did not get their votes in time.
 	nextCampaign, campaignedAt time.Time
 	failedCampaigns            int
-	// passedAt is since when raft's term is not below number, zero before.
+	// passedAt is when raft's term reached number, or zero.
 	passedAt time.Time
 }
 
-// campaign is one that this broker began, with the positions that it compared.
+// campaign records a campaign of this broker and the positions that it compared.
 type campaign struct {
 	round     uint64
 	clean     bool
@@ -37,8 +37,8 @@ type campaign struct {
 const (
 	// minResend is how soon a position is sent again after it changed.
 	minResend = time.Millisecond
-	// slowResendAfter is the age from which on a round sends positions at a quarter of
-	// the rate: a majority is missing, or it hears the leader.
+	// slowResendAfter is the age at which a round cuts its resend rate to a quarter. By then a
+	// majority is either unreachable or still hears the leader.
 	slowResendAfter = 2 * time.Second
 	// maxVoteDoublings bounds how often Timing.VoteTimeout doubles.
 	maxVoteDoublings = 3
@@ -68,7 +68,7 @@ func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	}
 	first := v.round != m.Round || v.positionAt.IsZero() || now.Sub(v.positionAt) > e.positionLifetime()
 	if !first && (v.fenced && !m.Fenced || m.Term < v.term) {
-		return // A newer message arrived before it: a fence never ends, a term never falls.
+		return // The message is stale: a fence never ends and a term never falls.
 	}
 	if m.Fenced && (!v.fenced || v.round != m.Round) {
 		v.fencedSince = now
@@ -119,8 +119,8 @@ func (e *Elector) needsFences() bool {
 	return slices.ContainsFunc(e.voters, func(v voter) bool { return v.needsFences && v.round == e.round.number && !v.positionAt.IsZero() })
 }
 
-// fencesNeeded is how many fenced positions make a promotion clean: so many that every
-// quorum has a member among them.
+// fencesNeeded returns how many fenced positions make a promotion clean: enough to overlap with
+// every ack quorum.
 func (e *Elector) fencesNeeded() int {
 	n := e.local.SmallestQuorum
 	if n <= 1 || n >= e.majority() {
@@ -129,7 +129,7 @@ func (e *Elector) fencesNeeded() int {
 	return len(e.voters) - n + 1
 }
 
-// positionMessage is this broker's position in the open round.
+// positionMessage returns this broker's position in the open round.
 func (e *Elector) positionMessage(now time.Time) Message {
 	return Message{
 		Kind: LeaderMissing, Term: e.local.Term, Round: e.round.number, Last: e.local.Last,
@@ -157,13 +157,13 @@ func (e *Elector) isInRound(now time.Time, v *voter) bool {
 	return !v.positionAt.IsZero() && v.round == e.round.number && now.Sub(v.positionAt) <= e.positionLifetime()
 }
 
-// positionLifetime is Timing.PositionLifetime, stretched if beats come late.
+// positionLifetime returns Timing.PositionLifetime, stretched if beats come late.
 func (e *Elector) positionLifetime() time.Duration {
 	return e.timeout.scale(e.config.Timing.PositionLifetime, e.config.Timing.LeaderTimeout)
 }
 
-// voteTimeout is Timing.VoteTimeout, doubled with each failed campaign. A timeout that
-// is too short would have each campaign end the one before it, for ever.
+// voteTimeout returns Timing.VoteTimeout, doubled for each failed campaign. With too short a
+// timeout, each campaign would cancel the previous one, forever.
 func (e *Elector) voteTimeout() time.Duration {
 	return e.config.Timing.VoteTimeout << min(e.round.failedCampaigns, maxVoteDoublings)
 }
@@ -204,9 +204,9 @@ func (e *Elector) decide(now time.Time) {
 // refuseOldLeader stops listening to the old leader once a majority agrees that it is
 // lost.
 //
-// If the round needs fenced positions this is a Fence, for ever. Otherwise it only
-// protects the election from a leader whose disk hangs, which still sends heartbeats
-// and appends, and ends when there is no majority any more.
+// If the round needs fenced positions, the refusal is a permanent Fence. Otherwise it ends when the
+// majority is gone. It then only shields the election from a leader whose disk hangs but that still
+// sends heartbeats and appends.
 func (e *Elector) refuseOldLeader(majority, needsFences bool) {
 	e.refusedBelow = e.fenceTerm
 	switch {
@@ -281,10 +281,9 @@ func (e *Elector) rankedPositions(now time.Time) []MirrorPosition {
 	return ranked
 }
 
-// fencedPositions are the fenced ones of ranked, by position and then by preference.
-// Unfit mirrors are not last here: if one has the only copy of a message that a quorum
-// below the majority confirmed, passing it over because its log hangs would lose the
-// message.
+// fencedPositions returns the fenced entries of ranked, by position and then by preference. Unfit
+// mirrors do not rank last here. An unfit mirror may have the only copy of a message that a quorum
+// below the majority confirmed, and skipping the mirror would lose the message.
 func fencedPositions(ranked []MirrorPosition) []MirrorPosition {
 	fenced := slices.DeleteFunc(slices.Clone(ranked), func(s MirrorPosition) bool { return !s.Fenced })
 	slices.SortStableFunc(fenced, func(a, b MirrorPosition) int { return b.Position.Compare(a.Position) })
@@ -305,8 +304,8 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	}
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
-		// If all are unfit one leads nevertheless, and hands over once it can: brokers
-		// that stop need a leader until the end.
+		// If all mirrors are unfit, one leads anyway and hands over when it can: stopping brokers need
+		// a leader until the end.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),
 		now.Before(e.round.nextCampaign):

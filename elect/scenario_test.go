@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// leaderless is how long it takes from now until another than gone leads.
+// leaderless runs until a node other than gone leads. It returns the time taken and that node.
 func (w *world) leaderless(gone *node) (time.Duration, *node) {
 	w.t.Helper()
 	began := w.now
@@ -23,7 +23,7 @@ func (w *world) leaderless(gone *node) (time.Duration, *node) {
 	return 0, nil
 }
 
-// best is the running node, but for one, that got furthest.
+// best returns the most caught-up running node, excluding the given one.
 func (w *world) best(but *node) *node {
 	var best *node
 	for _, n := range w.nodes {
@@ -34,12 +34,12 @@ func (w *world) best(but *node) *node {
 	return best
 }
 
-// others are the running nodes but one.
+// others returns the running nodes, excluding the given one.
 func (w *world) others(but *node) []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == but || n.state != runs })
 }
 
-// steady runs and wants the leader to stay.
+// steady runs for d and checks that l stays the leader.
 func (w *world) steady(l *node, d time.Duration) {
 	w.t.Helper()
 	term := l.term
@@ -84,16 +84,16 @@ func TestHowLongAGroupHasNoLeader(t *testing.T) {
 				w.steady(old, 2*time.Second)
 				w.onLeader = func(n *node, p Promotion) {
 					if p.From != old.name || p.Reason != c.reason || !p.Clean {
-						w.fatalf("%s: %+v", c.what, p)
+						w.fatalf("%s: the promotion is %+v, want a clean one from %s with reason %v", c.what, p, old.name, c.reason)
 					}
 				}
 				c.event(w, old)
 				d, l := w.leaderless(old)
 				if d > c.limit {
-					w.fatalf("%s: it took %v", c.what, d)
+					w.fatalf("%s: the election took %v, want at most %v", c.what, d, c.limit)
 				}
 				if best := w.best(old); l.last.Index < best.last.Index {
-					w.fatalf("%s was promoted at %v, %s has %v", l.name, l.last, best.name, best.last)
+					w.fatalf("%s was promoted at %v, although %s is ahead at %v", l.name, l.last, best.name, best.last)
 				}
 				took = append(took, d)
 			}
@@ -111,14 +111,14 @@ func TestAPausedLeaderComesBackAsAMirror(t *testing.T) {
 	w.resume(old)
 	w.step()
 	if old.elector.Leads() {
-		t.Error("it takes itself for the leader after it heard of its successor")
+		t.Error("the old leader still reports Leads after it heard of its successor")
 	}
 	w.run(200 * millisecond)
 	if old.role == raft.StateLeader {
-		t.Error("it still leads")
+		t.Error("the old leader has not stepped down")
 	}
 	if l := w.settle(); l == old {
-		t.Error("it leads again at once")
+		t.Error("the old leader regained leadership at once")
 	}
 }
 
@@ -128,7 +128,7 @@ func TestALeaderThatIsCutOffStepsDownAndFollowsAfterHealing(t *testing.T) {
 	w.isolate(old)
 	w.run(2 * time.Second)
 	if old.role == raft.StateLeader {
-		t.Error("it still leads after 2 s")
+		t.Error("the cut-off leader still leads after 2 s")
 	}
 	_, l := w.leaderless(old)
 	clear(w.cut)
@@ -144,14 +144,14 @@ func TestOneDeafMirrorDeposesNobody(t *testing.T) {
 			w.cut[[2]int{l.id, deaf.id}] = true
 			w.steady(l, 20*time.Second)
 			if deaf.elector.Status().Round == 0 {
-				t.Error("it noticed nothing")
+				t.Error("the deaf mirror opened no round")
 			}
-			w.tell(deaf, l.name, false, 0) // and its backbone says so too
+			w.tell(deaf, l.name, false, 0) // its backbone also reports the leader as down
 			w.steady(l, 5*time.Second)
 			clear(w.cut)
 			w.steady(l, 5*time.Second)
 			if deaf.elector.Status().Leader != l.name {
-				t.Error("it did not come back")
+				t.Error("the mirror does not follow the leader after the link healed")
 			}
 		}
 	}
@@ -177,13 +177,13 @@ func TestTheSecondBestCampaignsWhenTheBestCannot(t *testing.T) {
 		old := w.settle()
 		w.run(time.Second)
 		w.kill(old)
-		// The best's votes reach nobody; its positions, which go by another
-		// connection, do.
+		// The best mirror's vote requests are lost. Its positions still arrive, because they use
+		// another connection.
 		mute := w.others(old)[0]
 		w.mute = mute
 		took, l := w.leaderless(old)
 		if l == mute || took > 400*millisecond {
-			w.fatalf("%s leads after %v", l.name, took)
+			w.fatalf("%s leads after %v, want a mirror other than the muted one within 400ms", l.name, took)
 		}
 	}
 }
@@ -196,7 +196,7 @@ func TestSlowDisksElectToo(t *testing.T) {
 		w.run(2 * time.Second)
 		w.kill(old)
 		if took, _ := w.leaderless(old); took > 1500*millisecond {
-			w.fatalf("it took %v", took)
+			w.fatalf("the election took %v, want at most 1.5s", took)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestABrokerThatStopsLeadsNeverAgain(t *testing.T) {
 	old.elector.HandOver(w.now)
 	w.run(time.Second)
 	if !old.elector.HandedOver() {
-		t.Fatal("it still leads")
+		t.Fatal("the stopping broker still leads")
 	}
 	for _, n := range w.others(old) {
 		w.kill(n)
@@ -220,7 +220,7 @@ func TestABrokerThatStopsLeadsNeverAgain(t *testing.T) {
 	}
 }
 
-// The first to be gone may be the one that leads: the others have work to finish.
+// The leader may exit first, while the other brokers still have work to finish.
 func TestBrokersThatAllStopHaveALeaderToTheEnd(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		w := newWorld(t, seed, 3, 0)
@@ -232,11 +232,11 @@ func TestBrokersThatAllStopHaveALeaderToTheEnd(t *testing.T) {
 		w.run(200 * millisecond)
 		last := w.leader()
 		if last == nil {
-			w.fatalf("nobody leads")
+			w.fatalf("the group has no leader")
 		}
 		w.kill(last)
 		if took, l := w.leaderless(last); took > 300*millisecond {
-			w.fatalf("%s leads after %v", l.name, took)
+			w.fatalf("%s leads after %v, want at most 300ms", l.name, took)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestAGroupStartsWithSomeMissing(t *testing.T) {
 	w.kill(w.nodes[0])
 	w.kill(w.nodes[3])
 	if l := w.settle(); w.now.Sub(time.Unix(1_000_000, 0)) > time.Second {
-		t.Errorf("%s leads after %v", l.name, w.now)
+		t.Errorf("%s leads only at %v, want a leader within 1s", l.name, w.now)
 	}
 	w.kill(w.nodes[1])
 	w.run(10 * time.Second)
@@ -256,7 +256,7 @@ func TestAGroupStartsWithSomeMissing(t *testing.T) {
 	w.start(w.nodes[0])
 	began := w.now
 	if l := w.settle(); w.now.Sub(began) > time.Second {
-		t.Errorf("%s leads after %v", l.name, w.now.Sub(began))
+		t.Errorf("%s leads after %v, want at most 1s", l.name, w.now.Sub(began))
 	}
 }
 
@@ -278,7 +278,7 @@ func TestAQuorumBelowAMajorityWaitsForPositions(t *testing.T) {
 			w.step()
 		}
 		if l := w.leader(); l != held || w.now.Sub(began) > 700*millisecond || w.unclean > 0 {
-			w.fatalf("%s leads after %v, %d unclean", l.name, w.now.Sub(began), w.unclean)
+			w.fatalf("%s leads after %v, %d unclean promotions, want the best mirror within 700ms and 0", l.name, w.now.Sub(began), w.unclean)
 		}
 	}
 }
@@ -291,21 +291,20 @@ func TestAFenceTimeoutEndsInAnUncleanPromotion(t *testing.T) {
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
-		t.Errorf("%s leads after %v, %d unclean", l.name, took, w.unclean)
+		t.Errorf("%s leads after %v, with %d unclean promotions, want 5 to 6s and 1", l.name, took, w.unclean)
 	}
 	if _, unclean := l.promoted.Counts(); unclean != 1 {
-		t.Error("its history does not say so")
+		t.Error("the leader's history should have one unclean promotion")
 	}
 	w.run(time.Second)
 	for _, n := range w.others(l) {
 		if _, unclean := n.promoted.Counts(); unclean != 1 {
-			t.Errorf("%s was not told", n.name)
+			t.Errorf("the history of %s should have one unclean promotion", n.name)
 		}
 	}
 }
 
-// onlyAt makes one mirror hold what the leader confirms for half a second, and
-// returns it.
+// onlyAt lets the leader replicate to only one mirror for half a second, and returns that mirror.
 func (w *world) onlyAt(leader *node) *node {
 	held := w.others(leader)[3]
 	for _, n := range w.others(leader) {
@@ -323,12 +322,12 @@ func TestABrokerThatStopsLeadsIfItAloneHoldsAll(t *testing.T) {
 	held.elector.HandOver(w.now)
 	w.kill(old)
 	if took, l := w.leaderless(old); l != held || took > 200*millisecond {
-		w.fatalf("%s leads after %v", l.name, took)
+		w.fatalf("%s leads after %v, want the best mirror within 200ms", l.name, took)
 	}
 	clear(w.slow)
 	w.run(500 * millisecond)
 	if l := w.leader(); l == nil || l == held || w.unclean > 0 {
-		w.fatalf("%v leads, %d unclean", l, w.unclean)
+		w.fatalf("%v leads, %d unclean promotions, want a broker that is not stopping and 0", l, w.unclean)
 	}
 }
 
@@ -341,7 +340,7 @@ func TestAFenceTimeoutEndsAlsoForTheMirrorThatHoldsAll(t *testing.T) {
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if l == held || took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
-		w.fatalf("%s leads after %v, %d unclean", l.name, took, w.unclean)
+		w.fatalf("%s leads after %v, %d unclean promotions, want an unmuted mirror after 5 to 6s and 1", l.name, took, w.unclean)
 	}
 }
 
@@ -350,7 +349,7 @@ func TestAMirrorThatIsLeftFencedIsFreedByATransfer(t *testing.T) {
 	l := w.settle()
 	w.run(time.Second)
 	mirror, term := w.others(l)[0], l.term
-	// It missed the leader with a majority that then heard it again.
+	// The mirror joins a majority that misses the leader. The others then hear the leader again.
 	for _, from := range w.others(l)[1:3] {
 		w.cut[[2]int{l.id, mirror.id}] = true
 		mirror.elector.Receive(w.now, from.name, Message{Kind: LeaderMissing, Group: 7, Term: term, Round: term + 1, Last: from.last})
@@ -362,15 +361,15 @@ func TestAMirrorThatIsLeftFencedIsFreedByATransfer(t *testing.T) {
 	w.act(mirror)
 	clear(w.cut)
 	if mirror.fenced != term+1 {
-		t.Fatalf("it is fenced at %d", mirror.fenced)
+		t.Fatalf("the mirror is fenced at term %d, want %d", mirror.fenced, term+1)
 	}
 	w.run(3 * time.Second)
 	if next := w.settle(); next.term <= term || mirror.elector.Status().Leader != next.name {
-		t.Errorf("%s leads term %d, and the mirror knows %+v", next.name, next.term, mirror.elector.Status())
+		t.Errorf("%s leads term %d, and the mirror has status %+v, want it to follow a leader of a later term", next.name, next.term, mirror.elector.Status())
 	}
 	promotions := w.leader().promoted.Promotions()
 	if p := promotions[len(promotions)-1]; p.Reason != Unstuck {
-		t.Errorf("%+v", p)
+		t.Errorf("the last promotion is %+v, want reason Unstuck", p)
 	}
 }
 
@@ -378,7 +377,7 @@ func TestLeadershipComesBackToThePreferredBroker(t *testing.T) {
 	w := newWorld(t, 1, 3, 0)
 	first := w.settle()
 	if first != w.nodes[0] {
-		t.Fatalf("%s leads of equals", first.name)
+		t.Fatalf("%s leads, want the preferred broker when positions are equal", first.name)
 	}
 	w.run(time.Second)
 	w.kill(first)
@@ -388,13 +387,13 @@ func TestLeadershipComesBackToThePreferredBroker(t *testing.T) {
 	w.steady(second, 7*time.Second)
 	w.run(4 * time.Second)
 	if l := w.settle(); l != first {
-		t.Fatalf("%s leads", l.name)
+		t.Fatalf("%s leads, want the preferred broker", l.name)
 	}
 	w.steady(first, 20*time.Second)
 	for _, n := range w.nodes {
 		promotions := n.promoted.Promotions()
 		if p := promotions[len(promotions)-1]; p.Reason != Balanced || p.From != second.name || p.Leaderless > 100*millisecond {
-			t.Errorf("%s tells %+v", n.name, p)
+			t.Errorf("%s reports %+v, want a balancing transfer from the second leader within 100ms", n.name, p)
 		}
 	}
 }

@@ -15,10 +15,10 @@ var (
 	simSeconds = flag.Int("sim.seconds", 15, "virtual seconds of a run")
 )
 
-// chaos is a world in which bad things happen.
+// chaos is a world with random faults.
 type chaos struct {
 	*world
-	// back is when a dead, paused, hung or cut node is to be well again.
+	// back is when each dead, paused, hung or cut-off node recovers.
 	back map[*node]time.Time
 
 	promotions int
@@ -33,7 +33,7 @@ func newChaos(t *testing.T, seed uint64, size, quorum int) *chaos {
 	return c
 }
 
-// disturb lets something happen about three times a second.
+// disturb injects about three faults a second.
 func (c *chaos) disturb() {
 	for _, n := range c.nodes {
 		if due, ok := c.back[n]; ok && !c.now.Before(due) {
@@ -65,7 +65,7 @@ func (c *chaos) disturb() {
 				c.cut[[2]int{n.id, m.id}] = true
 			}
 		}
-	case 7: // only the backbone thinks that something happened
+	case 7: // a false alarm from the backbone
 		m := c.nodes[c.random.IntN(len(c.nodes))]
 		if n.state != dead && m != n {
 			c.tell(n, m.name, false, millisecond)
@@ -97,14 +97,14 @@ func (c *chaos) play() uint64 {
 	began := c.now
 	l := c.settle()
 	if took := c.now.Sub(began); took > 4*time.Second {
-		c.fatalf("%s leads %v after all was well", l.name, took)
+		c.fatalf("%s leads %v after the faults ended, want at most 4s", l.name, took)
 	}
-	// Once at ease the group stays with its leader, but for its return to the
-	// preferred one.
+	// Once the faults end, the leader must not change, except for the transfer to the preferred
+	// broker.
 	c.run(12 * time.Second)
 	for _, n := range c.nodes {
 		if l := c.settle(); n.elector.Status().Leader != l.name || n.role == raft.StateLeader && n != l {
-			c.fatalf("%s leads, %s knows %+v", l.name, n.name, n.elector.Status())
+			c.fatalf("%s leads, but %s disagrees: %+v", l.name, n.name, n.elector.Status())
 		}
 	}
 	return c.history.Sum64()
@@ -124,7 +124,7 @@ func TestSimulatedGroupsPromoteTheMostCaughtUp(t *testing.T) {
 				hash := c.play()
 				if seed == first {
 					if again := newChaos(t, seed, k.size, k.quorum).play(); again != hash {
-						t.Fatalf("seed %d told %x, and then %x", seed, hash, again)
+						t.Fatalf("seed %d gave history %x, then %x, want the same", seed, hash, again)
 					}
 				}
 				promotions += c.promotions

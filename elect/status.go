@@ -6,23 +6,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Status is what status shows of a group's election.
+// Status describes a group's election state, for status output.
 type Status struct {
 	// Leader is the leader that this broker hears, "" for none; Term is its term.
 	Leader string
 	Term   uint64
-	// Position is that of the leader's last beat, zero if this broker leads.
+	// Position comes from the leader's last beat. It is zero if this broker leads.
 	Position entry.Position
-	// Heard is when the leader was last heard; without one, since when there is none.
+	// Heard is when the leader was last heard or, without a leader, when leadership was lost.
 	Heard time.Time
 	// Round is the number of the open round, 0 for none; Opened is when it was opened.
 	Round  uint64
 	Opened time.Time
-	// Positions are those of the open round, best first.
+	// Positions lists the positions in the open round, best first.
 	Positions []MirrorPosition
 }
 
-// Status returns a copy.
+// Status returns a copy of the current state.
 func (e *Elector) Status() Status {
 	v := Status{Leader: e.leader.name, Term: e.leader.term, Position: e.leader.position, Heard: e.leader.heardAt}
 	if e.round != nil {

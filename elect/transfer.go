@@ -35,8 +35,8 @@ func (e *Elector) HandOver(now time.Time) {
 // HandedOver reports whether this broker does not lead the group.
 func (e *Elector) HandedOver() bool { return !e.Leads() }
 
-// HasSuccessors reports whether a broker could take over: one that can be reached and
-// is not being stopped too. Without one a stop need not wait.
+// HasSuccessors reports whether another voter is reachable and not stopping, and so could take
+// over. If not, a stop need not wait.
 func (e *Elector) HasSuccessors() bool {
 	return slices.ContainsFunc(e.voters, func(v voter) bool {
 		return v.name != e.config.Self && v.up && !v.stopping
@@ -51,9 +51,9 @@ func (e *Elector) TransferTo(now time.Time, name string) error {
 	return e.transferTo(now, name, Ordered)
 }
 
-// PassOn transfers leadership to one of several brokers, since this one is to have no copy any more, or is to
-// lead nothing. It is the first that can take over of those that the fewest others miss. That does not keep the
-// group from being balanced.
+// PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
+// or must stop leading. It picks the least missed broker that can take over; ties go to the earlier
+// name. Unlike TransferTo, it does not turn off balancing.
 func (e *Elector) PassOn(now time.Time, names []string) {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(e.local.Missed[a], e.local.Missed[b]) })
@@ -70,7 +70,7 @@ func (e *Elector) transferTo(now time.Time, name string, reason Reason) error {
 	case !e.Leads():
 		return fmt.Errorf("%w: %s leads group %d, not %s", ErrTransfer, orNobody(e.leader.name), e.config.Group, e.config.Self)
 	case v == nil:
-		return fmt.Errorf("%w: %q is no voter of group %d", ErrTransfer, name, e.config.Group)
+		return fmt.Errorf("%w: %q is not a voter of group %d", ErrTransfer, name, e.config.Group)
 	case name == e.config.Self:
 		return nil
 	case v.stopping:
@@ -89,7 +89,7 @@ func orNobody(name string) string {
 	return name
 }
 
-// transfer asks raft for the transfer and tells everybody the reason.
+// transfer asks raft for the transfer and announces the reason to all voters.
 func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 	e.transferring = announcedTransfer{to: to, term: e.local.Term, reason: reason, at: now}
 	if v := e.voter(to); v != nil {
@@ -99,8 +99,8 @@ func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 	e.act(Action{Kind: TransferLeader, To: to})
 }
 
-// actAsLeader does what a leader has to do from time to time: hand over when its broker
-// stops, a mirror is stuck or another broker is reached by more, and balance.
+// actAsLeader performs a leader's periodic checks. It hands over leadership if this broker is
+// stopping, a mirror is stuck, or more brokers can reach another voter. Otherwise it balances.
 func (e *Elector) actAsLeader(now time.Time) {
 	if !e.transferring.at.IsZero() && e.transferring.term == e.local.Term && now.Sub(e.transferring.at) < e.config.Timing.TransferTimeout {
 		return
@@ -126,9 +126,9 @@ func (e *Elector) actAsLeader(now time.Time) {
 	}
 }
 
-// successor is the mirror to which leadership is handed over, nil for none. It must be
-// able to take over. Mirrors that were not tried recently come first, then those that the
-// fewest brokers miss, then the most caught-up, then the preferred.
+// successor returns the best mirror that can take over leadership, or nil. In order, it favours
+// mirrors that were not tried recently, are least missed, are most caught up, and come first in
+// Config.Voters.
 func (e *Elector) successor(now time.Time) *voter {
 	var best *voter
 	for i := range e.voters {
@@ -152,19 +152,19 @@ func (e *Elector) isBetterSuccessor(now time.Time, v, than *voter) bool {
 	return v.match > than.match
 }
 
-// activeLifetime is how long a mirror counts as active after it was reported to be:
-// raft forgets who is active at each election timeout, and finds out again.
+// activeLifetime is how long a report that a mirror is active stays valid. It bridges the gap after
+// each election timeout, when raft clears its activity flags.
 const activeLifetime = 500 * time.Millisecond
 
 // canTakeOver reports whether a mirror is alive and not being stopped, as far as the
-// leader knows. One that is being stopped would only hand leadership back.
+// leader knows. A stopping mirror would only hand leadership back.
 func (v *voter) canTakeOver(now time.Time) bool {
 	return v.up && !v.stopping && now.Sub(v.activeAt) < activeLifetime
 }
 
-// hasStuckMirror reports whether a mirror has been fenced against this leader for
-// FencedMirrorTimeout. It was in a round that the others did not join, since they hear
-// the leader. Its fence never ends, but a new leader's term is above it.
+// hasStuckMirror reports whether a mirror has fenced this leader out for FencedMirrorTimeout. That
+// happens when the mirror stays in a round while the others hear the leader. A fence never ends, so
+// only a leader with a higher term frees the mirror.
 func (e *Elector) hasStuckMirror(now time.Time) bool {
 	for i := range e.voters {
 		v := &e.voters[i]
@@ -182,8 +182,8 @@ func (e *Elector) hasStuckMirror(now time.Time) bool {
 // at which positions are sent.
 const fencedLifetime = time.Second
 
-// updateMirrors takes what a leader knows of its mirrors. One that is missing in
-// mirrors keeps its match, and is not active.
+// updateMirrors updates the voters from the leader's view. A voter that is absent from mirrors
+// keeps its match index and is not marked as active.
 func (e *Elector) updateMirrors(now time.Time, mirrors []Mirror) {
 	for _, m := range mirrors {
 		if v := e.voter(m.Name); v != nil {

@@ -11,9 +11,9 @@ func TestLeadershipStaysWhereAnOperatorPutIt(t *testing.T) {
 	l.Receive(l.now, "b1", Message{Kind: Transferring, Group: 7, Term: 1, Name: "b2", Reason: Ordered})
 	l.led()
 	if at, ok := l.lead(time.Minute); ok {
-		t.Fatalf("transferred after %v", at)
+		t.Fatalf("transferred after %v, want no balancing after an operator's transfer", at)
 	}
-	// Until it changes for another reason.
+	// Balancing resumes once the leader changes for another reason.
 	l.local = LocalState{Term: 3, Leader: "b3", Last: l.local.Last}
 	l.SetState(l.now, l.local)
 	l.local.Role, l.local.Term, l.local.Leader = Leader, 4, "b2"
@@ -21,11 +21,11 @@ func TestLeadershipStaysWhereAnOperatorPutIt(t *testing.T) {
 	l.SetState(l.now, l.local)
 	l.take()
 	if _, ok := l.lead(time.Minute); !ok {
-		t.Error("it does not go back")
+		t.Error("leadership did not go back to the preferred broker")
 	}
 }
 
-// raft's own message and the reason take different ways.
+// raft's transfer message and the announcement of its reason use different connections.
 func TestWhyLeadershipWasHandedOverMayComeLate(t *testing.T) {
 	l := newLone(t)
 	l.led()
@@ -37,10 +37,10 @@ func TestWhyLeadershipWasHandedOverMayComeLate(t *testing.T) {
 		}
 	}
 	if len(reasons) != 1 || reasons[0] != Ordered {
-		t.Errorf("promotions for %v", reasons)
+		t.Errorf("the promotions have reasons %v, want only Ordered", reasons)
 	}
 	if at, ok := l.lead(time.Minute); ok {
-		t.Errorf("transferred after %v", at)
+		t.Errorf("transferred after %v, want no balancing after an operator's transfer", at)
 	}
 }
 
@@ -49,36 +49,36 @@ func TestBrokersThatStopTogetherDoNotHandLeadershipToOneAnother(t *testing.T) {
 	l.Receive(l.now, "b1", Message{Kind: Transferring, Group: 7, Term: 1, Name: "b2", Reason: HandedOver})
 	l.led()
 	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, ErrTransfer) {
-		t.Errorf("to a broker that stops: %v", err)
+		t.Errorf("TransferTo a stopping broker returned %v, want ErrTransfer", err)
 	}
 	l.HandOver(l.now)
 	if got := transfers(l); len(got) != 1 || got[0] != "b3" {
-		t.Fatalf("handed to %v", got)
+		t.Fatalf("transferred leadership to %v, want b3", got)
 	}
 	if !l.HasSuccessors() {
-		t.Error("b3 is no heir")
+		t.Error("HasSuccessors is false although b3 can take over")
 	}
 	l.Receive(l.now, "b3", Message{Kind: Transferring, Group: 7, Term: 3, Name: "b2", Reason: HandedOver})
 	for range 10 {
 		l.now = l.now.Add(100 * millisecond)
 		l.SetState(l.now, l.local)
 		if got := transfers(l); len(got) > 0 {
-			t.Fatalf("handed to %v", got)
+			t.Fatalf("transferred leadership to %v, want no transfer", got)
 		}
 	}
 	if l.HasSuccessors() {
-		t.Error("there are heirs though all stop")
+		t.Error("HasSuccessors is true although all brokers are stopping")
 	}
-	// One that has come back can take over again.
+	// A restarted broker can take over again.
 	l.PeerDown(l.now, "b1")
 	l.PeerUp(l.now, "b1")
 	l.SetState(l.now, l.local)
 	if got := transfers(l); len(got) != 1 || got[0] != "b1" {
-		t.Errorf("handed to %v", got)
+		t.Errorf("transferred leadership to %v, want b1", got)
 	}
 }
 
-// A whole cluster may be stopped at once: brokers that lead nothing say so too.
+// A whole cluster may be stopped at once, so mirrors announce their stop too.
 func TestAStoppingMirrorIsNoSuccessor(t *testing.T) {
 	mirror := newLone(t)
 	mirror.HandOver(mirror.now)
@@ -93,7 +93,7 @@ func TestAStoppingMirrorIsNoSuccessor(t *testing.T) {
 		mirror.Tick(mirror.now)
 	}
 	if told["b1"] != 10 || told["b3"] != 10 {
-		t.Errorf("told %v", told)
+		t.Errorf("Stopping messages per broker: %v, want 10 each for b1 and b3", told)
 	}
 	l := newLone(t)
 	l.led()
@@ -102,11 +102,11 @@ func TestAStoppingMirrorIsNoSuccessor(t *testing.T) {
 	}
 	l.HandOver(l.now)
 	if got := transfers(l); len(got) > 0 || l.HasSuccessors() {
-		t.Errorf("handed to %v", got)
+		t.Errorf("transferred leadership to %v, want no transfer and no successors", got)
 	}
 }
 
-// transfers are the brokers to whom leadership is to be transferred.
+// transfers drains the actions and returns the targets of TransferLeader.
 func transfers(l *lone) (to []string) {
 	for _, a := range l.Actions(nil) {
 		if a.Kind == TransferLeader {

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// lateBeat is after what time without a beat a quiescent group is roused. Its elector finds that
-	// the leader is lost after LeaderTimeout, as in any other group.
+	// lateBeat is how long a quiescent group may go without a beat before it is woken. Its elector
+	// then declares the leader lost after LeaderTimeout, as in any other group.
 	lateBeat = 180 * time.Millisecond
 	// lateLook is the time between two calls of Silent after which this broker counts as paused.
 	lateLook = 250 * time.Millisecond
 )
 
-// Watch hears the beats for the quiescent groups that this broker follows, whose loops do nothing
-// until they say something new or stop. Its methods may be called by several goroutines.
+// Watch receives the beats for the quiescent groups that this broker follows. The groups' loops
+// sleep until the beats change or stop. A Watch is safe for concurrent use.
 type Watch struct {
 	mu struct {
 		sync.Mutex
@@ -32,7 +32,7 @@ type watched struct {
 	heard  time.Time
 }
 
-// Add has the watch hear the leader of a group, whose last beat said that it is quiescent.
+// Add starts watching a group whose last beat marked it as quiescent.
 func (w *Watch) Add(heard time.Time, leader string, beat Beat) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -42,8 +42,8 @@ func (w *Watch) Add(heard time.Time, leader string, beat Beat) {
 	w.mu.groups[beat.Group] = &watched{leader: leader, beat: beat, heard: heard}
 }
 
-// Remove returns when the leader of a group was heard last: now if this broker leads it. It returns
-// false if this broker was paused, so that nobody knows.
+// Remove stops watching a group and returns when its leader was last heard, or now if this broker
+// leads it. known is false if this broker was paused.
 func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, known bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -58,7 +58,7 @@ func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, kno
 	return g.heard, true
 }
 
-// Heard takes a beat of broker from, and reports whether the group can go on doing nothing.
+// Heard records a beat from a broker, and reports whether the group can stay quiescent.
 func (w *Watch) Heard(now time.Time, from string, beat Beat) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -70,8 +70,8 @@ func (w *Watch) Heard(now time.Time, from string, beat Beat) bool {
 	return true
 }
 
-// Silent returns the groups whose leaders have not been heard for some beats. It is to be called
-// every BeatInterval, or half as often.
+// Silent returns the groups whose leaders have not been heard for lateBeat. Call it every one or
+// two BeatIntervals.
 func (w *Watch) Silent(now time.Time) (groups []entry.GroupID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -80,7 +80,7 @@ func (w *Watch) Silent(now time.Time) (groups []entry.GroupID) {
 	for id, g := range w.mu.groups {
 		switch {
 		case paused:
-			g.heard = now // What was sent meanwhile may be in a queue.
+			g.heard = now // Beats sent during the pause may still be unread.
 		case now.Sub(g.heard) >= lateBeat:
 			groups = append(groups, id)
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// world plays one group's brokers in one goroutine with virtual time: an
+// world simulates one group's brokers in one goroutine with virtual time: an
 // Elector, a Beater and a real raft RawNode each, their disks, and the network
 // between them. Everything is drawn from one seed. Its step is a millisecond.
 type world struct {
@@ -44,10 +44,10 @@ type world struct {
 	quorum    int // the smallest in use
 	proposals uint64
 	leaders   map[uint64]int // term → node
-	// confirmed is what a client was told, by index.
+	// confirmed holds the entries that were confirmed to clients, by index.
 	confirmed map[uint64]confirmation
-	// unclean counts unclean promotions; what leaders of terms below that of the
-	// last confirm is lost.
+	// unclean counts unclean promotions, and uncleanTerm is the term of the last one. Entries
+	// confirmed by leaders of earlier terms may be lost.
 	unclean     int
 	uncleanTerm uint64
 	history     interface {
@@ -65,15 +65,15 @@ type packet struct {
 	due      time.Time
 	from, to int
 	datagram []byte          // beats or messages
-	message  *raftpb.Message // or this
-	life     int             // the receiver's: what was sent to one that died is lost
+	message  *raftpb.Message // set instead of datagram
+	life     int             // the receiver's life when sent: the packet is lost if it restarts
 }
 
 var trace = flag.Bool("elect.trace", false, "tell what happens in the simulated worlds")
 
 const millisecond = time.Millisecond
 
-// stopped says what has been done to a node.
+// stopped says whether a node is running, paused or dead.
 type stopped uint8
 
 const (
@@ -97,7 +97,7 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// fenced is what was promised, and kept as far as the disk knows.
+	// fenced is the requested fence term, and kept is the durable one.
 	fenced, kept uint64
 	// handed is the last term in which it transferred leadership.
 	handed uint64
@@ -106,8 +106,8 @@ type node struct {
 	hung bool
 	// offset spreads the nodes' ticks.
 	offset int
-	inbox  []*packet // of a paused one
-	down   []notice  // what the backbone will say
+	inbox  []*packet // packets that arrived during a pause
+	down   []notice  // pending notifications from the backbone
 }
 
 type notice struct {
@@ -122,7 +122,7 @@ type write struct {
 	message *raftpb.Message
 }
 
-// disk is what survives a crash.
+// disk holds the state that survives a crash.
 type disk struct {
 	*raft.MemoryStorage
 	voters []uint64
@@ -149,7 +149,7 @@ func seedRaft(t *testing.T, seed uint64) {
 	cryptorand.Reader = rand.NewChaCha8(key)
 }
 
-// newWorld has size brokers b1… on a fast network with a fair disk.
+// newWorld returns a world of size brokers, b1 and up, with a fast network and ordinary disks.
 func newWorld(t *testing.T, seed uint64, size, quorum int) *world {
 	t.Helper()
 	seedRaft(t, seed)
@@ -194,7 +194,7 @@ func (w *world) between(r [2]time.Duration) time.Duration {
 	return r[0] + time.Duration(w.random.Int64N(int64(r[1]-r[0])+1))
 }
 
-// start begins a node's life from what its disk holds.
+// start starts a node from its disk.
 func (w *world) start(n *node) {
 	if n.state != dead {
 		return
@@ -231,12 +231,12 @@ func (w *world) start(n *node) {
 	}
 }
 
-// tell makes n's backbone say so within that time.
+// tell schedules a PeerUp or PeerDown for n after a random delay of at most within.
 func (w *world) tell(n *node, name string, up bool, within time.Duration) {
 	n.down = append(n.down, notice{w.now.Add(w.between([2]time.Duration{0, within})), name, up})
 }
 
-// kill ends a node's life; its connections break at once.
+// kill crashes a node. Its connections break at once.
 func (w *world) kill(n *node) {
 	if n.state == dead {
 		return
@@ -270,7 +270,7 @@ func (w *world) resume(n *node) {
 	}
 }
 
-// isolate cuts a node from the others in both directions; nothing tells.
+// isolate cuts all links of a node in both directions. The backbone does not notice.
 func (w *world) isolate(n *node) {
 	for _, m := range w.nodes {
 		if m != n {
@@ -284,7 +284,7 @@ func (w *world) post(p *packet) {
 		if c := a.due.Compare(b.due); c != 0 {
 			return c
 		}
-		return -1 // after those of the same time
+		return -1 // after packets with the same due time
 	})
 	w.network = slices.Insert(w.network, at, p)
 }
@@ -305,7 +305,7 @@ func (w *world) send(p *packet) {
 	w.post(p)
 }
 
-// step plays a millisecond.
+// step simulates one millisecond.
 func (w *world) step() {
 	w.now = w.now.Add(millisecond)
 	for len(w.network) > 0 && !w.network[0].due.After(w.now) {
@@ -363,7 +363,7 @@ func (w *world) check(err error) {
 	}
 }
 
-// play does what a node's own time makes it do.
+// play runs a node's timed events that are due.
 func (w *world) play(n *node) {
 	for len(n.down) > 0 {
 		i := slices.IndexFunc(n.down, func(d notice) bool { return !d.due.After(w.now) })
@@ -435,8 +435,8 @@ func (w *world) propose(n *node) {
 	}
 }
 
-// advance does what raft has ready. Messages to others go out while the disk
-// works; what depends on it waits.
+// advance handles raft's Ready. Messages go out while the disk works, unless they depend on the
+// write.
 func (w *world) advance(n *node) {
 	for n.raft.HasReady() {
 		ready := n.raft.Ready()
@@ -462,13 +462,13 @@ func (w *world) advance(n *node) {
 	}
 	if n.role == raft.StateLeader {
 		if other, ok := w.leaders[n.term]; ok && other != n.id {
-			w.fatalf("%s and %s lead term %d", n.name, w.nodes[other].name, n.term)
+			w.fatalf("%s and %s both lead term %d", n.name, w.nodes[other].name, n.term)
 		}
 		w.leaders[n.term] = n.id
 	}
 }
 
-// answer steps or sends what waited for a write.
+// answer steps or sends the responses that waited for a write.
 func (w *world) answer(n *node, responses []*raftpb.Message) {
 	for _, r := range responses {
 		if r.GetTo() == uint64(n.id+1) {
@@ -487,9 +487,8 @@ func (w *world) write(n *node, m *raftpb.Message) {
 	n.writes = append(n.writes, write{due, w.now, m})
 }
 
-// durable completes a write. A promise (a write of nothing but a term) is kept
-// as this member's own term without a vote: who starts with it takes no part in
-// those below.
+// durable completes a write. A fence (a write with only a term) is stored as the member's own term,
+// without a vote. After a restart the member then ignores lower terms.
 func (w *world) durable(n *node, m *raftpb.Message) {
 	w.check(n.disk.Append(m.GetEntries()))
 	state, _, _ := n.disk.InitialState()
@@ -533,7 +532,7 @@ func (w *world) state(n *node) {
 	n.elector.SetState(w.now, local)
 }
 
-// act does what the elector asks for, until it asks for nothing.
+// act performs the elector's actions until none is left.
 func (w *world) act(n *node) {
 	for {
 		actions := n.elector.Actions(nil)
@@ -592,8 +591,8 @@ func (w *world) do(n *node, a Action) {
 	}
 }
 
-// confirm tells clients what holds the quorum, by what each leader knows:
-// entries of its own term, and with them all before.
+// confirm records the entries that have reached the ack quorum in each leader's view. An entry must
+// be of the leader's own term, and it confirms all earlier entries too.
 func (w *world) confirm() {
 	for _, n := range w.nodes {
 		if n.state != runs || n.role != raft.StateLeader || n.term < w.uncleanTerm {
@@ -606,7 +605,7 @@ func (w *world) confirm() {
 		slices.SortFunc(matches, func(a, b uint64) int { return cmp.Compare(b, a) })
 		quorum := w.quorum
 		if quorum <= 0 || n.handed == n.term || n.term < n.fenced {
-			quorum = len(w.nodes)/2 + 1 // as replicate's ConfirmedIndex has it
+			quorum = len(w.nodes)/2 + 1 // as in replicate's ConfirmedIndex
 		}
 		index := matches[quorum-1]
 		if term, err := n.disk.Term(index); err != nil || term != n.term {
@@ -621,7 +620,7 @@ func (w *world) confirm() {
 	}
 }
 
-// proposal is what a node holds at index: on its disk, or on the way there.
+// proposal returns the node's proposal at index, from its disk or a pending write.
 func (n *node) proposal(index uint64) uint64 {
 	var found []*raftpb.Entry
 	if index <= n.disk.last().Index {
@@ -632,7 +631,7 @@ func (n *node) proposal(index uint64) uint64 {
 			switch {
 			case e.GetIndex() == index:
 				found = []*raftpb.Entry{e}
-			case e.GetIndex() < index: // discards what was there
+			case e.GetIndex() < index: // truncates the log before index
 				found = nil
 			}
 		}
@@ -643,10 +642,9 @@ func (n *node) proposal(index uint64) uint64 {
 	return binary.BigEndian.Uint64(found[0].GetData())
 }
 
-// checkConfirmed wants all that was confirmed at a leader that was promoted
-// cleanly.
+// checkConfirmed checks that a cleanly promoted leader has all confirmed entries.
 func (w *world) checkConfirmed(n *node, p Promotion) {
-	if !p.Clean { // What is lost now stays lost.
+	if !p.Clean { // An unclean promotion may lose entries for good.
 		clear(w.confirmed)
 		w.uncleanTerm = n.term
 		return
@@ -654,7 +652,7 @@ func (w *world) checkConfirmed(n *node, p Promotion) {
 	for _, index := range slices.Sorted(maps.Keys(w.confirmed)) {
 		want := w.confirmed[index]
 		if want.term >= n.term {
-			continue // Its votes came late: it was succeeded before it led, and will commit nothing.
+			continue // Its votes came late: a later leader exists, so it will commit nothing.
 		}
 		if index > n.last.Index || n.proposal(index) != want.proposal {
 			for _, m := range w.nodes {
@@ -665,8 +663,8 @@ func (w *world) checkConfirmed(n *node, p Promotion) {
 	}
 }
 
-// checkBest wants the best of the positions that were compared at the leader,
-// unless it stood by for one that could not.
+// checkBest checks that the new leader had the best of the compared positions, unless it stood in
+// for a better mirror that could not be elected.
 func (w *world) checkBest(n *node, p Promotion) {
 	if len(p.Positions) == 0 || p.Reason == Raft || p.Leaderless >= 150*millisecond {
 		return
@@ -677,7 +675,7 @@ func (w *world) checkBest(n *node, p Promotion) {
 	}
 }
 
-// leader is the running node that leads the highest term, nil when none does.
+// leader returns the running node that leads the highest term, nil when none does.
 func (w *world) leader() *node {
 	var best *node
 	for _, n := range w.nodes {
@@ -710,7 +708,7 @@ func (w *world) agreed(l *node) bool {
 	return true
 }
 
-// silent is raft's logger.
+// silent is a raft logger that prints nothing.
 type silent struct{}
 
 func (silent) Debug(...any)              {}
