@@ -10,21 +10,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Apply is the state machine's side of Advance. It is called once for each index after
-// Config.Applied, in order and without a gap. The payload is empty for entries that are
-// not the state machine's, which count as applied all the same: a new leader's first
-// entry, and changes of the members. The payload is shared with the Ring: it may be
-// kept, and must not be changed.
+// Apply is the callback through which Advance feeds the state machine. It is called once for each
+// index after Config.Applied, in order and without a gap. The payload is empty for raft's own
+// entries (a new leader's first entry, membership changes), which still count as applied. The
+// payload is shared with the Ring: it may be kept, and must not be changed.
 type Apply func(term, index uint64, payload []byte) error
 
-// Advance does all that raft has ready: it sends messages, hands entries and hard
+// Advance handles raft's pending work: it sends messages, hands entries and hard
 // states to the log, and applies committed entries. The owner calls it after every
 // other call, or after several of them.
 //
-// It returns more = true when it has applied Config.MaxApply bytes and could go on, so
-// that the owner can look after its ticks and messages first. Otherwise all that is
-// left waits for the log, for another member or for a tick. An error of apply fails the
-// Node.
+// It returns more = true if it stopped after applying Config.MaxApply bytes, so that the owner can
+// handle ticks and messages first. Otherwise any remaining work waits for the log, another member
+// or a tick. An error from apply fails the Node.
 //
 // REQUIRES: apply does not call the Node, except for SendCommits.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
@@ -35,8 +33,8 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	n.appliedBytes = 0
 	for {
 		for n.dirty || len(n.readies) > 0 {
-			// While raft ends a change of the members by itself, it appends an entry of
-			// its own, which Propose has to know before it predicts an index.
+			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early
+			// then: Propose must know of that entry to predict an index.
 			if n.appliedBytes >= n.config.MaxApply && !n.storage.members.AutoLeave && n.raft.HasReady() {
 				n.send()
 				return true, nil
@@ -77,8 +75,8 @@ func (n *Node) ready() (raft.Ready, bool) {
 	return n.raft.Ready(), true
 }
 
-// Completed takes what Config.Notify was given. Messages that waited for the writes up
-// to this one are stepped if they are for this member; the next Advance sends the
+// Completed handles a Completion from Config.Notify. It releases the messages that waited for this
+// write or an earlier one. Messages to this member are stepped at once; the next Advance sends the
 // others.
 func (n *Node) Completed(c Completion) {
 	if n.err != nil {
@@ -138,7 +136,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 	return nil
 }
 
-// logWrite is what one write gives to the log.
+// logWrite holds the data of one Log.Append.
 type logWrite struct {
 	number  uint64
 	entries []Entry
@@ -159,8 +157,8 @@ func (n *Node) write(m *raftpb.Message) error {
 		}
 		return nil
 	}
-	// raft also confirms to an earlier leader entries that this write replaces. They
-	// were never on a disk, so that answer is dropped.
+	// raft may also acknowledge, to an earlier leader, entries that this write replaces. They never
+	// reached the disk, so that response is dropped.
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
@@ -173,7 +171,7 @@ func (n *Node) write(m *raftpb.Message) error {
 		n.storage.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
 	}
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
-		return fmt.Errorf("raft appended up to %d, where %d was promised", last, expected)
+		return fmt.Errorf("raft appended up to %d, but Propose predicted index %d", last, expected)
 	}
 	n.proposed = 0
 	var state *HardState
@@ -219,8 +217,8 @@ func (n *Node) apply(m *raftpb.Message, apply Apply) error {
 	return nil
 }
 
-// deliver passes on messages whose write is durable: its own to raft, others to the
-// outbox.
+// deliver releases messages whose write is durable. Messages to this member go to raft, the others
+// to the outbox.
 func (n *Node) deliver(messages []*raftpb.Message) {
 	for _, m := range messages {
 		if m.GetTo() != n.config.ID {

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// benchLog keeps nothing but what it needs to say that it is durable.
+// benchLog discards entries and keeps only their completion callbacks.
 type benchLog struct {
 	fakeLog
 	done []func(error)
@@ -59,8 +59,7 @@ func newBenchNode(b *testing.B) (node *Node, log *benchLog, cycle func()) {
 	return node, log, cycle
 }
 
-// BenchmarkEntry is one entry's way: proposed, handed over, durable, committed,
-// applied; all of it but the log.
+// BenchmarkEntry measures one entry's path from proposal to apply, excluding the cost of the log.
 func BenchmarkEntry(b *testing.B) {
 	for _, size := range []int{100, 1 << 10, 16 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
@@ -77,7 +76,7 @@ func BenchmarkEntry(b *testing.B) {
 	}
 }
 
-// BenchmarkEntriesInFlight has eight entries on their way to the disk, each in
+// BenchmarkEntriesInFlight keeps eight entries in flight to the disk, each in
 // a write of its own.
 func BenchmarkEntriesInFlight(b *testing.B) {
 	node, log, cycle := newBenchNode(b)
@@ -97,8 +96,8 @@ func BenchmarkEntriesInFlight(b *testing.B) {
 	}
 }
 
-// BenchmarkEntryRaftAlone is the same cycle as BenchmarkEntry in raft's own
-// terms, over its MemoryStorage: what the driver cannot go below.
+// BenchmarkEntryRaftAlone runs the cycle of BenchmarkEntry on plain raft with MemoryStorage. It is
+// a lower bound for this package.
 func BenchmarkEntryRaftAlone(b *testing.B) {
 	for _, size := range []int{100, 1 << 10, 64 << 10} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
@@ -146,7 +145,7 @@ func BenchmarkEntryRaftAlone(b *testing.B) {
 	}
 }
 
-// BenchmarkIdleTick is what a group costs twenty times a second.
+// BenchmarkIdleTick measures an idle tick, which a group runs twenty times a second.
 func BenchmarkIdleTick(b *testing.B) {
 	node, _, cycle := newBenchNode(b)
 	b.ReportAllocs()
@@ -156,7 +155,7 @@ func BenchmarkIdleTick(b *testing.B) {
 	}
 }
 
-// BenchmarkRingGet is a reader's way to a recent entry.
+// BenchmarkRingGet measures reading a recent entry.
 func BenchmarkRingGet(b *testing.B) {
 	ring := testRing(16 << 20)
 	for i := range uint64(1000) {
@@ -165,7 +164,7 @@ func BenchmarkRingGet(b *testing.B) {
 	b.RunParallel(func(pb *testing.PB) {
 		for i := uint64(0); pb.Next(); i++ {
 			if _, ok := ring.Get(i%1000 + 1); !ok {
-				b.Error("lost")
+				b.Error("the entry is missing from the ring")
 			}
 		}
 	})

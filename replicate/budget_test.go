@@ -16,11 +16,11 @@ func TestTheShareOfARing(t *testing.T) {
 		b.held.Store(c.held)
 		b.rings.Store(c.rings)
 		if got := b.share(c.own); got != c.want {
-			t.Errorf("%s: %d, want %d", name, got, c.want)
+			t.Errorf("%s: the share is %d, want %d", name, got, c.want)
 		}
 		b.each = 400
 		if got := b.share(c.own); got != min(c.want, 400) {
-			t.Errorf("%s: %d, though none may hold more than 400", name, got)
+			t.Errorf("%s: with a per-ring limit of 400 the share is %d, want %d", name, got, min(c.want, 400))
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 	for _, step := range []struct {
 		what          string
 		do            func()
-		first, second int64 // entries that they hold afterwards
+		first, second int64 // entries that each ring holds afterwards
 	}{
 		{"one is busy", func() { fill(first, 200) }, 100, 0},
 		{"so is the other", func() { fill(second, 200) }, 100, 50},
@@ -49,17 +49,17 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 	} {
 		step.do()
 		if first.Bytes() != step.first*size || second.Bytes() != step.second*size || budget.Held() != (step.first+step.second)*size {
-			t.Fatalf("%s: they hold %d and %d entries, %d in all; want %d and %d", step.what, first.Bytes()/size, second.Bytes()/size, budget.Held()/size, step.first, step.second)
+			t.Fatalf("%s: the rings hold %d and %d entries, %d in all; want %d and %d", step.what, first.Bytes()/size, second.Bytes()/size, budget.Held()/size, step.first, step.second)
 		}
 	}
 	if n := budget.rings.Load(); n != 0 || grown != 1 {
-		t.Errorf("%d rings hold something; one has grown %d times", n, grown)
+		t.Errorf("%d rings are above Budget.rest and grown was called %d times, want 0 and 1", n, grown)
 	}
 	if n := len(*first.slots.Load()); n != leastSlots {
-		t.Errorf("%d slots for no entry", n)
+		t.Errorf("the empty ring has %d slots, want leastSlots", n)
 	}
 	if fill(first, 1); grown != 2 {
-		t.Error("the ring does not tell that it holds something again")
+		t.Error("the ring did not call grown when it filled again")
 	}
 }
 
@@ -69,18 +69,18 @@ func fill(r *Ring, entries int) {
 	}
 }
 
-// What raft needs stays in memory: entries that are not committed.
+// Uncommitted entries stay in memory, because raft needs them.
 func TestForgettingKeepsWhatIsNotApplied(t *testing.T) {
 	c := newCluster(t, 3, Config{Recent: NewBudget(1<<20, 1<<20)})
 	leader := c.elect(t)
 	propose(t, leader, string(make([]byte, 10<<10)))
 	c.exchange(t)
 	propose(t, leader, string(make([]byte, 20<<10)))
-	flush(t, leader) // Nobody else has it.
+	flush(t, leader) // No other member has the entry.
 	applied, last := leader.node.Status().Applied.Index, leader.node.Status().Last.Index
 	for range 3 {
 		if !leader.node.ForgetRecent() {
-			t.Error("done with forgetting, though there is something that will be old")
+			t.Error("ForgetRecent returned false, want true while an unapplied entry remains")
 		}
 	}
 	if _, ok := leader.node.Ring().Get(applied); ok {
@@ -91,7 +91,7 @@ func TestForgettingKeepsWhatIsNotApplied(t *testing.T) {
 	}
 	c.exchange(t)
 	if leader.node.ForgetRecent() || leader.log.reads != 0 {
-		t.Errorf("more to forget, or %d entries were read from the log", leader.log.reads)
+		t.Errorf("want nothing left to forget and no reads from the log; %d entries were read", leader.log.reads)
 	}
 }
 
@@ -101,6 +101,6 @@ func TestAReplacedLogGivesItsShareBack(t *testing.T) {
 	fill(r, 9)
 	r.clear()
 	if budget.Held() != 0 || r.Bytes() != 0 {
-		t.Errorf("%d bytes are held, %d by the ring", budget.Held(), r.Bytes())
+		t.Errorf("%d bytes are held, %d by the ring, want 0 and 0", budget.Held(), r.Bytes())
 	}
 }

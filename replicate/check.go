@@ -7,8 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// ErrMessage is returned by Step for a message that no member of the group
-// sends to this one.
+// ErrMessage is returned by Step for a message that no correct member would send.
 var ErrMessage = errors.New("replicate: invalid message")
 
 // maxNumber is more than any term or index can reach. raft adds to them without
@@ -37,7 +36,7 @@ func (n *Node) check(m *raftpb.Message) error {
 		return n.checkCommit(m)
 	case raftpb.MsgHeartbeatResp:
 		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != asks {
-			return fmt.Errorf("%w: an answer to a heartbeat for %d bytes", ErrMessage, size)
+			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", ErrMessage, size)
 		}
 	}
 	if !betweenMembers(m.GetType()) {
@@ -64,12 +63,12 @@ func checkEntries(m *raftpb.Message) error {
 	return nil
 }
 
-// checkCommit fails a member that has lost part of its log, and with it entries that it
-// confirmed. A leader sends a member a commit index only up to what that member has
-// confirmed, so one beyond the log's end proves the loss.
+// checkCommit fails the Node if its log has lost entries that it acknowledged. A heartbeat's commit
+// index never exceeds the index that the member has acknowledged, so an index beyond the log's end
+// proves the loss.
 func (n *Node) checkCommit(m *raftpb.Message) error {
 	if last := n.storage.terms.last; m.GetTerm() >= n.hardState.Term && m.GetCommit() > last {
-		return n.fail(fmt.Errorf("member %x counts on entry %d, the log ends at %d: it was lost", m.GetFrom(), m.GetCommit(), last))
+		return n.fail(fmt.Errorf("the log has lost entries: leader %x expects entry %d here, but the log ends at %d", m.GetFrom(), m.GetCommit(), last))
 	}
 	return nil
 }

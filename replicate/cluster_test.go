@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// cluster is a group whose members exchange messages when they are told to.
+// cluster is a group whose members exchange messages only when the test says so.
 type cluster []*member
 
 func newCluster(t *testing.T, size int, config Config) cluster {
@@ -28,8 +28,8 @@ func newCluster(t *testing.T, size int, config Config) cluster {
 	return c
 }
 
-// exchange settles the members of some ids, all by default, and moves messages
-// among them until there are none. Those to others are lost.
+// exchange flushes the given members (all by default) and delivers messages among them until none
+// is left. Messages to other members are lost.
 func (c cluster) exchange(t *testing.T, among ...uint64) {
 	t.Helper()
 	for moved := true; moved; {
@@ -66,7 +66,7 @@ func (c cluster) elect(t *testing.T, among ...uint64) *member {
 	}
 	c.exchange(t, among...)
 	if s := c[0].node.Status(); s.Role != Leader {
-		t.Fatalf("%+v", s)
+		t.Fatalf("the status is %+v, want a leader", s)
 	}
 	return c[0]
 }
@@ -94,16 +94,15 @@ func TestProposeTellsWhereItWillBe(t *testing.T) {
 	c.exchange(t)
 	for index, payload := range want {
 		if got := string(leader.applied[index-1].Payload); got != payload {
-			t.Errorf("at %d is %q, want %q", index, got, payload)
+			t.Errorf("entry %d is %q, want %q", index, got, payload)
 		}
 	}
 	if len(want) != 20 {
-		t.Errorf("%d indexes for 20 proposals", len(want))
+		t.Errorf("%d indexes for 20 proposals, want 20", len(want))
 	}
 }
 
-// A candidate may win by the votes of others before its own vote, and what it
-// has not yet synced, are on its disk.
+// A candidate may win with the other members' votes before its own vote and entries are synced.
 func TestALeaderCountsItsOwnDiskOnlyWhenItIsWritten(t *testing.T) {
 	c := newCluster(t, 5, Config{})
 	c.elect(t)
@@ -139,16 +138,16 @@ func TestALeaderCountsItsOwnDiskOnlyWhenItIsWritten(t *testing.T) {
 	}
 	s := second.node.Status()
 	if s.Role != Leader || s.InFlightWrites == 0 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("the status is %+v, want a leader with writes in flight", s)
 	}
-	// 3, 4 and 5 hold all of it; 2's own disk ends at 1.
+	// Members 3, 4 and 5 have all entries. Member 2's own disk ends at index 1.
 	if got := []uint64{second.node.Match(3), second.node.Match(4), second.node.ConfirmedIndex(QuorumLeader)}; !slices.Equal(got, []uint64{3, 1, s.Commit}) {
-		t.Errorf("on three, on four, on the leader: %v; %+v", got, s)
+		t.Errorf("Match(3), Match(4) and ConfirmedIndex are %v, want 3, 1 and the commit index of %+v", got, s)
 	}
 	second.log.sync(-1)
 	second.complete()
 	if second.node.Match(4) != 3 {
-		t.Errorf("on four: %d", second.node.Match(4))
+		t.Errorf("Match(4) = %d, want 3", second.node.Match(4))
 	}
 }
 
@@ -158,9 +157,9 @@ func appendOfLeader(from, to, term, prevTerm, prevIndex uint64, entries ...Entry
 	return m
 }
 
-// Raft's figure 8 (section 5.4.2), for two disks of five: 5 may hold 2/2, which
-// beats 1/2 wherever that is, so 1/2 is not confirmed by a leader of term 3 as
-// long as nothing of term 3 is on two disks.
+// This is Raft's figure 8 (section 5.4.2) for a quorum of two out of five. Member 5 may hold entry
+// 2/2, which outranks every copy of 1/2. So a leader of term 3 must not confirm 1/2 until an entry
+// of term 3 is on two disks.
 func TestAnEarlierTermsEntryIsNotConfirmedByItsDisks(t *testing.T) {
 	c := newCluster(t, 5, Config{MaxMessage: 1})
 	one, two, five := c[0], c[1], c[4]
@@ -176,7 +175,7 @@ func TestAnEarlierTermsEntryIsNotConfirmedByItsDisks(t *testing.T) {
 	if err := one.node.Campaign(); err != nil {
 		t.Fatal(err)
 	}
-	for one.node.Match(2) < 2 { // 2 takes one entry at a time
+	for one.node.Match(2) < 2 { // member 2 takes one entry at a time
 		for _, m := range c[:4] {
 			flush(t, m)
 			sent := m.sent
@@ -189,20 +188,20 @@ func TestAnEarlierTermsEntryIsNotConfirmedByItsDisks(t *testing.T) {
 		}
 	}
 	if s := one.node.Status(); s.Term != 3 || two.log.last() != (entry.Position{Term: 1, Index: 2}) || one.node.ConfirmedIndex(2) != s.Commit || s.Commit != 0 {
-		t.Errorf("%+v: 2 ends at %v, confirmed %d", s, two.log.last(), one.node.ConfirmedIndex(2))
+		t.Errorf("status %+v, member 2 ends at %v, confirmed %d; want term 3, commit 0, 1/2 and 0", s, two.log.last(), one.node.ConfirmedIndex(2))
 	}
 	c.exchange(t, 1, 2)
 	if got := one.node.ConfirmedIndex(2); got != 0 {
-		t.Errorf("with 3/3 on two disks and nothing of term 3 committed, %d is confirmed", got)
+		t.Errorf("with 3/3 on two disks and nothing of term 3 committed, %d is confirmed, want 0", got)
 	}
-	one.node.Tick() // 3 was sent an entry that it never got.
+	one.node.Tick() // An append to member 3 was lost.
 	c.exchange(t, 1, 2, 3)
 	if _, err := one.node.Propose([]byte("c")); err != nil {
 		t.Fatal(err)
 	}
 	c.exchange(t, 1, 2)
 	if got := one.node.ConfirmedIndex(2); got != 4 {
-		t.Errorf("with 3/4 on two disks, %d is confirmed", got)
+		t.Errorf("with 3/4 on two disks, %d is confirmed, want 4", got)
 	}
 }
 
@@ -223,7 +222,7 @@ func TestALongReplayIsAppliedInPieces(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(m.applied)-before > 4 {
-			t.Errorf("%d entries of 300 bytes in one piece of 1000", len(m.applied)-before)
+			t.Errorf("%d entries of 300 bytes were applied at once with MaxApply 1000, want at most 4", len(m.applied)-before)
 		}
 		pieces++
 		if !more {
@@ -231,11 +230,11 @@ func TestALongReplayIsAppliedInPieces(t *testing.T) {
 		}
 	}
 	if pieces < 25 || m.node.Status().Role != Candidate {
-		t.Errorf("%d pieces, then %+v", pieces, m.node.Status())
+		t.Errorf("the replay took %d pieces and left status %+v, want at least 25 and a candidate", pieces, m.node.Status())
 	}
 	flush(t, m)
 	if m.node.Status().Role != Leader {
-		t.Errorf("%+v", m.node.Status())
+		t.Errorf("the status is %+v, want a leader", m.node.Status())
 	}
 }
 
@@ -251,8 +250,8 @@ func TestTheLogIsRetainedForMirrorsWithinBounds(t *testing.T) {
 	}
 	check := func(what string, m *member, want uint64) {
 		t.Helper()
-		if got := m.node.RetainFrom(); got+2 < want || got > want+2 { // sizes are known to 64 KiB
-			t.Errorf("%s: %d, want about %d", what, got, want)
+		if got := m.node.RetainFrom(); got+2 < want || got > want+2 { // sizes are accurate to 64 KiB
+			t.Errorf("%s: RetainFrom() = %d, want about %d", what, got, want)
 		}
 	}
 	write(4)
@@ -273,7 +272,7 @@ func TestTheLogIsRetainedForMirrorsWithinBounds(t *testing.T) {
 	check("3 lags still", leader, 5)
 }
 
-// A learner that was just added gets a checkpoint, is made a voter, and counts.
+// A learner that was just added gets a checkpoint, is made a voter, and then counts towards quorums.
 func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	one := c[0]
@@ -296,23 +295,23 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	one.node.Tick()
 	c.exchange(t)
 	if behind := one.node.NeedSnapshot(nil); !slices.Equal(behind, []uint64{2}) {
-		t.Fatalf("behind: %v; %+v", behind, one.node.Mirrors(nil))
+		t.Fatalf("NeedSnapshot() = %v, want [2]; mirrors %+v", behind, one.node.Mirrors(nil))
 	}
 	if _, err := two.node.Install(stale.at, stale.members); !errors.Is(err, ErrMembers) {
-		t.Errorf("a checkpoint from before it was added: %v", err)
+		t.Errorf("installing a checkpoint from before the member was added returned %v, want ErrMembers", err)
 	}
 	one.checkpoint(uint64(len(one.applied)))
 	if adopted, err := two.install(one.log.newest()); !adopted || err != nil {
-		t.Fatal(adopted, err)
+		t.Fatalf("install returned %t, %v, want the checkpoint adopted", adopted, err)
 	}
 	one.node.SnapshotStarted(2, one.log.floor)
 	if behind := one.node.NeedSnapshot(nil); len(behind) > 0 {
-		t.Errorf("behind while it is sent: %v", behind)
+		t.Errorf("NeedSnapshot() = %v during the transfer, want none", behind)
 	}
 	c.exchange(t)
 	one.node.SnapshotEnded(2)
 	if behind := one.node.NeedSnapshot(nil); len(behind) > 0 || one.node.Match(2) != 0 {
-		t.Fatalf("behind: %v; on two voters: %d", behind, one.node.Match(2))
+		t.Fatalf("NeedSnapshot() = %v and Match(2) = %d, want none and 0", behind, one.node.Match(2))
 	}
 	if err := one.node.ProposeConfChange(addVoter(2)); err != nil {
 		t.Fatal(err)
@@ -324,10 +323,10 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	c.exchange(t)
 	last := one.node.Status().Last.Index
 	if m := two.node.Members(); !slices.Equal(m.Voters, []uint64{1, 2}) || one.node.ConfirmedIndex(QuorumAll) != last || !m.Has(2) || m.Has(3) {
-		t.Errorf("%+v; all have %d of %d", m, one.node.ConfirmedIndex(QuorumAll), last)
+		t.Errorf("the members are %+v and QuorumAll confirms %d, want voters 1 and 2, and index %d", m, one.node.ConfirmedIndex(QuorumAll), last)
 	}
 	if err := two.start(); err != nil || !two.node.Members().Has(2) {
-		t.Errorf("restarted: %+v, %v", two.node.Members(), err)
+		t.Errorf("after a restart the members are %+v (error %v), want member 2 included", two.node.Members(), err)
 	}
 }
 
@@ -338,17 +337,17 @@ func TestAFailedInstallEndsTheMember(t *testing.T) {
 	c.exchange(t, 1, 2)
 	leader.checkpoint(2)
 	if adopted, err := c[2].install(leader.log.newest()); !adopted || err != nil {
-		t.Fatal(adopted, err)
+		t.Fatalf("install returned %t, %v, want the checkpoint adopted", adopted, err)
 	}
 	if _, err := c[2].node.Install(entry.Position{Term: 1, Index: 2}, leader.node.Members()); !errors.Is(err, ErrInstalling) {
 		t.Error(err)
 	}
-	// What comes meanwhile waits for the checkpoint.
+	// Appends that arrive meanwhile wait for the checkpoint.
 	if err := c[2].node.Step(appendOfLeader(1, 3, 1, 1, 2, Entry{Term: 1, Index: 3, Payload: []byte("b")})); err != nil {
 		t.Fatal(err)
 	}
 	if err := c[2].advance(); err != nil || len(c[2].log.waiting) != 1 || len(c[2].sent) != 0 {
-		t.Errorf("%v: %d writes wait, %d messages were sent", err, len(c[2].log.waiting), len(c[2].sent))
+		t.Errorf("advance returned %v with %d writes pending and %d messages sent, want nil, 1 and 0", err, len(c[2].log.waiting), len(c[2].sent))
 	}
 	broken := errors.New("broken")
 	c[2].node.Installed(broken)
@@ -370,7 +369,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 		"forget": n.ForgetLeader(), "raise": n.RaiseTerm(9), "transfer": n.TransferLeader(2), "campaign": n.Campaign(),
 	} {
 		if !errors.Is(err, ErrFailed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s returned %v, want ErrFailed", name, err)
 		}
 	}
 	if _, err := n.Offer(entry.Position{}); !errors.Is(err, ErrFailed) {
@@ -380,7 +379,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 		t.Error(err)
 	}
 	if n.ConfirmedIndex(QuorumLeader)+n.Match(1) != 0 || len(n.NeedSnapshot(nil))+len(n.Mirrors(nil)) != 0 {
-		t.Error("it still leads")
+		t.Error("the failed member still acts as a leader")
 	}
 }
 
@@ -391,11 +390,11 @@ func TestMirrorsTellWhereTheyAre(t *testing.T) {
 	c.exchange(t, 1, 2)
 	want := "[{2 false 2 3 true false} {3 false 1 3 true false}]"
 	if got := fmt.Sprint(leader.node.Mirrors(nil)); got != want {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("Mirrors() = %v, want %v", got, want)
 	}
 }
 
-// Raft's follower would pass the request on to the leader that it knows.
+// A raft follower would forward the request to its leader.
 func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)
@@ -411,7 +410,7 @@ func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 	flush(t, leader)
 	for _, m := range leader.sent {
 		if !betweenMembers(m.GetType()) {
-			t.Errorf("it sent %v", m)
+			t.Errorf("the former leader sent %v, want no forwarded request", m)
 		}
 	}
 }

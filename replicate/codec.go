@@ -17,7 +17,7 @@ import (
 //	entries | entries × ( kind 1 | term | length ) | payloads …
 //
 // The indexes of entries follow the message's index and are not sent. Payloads come
-// last, one after the other. So a sender can pass them on from where they lie
+// last, one after the other. So a sender can pass them on without copying
 // (AppendMessageHead), and a receiver's entries share the memory of the message
 // (ParseMessage). The frame around the message names the group.
 
@@ -28,7 +28,7 @@ const (
 	flagsKnown = 1<<iota - 1
 )
 
-// maxRecipients is how many members one encoding can be for.
+// maxRecipients is the most recipients that one encoded message can have.
 const maxRecipients = 255
 
 // AppendMessage appends the encoding of m for the members in to; m.To is ignored. It
@@ -43,8 +43,8 @@ func AppendMessage(dst []byte, to []uint64, m *raftpb.Message) []byte {
 	return dst
 }
 
-// AppendMessageHead is AppendMessage without the payloads. Followed by the payloads of
-// m's entries, in their order, it is the whole encoding.
+// AppendMessageHead is AppendMessage without the payloads. The caller completes the encoding by
+// adding the payloads of m's entries, in order.
 func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 	if err := sendable(m); err != nil || len(to) > maxRecipients {
 		panic(fmt.Sprintf("replicate: to %x: %v", to, err))
@@ -84,14 +84,13 @@ func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 	return dst
 }
 
-// sendable returns an error for a message with something that the encoding has no place
-// for.
+// sendable returns an error if the encoding cannot represent m.
 func sendable(m *raftpb.Message) error {
 	if !betweenMembers(m.GetType()) {
 		return fmt.Errorf("%w: type %v", ErrMessage, m.GetType())
 	}
 	if m.GetSnapshot() != nil || len(m.GetResponses()) > 0 || m.GetVote() != 0 {
-		return fmt.Errorf("%w: %v with what only a member tells itself", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: %v has fields that only local messages may have", ErrMessage, m.GetType())
 	}
 	for i, e := range m.GetEntries() {
 		if e.GetIndex() != m.GetIndex()+1+uint64(i) || e.GetType() < 0 || e.GetType() > 0xff {
@@ -114,7 +113,7 @@ func betweenMembers(t raftpb.MessageType) bool {
 // ParseMessage decodes a message for member id, and sets its To. It returns nil without
 // an error if id is not among the recipients. Payloads and context share b's memory,
 // which must not change afterwards. It makes two or three allocations, whose size is
-// bounded by that of b. Step validates what the message says.
+// bounded by len(b). Step validates the message's content.
 //
 // Errors: ErrMessage.
 func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
@@ -177,7 +176,7 @@ func (b *messageBox) message() *raftpb.Message {
 	return m
 }
 
-// reader decodes an encoding piece by piece. Once it is bad it returns zeros.
+// reader decodes an encoding piece by piece. After an error it returns zeros.
 type reader struct {
 	b   []byte
 	bad bool

@@ -10,8 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// plain is m with the fields that say nothing left out, as a decoder that knows
-// no presence sees it.
+// plain returns a normalized copy of m, so that unset fields and zero fields compare equal.
 func plain(m *raftpb.Message) *raftpb.Message {
 	p := &raftpb.Message{
 		Type: m.GetType().Enum(), From: new(m.GetFrom()), Term: new(m.GetTerm()), LogTerm: new(m.GetLogTerm()),
@@ -33,7 +32,7 @@ func plain(m *raftpb.Message) *raftpb.Message {
 func same(t *testing.T, got, want *raftpb.Message) {
 	t.Helper()
 	if g, w := plain(got), plain(want); !proto.Equal(g, w) {
-		t.Fatalf("got  %v\nwant %v", g, w)
+		t.Fatalf("the message differs:\ngot  %v\nwant %v", g, w)
 	}
 }
 
@@ -46,17 +45,17 @@ func TestAMessageForSeveralReachesEach(t *testing.T) {
 		head = append(head, e.GetData()...)
 	}
 	if !bytes.Equal(head, b) {
-		t.Errorf("in pieces %x, at once %x", head, b)
+		t.Errorf("head plus payloads is %x, want the output of AppendMessage, %x", head, b)
 	}
 	for _, id := range to {
 		m, err := ParseMessage(b, id)
 		if err != nil || m.GetTo() != id {
-			t.Fatalf("%d: %v, %v", id, m, err)
+			t.Fatalf("parsing for member %d returned %v, %v, want a message addressed to it", id, m, err)
 		}
 		same(t, m, want)
 	}
 	if m, err := ParseMessage(b, 2); m != nil || err != nil {
-		t.Errorf("member 2 got %v, %v", m, err)
+		t.Errorf("member 2 got %v, %v, want nil, nil: it is not a recipient", m, err)
 	}
 }
 
@@ -68,7 +67,7 @@ func TestAParsedPayloadIsWhereItWasReceived(t *testing.T) {
 	}
 	data := m.GetEntries()[0].GetData()
 	if &data[0] != &b[len(b)-len("payload")] || cap(data) != len(data) {
-		t.Error("the payload was copied, or can grow into what follows")
+		t.Error("the payload was copied, or has spare capacity")
 	}
 }
 
@@ -78,17 +77,16 @@ func TestACutOffMessageIsRefused(t *testing.T) {
 	b := AppendMessage(nil, []uint64{1, 2}, m)
 	for n := range b {
 		if m, err := ParseMessage(b[:n], 1); !errors.Is(err, ErrMessage) {
-			t.Errorf("%d of %d bytes: %v, %v", n, len(b), m, err)
+			t.Errorf("parsing %d of %d bytes returned %v, %v, want ErrMessage", n, len(b), m, err)
 		}
 	}
 	if _, err := ParseMessage(append(b, 0), 1); !errors.Is(err, ErrMessage) {
-		t.Error("with a byte too many:", err)
+		t.Errorf("parsing with a trailing byte returned %v, want ErrMessage", err)
 	}
 }
 
-// FuzzCodec holds the encoding against protobuf's in both directions: whatever
-// message protobuf knows and members may send comes out as it went in; and
-// whatever bytes this decoder takes are a message that comes out again.
+// FuzzCodec checks round trips in both directions. Any sendable message that protobuf decodes must
+// survive this codec unchanged. So must any message that this codec decodes.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2, Payload: []byte("x")}, Entry{Term: 1, Index: 3, Kind: 1}),
@@ -113,7 +111,7 @@ func FuzzCodec(f *testing.F) {
 		}
 		parsed, err := ParseMessage(b, one)
 		if err != nil && !errors.Is(err, ErrMessage) || err == nil && parsed != nil && sendable(parsed) != nil {
-			t.Fatal(parsed, err)
+			t.Fatalf("ParseMessage returned %v, %v, want a sendable message, nil or ErrMessage", parsed, err)
 		}
 		if parsed == nil {
 			return
@@ -146,7 +144,7 @@ func FuzzParseMembers(f *testing.F) {
 		}
 		again, more, err := ParseMembers(AppendMembers(nil, m))
 		if err != nil || len(more) > 0 || fmt.Sprint(again) != fmt.Sprint(m) || len(rest) > len(b) {
-			t.Fatalf("%+v becomes %+v, %d bytes left, %v", m, again, len(more), err)
+			t.Fatalf("%+v becomes %+v, %d bytes left, error %v; want an exact round trip", m, again, len(more), err)
 		}
 	})
 }
@@ -190,13 +188,12 @@ func TestAppendsThatMirrorsNeedAlikeAreOneEnvelope(t *testing.T) {
 			got = fmt.Appendf(got, "%v %d+%d commit %d", e.To, e.Message.GetIndex(), len(e.Message.GetEntries()), e.Message.GetCommit())
 		}
 		if string(got) != c.want {
-			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+			t.Errorf("%s: the envelopes are %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-// BenchmarkCodec is one append of entries for two mirrors: encoded once, decoded
-// once (each mirror does).
+// BenchmarkCodec encodes one append for two mirrors, and decodes it once, as each mirror would.
 func BenchmarkCodec(b *testing.B) {
 	for _, c := range []struct{ entries, size int }{{1, 100}, {1, 1 << 10}, {1, 64 << 10}, {16, 64 << 10}, {1000, 100}} {
 		m := appendOf(7, 7, 1000, 999)

@@ -9,15 +9,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Commit piggybacking. raft sends an append without entries whenever the commit index
-// moves. Where messages come one at a time that is every second message of a leader,
-// and a mirror whose broker has no consumers does not need it at once. With
-// Config.PiggybackCommits such an append is delayed until the next entries, which carry the
-// commit index too, until SendCommits, or until the next tick.
+// Commit piggybacking. raft sends an empty append whenever the commit index advances. When
+// publishes come one at a time, these are half of a leader's messages, yet a mirror whose broker
+// has no consumers does not need them at once. Config.PiggybackCommits delays such an append until
+// SendCommits, the next tick, or the next entries, which carry the commit index too.
 
-// delayAppends moves appends that may wait from the outbox to delayedAppends, and merges
-// those that go out with what was delayed for the same mirror. A mirror that raft probes
-// gets its appends at once: raft sends it nothing else before it has answered.
+// delayAppends moves appends that may wait from the outbox to delayedAppends. It merges each
+// outgoing append with the delayed append for the same mirror. Probes are never delayed, because
+// raft sends that mirror nothing else until it responds.
 func (n *Node) delayAppends() {
 	if !n.config.PiggybackCommits || n.role != Leader {
 		return
@@ -40,8 +39,7 @@ func (n *Node) delayAppends() {
 	n.outbox = out
 }
 
-// isReplicating reports whether raft streams entries to a mirror, in place of probing
-// how far it is.
+// isReplicating reports whether raft streams entries to a mirror, rather than probing its position.
 func (n *Node) isReplicating(id uint64) bool {
 	yes := false
 	n.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -50,8 +48,8 @@ func (n *Node) isReplicating(id uint64) bool {
 	return yes
 }
 
-// SendCommits sends at once what is delayed for the members that to selects, and keeps them
-// from being lazy for a second. Unlike other methods it may be called by apply.
+// SendCommits flushes the delayed appends of each member for which to returns true. These members
+// are not lazy for the next second. Unlike other methods, it may be called from apply.
 func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return
@@ -66,7 +64,7 @@ func (n *Node) SendCommits(to func(id uint64) bool) {
 	n.release(func(m *raftpb.Message) bool { return to(m.GetTo()) })
 }
 
-// release sends the delayed appends that which selects.
+// release sends the delayed appends that match the predicate.
 func (n *Node) release(which func(*raftpb.Message) bool) {
 	if len(n.delayedAppends) == 0 {
 		return
@@ -82,7 +80,7 @@ func (n *Node) release(which func(*raftpb.Message) bool) {
 	}
 }
 
-// releaseAll has the next send include all delayed appends.
+// releaseAll adds all delayed appends to the next send.
 func (n *Node) releaseAll() {
 	for _, id := range slices.Sorted(maps.Keys(n.delayedAppends)) {
 		n.released = append(n.released, n.delayedAppends[id])

@@ -14,9 +14,9 @@ import (
 const (
 	heartbeatTick = 1
 	electionTick  = 20 // A fallback: package elect detects a lost leader sooner.
-	// leaseTicks is how long an answer counts for the leader lease, 150 to 200 ms: two
-	// heartbeats less than elect's LeaderTimeout of 300 ms, after which the mirror may
-	// vote for another.
+	// leaseTicks is how long a response counts towards the leader lease: 150 to 200 ms. That is two
+	// heartbeats less than elect's LeaderTimeout of 300 ms, after which the mirror may vote for
+	// another member.
 	leaseTicks = 4
 
 	defaultRecent            = 16 << 20
@@ -40,15 +40,16 @@ type Config struct {
 	ID uint64
 	// Voters are the raft ids that the group was formed with.
 	Voters []uint64
-	// Copies is how many members the group is meant to have. If fewer vote, because one
-	// is being replaced, quorums are still counted of Copies: what is confirmed
-	// meanwhile is as safe as before. 0 for the number of voters.
+	// Copies is the intended number of members; 0 means the number of voters. While a member is being
+	// replaced there may be fewer voters. Quorums are still based on Copies, so confirmed entries are
+	// as safe as before.
 	Copies int
 	// Members is the group's configuration as of Applied, which the owner keeps with
-	// the checkpoint. Empty for Voters, as the group was formed.
+	// the checkpoint. If it is empty, Voters is used.
 	Members Members
-	// Promised is how far the log of this member once reached that has been given up since. Until it
-	// reaches as far again the member does not lead, and votes for nobody whose log ends before.
+	// Promised is the last position of a log that this member has since discarded. Until its log
+	// reaches that position again, the member does not lead and does not vote for a candidate whose
+	// log ends earlier.
 	Promised entry.Position
 	// Log keeps the group's entries and hard state.
 	Log Log
@@ -63,22 +64,22 @@ type Config struct {
 	// covers the log; entries after it are applied again.
 	Applied entry.Position
 
-	// PiggybackCommits has a leader send a new commit index with the next entries, or
-	// one tick later at the latest. SendCommits sends it at once.
+	// If PiggybackCommits is set, a leader sends a new commit index with the next entries, or at the
+	// next tick at the latest. SendCommits sends it at once.
 	PiggybackCommits bool
-	// LazyAppends, with PiggybackCommits, has a leader collect small entries for
-	// mirrors that commits do not wait for. The owner calls SendDelayed to send them.
-	// See lazy_append.go.
+	// If LazyAppends and PiggybackCommits are set, a leader batches small entries for mirrors that
+	// commits do not wait for. The owner calls SendDelayed to send them. See lazy_append.go.
 	LazyAppends bool
 	// Feeder serves mirrors that are far behind. Without one they are served like the
 	// others, from the Log and on the owner's loop.
 	Feeder Feeder
 
-	// Recent bounds the recent entries that are held in memory, those of all groups that
-	// share it. 16 MiB for this group by default.
+	// Recent bounds the memory for recent entries, across all groups that share it. By default the
+	// group gets its own 16 MiB.
 	Recent *Budget
-	// OnRecent is called from Advance when much is held and was not before: the owner calls
-	// ForgetRecent some seconds later. Without it they stay until others take their place.
+	// OnRecent is called from Advance when the Ring grows beyond its idle size. The owner calls
+	// ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer entries evict
+	// them.
 	OnRecent func()
 	// MaxUncommitted bounds the payload bytes that are proposed and not applied;
 	// Propose returns ErrBusy beyond it. A single proposal may be of any size. 64 MiB
@@ -90,7 +91,7 @@ type Config struct {
 	// MaxMessage bounds the payload bytes of one append to a mirror. A larger entry is
 	// sent alone. 1 MiB by default.
 	MaxMessage uint64
-	// MaxInflight bounds the payload bytes on their way to one mirror. 16 MiB by
+	// MaxInflight bounds the payload bytes in flight to one mirror. 16 MiB by
 	// default.
 	MaxInflight uint64
 	// RetainReachable, RetainUnreachable and RetainFollower bound how many bytes of the
@@ -114,17 +115,17 @@ type Log interface {
 	//   - If the log writes the two one after the other, the hard state goes first.
 	//   - Append may block while too much waits to be written.
 	Append(group entry.GroupID, entries []Entry, state *HardState, done func(error))
-	// Bounds is the position that a checkpoint covers (the floor), and that of the last
+	// Bounds returns the position of the checkpoint (the floor) and the position of the last
 	// entry. They are equal if no entry follows the checkpoint, and zero if there never
 	// was an entry.
 	Bounds(group entry.GroupID) (floor, last entry.Position)
-	// Term is the term of the entry at index, which lies between floor and last.
+	// Term returns the term of the entry at index, which lies between floor and last.
 	Term(group entry.GroupID, index uint64) (uint64, error)
 	// Read returns the entries from index lo on, up to but not including hi: as many as
 	// fit into maxBytes of payload, and at least one. The payloads belong to the
 	// caller. An entry can be read once done was called for it.
 	Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]Entry, error)
-	// HardState is the newest one that was appended, false if there is none.
+	// HardState returns the last hard state that was appended, or false if there is none.
 	HardState(group entry.GroupID) (HardState, bool)
 }
 
@@ -134,18 +135,18 @@ type Entry struct {
 	// Kind is 0 for a normal entry. Other values are raft's entry types; the log stores
 	// them as they are.
 	Kind uint8
-	// Payload is what was proposed; empty for a new leader's first entry.
+	// Payload is the proposed data; empty for a new leader's first entry.
 	Payload []byte
 }
 
-// HardState is what a member must not forget. Commit is advisory: it may lag.
+// HardState is the raft state that must survive a restart. Commit is advisory: it may lag.
 type HardState struct{ Term, Vote, Commit uint64 }
 
 // Transport carries messages to the other members of the group.
 type Transport interface {
 	// Send takes messages for delivery, each to the member it names in To. It
 	// must not block, must not keep the slice, and must not change a message.
-	// It may lose, double and reorder them.
+	// It may lose, duplicate and reorder them.
 	Send(messages []*raftpb.Message)
 }
 

@@ -2,17 +2,16 @@ package replicate
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// ack identifies an answer to an append: the leader it went to, its term, and the entry
-// up to which it confirms.
+// ack identifies a response to an append: the leader, the term and the acknowledged index.
 type ack struct{ to, term, index uint64 }
 
-// isDuplicateAck reports whether an answer repeats the last one that was sent, and
-// records it otherwise. raft answers every append, also one that carries only a commit
-// index. Where messages come one at a time that is every second answer, and each costs
-// both brokers a dozen hand-overs between goroutines.
+// isDuplicateAck reports whether a response repeats the last one sent, and records it otherwise.
+// raft responds to every append, even if it carries only a commit index. When publishes come one at
+// a time, half of all responses are duplicates, and each costs both brokers a dozen goroutine
+// hand-offs.
 //
-// Dropping a duplicate is safe: a leader that lost the first answer, or probes, sends
-// entries or a heartbeat before it relies on another, and these reset lastAck.
+// Dropping a duplicate is safe. A leader that lost the first response, or is probing, sends entries
+// or a heartbeat before it needs another response. Both reset lastAck.
 func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return false
@@ -25,8 +24,8 @@ func (n *Node) isDuplicateAck(m *raftpb.Message) bool {
 	return false
 }
 
-// noteAckWanted resets lastAck for a message whose answer must go out whatever it says:
-// anything but an append without entries.
+// noteAckWanted resets lastAck for every message except an empty append, so that the response is
+// always sent.
 func (n *Node) noteAckWanted(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0 {
 		n.lastAck = ack{}

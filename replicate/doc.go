@@ -1,14 +1,14 @@
 // Package replicate drives the raft core (go.etcd.io/raft/v3, RawNode with
 // AsyncStorageWrites) of one group. It hands the core's writes to the broker's log, its
 // messages to the mirrors, and committed entries to the group's state machine. raft alone
-// decides what is committed and who leads.
+// decides which entries are committed and which member leads.
 //
 // A Node has no goroutine, no clock and no I/O of its own. One goroutine owns it, the
 // group's loop (package raftgroup), and makes all calls except for Ring.Get. Package
 // cluster carries messages and controls elections with package elect; package snapshot
 // transfers snapshots and implements Feeder.
 //
-// # The way of an entry
+// # The path of an entry
 //
 //	 owner's loop               Node                       the broker's log
 //	──────────────   ───────────────────────────────   ──────────────────────
@@ -22,10 +22,10 @@
 //	                 those to this member are stepped, the others sent
 //	 Advance ──────▶ MsgStorageApply: entries from the Ring, or from the log
 //	                 in bounded pieces ─▶ apply(term, index, payload)
-//	                 more = true: the owner first looks after its ticks
+//	                 more = true: the owner first handles its ticks
 //	 ConfirmedIndex ────▶ the index that each ack quorum has reached
 //
-// # What is durable when
+// # Durability
 //
 //   - A response that raft attaches to a write is delivered once that write and all
 //     writes before it are durable. Such responses are answers to appends and votes, and
@@ -40,10 +40,10 @@
 //
 // # Messages to mirrors
 //
-// codec.go has their encoding. Group combines messages that several mirrors get alike.
+// codec.go has their encoding. Group combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
 // calls ReportUnreachable; otherwise the next heartbeat reveals it. Three techniques
-// save messages where publishes come one at a time:
+// save messages when publishes come one at a time:
 //
 //	commit_piggyback.go   a new commit index travels with the next entries
 //	lazy_append.go        mirrors beyond the quorum get several small entries at once
@@ -59,19 +59,19 @@
 //
 // # Recent entries
 //
-// The Ring has what was appended last, so that mirrors, the state machine and readers need no
-// disk. The groups of a broker share a Budget. What is applied leaves memory some seconds later
+// The Ring caches the newest entries, so that mirrors, the state machine and readers need no disk
+// reads. The groups of a broker share a Budget. Applied entries are evicted after a few seconds
 // (ForgetRecent).
 //
 // # Elections
 //
-// raft holds them. Package elect knows better when one is due and who should win, and
-// uses ForgetLeader, Campaign, RaiseTerm, Fence and DisableElectionTimeout
-// (election_control.go). None of these can make raft elect a member that lacks a
-// committed entry. After the process was paused the owner calls Paused before anything
-// else. To answer a question only while this member leads, the owner uses ReadIndex.
+// raft holds the elections. Package elect decides when one is due and which member should win. It
+// uses ForgetLeader, Campaign, RaiseTerm, Fence and DisableElectionTimeout (election_control.go).
+// None of these can make raft elect a member that lacks a committed entry. After a pause of the
+// process, the owner calls Paused before anything else. To make sure that this member still leads
+// before it answers a request, the owner uses ReadIndex.
 //
-// # What a log record carries
+// # Log records
 //
 // The payload of a normal entry is stored as it is. A configuration change is marked by
 // Entry.Kind, which the log stores as one opaque byte; its payload is raft's protobuf
@@ -79,7 +79,7 @@
 //
 // # Failures
 //
-// These end the group on this broker, but not the process: an error of the log, an error
-// of apply, an entry that cannot be read back, and a contradiction that raft finds between
-// its log and a message. The Node then does nothing any more and returns ErrFailed.
+// Four failures stop the group on this broker, but not the process: a log error, an apply error, an
+// entry that cannot be read back, and a message that contradicts raft's log. The Node then does
+// nothing more and returns ErrFailed.
 package replicate

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// How package elect, through the owner, controls elections. None of it changes raft's
-// rules: only when an election begins, and which leaders a member listens to.
+// Package elect controls elections with these methods, through the owner. They don't change raft's
+// rules, only when an election begins and which leaders a member listens to.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may repeat it until a leader is known.
@@ -46,16 +46,17 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 	return nil
 }
 
-// LacksPromised reports whether this member lacks what it once had: see Config.Promised. What it has acked
-// then, others may count on.
+// LacksPromised reports whether the log is still behind Config.Promised. Other members may rely on
+// the entries that this member once acknowledged.
 func (n *Node) LacksPromised() bool { return n.storage.terms.end().Compare(n.config.Promised) < 0 }
 
-// ReplaysPromised reports whether this member has yet to apply the log that it once gave up. Until then
-// Members is a configuration of the past, in which this member may even be the only voter.
+// ReplaysPromised reports whether the applied position is still behind Config.Promised. Until it
+// catches up, Members is an old configuration, in which this member may even be the only voter.
 func (n *Node) ReplaysPromised() bool { return n.applied.Compare(n.config.Promised) < 0 }
 
-// breaksPromise reports whether raft must not get a message, as a vote for who lacks what this member has
-// acked, or the commit index of what it has given up.
+// breaksPromise reports whether a message must be dropped while LacksPromised is true. That applies
+// to a vote request from a candidate behind Config.Promised, and to a heartbeat whose commit index
+// is beyond the log's end.
 func (n *Node) breaksPromise(m *raftpb.Message) bool {
 	if !n.LacksPromised() {
 		return false
@@ -69,7 +70,7 @@ func (n *Node) breaksPromise(m *raftpb.Message) bool {
 	return false
 }
 
-// ForgetLeader makes a follower vote for whoever campaigns next, without waiting for
+// ForgetLeader makes a follower vote for the next candidate, without waiting for
 // the election timeout. It does nothing on a leader.
 func (n *Node) ForgetLeader() (err error) {
 	if n.err != nil {
@@ -80,9 +81,9 @@ func (n *Node) ForgetLeader() (err error) {
 	return n.raft.ForgetLeader()
 }
 
-// TransferLeader hands leadership over to a voter as soon as that has all entries. From
-// here on Propose returns ErrNotLeader, until the new leader is known, or for an
-// election timeout if it does not take over.
+// TransferLeader hands leadership to a voter once that voter has all entries. Propose returns
+// ErrNotLeader from now on. If the voter does not take over, proposals resume after an election
+// timeout.
 //
 // Errors: ErrNotLeader, ErrFailed.
 func (n *Node) TransferLeader(to uint64) (err error) {
@@ -101,8 +102,8 @@ func (n *Node) TransferLeader(to uint64) (err error) {
 	return nil
 }
 
-// ReportUnreachable tells that messages to a member may be lost: the leader sends them
-// again, from what that member has confirmed.
+// ReportUnreachable records that messages to a member may have been lost. The leader resends from
+// the member's last acknowledged entry.
 func (n *Node) ReportUnreachable(id uint64) {
 	if n.err != nil {
 		return
@@ -132,7 +133,7 @@ func (n *Node) Fence(term uint64) {
 	n.fenceWrite = n.writes.next
 }
 
-// Fenced is the term of the highest fence that is durable, 0 for none.
+// Fenced returns the term of the highest fence that is durable, 0 for none.
 func (n *Node) Fenced() uint64 {
 	if n.writes.oldest() > n.fenceWrite {
 		n.fenceDurable = n.fence
@@ -140,8 +141,8 @@ func (n *Node) Fenced() uint64 {
 	return n.fenceDurable
 }
 
-// stateToLog is the hard state that the log is to have. A fence above raft's term
-// replaces it, and with it the vote: votes of lower terms no longer matter.
+// stateToLog returns the hard state to persist. A fence above raft's term replaces the term and
+// clears the vote, because votes of lower terms no longer matter.
 func (n *Node) stateToLog() HardState {
 	if n.hardState.Term >= n.fence {
 		return n.hardState
@@ -166,10 +167,10 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 	return false
 }
 
-// DisableElectionTimeout says whether ticks may start an election here. They must not
+// DisableElectionTimeout sets whether ticks are barred from starting elections. They must be
 // in a group with an ack quorum 1 < n < majority: there the winner has to know the
 // positions of N−n+1 members, which raft does not ask for. The owner then starts
-// elections, with ForgetLeader on every member that is to vote, and Campaign.
+// elections, with ForgetLeader on every member that should vote, and Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms.
@@ -189,9 +190,8 @@ func (n *Node) Tick() {
 	n.dirty = true
 }
 
-// Paused tells that this process stood still for longer than an election timeout:
-// another leader may have been elected meanwhile. A leader steps down, unless it is the
-// only voter.
+// Paused handles a pause of this process that was longer than an election timeout. Another leader
+// may have been elected meanwhile, so a leader steps down unless it is the only voter.
 //
 // The owner calls it before it handles any message that waited meanwhile: old answers
 // would otherwise count as fresh ones.

@@ -9,18 +9,17 @@ import (
 // Envelope is a message for one or several members.
 type Envelope struct {
 	To []uint64
-	// Message is sent to each of them. Its own To is to be ignored.
+	// Message is sent to each member in To. Ignore Message.To.
 	Message *raftpb.Message
 }
 
-// Group puts messages into envelopes. Appends that several mirrors get alike become
-// one, which is encoded and published once; so do heartbeats. Each member's messages
-// stay in order. dst's memory is reused: passing dst[:0] of the previous call saves
-// allocations.
+// Group puts messages into envelopes. Identical appends or heartbeats to several mirrors share an
+// envelope, which is encoded and published once. Each member's messages stay in order. Pass dst[:0]
+// of the previous call to save allocations.
 //
-// Two appends from the leader of one term at one index hold the same entries if they
-// hold equally many (log matching: Raft, figure 3). Their commit indexes may differ.
-// The higher one is sent to all: a mirror takes no more of it than it has entries for.
+// Two appends with the same term, index and entry count hold the same entries (log matching: Raft,
+// figure 3). If their commit indexes differ, all mirrors get the higher one. That is safe because a
+// mirror never commits beyond the entries it has.
 func Group(dst []Envelope, messages []*raftpb.Message) []Envelope {
 	for _, m := range messages {
 		if i := sameFor(dst, m); i >= 0 {

@@ -8,14 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fakeLog is a group's log in memory whose disk obeys the test: what was handed
-// over is durable only once sync says so, and a crash loses the rest.
+// fakeLog is an in-memory log whose disk the test controls. Appends become durable only on sync,
+// and a crash loses the rest.
 type fakeLog struct {
 	floor   entry.Position
 	entries []Entry // entries[i] has index floor.Index+1+i; durable
 	state   *HardState
 
-	// machine is the state machine's state at the floor, members the group's.
+	// machine and members are the state machine's state and the group's members at the floor.
 	machine []Entry
 	members Members
 
@@ -24,7 +24,7 @@ type fakeLog struct {
 
 	appends int    // calls of Append
 	reads   int    // entries read
-	largest int    // bytes of one Read
+	largest int    // bytes of the largest Read
 	lost    int    // entries that a later append discarded
 	reached uint64 // the highest index that ever was durable
 }
@@ -54,12 +54,12 @@ func (l *fakeLog) Append(_ entry.GroupID, entries []Entry, state *HardState, don
 	l.waiting = append(l.waiting, fakeAppend{entries: entries, state: state, done: done})
 }
 
-// replace puts a checkpoint in the place of the log, after what waits.
+// replace queues a write that replaces the log with a checkpoint.
 func (l *fakeLog) replace(c checkpoint, done func(error)) {
 	l.waiting = append(l.waiting, fakeAppend{replace: &c, done: done})
 }
 
-// persist makes the oldest waiting append durable without telling anybody.
+// persist makes the oldest waiting append durable without calling its callback.
 func (l *fakeLog) persist() func(error) {
 	a := l.waiting[0]
 	l.waiting = l.waiting[1:]
@@ -101,7 +101,7 @@ func (l *fakeLog) sync(n int) {
 	}
 }
 
-// crash keeps the kept oldest waiting appends, unreported, and loses the rest.
+// crash persists the oldest kept pending appends without calling back, and loses the rest.
 func (l *fakeLog) crash(kept int) {
 	for ; kept > 0 && len(l.waiting) > 0; kept-- {
 		l.persist()
@@ -115,10 +115,10 @@ func (l *fakeLog) checkpoint(at entry.Position, applied []Entry, members Members
 	l.floor, l.machine, l.members = at, slices.Clone(applied[:at.Index]), members
 }
 
-// newest is the checkpoint at the floor.
+// newest returns the checkpoint at the floor.
 func (l *fakeLog) newest() checkpoint { return checkpoint{l.floor, l.machine, l.members} }
 
-// last is the last durable entry.
+// last returns the last durable entry.
 func (l *fakeLog) last() entry.Position {
 	if len(l.entries) == 0 {
 		return l.floor

@@ -9,23 +9,21 @@ import (
 
 // How a mirror that is far behind gets entries that the log still has.
 //
-// raft's leader asks its Storage for entries whenever a mirror answers, whenever
-// something is proposed, and at each heartbeat. Two things speak against answering at
-// once:
+// On a leader, raft asks its Storage for entries on every response, proposal and heartbeat.
+// Returning old entries at once would cause two problems:
 //   - Reading from the disk would block the owner's loop, and with it the whole group.
 //   - Sending as fast as the mirror takes it would use up disks, processors and network
 //     that publishers need.
 //
-// So the owner reads such entries ahead, on another goroutine, and says when they may
-// be sent (Feeder). Until then Storage answers that there are none. raft takes that for
-// a mirror that needs a snapshot, finds that none is available just now, changes
-// nothing, and asks again.
+// So the owner reads such entries ahead on another goroutine, and decides when they may be sent
+// (Feeder). Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot,
+// finds none available, and retries later with its state unchanged.
 //
 // Commits that need such a mirror do not wait long: only entries that are already
 // committed are paced, and while nothing commits there is no traffic to yield to.
 
 const (
-	// feedNear is how much of the log's end is not paced: commits may wait for it.
+	// feedNear is the size of the log's tail that is never paced, because commits may wait for it.
 	feedNear = 4 << 20
 	// feedPiece bounds one paced message, except for a single larger entry: an append
 	// that all mirrors wait for may be queued behind it.
@@ -38,7 +36,7 @@ const (
 	maxFeeds = 4
 )
 
-// Feeder is how an owner serves mirrors that are far behind. The Node calls it from
+// Feeder is implemented by the owner to serve mirrors that are far behind. The Node calls it from
 // within its own methods, so it must not call the Node.
 type Feeder interface {
 	// Fetch reads entries on another goroutine, from lo on, up to but not including hi:
@@ -50,10 +48,10 @@ type Feeder interface {
 	Allow(bytes uint64) bool
 }
 
-// errNotYet is what raft is told while there is nothing for a mirror yet.
+// errNotYet is returned to raft while no entries may be sent to a mirror.
 var errNotYet = raft.ErrCompacted
 
-// feed is entries that were read ahead for one mirror.
+// feed holds entries that were read ahead for one mirror.
 type feed struct {
 	// next is the index after the last of entries, which are consecutive.
 	next    uint64
@@ -64,7 +62,7 @@ type feed struct {
 	asked   uint64 // the tick in which raft last asked for it
 }
 
-// first is the index of the first entry.
+// first returns the index of the first entry.
 func (f *feed) first() uint64 { return f.next - uint64(len(f.entries)) }
 
 // drop discards the oldest n entries.
@@ -76,12 +74,12 @@ func (f *feed) drop(n int) {
 	f.entries = f.entries[n:]
 }
 
-// feeds are those of all mirrors, the most recently used last.
+// feeds holds the feeds of all mirrors, the most recently used last.
 type feeds []*feed
 
-// at returns the feed that begins at index. If there is none it makes one, in the place
-// of the least recently used if there are maxFeeds. A mirror whose answer was lost asks
-// for entries that its feed has dropped, and gets a new feed too.
+// at returns the feed that begins at index, creating it if needed. At maxFeeds it evicts the least
+// recently used feed. After a lost response, raft asks for entries that the mirror's feed has
+// already dropped; that creates a new feed too.
 func (fs *feeds) at(index uint64, tick uint64) *feed {
 	list := *fs
 	f := &feed{next: index}
@@ -116,7 +114,7 @@ func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return entries, nil
 }
 
-// readAhead has the owner read what a feed lacks, up to the first entry in the Ring.
+// readAhead asks the Feeder to refill a feed, up to the first entry in the Ring.
 func (s *storage) readAhead(f *feed) {
 	hi := f.upto
 	if s.ring.first < s.ring.next {
@@ -160,10 +158,9 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	}
 }
 
-// pacedUpTo decides whether entries from lo on are paced, and returns the last index
-// for which that holds, or 0. Paced is what is applied here and not recent. raft never
-// asks for applied entries on its own behalf, so only mirrors that are behind are
-// concerned.
+// pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
+// paced. Entries are paced if they are applied here and not recent. raft reads applied entries only
+// for lagging mirrors, so nothing else is slowed down.
 func (n *Node) pacedUpTo(lo uint64) (upto uint64) {
 	if n.config.Feeder == nil || lo > n.applied.Index || n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear) {
 		return 0

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// testFeeder keeps what it was asked to read until it is told to.
+// testFeeder holds Fetch requests until the test calls serve.
 type testFeeder struct {
 	asked  [][3]uint64
 	spends func(uint64) bool
@@ -18,7 +18,7 @@ func (f *testFeeder) Fetch(lo, hi, maxBytes uint64) {
 }
 func (f *testFeeder) Allow(size uint64) bool { return f.spends == nil || f.spends(size) }
 
-// serve reads what was asked for.
+// serve completes the pending Fetch requests.
 func (f *testFeeder) serve(m *member) {
 	asked := f.asked
 	f.asked = nil
@@ -29,8 +29,7 @@ func (f *testFeeder) serve(m *member) {
 	}
 }
 
-// farBehind is a leader with a mirror that lacks much of the log, and answers
-// again.
+// farBehind returns a cluster in which one mirror has just come back and lacks much of the log.
 func farBehind(t *testing.T, entries int) (cluster, *testFeeder) {
 	t.Helper()
 	f := &testFeeder{}
@@ -41,13 +40,13 @@ func farBehind(t *testing.T, entries int) (cluster, *testFeeder) {
 		c.exchange(t, 1, 2)
 	}
 	if len(f.asked) > 0 {
-		t.Fatalf("asked for %v though all were there", f.asked)
+		t.Fatalf("the leader fetched %v, want no Fetch yet", f.asked)
 	}
 	leader.log.reads = 0
 	return c, f
 }
 
-// tick has the leader send a heartbeat, and all answer.
+// tick runs one round of heartbeats and responses.
 func (c cluster) tick(t *testing.T) {
 	t.Helper()
 	c[0].node.Tick()
@@ -60,27 +59,27 @@ func TestAMirrorFarBehindGetsWhatWasReadElsewhere(t *testing.T) {
 	rounds := 0
 	for ; len(c[2].applied) < len(c[0].applied); rounds++ {
 		if rounds > 100 {
-			t.Fatalf("it has %d of %d entries", len(c[2].applied), len(c[0].applied))
+			t.Fatalf("after 100 rounds the mirror has %d entries, want %d", len(c[2].applied), len(c[0].applied))
 		}
 		c.tick(t)
 		if read := c[0].log.reads; read > f.served {
-			t.Fatalf("%d entries were read on the loop", read-f.served)
+			t.Fatalf("%d entries were read on the owner's loop, want 0", read-f.served)
 		}
 		f.serve(c[0])
 		for _, feed := range c[0].node.storage.feeds {
 			if feed.bytes > feedAhead+feedRead {
-				t.Fatalf("%d bytes were read ahead", feed.bytes)
+				t.Fatalf("%d bytes were read ahead, want at most feedAhead+feedRead", feed.bytes)
 			}
 		}
 	}
 	if f.served > entries+20 {
-		t.Errorf("%d entries were read of %d", f.served, entries)
+		t.Errorf("%d entries were read, want at most 20 more than %d", f.served, entries)
 	}
 	for range 2 * electionTick {
 		c.tick(t)
 	}
 	if left := len(c[0].node.storage.feeds); left > 0 {
-		t.Errorf("%d feeds are left", left)
+		t.Errorf("%d feeds are left, want 0", left)
 	}
 }
 
@@ -99,7 +98,7 @@ func TestAMirrorFarBehindGetsNoMoreThanIsSpent(t *testing.T) {
 		f.serve(c[0])
 	}
 	if n := len(c[2].applied); n > 2 {
-		t.Fatalf("it got %d entries for nothing", n)
+		t.Fatalf("the mirror has %d entries without an allowance, want at most 2", n)
 	}
 	propose(t, c[0], "others go on")
 	c.exchange(t)
@@ -112,7 +111,7 @@ func TestAMirrorFarBehindGetsNoMoreThanIsSpent(t *testing.T) {
 		f.serve(c[0])
 	}
 	if got := len(c[2].applied) * 10 << 10; got < 1<<20 || got > 1<<20+2*feedPiece {
-		t.Fatalf("it got %d bytes for 1 MiB", got)
+		t.Fatalf("the mirror got %d bytes, want about its allowance of 1 MiB", got)
 	}
 	f.spends = nil
 	for len(c[2].applied) < len(c[0].applied) {
@@ -127,17 +126,17 @@ func TestAFailedReadForAMirrorEndsTheLeader(t *testing.T) {
 	c[0].log.failure = errDisk
 	f.serve(c[0])
 	if c[0].node.Err() == nil {
-		t.Error("it lives on")
+		t.Error("the leader did not fail after the read error")
 	}
 }
 
-// What was to be read may be cut off by a checkpoint meanwhile.
+// A checkpoint may remove entries while they are being fetched.
 func TestWhatIsFetchedMayBeGone(t *testing.T) {
 	c, f := farBehind(t, 100)
 	c.tick(t)
 	asked := f.asked
 	if len(asked) == 0 {
-		t.Fatal("nothing was asked for")
+		t.Fatal("the leader did not call Fetch")
 	}
 	c[0].checkpoint(uint64(len(c[0].applied)))
 	f.serve(c[0])
@@ -146,6 +145,6 @@ func TestWhatIsFetchedMayBeGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if behind := c[0].node.NeedSnapshot(nil); len(behind) != 1 {
-		t.Errorf("behind are %v", behind)
+		t.Errorf("NeedSnapshot() = %v, want one mirror", behind)
 	}
 }

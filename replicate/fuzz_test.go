@@ -8,9 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FuzzStep gives members in every role messages that any bytes decode to. A
-// Node may refuse them, or fail; it must not panic, and must not apply anything
-// else in a place where it has applied.
+// FuzzStep feeds arbitrary messages to members in every role. A Node may refuse them or fail. It
+// must not panic, and must not replace an applied entry.
 func FuzzStep(f *testing.F) {
 	seed := func(message *raftpb.Message) {
 		b, err := proto.Marshal(message)

@@ -5,11 +5,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A group in which nothing happens needs no ticks. Its owner stops them once Idle, and calls
-// DoubtLease before anything else when it goes on: others may have elected a leader meanwhile.
+// An idle group needs no ticks. The owner stops ticking once Idle is true. When it resumes, it
+// first calls DoubtLease, because the other members may have elected a new leader.
 
-// Idle reports whether this member has nothing to write, send or apply. On a leader, so do all
-// others: they answer, and have all entries and the commit index.
+// Idle reports whether this member has nothing to write, send or apply. A leader also requires that
+// all other members respond and have all entries and the commit index.
 func (n *Node) Idle() bool {
 	last := n.storage.terms.end()
 	if n.err != nil || n.dirty || len(n.readies)+len(n.outbox)+len(n.delayedAppends)+len(n.snapshots)+n.writes.len() > 0 || n.installing != 0 ||
@@ -32,18 +32,19 @@ func (n *Node) allHave(index uint64) bool {
 	return all
 }
 
-// DoubtLease has HoldsLease be false until a majority has answered again.
+// DoubtLease invalidates the lease: HoldsLease is false until a majority has responded again.
 func (n *Node) DoubtLease() {
 	for id := range n.contacts {
 		n.PeerDown(id)
 	}
 }
 
-// asks marks an answer to no heartbeat, which therefore says nothing of whom its sender follows now.
+// asks is the context of an unsolicited heartbeat response. Such a response does not prove that its
+// sender still follows this leader.
 const asks = "?"
 
-// AskLeader has the leader look at what this member lacks, though it sends no heartbeats: it answers one
-// that there was not.
+// AskLeader sends an unsolicited heartbeat response. It prompts an idle leader, which sends no
+// heartbeats, to check which entries this member lacks.
 func (n *Node) AskLeader() {
 	if n.err != nil || n.role != Follower || n.leader == raft.None {
 		return

@@ -13,12 +13,11 @@ import (
 // How a mirror gets a snapshot: a checkpoint of the leader, for a mirror that needs
 // entries which the log no longer has.
 //
-// raft's own way (MsgSnap from the leader, StateSnapshot) is not used. A snapshot may
-// have gigabytes, which the owners transfer, and a leader in StateSnapshot waits for a
-// report that may get lost. Instead the leader's Storage never has a snapshot, so raft
-// keeps probing the mirror. When the transfer is complete, the mirror's owner gives
-// raft the snapshot's metadata on the mirror. raft's answer makes the leader go on
-// behind the snapshot, whichever member leads by then.
+// raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used. A snapshot may be
+// gigabytes, which the owners transfer, and a leader in StateSnapshot waits for a report that may
+// get lost. Instead the leader's Storage never has a snapshot, so raft keeps probing the mirror.
+// When the transfer is complete, the mirror's owner gives the snapshot's metadata to its local
+// raft. raft's response lets the current leader resume replication after the snapshot.
 //
 //	leader's owner                           mirror's owner
 //	NeedSnapshot → mirror
@@ -49,7 +48,7 @@ func (n *Node) NeedSnapshot(dst []uint64) []uint64 {
 	return dst
 }
 
-// SnapshotStarted tells that a snapshot at a position is being sent to a mirror. Until
+// SnapshotStarted records that a snapshot at a position is being sent to a mirror. Until
 // SnapshotEnded, or the end of this leadership, RetainFrom does not pass the position
 // and NeedSnapshot does not return the mirror.
 func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
@@ -58,12 +57,12 @@ func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
 	}
 }
 
-// SnapshotEnded tells that the transfer has ended, successfully or not. If the mirror
+// SnapshotEnded records that the transfer has ended, successfully or not. If the mirror
 // still needs a snapshot, NeedSnapshot returns it again.
 func (n *Node) SnapshotEnded(to uint64) { delete(n.snapshots, to) }
 
-// Offer reports whether this member needs a snapshot at a position that the group has
-// committed. If not, the leader did not know how far this member is, and raft tells it.
+// Offer reports whether this member needs a snapshot at a committed position. If not, the leader's
+// view was stale, and raft sends it this member's position.
 func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	if n.err != nil {
 		return false, n.err
@@ -85,9 +84,9 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 // owner has its state, members and live bodies.
 //
 // If it returns true:
-//  1. The state machine is the snapshot's from now on: the next entry to be applied is
+//  1. The state machine now has the snapshot's state: the next entry to be applied is
 //     at.Index+1.
-//  2. The owner has the log replace the group's entries by the checkpoint, and calls
+//  2. The owner replaces the group's entries in the log with the checkpoint, and calls
 //     Installed once that is durable.
 //  3. Until then the Node hands nothing to the log.
 //
@@ -124,8 +123,8 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	return true, nil
 }
 
-// snapshot steps a MsgSnap with the metadata of a snapshot, in the name of the present
-// leader. If none is known the sender is nobody, and so is the recipient of the answer.
+// snapshot steps a MsgSnap with a snapshot's metadata, as if the current leader had sent it. If no
+// leader is known the sender is raft.None, and the response has no recipient.
 func (n *Node) snapshot(at entry.Position, members Members) {
 	status := n.raft.BasicStatus()
 	term, from := status.HardState.GetTerm(), status.Lead
@@ -141,8 +140,8 @@ func (n *Node) snapshot(at entry.Position, members Members) {
 	})
 }
 
-// adopt makes the Node's state that of a snapshot which raft has adopted. The write is
-// the owner's; later writes are queued behind it.
+// adopt resets the Node to a snapshot that raft has adopted. The owner writes the checkpoint, and
+// later writes are queued until it has.
 func (n *Node) adopt(s *raftpb.Snapshot) {
 	m := s.GetMetadata()
 	at := entry.Position{Term: m.GetTerm(), Index: m.GetIndex()}
@@ -155,8 +154,7 @@ func (n *Node) adopt(s *raftpb.Snapshot) {
 	n.installing = n.writes.push(nil, nil)
 }
 
-// Installed tells that the checkpoint of Install has durably replaced the log, or why
-// it could not.
+// Installed completes an Install. err is nil if the checkpoint has durably replaced the log.
 func (n *Node) Installed(err error) {
 	if n.err != nil || n.installing == 0 {
 		return

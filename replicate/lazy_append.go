@@ -10,7 +10,7 @@ import (
 
 // Lazy appends. A commit needs a majority of the copies, so with three copies one
 // mirror is not waited for: it is lazy. With Config.LazyAppends the leader collects
-// small appends to lazy mirrors and sends several as one. Where messages come one at a
+// small appends to lazy mirrors and sends several as one. When publishes come one at a
 // time this saves a third of all fsyncs and wake-ups. Meanwhile the entries are on the
 // disks of a majority, as any confirmed entry is.
 //
@@ -24,12 +24,11 @@ import (
 const (
 	// lazyBytes bounds the payload that is delayed for one mirror.
 	lazyBytes = 32 << 10
-	// suspendTicks is for how long no mirror is lazy after ExpectQuorum. A mirror for which
-	// SendCommits was called is not lazy for as long either: its broker has
-	// consumers.
+	// suspendTicks is how long lazy appends are off after ExpectQuorum. SendCommits turns them off
+	// for the same time for one mirror, because that mirror's broker has consumers.
 	suspendTicks = 20
-	// suspendSlowTicks is for how long no mirror is lazy after entries were delayed that
-	// the others did not commit.
+	// suspendSlowTicks is how long lazy appends are off after the other mirrors failed to commit the
+	// delayed entries in time.
 	suspendSlowTicks = 2
 )
 
@@ -37,9 +36,9 @@ const (
 //
 //	lazy mirrors = up-to-date voters, this one included − majority of the copies
 //
-// A voter is up to date when it answers, gets entries as they come, and holds what was
-// committed at the last tick. Of the up-to-date mirrors those with the highest ids
-// become lazy. Called with each tick.
+// A voter is up to date if it responds, is not being probed, and has all entries that were
+// committed at the last tick. The up-to-date mirrors with the highest ids become lazy. Every tick
+// calls this function.
 func (n *Node) chooseLazyMirrors() {
 	n.lazyMirrors = n.lazyMirrors[:0]
 	commit := n.lastTickCommit
@@ -76,9 +75,8 @@ func (n *Node) isLazy(m *raftpb.Message) bool {
 	return size < lazyBytes
 }
 
-// mergeAppends makes one append of a delayed one and the next to the same mirror. If the
-// next does not follow the delayed one it replaces it: raft has then started again from
-// what the mirror has confirmed.
+// mergeAppends merges a delayed append with the next append to the same mirror. If they are not
+// contiguous it returns only next: raft has restarted from the mirror's last acknowledged entry.
 func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
 	if delayed == nil || len(delayed.GetEntries()) == 0 || next.GetIndex() != delayed.GetIndex()+uint64(len(delayed.GetEntries())) {
 		return next

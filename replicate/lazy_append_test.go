@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// lazyGroup is three members: 1 leads, and 3 is lazy.
+// lazyGroup returns a group of three in which member 1 leads and member 3 is lazy.
 func lazyGroup(t *testing.T) (s *script, leader *member) {
 	seedRaft(t, 1)
 	s = &script{quiet: true}
@@ -50,14 +50,14 @@ func TestDelayedAppendsKeepTheirOrderWhenATickSendsThem(t *testing.T) {
 			s.flush(s.members[2])
 			for _, m := range s.members[2].sent {
 				if m.GetReject() {
-					t.Errorf("3 %s", describe(m))
+					t.Errorf("member 3 rejected an append: %s", describe(m))
 				}
 			}
 		})
 	}
 }
 
-// 2 answers heartbeats, its disk completes nothing: 3 is not lazy then.
+// Member 2 responds to heartbeats, but its disk completes nothing. So member 3 must not be lazy.
 func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 	s, leader := lazyGroup(t)
 	pass := func() {
@@ -91,7 +91,7 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 		pass()
 	}
 	if waited > 5 {
-		t.Errorf("%d of 100 lone entries waited for Release", waited)
+		t.Errorf("%d of 100 lone entries waited for SendDelayed, want at most 5", waited)
 	}
 }
 
@@ -102,6 +102,6 @@ func TestATransferWaitsForNoDelayedAppend(t *testing.T) {
 	s.report(leader, leader.node.TransferLeader(3))
 	s.exchange(nil)
 	if s.members[2].node.Status().Role != Leader {
-		t.Error("3 does not lead")
+		t.Error("member 3 does not lead after the transfer")
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"log/slog"
 )
 
-// raftLogger passes raft's lines to slog. raft logs each step of each election as info,
-// which is debug to an operator: Status has the roles.
+// raftLogger passes raft's lines to slog. raft logs every election step as info. These lines are
+// lowered to debug, since operators can see the roles in Status.
 type raftLogger struct{ to *slog.Logger }
 
-// contradiction is what raft panics with when its log and what it was told cannot both
-// be true. Node.rescue turns it into ErrFailed.
+// contradiction is the panic value when raft finds that a message contradicts its log. Node.rescue
+// turns it into ErrFailed.
 type contradiction string
 
 func (c contradiction) Error() string { return string(c) }

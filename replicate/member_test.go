@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// member is a Node with its fake log, the completions that wait for the owner,
-// what it sent, and a state machine that is the list of what was applied.
+// member is a Node with a fake log, its pending completions and its sent messages. Its state
+// machine is the list of applied entries.
 type member struct {
 	config      Config
 	log         *fakeLog
@@ -36,8 +36,7 @@ func newMember(config Config) *member {
 	return m
 }
 
-// start makes the Node of what the log holds, the state machine restored from
-// the checkpoint at its floor.
+// start creates the Node from the log, and restores the state machine from the log's checkpoint.
 func (m *member) start() (err error) {
 	m.completions, m.installed = nil, nil
 	m.config.Applied, m.config.Members = m.log.floor, m.log.members
@@ -86,7 +85,7 @@ func (m *member) checkpoint(index uint64) {
 	m.log.checkpoint(m.applied[index-1].position(), m.applied, m.node.Members())
 }
 
-// install is what an owner does with a checkpoint that it has at hand.
+// install installs a received checkpoint, as an owner would.
 func (m *member) install(c checkpoint) (adopted bool, err error) {
 	if needed, err := m.node.Offer(c.at); err != nil || !needed {
 		return false, err

@@ -23,8 +23,8 @@ type Members struct {
 	AutoLeave bool
 }
 
-// ErrMembers is returned for bytes that do not encode Members, and by Install for
-// members without this one.
+// ErrMembers is returned for bytes that do not encode Members, and by Install if this member is not
+// in the snapshot's configuration.
 var ErrMembers = errors.New("replicate: bad members")
 
 // Empty reports whether there is no member.
@@ -51,7 +51,7 @@ func (m Members) Equal(other Members) bool {
 //
 //	auto-leave 1 | 4 × ( count uvarint | ids, 8 bytes each, little-endian )
 //
-// the lists in the order voters, learners, outgoing voters, next learners.
+// The lists are in the order voters, learners, outgoing voters, next learners.
 func AppendMembers(dst []byte, m Members) []byte {
 	var leave byte
 	if m.AutoLeave {
@@ -67,7 +67,7 @@ func AppendMembers(dst []byte, m Members) []byte {
 	return dst
 }
 
-// ParseMembers decodes what AppendMembers made and returns what follows it.
+// ParseMembers decodes the output of AppendMembers and returns the remaining bytes.
 func ParseMembers(b []byte) (m Members, rest []byte, err error) {
 	if len(b) == 0 || b[0] > 1 {
 		return Members{}, nil, ErrMembers
@@ -109,20 +109,20 @@ func membersOf(state *raftpb.ConfState) Members {
 	}
 }
 
-// Members is the group's configuration as of the last applied entry.
+// Members returns the group's configuration as of the last applied entry.
 func (n *Node) Members() Members { return n.storage.members.clone() }
 
 // MemberChanges counts the changes of Members. Comparing it is cheaper than comparing
 // Members.
 func (n *Node) MemberChanges() int { return n.memberChanges }
 
-// MembersChangedAt is an index that the log had reached when Members changed last, as far as this leader
-// knows.
+// MembersChangedAt returns the log's last index at the latest membership change, as far as this
+// leader knows.
 func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
 
-// MembersDurable reports, on a leader, whether a majority has written down that the last change of Members is
-// committed, which goes with a later entry. Before, a member that was removed may be needed: after a crash of all
-// the others would ask for its vote again.
+// MembersDurable reports, on a leader, whether a majority has persisted the commit of the last
+// membership change. The commit index is persisted only with a later entry. Until then a removed
+// member may still be needed: if all members crashed, they would ask for its vote again.
 func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
 
 // ProposeConfChange proposes a change of the group's members. If another change is not

@@ -28,8 +28,8 @@ var (
 	ErrState = errors.New("replicate: log and checkpoint do not fit together")
 )
 
-// Node is one member of one group. Only the owner's loop may call its methods; what
-// Ring returns may be used anywhere.
+// Node is one member of one group. Only the owner's loop may call its methods. Any goroutine may
+// read from its Ring.
 type Node struct {
 	config  Config
 	raft    *raft.RawNode
@@ -40,7 +40,7 @@ type Node struct {
 	started bool
 	// dirty is whether raft may have something Ready.
 	dirty bool
-	// err is why the Node failed. It wraps ErrFailed, and stays.
+	// err is why the Node failed. It wraps ErrFailed, and is never cleared.
 	err error
 
 	// loggedState is the newest hard state that the log was given. Its Commit lags.
@@ -51,20 +51,19 @@ type Node struct {
 	hardState HardState
 
 	applied entry.Position
-	// uncommitted is the payload bytes that were proposed in this leadership and are
-	// not applied, proposed the number of entries that were proposed and are not handed
-	// to the log.
+	// uncommitted is the payload bytes proposed in this leadership and not yet applied. proposed is
+	// the number of proposed entries not yet handed to the log.
 	uncommitted uint64
 	proposed    uint64
 
-	// appliedBytes is what the current Advance has applied.
+	// appliedBytes is how many bytes the current Advance has applied.
 	appliedBytes uint64
 
 	writes  writeQueue
 	outbox  []*raftpb.Message
 	lastAck ack
-	// delayedAppends are appends that wait, by mirror; released are those that wait no
-	// longer. See commit_piggyback.go and lazy_append.go.
+	// delayedAppends holds the delayed append of each mirror. released holds the appends that go out
+	// with the next send. See commit_piggyback.go and lazy_append.go.
 	delayedAppends map[uint64]*raftpb.Message
 	released       []*raftpb.Message
 	// lazyMirrors are the mirrors whose entries may be delayed. commitSentAt is the tick
@@ -84,37 +83,37 @@ type Node struct {
 	queuedWrites []logWrite
 	readies      []raft.Ready
 
-	// ticks counts Tick. contacts says when other members answered.
+	// ticks counts the calls of Tick. contacts records when each member last responded.
 	ticks    uint64
 	contacts map[uint64]contact
-	// snapshots are those on their way to mirrors: the index of each, by member.
+	// snapshots maps a mirror to the index of the snapshot being sent to it.
 	snapshots map[uint64]uint64
 	// fence is the term below which leaders are refused, fenceWrite the write that
 	// makes it durable, fenceDurable the highest fence that was seen to be durable.
 	fence, fenceWrite, fenceDurable uint64
-	// noElectionTimeout is whether ticks start no election.
+	// noElectionTimeout stops ticks from starting elections.
 	noElectionTimeout bool
 	// memberChanges counts the changes of the members. membersChangedAt is the last
 	// entry that the log had when the last change was applied.
 	memberChanges    int
 	membersChangedAt uint64
 	// readStates are confirmed read indexes that wait until their index is applied.
-	// readConfirmed is the highest number that waits no longer, readAsked the last one of ReadIndex.
+	// readConfirmed is the highest completed read number, and readAsked the last one requested.
 	readStates               []raft.ReadState
 	readConfirmed, readAsked uint64
 	// transferred is whether TransferLeader was called in this leadership.
 	transferred bool
-	// mirrors belongs to Idle, matches and collect to Match: so they allocate nothing.
+	// Reused to avoid allocations: mirrors by Idle, matches and collect by Match.
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
 }
 
-// New makes the member from what its log holds. The first Advance applies what is known
-// to be committed after Config.Applied. In it a sole voter campaigns at once: nobody
-// else could lead.
+// New creates a member from its log. The first Advance applies the entries after Config.Applied
+// that are known to be committed. A sole voter also campaigns then, since no other member could
+// lead.
 //
-// Errors: ErrConfig, ErrState, or one of the log.
+// Errors: ErrConfig, ErrState, or an error from the log.
 func New(config Config) (node *Node, err error) {
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -156,13 +155,12 @@ func New(config Config) (node *Node, err error) {
 	return n, err
 }
 
-// initialState is the hard state with which raft starts.
+// initialState returns the hard state with which raft starts.
 //   - The stored commit index may be lower than the checkpoint, which covers only
-//     committed entries. It may be higher than the last entry, where the log lost a
+//     committed entries. It may be higher than the last entry, if the log lost a
 //     tail that was not synced.
-//   - The stored term may be lower than that of the last entry, where a crash came
-//     between the two. Nothing was answered and no vote was given in the last entry's
-//     term then.
+//   - The stored term may be lower than the last entry's term, after a crash between the two
+//     writes. The member has then neither responded nor voted in the last entry's term.
 func initialState(stored HardState, applied entry.Position, known *terms) (HardState, error) {
 	floor, last := known.floor(), known.end()
 	if applied.Index < floor.Index || applied.Index > last.Index || applied.Term != known.at(applied.Index) {
@@ -201,7 +199,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	return n.storage.terms.last + n.proposed, nil
 }
 
-// refusal is the error for a proposal that raft dropped.
+// refusal returns the error for a proposal that raft dropped.
 func (n *Node) refusal(err error) error {
 	if !errors.Is(err, raft.ErrProposalDropped) {
 		return err
@@ -215,8 +213,7 @@ func (n *Node) refusal(err error) error {
 // Step takes a message from another member. The memory of its entries' payloads belongs
 // to the Node from then on.
 //
-// Errors: ErrMessage for a message that no member sends, ErrFailed. A message that is
-// late, or no longer means anything, is no error.
+// Errors: ErrMessage for an invalid message, ErrFailed. A late or obsolete message is not an error.
 func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.err != nil {
 		return n.err
@@ -233,7 +230,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	n.noteContact(message)
 	n.noteAckWanted(message)
 	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == asks {
-		message.Context = nil // Raft takes any for the number of a read.
+		message.Context = nil // raft would parse any context as a read number.
 	}
 	defer n.rescue(&err)
 	n.dirty = true
@@ -244,7 +241,7 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	return err
 }
 
-// Checkpointed tells that the log's floor was raised to at. Entries below are no longer
+// Checkpointed records that the log's floor was raised to at. Entries below are no longer
 // sent to mirrors.
 //
 // REQUIRES: at was applied.
@@ -255,13 +252,13 @@ func (n *Node) Checkpointed(at entry.Position) {
 	}
 }
 
-// Ring holds the group's recent entries.
+// Ring returns the cache of the group's recent entries.
 func (n *Node) Ring() *Ring { return n.ring }
 
-// InFlight is how many entries were handed to the log and are not durable yet.
+// InFlight returns how many entries were handed to the log and are not durable yet.
 func (n *Node) InFlight() int { return n.writes.entries }
 
-// Err is nil, or why the Node failed.
+// Err returns the reason why the Node failed, or nil.
 func (n *Node) Err() error { return n.err }
 
 // Role is a member's role in its group.
@@ -277,7 +274,7 @@ const (
 
 var roleNames = [...]string{"follower", "pre-candidate", "candidate", "leader"}
 
-// String is the role's name.
+// String returns the role's name.
 func (r Role) String() string { return roleNames[r] }
 
 func roleOf(state raft.StateType) Role {
@@ -312,12 +309,12 @@ type Status struct {
 	InFlightBytes                   uint64
 	// Uncommitted is the payload bytes that were proposed here and are not applied yet.
 	Uncommitted uint64
-	// Err is why the Node failed, nil if it did not. A failed Node shows its owner a
-	// Follower without a leader.
+	// Err is why the Node failed, or nil. A failed Node reports itself as a Follower without a
+	// leader.
 	Err error
 }
 
-// Status is this member's view of its group. It allocates nothing.
+// Status returns this member's view of its group. It allocates nothing.
 func (n *Node) Status() Status {
 	s := Status{
 		Role: n.role, Leader: n.leader, Term: n.hardState.Term, Commit: n.hardState.Commit,
@@ -340,9 +337,9 @@ func (n *Node) fail(reason error) error {
 	return n.err
 }
 
-// rescue turns a panic of raft into a failure of this Node. raft panics with an error
-// of the log, and with a contradiction that it found. Its state is undefined
-// afterwards, so a failed Node never calls it again. Other panics are passed on.
+// rescue turns a panic in raft into a failure of this Node. raft panics on a log error or a
+// contradiction. Its state is undefined afterwards, so a failed Node never calls raft again. Other
+// panics propagate.
 func (n *Node) rescue(err *error) {
 	switch reason := recover().(type) {
 	case nil:

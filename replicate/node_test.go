@@ -12,14 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// sole is a settled group of one.
+// sole returns the elected leader of a single-member group.
 func sole(t *testing.T, config Config) *member {
 	t.Helper()
 	config.ID, config.Voters = 1, []uint64{1}
 	m := newMember(config)
 	flush(t, m)
 	if m.node.Status().Role != Leader {
-		t.Fatalf("%+v", m.node.Status())
+		t.Fatalf("the status is %+v, want a leader", m.node.Status())
 	}
 	return m
 }
@@ -55,7 +55,7 @@ func TestAPayloadIsCopiedOnceAndThenShared(t *testing.T) {
 	applied := m.applied[len(m.applied)-1]
 	held, ok := m.node.Ring().Get(applied.Index)
 	if !ok || string(held) != "payload" || &held[0] != &written[0] || &held[0] != &applied.Payload[0] {
-		t.Errorf("log %q, ring %q, apply %q: not one payload", written, held, applied.Payload)
+		t.Errorf("log %q, ring %q, apply %q, want all three to share one copy", written, held, applied.Payload)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestRecentEntriesAreAppliedWithoutReadingTheLog(t *testing.T) {
 		flush(t, m)
 	}
 	if m.log.reads != 0 || len(m.applied) != 101 {
-		t.Errorf("%d entries were read, %d applied", m.log.reads, len(m.applied))
+		t.Errorf("%d entries were read, %d applied, want 0 and 101", m.log.reads, len(m.applied))
 	}
 }
 
@@ -82,7 +82,7 @@ func TestOldEntriesAreReadOnceInBoundedPieces(t *testing.T) {
 	m.log.largest = 0
 	flush(t, m)
 	if m.log.reads != 101 || m.log.largest > 1000 || len(m.applied) != 102 {
-		t.Errorf("%d entries read in pieces up to %d bytes, %d applied", m.log.reads, m.log.largest, len(m.applied))
+		t.Errorf("%d entries read in pieces up to %d bytes, %d applied, want 101, at most 1000, and 102", m.log.reads, m.log.largest, len(m.applied))
 	}
 }
 
@@ -96,7 +96,7 @@ func TestAnEntryLargerThanEveryBoundPasses(t *testing.T) {
 	propose(t, m, "b")
 	flush(t, m)
 	if n := len(m.applied); n != 4 || string(m.applied[2].Payload) != large || m.log.reads != 0 {
-		t.Errorf("%d entries applied, %d read", n, m.log.reads)
+		t.Errorf("%d entries applied, %d read, want 4 (including the large one) and 0", n, m.log.reads)
 	}
 	if _, ok := m.node.Ring().Get(3); ok {
 		t.Error("the ring holds an entry larger than itself, though it is not the newest")
@@ -112,13 +112,13 @@ func TestALaterCompletionStandsForEarlierOnes(t *testing.T) {
 		}
 	}
 	if s := m.node.Status(); s.InFlightWrites != 3 || m.node.InFlight() != 3 || s.InFlightBytes != 3 || s.Uncommitted != 3 {
-		t.Errorf("%+v", s)
+		t.Errorf("the status is %+v, want 3 writes, entries and bytes in flight", s)
 	}
 	m.log.sync(-1)
 	m.completions = m.completions[2:]
 	flush(t, m)
 	if s := m.node.Status(); s.Applied.Index != 4 || s.InFlightWrites != 0 || m.node.InFlight() != 0 || s.InFlightBytes != 0 || s.Uncommitted != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("the status is %+v, want index 4 applied and nothing in flight", s)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestAnUnreadableEntryFailsTheGroup(t *testing.T) {
 		t.Error(err)
 	}
 	if m.node.Tick(); !errors.Is(m.node.Err(), m.log.failure) {
-		t.Error(m.node.Err())
+		t.Errorf("Err() = %v, want the log's error", m.node.Err())
 	}
 }
 
@@ -178,7 +178,7 @@ func TestALogThatReturnsAnotherEntryFailsTheGroup(t *testing.T) {
 	}
 }
 
-// follower is a member of three that has applied one entry of leader 2's.
+// follower returns a member of a group of three that has applied one entry from leader 2.
 func follower(t *testing.T) *member {
 	t.Helper()
 	m := newMember(Config{ID: 1, Voters: []uint64{1, 2, 3}})
@@ -187,7 +187,7 @@ func follower(t *testing.T) *member {
 	}
 	flush(t, m)
 	if s := m.node.Status(); s.Applied.Index != 1 || s.Leader != 2 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("the status is %+v, want index 1 applied and leader 2", s)
 	}
 	return m
 }
@@ -205,8 +205,8 @@ func appendOf(term, prevTerm, prevIndex, commit uint64, entries ...Entry) *raftp
 
 func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 	m := follower(t)
-	// Leader 2 of term 1 sends two more entries. Leader 2 of term 2 replaces them
-	// by one, and yet counts on both.
+	// Leader 2 sends two more entries in term 1. In term 2 it replaces them with one entry, but still
+	// refers to both.
 	for _, message := range []*raftpb.Message{
 		appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 1, Index: 3}),
 		appendOf(2, 1, 1, 1, Entry{Term: 2, Index: 2}),
@@ -233,7 +233,7 @@ func TestStepRefusesWhatNoMemberSends(t *testing.T) {
 	}
 	for name, spoil := range map[string]func(*raftpb.Message){
 		"for another":        func(m *raftpb.Message) { m.To = new(uint64(3)) },
-		"from nobody":        func(m *raftpb.Message) { m.From = nil },
+		"without a sender":   func(m *raftpb.Message) { m.From = nil },
 		"from itself":        func(m *raftpb.Message) { m.From = m.To },
 		"without a term":     func(m *raftpb.Message) { m.Term = nil },
 		"a proposal":         func(m *raftpb.Message) { m.Type = raftpb.MsgProp.Enum() },
@@ -250,7 +250,7 @@ func TestStepRefusesWhatNoMemberSends(t *testing.T) {
 		message := good()
 		spoil(message)
 		if err := m.node.Step(message); !errors.Is(err, ErrMessage) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Step returned %v, want ErrMessage", name, err)
 		}
 	}
 	if err := m.node.Step(nil); !errors.Is(err, ErrMessage) {
@@ -264,7 +264,7 @@ func TestStepRefusesWhatNoMemberSends(t *testing.T) {
 		t.Error(err)
 	}
 	if flush(t, m); m.node.Status().Last != (entry.Position{Term: 2, Index: 3}) {
-		t.Errorf("%+v", m.node.Status())
+		t.Errorf("the status is %+v, want the last entry at 2/3", m.node.Status())
 	}
 }
 
@@ -277,7 +277,7 @@ func TestALostLogFailsTheGroup(t *testing.T) {
 		t.Error(err)
 	}
 	if m.sent = nil; m.flush() == nil || len(m.sent) > 0 {
-		t.Errorf("it lives and sent %v", m.sent)
+		t.Errorf("want the member to fail and send nothing; it sent %v", m.sent)
 	}
 }
 
@@ -292,13 +292,13 @@ func TestAVoteIsNotAnsweredOnceTheDiskBroke(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := m.advance(); err != nil || len(m.log.waiting) != 1 {
-		t.Fatal(err, len(m.log.waiting))
+		t.Fatalf("advance returned %v with %d writes pending, want nil and 1", err, len(m.log.waiting))
 	}
 	m.log.failure = errors.New("EIO")
 	m.log.sync(-1)
 	m.complete()
 	if err := m.advance(); !errors.Is(err, m.log.failure) || len(m.sent) > 0 {
-		t.Errorf("%v; it sent %v", err, m.sent)
+		t.Errorf("advance returned %v and sent %v, want the log's error and no message", err, m.sent)
 	}
 }
 
@@ -314,7 +314,7 @@ func TestNewRefusesAConfigThatCannotWork(t *testing.T) {
 		"a voter's id 0": {ID: 1, Voters: []uint64{1, 0}, Log: log, Notify: notify, Transport: &member{}},
 	} {
 		if _, err := New(config); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: New returned %v, want ErrConfig", name, err)
 		}
 	}
 }
@@ -324,7 +324,7 @@ func TestNewRefusesACheckpointThatTheLogDoesNotKnow(t *testing.T) {
 	for _, applied := range []entry.Position{{}, {Term: 2, Index: 4}, {Term: 3, Index: 8}, {Term: 3, Index: 6}, {Term: 2, Index: 7}} {
 		_, err := New(Config{ID: 1, Voters: []uint64{1}, Log: log, Notify: func(Completion) {}, Applied: applied})
 		if !errors.Is(err, ErrState) {
-			t.Errorf("applied %v: %v", applied, err)
+			t.Errorf("applied %v: New returned %v, want ErrState", applied, err)
 		}
 	}
 }
@@ -350,14 +350,14 @@ func TestALogThatLostItsUnsyncedTailStarts(t *testing.T) {
 	flush(t, m)
 	propose(t, m, "c")
 	flush(t, m)
-	m.log.entries = m.log.entries[:1] // as with fsync: never; the hard state was luckier
+	m.log.entries = m.log.entries[:1] // as with fsync: never; the hard state survived
 	m.applied = nil
 	if err := m.start(); err != nil {
 		t.Fatal(err)
 	}
 	flush(t, m)
 	if len(m.applied) != 2 || m.applied[1].Term != 2 {
-		t.Errorf("applied %v", m.applied)
+		t.Errorf("applied %v, want two entries, the second of term 2", m.applied)
 	}
 }
 
@@ -389,25 +389,25 @@ func TestMembersChange(t *testing.T) {
 	propose(t, one, "a")
 	flush(t, one)
 	if one.node.Status().Commit != 2 {
-		t.Fatalf("two voters, one disk: %+v", one.node.Status())
+		t.Fatalf("with the entry on one of two disks the status is %+v, want commit 2", one.node.Status())
 	}
 	one.node.Tick()
 	flush(t, one)
 	exchange()
 	if s := two.node.Status(); s.Applied != one.position() || s.Applied.Index != 3 {
-		t.Fatalf("one %+v, two %+v", one.node.Status(), s)
+		t.Fatalf("the statuses are %+v and %+v, want index 3 applied on both", one.node.Status(), s)
 	}
 
-	// A restart replays the change, and doesn't take itself for the sole voter.
+	// A restarted member replays the change, and does not act as the sole voter.
 	if err := one.start(); err != nil {
 		t.Fatal(err)
 	}
 	flush(t, one)
 	if s := one.node.Status(); s.Role != Follower || s.Applied.Index < 2 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("the status is %+v, want a follower that has applied the change", s)
 	}
 
-	// The new leader takes the old one out.
+	// Elect a leader, which then removes itself.
 	for range 2 * electionTick {
 		one.node.Tick()
 		two.node.Tick()
@@ -420,12 +420,12 @@ func TestMembersChange(t *testing.T) {
 		leader = two
 	}
 	if err := leader.node.ProposeConfChange(&raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: &leader.config.ID}); err != nil {
-		t.Fatalf("one %+v, two %+v: %v", one.node.Status(), two.node.Status(), err)
+		t.Fatalf("removing the leader (statuses %+v and %+v): %v", one.node.Status(), two.node.Status(), err)
 	}
 	flush(t, leader)
 	exchange()
 	if s := leader.node.Status(); s.Role != Follower || s.Err != nil {
-		t.Errorf("a removed leader: %+v", s)
+		t.Errorf("the removed leader has status %+v, want a healthy follower", s)
 	}
 }
 
@@ -437,7 +437,7 @@ func TestAMalformedConfigurationChangeFailsTheGroup(t *testing.T) {
 			err = m.flush()
 		}
 		if payload != "" && !errors.Is(err, ErrFailed) {
-			t.Errorf("%q: %v", payload, err)
+			t.Errorf("payload %q gave error %v, want ErrFailed", payload, err)
 		}
 	}
 	m := newMember(Config{ID: 1, Voters: []uint64{1}})
@@ -460,6 +460,6 @@ func TestTheLoggerIsNotAskedForLinesThatNobodyReads(t *testing.T) {
 	logger.Error(5)
 	logger.Debug(6)
 	if got := b.String(); strings.Count(got, "\n") != 2 || !strings.Contains(got, "msg=4") || !strings.Contains(got, "msg=5") {
-		t.Error(got)
+		t.Errorf("logged %q, want only the errors 4 and 5", got)
 	}
 }

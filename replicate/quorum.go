@@ -24,34 +24,33 @@ const (
 	QuorumAll Quorum = -1
 )
 
-// ConfirmedIndex is the index up to which entries are confirmed under a quorum, as far as this
-// leader knows. On another member it is 0, except for what the commit index alone
-// confirms. The owner asks after each Advance. O(members).
+// ConfirmedIndex returns the index up to which entries are confirmed under a quorum, as far as this
+// leader knows. Other members return 0, unless the commit index alone decides. The owner calls it
+// after each Advance. O(members).
 //
 //	QuorumLeader               on this disk, and HeardFromMajority
 //	1 < n < majority           on the disks of n voters, with an entry of this term
-//	QuorumMajority, n = it     committed. The disks alone do not suffice: an entry of an earlier
+//	majority, by name or as n   committed. The disks alone do not suffice: an entry of an earlier
 //	                           term is safe on a majority only once one of this term is
 //	                           (Raft, section 5.4.2)
 //	n > majority, QuorumAll    committed, and on the disks of n voters, or of all
 //
-// A number above the count of voters is never confirmed. While fewer vote than
-// Config.Copies, "all" and "majority" are still counted of Config.Copies.
+// A quorum above the number of voters is never reached. "all" and "majority" are based on
+// Config.Copies even while there are fewer voters.
 //
 // # Quorums below the majority
 //
-// Such a quorum survives n−1 losses only if the next leader has compared the positions
-// of N−n+1 of the N members, all fenced against older leaders (see Fence and
-// DisableElectionTimeout). It needs an entry of this term, as a commit does: without
-// one, the position of a member with an entry of a term in between would beat the n
-// copies.
+// Such a quorum survives n−1 losses only if the next leader has compared the positions of N−n+1 of
+// the N members, all fenced against older leaders (see Fence and DisableElectionTimeout). Like a
+// commit, it needs an entry of the current term. Otherwise a member with an entry from an
+// intermediate term would outrank the n copies.
 //
-// In these cases it waits for the commit, as a majority does:
+// In these cases such a quorum waits for the commit, as a majority does:
 //   - After TransferLeader, for the rest of this leadership. The new leader campaigns
 //     without asking for positions, and may still do so when the transfer seems to have
 //     failed.
 //   - In a term below this member's own fence: the fence binds the member itself too.
-//   - After a change of the members was proposed or applied here, until an entry of this term that
+//   - After a membership change was proposed or applied here, until an entry of this term that
 //     was proposed later is committed. Only then does a majority know how many
 //     positions an election has to compare.
 func (n *Node) ConfirmedIndex(q Quorum) uint64 {
@@ -101,8 +100,8 @@ func (n *Node) membersUncertain() bool {
 	return commit <= n.membersChangedAt || n.applied.Index < n.membersChangedAt || n.storage.terms.at(commit) != n.hardState.Term
 }
 
-// Match is the highest index that is on the disks of at least count voters, as far as
-// this leader knows; 0 on another member, or if there are fewer voters.
+// Match returns the highest index that is on the disks of at least count voters, as far as this
+// leader knows. It returns 0 on other members, or if there are fewer voters.
 func (n *Node) Match(count int) uint64 {
 	if n.err != nil || n.role != Leader || count < 1 {
 		return 0
@@ -116,9 +115,8 @@ func (n *Node) Match(count int) uint64 {
 	return n.matches[len(n.matches)-count]
 }
 
-// collectMatch collects the voters' matches. For this member it takes what is on the
-// disk: raft counts all that a new leader holds as matched, even if the votes of others
-// arrived before its own fsync.
+// collectMatch collects a voter's match index. For this member it uses the durable index, because
+// raft counts a new leader's whole log as matched, even if the votes arrived before its own fsync.
 func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progress) {
 	if kind != raft.ProgressTypePeer {
 		return
@@ -129,7 +127,7 @@ func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progres
 	n.matches = append(n.matches, p.Match)
 }
 
-// durable is the index up to which this member's log is on its disk.
+// durable returns the index up to which this member's log is on its disk.
 func (n *Node) durable() uint64 {
 	if first := n.writes.first(); first != 0 {
 		return first - 1
@@ -143,8 +141,8 @@ type contact struct {
 	down       bool // PeerDown was called since
 }
 
-// noteContact records an answer of a member: when it sent it, it knew of no leader of a
-// later term.
+// noteContact records a response from a member. The response proves that the member knew no leader
+// of a later term when it was sent.
 func (n *Node) noteContact(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp:
@@ -154,7 +152,7 @@ func (n *Node) noteContact(m *raftpb.Message) {
 	}
 }
 
-// PeerDown tells that the connection to a member broke. From now on the member may
+// PeerDown records that the connection to a member broke. From now on the member may
 // follow another leader, until it answers again.
 func (n *Node) PeerDown(id uint64) {
 	if c, known := n.contacts[id]; known {
@@ -176,10 +174,9 @@ func (n *Node) isInLease(id uint64) bool {
 	return n.isReachable(id) && (id == n.config.ID || !n.contacts[id].down && n.ticks-n.contacts[id].tick < leaseTicks)
 }
 
-// HeardFromMajority reports whether a majority of the voters, this one included, has
-// answered in this term within an election timeout. raft's own flags would not do: a
-// leader clears them once per timeout, so that they are unset for a moment while
-// answers keep coming.
+// HeardFromMajority reports whether a majority of the voters, this one included, has responded in
+// this term within an election timeout. raft's own activity flags are unsuitable: a leader clears
+// them once per timeout, so they are briefly unset even while responses keep coming.
 func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable) }
 
 // HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a
@@ -189,8 +186,8 @@ func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable)
 // lease may have been deposed without knowing it.
 func (n *Node) HoldsLease() bool { return n.majority((*Node).isInLease) }
 
-// majority reports whether holds is true for a majority of the voters; during a change
-// of the members, of the old ones and of the new ones.
+// majority reports whether holds is true for a majority of the voters. During a membership change
+// it needs a majority of both the old and the new voters.
 func (n *Node) majority(holds func(n *Node, id uint64) bool) bool {
 	for _, voters := range [2][]uint64{n.storage.members.Voters, n.storage.members.VotersOutgoing} {
 		count := 0
@@ -206,7 +203,7 @@ func (n *Node) majority(holds func(n *Node, id uint64) bool) bool {
 	return true
 }
 
-// Mirror is what a leader knows of another member.
+// Mirror is the leader's view of another member.
 type Mirror struct {
 	ID      uint64
 	Learner bool
@@ -219,8 +216,8 @@ type Mirror struct {
 	NeedsSnapshot bool
 }
 
-// Mirrors appends what this leader knows of each other member to dst, in ascending
-// order of ids; nothing on another member. For status and for balancing leaders.
+// Mirrors appends the leader's view of each other member to dst, sorted by id. It appends nothing
+// if this member does not lead. It is used for status and for balancing leaders.
 func (n *Node) Mirrors(dst []Mirror) []Mirror {
 	if n.err != nil || n.role != Leader {
 		return dst

@@ -8,7 +8,7 @@ func TestALeaderHoldsItsLeaseWhileAMajorityAnswers(t *testing.T) {
 	expect := func(what string, want bool) {
 		t.Helper()
 		if got := leader.node.HoldsLease(); got != want {
-			t.Errorf("%s: %t", what, got)
+			t.Errorf("%s: HoldsLease() = %t, want %t", what, got, want)
 		}
 	}
 	expect("elected", true)
@@ -22,8 +22,8 @@ func TestALeaderHoldsItsLeaseWhileAMajorityAnswers(t *testing.T) {
 	for range leaseTicks {
 		leader.node.Tick()
 	}
-	expect("nobody answers", false)
+	expect("no mirror answers", false)
 	if !leader.node.HeardFromMajority() {
-		t.Error("they are given up before the election timeout")
+		t.Error("HeardFromMajority became false before the election timeout")
 	}
 }

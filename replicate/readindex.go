@@ -22,15 +22,15 @@ func (n *Node) ReadIndex(number uint64) {
 	n.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, number))
 }
 
-// repeatReadIndex asks again when the members have changed: raft confirms no earlier request of a leader that is
-// the only voter now.
+// repeatReadIndex repeats a pending request after a membership change. If the leader has become the
+// only voter, raft never confirms its earlier requests.
 func (n *Node) repeatReadIndex() {
 	if n.readAsked > n.readConfirmed {
 		n.ReadIndex(n.readAsked)
 	}
 }
 
-// ReadConfirmed is the highest number for which this member is known to have led when
+// ReadConfirmed returns the highest number for which this member is known to have led when
 // ReadIndex was called. Everything that was committed by then, by any leader, is applied
 // here. A number from before this leadership may never be confirmed.
 func (n *Node) ReadConfirmed() uint64 {

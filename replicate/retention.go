@@ -7,14 +7,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// RetainFrom is the index up to which the log may be truncated without making a mirror
+// RetainFrom returns the index up to which the log may be truncated without making a mirror
 // need a snapshot. It is advice: a checkpoint beyond it is safe, and costs a lagging
 // mirror a snapshot. O(members).
 //
-//	leader    what the slowest member has on its disk, at most RetainReachable bytes back for
-//	          a reachable one and RetainUnreachable for another; never beyond a snapshot
+//	leader    the slowest member's match index, at most RetainReachable bytes back for
+//	          a reachable member and RetainUnreachable otherwise; never beyond a snapshot
 //	          that is being sent
-//	follower  RetainFollower bytes back: it may lead next, and does not know what the others have
+//	follower  RetainFollower bytes back: it may lead next, and does not know the others' positions
 func (n *Node) RetainFrom() uint64 {
 	if n.err != nil || n.role != Leader {
 		return min(n.applied.Index, n.sizes.back(n.config.RetainFollower))
@@ -41,7 +41,7 @@ func (n *Node) RetainFrom() uint64 {
 const sizeStep = 64 << 10
 
 // sizes estimates how many bytes of a log follow an index, to the precision of sizeStep
-// or one entry, whichever is larger. Entries from before the start count as nothing.
+// or one entry, whichever is larger. Entries written before the Node started count as 0 bytes.
 type sizes struct {
 	samples []sizeSample // both fields ascend
 	total   uint64
@@ -50,7 +50,7 @@ type sizes struct {
 // sizeSample is how many bytes the log had up to an index, that entry included.
 type sizeSample struct{ index, total uint64 }
 
-// append adds the entry at index, and discards those from that index on.
+// append adds the entry at index, replacing any entries from that index on.
 func (s *sizes) append(index uint64, size int) {
 	for n := len(s.samples); n > 0 && s.samples[n-1].index >= index; n-- {
 		s.total = min(s.total, s.samples[n-1].total)
@@ -62,7 +62,7 @@ func (s *sizes) append(index uint64, size int) {
 	}
 }
 
-// back is the lowest sampled index that is followed by at most size bytes, 0 if the
+// back returns the lowest sampled index that is followed by at most size bytes, 0 if the
 // whole log is no larger.
 func (s *sizes) back(size uint64) uint64 {
 	if s.total <= size || len(s.samples) == 0 {
@@ -78,7 +78,7 @@ func (s *sizes) back(size uint64) uint64 {
 // raise discards samples below a floor.
 func (s *sizes) raise(floor uint64) {
 	i := sort.Search(len(s.samples), func(i int) bool { return s.samples[i].index >= floor })
-	if i > len(s.samples)/2 { // rarely, so that it costs O(1) a sample
+	if i > len(s.samples)/2 { // copy rarely, for amortized O(1) per sample
 		s.samples = append([]sizeSample(nil), s.samples[i:]...)
 	}
 }

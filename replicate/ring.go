@@ -10,7 +10,7 @@ import (
 // protobuf struct, its three boxed fields and the slot.
 const entryOverhead = 160
 
-// leastSlots is how many entries a ring has room for in any case.
+// leastSlots is the minimum number of slots in a ring.
 const leastSlots = 64
 
 // Ring holds a group's newest entries, so that applying and delivering them reads no
@@ -22,9 +22,9 @@ type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// grown is called when the ring has come to hold more than the budget's rest. aging is
-	// whether it still does, old the index before which entries are old at the next forget,
-	// and lately how many bytes came since the last one.
+	// grown is called when the ring grows beyond Budget.rest, and aging is set while it stays that
+	// large. The next forget may evict entries below index old. lately is the number of bytes
+	// appended since the last forget.
 	grown  func()
 	aging  bool
 	old    uint64
@@ -32,7 +32,7 @@ type Ring struct {
 
 	// slots is replaced when the ring grows. A reader that still has the old slots sees
 	// the same entries: an entry never changes, and one that was truncated was never
-	// committed, so nobody asks for it.
+	// committed, so no reader asks for it.
 	slots atomic.Pointer[[]atomic.Pointer[raftpb.Entry]]
 
 	// The ring holds all entries of [first, next). Only the owner's loop uses these
@@ -58,7 +58,7 @@ func (r *Ring) Get(index uint64) ([]byte, bool) {
 	return nil, false
 }
 
-// Bytes is the size of all entries in the ring, with their overhead.
+// Bytes returns the size of all entries in the ring, with their overhead.
 func (r *Ring) Bytes() int64 { return r.bytes.Load() }
 
 func (r *Ring) entry(index uint64) *raftpb.Entry {
@@ -99,9 +99,9 @@ func (r *Ring) put(e *raftpb.Entry) {
 	}
 }
 
-// forget drops old entries up to applied, down to the budget's rest, unless the group is
-// busy. What is there now is old at the next call. It reports whether more than the rest is
-// left.
+// forget evicts old entries up to applied, until only Budget.rest bytes remain. It evicts nothing
+// if the group is busy. All current entries count as old at the next call. It reports whether the
+// ring is still larger than Budget.rest.
 func (r *Ring) forget(applied uint64) (more bool) {
 	before, busy := r.bytes.Load(), r.lately > r.budget.each/busyShare
 	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.rest {
@@ -119,7 +119,7 @@ func (r *Ring) forget(applied uint64) (more bool) {
 	return r.aging
 }
 
-// Release drops all entries, for an owner that has ended.
+// Release drops all entries. The owner calls it when it stops.
 func (r *Ring) Release() {
 	r.old, r.lately = r.next, 0
 	for r.first < r.next {
@@ -130,7 +130,7 @@ func (r *Ring) Release() {
 	r.forget(r.next)
 }
 
-// clear drops all entries, of a log that is replaced.
+// clear drops all entries when a snapshot replaces the log.
 func (r *Ring) clear() {
 	before := r.bytes.Load()
 	r.truncate(r.first)
@@ -163,7 +163,7 @@ func (r *Ring) grow() []atomic.Pointer[raftpb.Entry] {
 	return r.resize(2 * len(old))
 }
 
-// shrink halves the slots as often as [first, next) leaves three quarters of them free.
+// shrink keeps halving the slots while at least three quarters of them are free.
 func (r *Ring) shrink() {
 	was := len(*r.slots.Load())
 	size := was

@@ -18,26 +18,26 @@ func TestTheRingIsBoundedAndDropsTheOldest(t *testing.T) {
 	for i := range uint64(1000) {
 		ring.put(fromLog(ringEntry(i+1, 100)))
 		if ring.Bytes() > 10*(entryOverhead+100) {
-			t.Fatalf("%d bytes held", ring.Bytes())
+			t.Fatalf("the ring holds %d bytes, more than its limit", ring.Bytes())
 		}
 	}
 	for i := range uint64(1001) {
 		if _, ok := ring.Get(i); ok != (i > 990) {
-			t.Errorf("entry %d held: %v", i, ok)
+			t.Errorf("entry %d held: %v, want only entries above 990", i, ok)
 		}
 	}
 }
 
 // TestTheRingHoldsWhatAListOfNewestEntriesWould puts entries at random indexes,
-// as conflicts and restarts do, has the ring forget what is old, and compares with a slice.
+// as conflicts and restarts do, evicts old entries, and compares with a slice.
 func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	limit := int64(100 * entryOverhead)
 	ring := testRing(limit)
 	var twin []Entry
-	var old uint64   // before which entries are old
-	var lately int64 // bytes that came since the ring forgot
+	var old uint64   // entries below this index are old
+	var lately int64 // bytes appended since the last forget
 	for range 20000 {
 		next := uint64(1)
 		if n := len(twin); n > 0 {
@@ -78,7 +78,7 @@ func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
 			payload, ok := ring.Get(index)
 			held := len(twin) > 0 && index >= twin[0].Index && index <= twin[len(twin)-1].Index
 			if ok != held || held && len(payload) != len(twin[index-twin[0].Index].Payload) {
-				t.Fatalf("seed %d: entry %d: %v, want %v", seed, index, ok, held)
+				t.Fatalf("seed %d: entry %d held: %v, want %v", seed, index, ok, held)
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func TestTheRingIsReadWhileItChanges(t *testing.T) {
 				default:
 				}
 				if payload, ok := ring.Get(i % 2000); ok && string(payload) != fmt.Sprint(i%2000) {
-					t.Errorf("entry %d: %q", i%2000, payload)
+					t.Errorf("entry %d has payload %q, want its index", i%2000, payload)
 					return
 				}
 			}

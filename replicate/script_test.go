@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// script plays a file of testdata: each command does one thing to one member,
+// script runs a file of testdata: each command does one thing to one member,
 // and prints what the member then hands to its log, sends, and applies.
 //
 //	group voters=(1,2,3)          makes the members, with empty logs
@@ -20,22 +20,22 @@ import (
 //	crash id=1 [keep=1]           keep writes got to the disk, unreported
 //	fail id=1                     the disk breaks
 //	checkpoint id=1 index=3       raises the log's floor
-//	deliver [to=2] [n=1]          messages reach their receivers, who advance
-//	drop [to=2]                   they don't
+//	deliver [to=2] [n=1]          messages reach their receivers, which then advance
+//	drop [to=2]                   messages are lost
 //	flush id=1                    syncs, completes and advances until nothing is left to do
 //	exchange [among=(1,2)]        flushes and delivers until nothing is left to do; messages to
 //	                              other members are lost
 //	forget|paused|need-snapshot|retain-from id=1
-//	read-index id=1 n=5           asks whether it leads; read-confirmed prints what is known
-//	fence|raise-term id=1 term=5  fence also prints what is fenced then
+//	read-index id=1 n=5           asks whether it leads; read-confirmed prints the result
+//	fence|raise-term id=1 term=5  fence also prints the durable fence
 //	disable-elections id=1 [off]
 //	transfer|unreachable|send-commits id=1 to=2
 //	send-delayed|expect-quorum id=1
 //	confirmed id=1                the index that each quorum has reached
-//	install id=3 from=1           offers the newest checkpoint of one to another, who takes it
+//	install id=3 from=1           member 3 installs member 1's newest checkpoint
 type script struct {
 	members []*member
-	quiet   bool // messages and writes are not told
+	quiet   bool // messages and writes are not printed
 	out     strings.Builder
 }
 
@@ -165,7 +165,7 @@ func (s *script) control(d *datadriven.TestData, m *member) bool {
 	return true
 }
 
-// change proposes that a member votes (vote=N), learns or goes.
+// change proposes to add a voter (vote=N), add a learner or remove a member.
 func (m *member) change(d *datadriven.TestData) error {
 	kinds := map[string]raftpb.ConfChangeType{
 		"vote": raftpb.ConfChangeAddNode, "learn": raftpb.ConfChangeAddLearnerNode, "remove": raftpb.ConfChangeRemoveNode,
@@ -274,7 +274,7 @@ func (s *script) flush(m *member) {
 	}
 }
 
-// deliver moves the messages that were waiting when it began, oldest first.
+// deliver delivers the messages that were pending when it was called, oldest first.
 func (s *script) deliver(d *datadriven.TestData) {
 	var moving []*raftpb.Message
 	for _, m := range s.members {

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// simulation plays a group's members, their disks and the network between them
+// simulation runs a group's members, their disks and the network between them
 // in one goroutine. Everything that happens is drawn from one seed.
 type simulation struct {
 	t       *testing.T
@@ -23,15 +23,15 @@ type simulation struct {
 	members []*simMember
 	network []*raftpb.Message
 	cut     map[[2]uint64]bool
-	next    uint64 // names proposals
+	next    uint64 // numbers the proposals
 
-	committed []Entry           // by any member's apply
+	committed []Entry           // entries that any member has applied
 	leaders   map[uint64]uint64 // term → id
 	history   interface {
 		io.Writer
 		Sum64() uint64
 	}
-	calm     bool // nothing bad happens any more
+	calm     bool // no more faults are injected
 	restarts int
 	failures int
 
@@ -45,7 +45,7 @@ type simulation struct {
 type simMember struct {
 	*member
 	up       bool
-	term     uint64 // of the leadership that proposed what is pending
+	term     uint64 // the term in which the pending entries were proposed
 	pending  []confirmed
 	suspects bool // it misses its leader, rightly or not
 	feeder   *testFeeder
@@ -89,7 +89,7 @@ func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Fatalf("seed %d: %s", s.seed, fmt.Sprintf(format, args...))
 }
 
-// tell adds to the history, whose hash names the run.
+// tell appends to the history. Its hash identifies the run.
 func (s *simulation) tell(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.history, format+"\n", args...)
 	if *simTrace {
@@ -97,14 +97,14 @@ func (s *simulation) tell(format string, args ...any) {
 	}
 }
 
-// checkApplied holds what one member applies against what any applied before,
-// and against the disks: a committed entry is durable on a majority of them.
+// checkApplied checks that a member applies the same entry as the other members did, and that the
+// entry is durable on a majority of the disks.
 func (s *simulation) checkApplied(m *member, e Entry) {
 	s.tell("apply %d %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload)
 	switch {
 	case e.Index <= uint64(len(s.committed)):
 		if was := s.committed[e.Index-1]; was.Term != e.Term || string(was.Payload) != string(e.Payload) {
-			s.fatalf("member %d applied %d/%d %q where %d/%d %q was", m.config.ID, e.Term, e.Index, e.Payload, was.Term, was.Index, was.Payload)
+			s.fatalf("member %d applied %d/%d %q, want the committed entry %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload, was.Term, was.Index, was.Payload)
 		}
 	default:
 		s.committed = append(s.committed, e)
@@ -116,29 +116,28 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 		}
 	}
 	if copies <= len(s.members)/2 {
-		s.fatalf("member %d applied %d/%d, which %d disks hold", m.config.ID, e.Term, e.Index, copies)
+		s.fatalf("member %d applied %d/%d, which only %d disks hold", m.config.ID, e.Term, e.Index, copies)
 	}
 }
 
-// checkSent holds an answer against the sender's disk: what it promises is
-// durable there.
+// checkSent checks that everything a response promises is durable on the sender's disk.
 func (s *simulation) checkSent(m *member, message *raftpb.Message) {
 	s.tell("send %d %d %v %d %d", message.GetFrom(), message.GetTo(), message.GetType(), message.GetTerm(), message.GetIndex())
 	disk, _ := m.log.HardState(0)
 	switch message.GetType() {
 	case raftpb.MsgVoteResp:
 		if !message.GetReject() && (disk.Term < message.GetTerm() || disk.Term == message.GetTerm() && disk.Vote != message.GetTo()) {
-			s.fatalf("member %d votes for %d in term %d, on its disk: %+v", m.config.ID, message.GetTo(), message.GetTerm(), disk)
+			s.fatalf("member %d votes for %d in term %d before that is durable; its disk has %+v", m.config.ID, message.GetTo(), message.GetTerm(), disk)
 		}
 	case raftpb.MsgAppResp:
-		// Once the disk is of a later term, another leader may have cut off what
-		// was there: that answer left in time, as one does that the network delays.
+		// If the disk has a later term, another leader may have truncated the entries. The response was
+		// valid when it was created, like a response that the network delays.
 		last := m.log.last().Index
 		if disk.Term > message.GetTerm() {
 			last = m.log.reached
 		}
 		if !message.GetReject() && (disk.Term < message.GetTerm() || last < message.GetIndex()) {
-			s.fatalf("member %d acks %d in term %d, on its disk: %+v, %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
+			s.fatalf("member %d acks %d in term %d before that is durable; its disk has %+v, %v", m.config.ID, message.GetIndex(), message.GetTerm(), disk, m.log.last())
 		}
 	}
 }
@@ -213,8 +212,8 @@ func (s *simulation) step() {
 
 var errDisk = errors.New("the disk broke")
 
-// advance expects of a member whose disk broke that it ends, and is silent from
-// then on; what it sent before was true.
+// advance advances a member. A member whose disk broke must fail and send nothing more. Its earlier
+// messages remain valid.
 func (s *simulation) advance(m *simMember) {
 	err := m.advance()
 	if err == nil {
@@ -222,13 +221,13 @@ func (s *simulation) advance(m *simMember) {
 	}
 	s.network = append(s.network, m.sent...)
 	m.sent = nil
-	if len(s.network) > 500 { // A slow network loses; it doesn't grow without bound.
+	if len(s.network) > 500 { // A slow network drops messages instead of queueing them without bound.
 		s.network = s.network[250:]
 	}
 	if errors.Is(err, errDisk) && m.log.failure != nil {
 		m.node.Tick()
 		if m.advance() != err || m.node.Status().Role == Leader || len(m.sent) > 0 {
-			s.fatalf("member %d failed and lives on: %+v, %v", m.config.ID, m.node.Status(), m.sent)
+			s.fatalf("member %d failed but is still active: %+v, %v", m.config.ID, m.node.Status(), m.sent)
 		}
 		s.failures++
 		s.crash(m)
@@ -245,7 +244,7 @@ func (s *simulation) deliver(i int) {
 		return
 	}
 	message := s.network[i]
-	if s.calm || s.random.IntN(20) > 0 { // else it will come again
+	if s.calm || s.random.IntN(20) > 0 { // otherwise the message is duplicated
 		s.network = slices.Delete(s.network, i, i+1)
 	}
 	to := s.members[message.GetTo()-1]
@@ -265,7 +264,7 @@ func (s *simulation) propose(m *simMember) {
 	if err == nil {
 		s.proposed(m, Entry{Term: m.node.Status().Term, Index: index, Payload: slices.Clone(payload)})
 	}
-	clear(payload) // The caller's memory is its own again.
+	clear(payload) // The caller may reuse its buffer.
 	if err != nil && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrBusy) && !errors.Is(err, errDisk) {
 		s.fatalf("member %d: %v", m.config.ID, err)
 	}
@@ -299,8 +298,8 @@ func (s *simulation) restart(m *simMember) {
 	m.node.DisableElectionTimeout(s.plan.held)
 }
 
-// partition heals the network, cuts a member off, or cuts links one way. What
-// it makes lasts for about two election timeouts.
+// partition heals the network, cuts a member off, or cuts links one way. The new state lasts for
+// about two election timeouts.
 func (s *simulation) partition() {
 	switch s.random.IntN(6) {
 	case 0:
@@ -319,7 +318,7 @@ func (s *simulation) partition() {
 	}
 }
 
-// heal lets nothing bad happen any more and expects the members to agree.
+// heal stops all faults and checks that the members converge.
 func (s *simulation) heal() {
 	s.calm = true
 	clear(s.cut)

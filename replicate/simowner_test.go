@@ -8,19 +8,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// plan is how the owners of a simulated group behave.
+// plan describes how the owners of a simulated group behave.
 type plan struct {
-	// quorums are those that proposals ask for.
+	// quorums lists the quorums that proposals choose from.
 	quorums []Quorum
-	// held: elections are held, and begin only in rounds.
+	// held disables the election timeout, so that only rounds start elections.
 	held bool
 	// needed is how many positions a round waits for; a majority at least.
 	needed int
-	// impatient: rounds campaign with a majority, whatever is needed.
+	// impatient lets a round campaign as soon as it has a majority, ignoring needed.
 	impatient bool
 }
 
-// confirmed is an entry that its leader confirmed, or is still to confirm.
+// confirmed is an entry that its leader confirmed, or has yet to confirm.
 type confirmed struct {
 	Entry
 	quorum Quorum
@@ -34,7 +34,7 @@ func (s *simulation) proposed(m *simMember, e Entry) {
 	m.pending = append(m.pending, confirmed{e, q})
 }
 
-// confirm does what an owner does after Advance, and holds it against the disks.
+// confirm confirms entries as an owner does after Advance, and checks them against the disks.
 func (s *simulation) confirm(m *simMember) {
 	status := m.node.Status()
 	if status.Role != Leader || status.Term != m.term {
@@ -53,7 +53,7 @@ func (s *simulation) confirm(m *simMember) {
 			}
 		}
 		if want := s.copies(c.quorum); copies < want {
-			s.fatalf("member %d confirms %d/%d under %d, which %d disks hold", m.config.ID, c.Term, c.Index, c.quorum, copies)
+			s.fatalf("member %d confirms %d/%d under quorum %d, which only %d disks hold", m.config.ID, c.Term, c.Index, c.quorum, copies)
 		}
 		s.confirmed = append(s.confirmed, c)
 		return true
@@ -71,7 +71,7 @@ func (s *simulation) copies(q Quorum) int {
 	}
 }
 
-// lost are the confirmed entries that are not in the history that all agree on.
+// lost returns the confirmed entries that are missing from the committed history.
 func (s *simulation) lost() (lost []confirmed) {
 	for _, c := range s.confirmed {
 		if c.Index > uint64(len(s.committed)) {
@@ -83,12 +83,12 @@ func (s *simulation) lost() (lost []confirmed) {
 	return lost
 }
 
-// checkConfirmed expects of every confirmed entry that its promise held: those
-// below a majority only promise something when rounds are kept.
+// checkConfirmed checks that no confirmed entry was lost. Quorums below a majority guarantee that
+// only under a strict plan.
 func (s *simulation) checkConfirmed() {
 	for _, c := range s.lost() {
 		if s.copies(c.quorum) > len(s.members)/2 || s.strict() && c.quorum != QuorumLeader {
-			s.fatalf("entry %d/%d, confirmed under %d, is lost", c.Term, c.Index, c.quorum)
+			s.fatalf("entry %d/%d, confirmed under quorum %d, is lost", c.Term, c.Index, c.quorum)
 		}
 	}
 }
@@ -108,18 +108,18 @@ func (s *simulation) checkpoint(m *simMember) {
 		return
 	}
 	m.checkpoint(to)
-	if s.random.IntN(2) == 0 { // else it finds out
+	if s.random.IntN(2) == 0 { // otherwise the Node must discover the new floor itself
 		m.node.Checkpointed(m.log.floor)
 	}
 }
 
-// stream is a checkpoint on its way.
+// stream is a checkpoint transfer in flight.
 type stream struct {
 	from, to *simMember
 	checkpoint
 }
 
-// offer begins to send a leader's newest checkpoint to all that need it.
+// offer begins to send a leader's newest checkpoint to all mirrors that need it.
 func (s *simulation) offer(m *simMember) {
 	if !m.up || m.node.Err() != nil {
 		return
@@ -130,7 +130,7 @@ func (s *simulation) offer(m *simMember) {
 	}
 }
 
-// stream ends one of the streams, well or not.
+// stream completes or aborts one transfer.
 func (s *simulation) stream() {
 	if len(s.streams) == 0 {
 		return
@@ -161,7 +161,7 @@ func (s *simulation) reaches(a, b *simMember) bool {
 	return a == b || !s.cut[[2]uint64{a.config.ID, b.config.ID}] && !s.cut[[2]uint64{b.config.ID, a.config.ID}]
 }
 
-// round is what elect does, in one step: those that m reaches and that miss
+// round simulates a round of package elect in one step. The members that m reaches and that miss
 // their leader fence it off, and the best of them campaigns.
 func (s *simulation) round(m *simMember) {
 	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
@@ -196,14 +196,14 @@ func (s *simulation) round(m *simMember) {
 		s.advance(other)
 		if other.up {
 			other.node.Fence(number)
-			for i := 0; i < 3 && other.up; i++ { // a checkpoint may be before it
+			for i := 0; i < 3 && other.up; i++ { // the fence may be queued behind a checkpoint
 				other.log.sync(-1)
 				other.complete()
 				s.advance(other)
 			}
 			s.tell("fence %d below %d at %v", other.config.ID, number, other.node.Status().Last)
 			if other.up && other.node.Fenced() < number {
-				s.fatalf("member %d tells its position before its fence is durable", other.config.ID)
+				s.fatalf("member %d reports its position before its fence is durable", other.config.ID)
 			}
 		}
 		if !other.up {
@@ -219,7 +219,7 @@ func (s *simulation) round(m *simMember) {
 	}
 }
 
-// steer does one of the other things that an owner may do at any time.
+// steer makes one of the other calls that an owner may make at any time.
 func (s *simulation) steer(m *simMember) {
 	if !m.up || m.node.Err() != nil {
 		return
@@ -247,7 +247,7 @@ func (s *simulation) steer(m *simMember) {
 	}
 }
 
-// transmit is a message's way through the codec.
+// transmit encodes and decodes a message.
 func transmit(m *raftpb.Message) *raftpb.Message {
 	if sendable(m) != nil {
 		return proto.Clone(m).(*raftpb.Message)

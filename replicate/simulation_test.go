@@ -14,12 +14,13 @@ var (
 	simSteps = flag.Int("sim.steps", 8000, "steps of a run, for each member")
 )
 
-// anyQuorum has proposals ask for every kind.
+// anyQuorum returns a plan whose proposals use every kind of quorum.
 func anyQuorum(size int) plan {
 	return plan{quorums: []Quorum{QuorumLeader, 2, QuorumMajority, Quorum(size/2 + 2), QuorumAll}[:min(size+1, 5)]}
 }
 
-// smallQuorum confirms most at two disks of five, with rounds that keep it safe.
+// smallQuorum returns a plan that mostly confirms on two disks of five, with rounds that make it
+// safe.
 func smallQuorum() plan { return plan{quorums: []Quorum{2, 2, QuorumMajority}, held: true, needed: 4} }
 
 func play(t *testing.T, size, runs, steps int, p plan) {
@@ -57,8 +58,8 @@ func TestTwoDisksOfFiveKeepWhatWasConfirmedIfRoundsWaitAndFence(t *testing.T) {
 	play(t, 5, *simRuns, *simSteps, smallQuorum())
 }
 
-// What keeps a small quorum's promise is needed: without it, a seed that loses
-// a confirmed entry is found soon. (That fences are is shown by a script.)
+// The safeguards for small quorums are necessary: without one of them, some seed soon loses a
+// confirmed entry. (A script shows the same for fences.)
 func TestTwoDisksOfFiveLoseConfirmedEntries(t *testing.T) {
 	for name, spoil := range map[string]func(*plan){
 		"when rounds wait for a majority":   func(p *plan) { p.impatient = true },
@@ -75,7 +76,7 @@ func TestTwoDisksOfFiveLoseConfirmedEntries(t *testing.T) {
 					return
 				}
 			}
-			t.Error("no seed of 200 loses one")
+			t.Error("none of 200 seeds lost a confirmed entry, want a loss without the safeguard")
 		})
 	}
 }
@@ -85,10 +86,10 @@ func TestTheSameSeedGivesTheSameHistory(t *testing.T) {
 		seed := rand.Uint64()
 		first := newSimulation(t, seed, size, anyQuorum(size)).run(5000)
 		if again := newSimulation(t, seed, size, anyQuorum(size)).run(5000); again != first {
-			t.Errorf("seed %d, %d members: histories %016x and %016x", seed, size, first, again)
+			t.Errorf("seed %d, %d members: histories %016x and %016x, want them equal", seed, size, first, again)
 		}
 		if other := newSimulation(t, seed+1, size, anyQuorum(size)).run(5000); other == first {
-			t.Errorf("seeds %d and %d, %d members: the same history", seed, seed+1, size)
+			t.Errorf("seeds %d and %d, %d members: the histories are equal, want them to differ", seed, seed+1, size)
 		}
 	}
 }

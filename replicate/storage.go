@@ -22,15 +22,15 @@ type storage struct {
 	state   HardState
 	members Members
 
-	// pacedUpTo decides whether entries from lo on go to a mirror that is far behind,
-	// and are therefore paced. It returns the last index for which that holds, or 0.
+	// pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
+	// paced. Only reads for mirrors that are far behind are paced.
 	pacedUpTo func(lo uint64) (upto uint64)
 	feeder    Feeder
 	feeds     feeds
 	ticks     uint64
 }
 
-// unreadable is an error of the log. raft panics with it, and Node.rescue catches it.
+// unreadable wraps an error from the log. raft panics with it, and Node.rescue catches it.
 type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }

@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// terms knows the term of every entry from the floor to the last, as runs of equal
-// terms. A log has as many runs as it had leaders: a few words, where a table would
-// take eight bytes an entry. Terms never decrease along a log.
+// terms stores the term of every entry from the floor to the last, as runs of equal terms. A log
+// has one run per leader, so this takes a few words instead of eight bytes per entry. Terms never
+// decrease along a log.
 type terms struct {
 	// runs[i] is the first entry of a run, which ends before the next one's, or at
 	// last. Invariant: never empty; Index and Term both ascend; runs[0].Index is the
@@ -35,7 +35,7 @@ func readTerms(floor, last entry.Position, term func(index uint64) (uint64, erro
 		}
 		at.Index += 1 + uint64(next)
 		if at.Index > last.Index {
-			return terms{}, fmt.Errorf("%w: no entry of term %d, the last one's", ErrState, last.Term)
+			return terms{}, fmt.Errorf("%w: the log should end in term %d, but has no entry of that term", ErrState, last.Term)
 		}
 		got, err := term(at.Index)
 		if err != nil {
@@ -52,7 +52,7 @@ func (t *terms) end() entry.Position {
 	return entry.Position{Term: t.runs[len(t.runs)-1].Term, Index: t.last}
 }
 
-// at is the term of the entry at index.
+// at returns the term of the entry at index.
 //
 // REQUIRES: floor <= index <= last.
 func (t *terms) at(index uint64) uint64 {
@@ -63,7 +63,7 @@ func (t *terms) at(index uint64) uint64 {
 	return t.runs[i].Term
 }
 
-// append adds the entry at p, and discards those from its index on.
+// append adds the entry at p, replacing any entries from that index on.
 //
 // REQUIRES: floor < p.Index <= last+1.
 func (t *terms) append(p entry.Position) {
@@ -76,7 +76,7 @@ func (t *terms) append(p entry.Position) {
 	t.last = p.Index
 }
 
-// raise discards what lies below a new floor.
+// raise discards the terms below a new floor.
 //
 // REQUIRES: floor <= to.Index <= last.
 func (t *terms) raise(to entry.Position) {

@@ -10,7 +10,7 @@ import (
 )
 
 // TestTermsKnowWhatATableWould appends, discards and raises the floor at
-// random, and compares with one term an entry; then reads the runs back.
+// random, and compares with a table of one term per entry. It then reads the runs back.
 func TestTermsKnowWhatATableWould(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -40,7 +40,7 @@ func TestTermsKnowWhatATableWould(t *testing.T) {
 		term := func(index uint64) (uint64, error) { return table[index-floor], nil }
 		read, err := readTerms(known.floor(), known.end(), term)
 		if err != nil || !slices.Equal(read.runs, known.runs) || read.last != known.last {
-			t.Fatalf("seed %d: read %+v, %v; known %+v", seed, read, err, known)
+			t.Fatalf("seed %d: read %+v, %v; want %+v", seed, read, err, known)
 		}
 	}
 }
@@ -49,10 +49,10 @@ func checkTerms(t *testing.T, seed uint64, known *terms, floor uint64, table []u
 	t.Helper()
 	last := floor + uint64(len(table)) - 1
 	if known.floor() != (entry.Position{Term: table[0], Index: floor}) || known.end() != (entry.Position{Term: table[len(table)-1], Index: last}) {
-		t.Fatalf("seed %d: %+v; want %d…%d", seed, known, floor, last)
+		t.Fatalf("seed %d: the terms are %+v; want %d…%d", seed, known, floor, last)
 	}
 	if !slices.IsSortedFunc(known.runs, entry.Position.Compare) || len(slices.CompactFunc(slices.Clone(known.runs), func(a, b entry.Position) bool { return a.Term == b.Term })) != len(known.runs) {
-		t.Fatalf("seed %d: runs %v", seed, known.runs)
+		t.Fatalf("seed %d: the runs are %v, want them sorted, with distinct terms", seed, known.runs)
 	}
 	for i, term := range table {
 		if got := known.at(floor + uint64(i)); got != term {

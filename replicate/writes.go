@@ -65,9 +65,9 @@ func (q *writeQueue) attachToNewest(responses []*raftpb.Message) bool {
 	return true
 }
 
-// isAttested reports whether one of the responses already tells raft of the same stable
-// entries as r. raft makes such a response for each change of the commit index while
-// entries are unstable.
+// isAttested reports whether one of the responses already reports the same stable entries to raft
+// as r. raft creates such a response for each change of the commit index while entries are
+// unstable.
 func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
 	if r.GetType() != raftpb.MsgStorageAppendResp || r.GetSnapshot() != nil {
 		return false
@@ -81,7 +81,7 @@ func isAttested(responses []*raftpb.Message, r *raftpb.Message) bool {
 	return false
 }
 
-// oldest is the number of the oldest write in the queue, or of the next one if it is
+// oldest returns the number of the oldest write in the queue, or of the next one if it is
 // empty.
 func (q *writeQueue) oldest() uint64 {
 	if q.len() == 0 {
@@ -90,7 +90,7 @@ func (q *writeQueue) oldest() uint64 {
 	return q.queue[q.head].number
 }
 
-// first is the lowest index at which a write in the queue has an entry, 0 for none.
+// first returns the lowest index at which a write in the queue has an entry, 0 for none.
 // O(writes in the queue), which are few.
 func (q *writeQueue) first() uint64 {
 	first := uint64(0)

@@ -39,7 +39,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 				}
 				for _, r := range responses {
 					if got++; r.GetIndex() != got {
-						t.Fatalf("seed %d: response %d after %d", seed, r.GetIndex(), got-1)
+						t.Fatalf("seed %d: response %d came after %d, want them in order", seed, r.GetIndex(), got-1)
 					}
 				}
 			}
@@ -49,7 +49,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 		}
 	}
 	if cap(q.queue) > 1<<16 {
-		t.Errorf("the queue grew to %d", cap(q.queue))
+		t.Errorf("the queue grew to capacity %d, want at most 65536", cap(q.queue))
 	}
 }
 
