@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alarm waits to the microsecond. Go's timers do to the millisecond, where nothing
-// else is to do: a message that is a millisecond late would count as a broker's slowness.
+// alarm sleeps with microsecond precision. Go's timers can be a millisecond late in an idle
+// process, and that delay would count as broker latency.
 type alarm struct{ timer *os.File }
 
 func newAlarm() (*alarm, error) {

@@ -4,7 +4,7 @@ package bench
 
 import "time"
 
-// alarm waits as well as Go does.
+// alarm sleeps with the precision of time.Sleep.
 type alarm struct{}
 
 func newAlarm() (*alarm, error) { return &alarm{}, nil }

@@ -16,7 +16,7 @@ func TestAnAlarmNeverEndsEarly(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < d {
-			t.Errorf("%v took %v", d, took)
+			t.Errorf("sleep(%v) returned early, after %v", d, took)
 		}
 	}
 	if err := a.close(); err != nil {

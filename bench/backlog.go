@@ -15,28 +15,27 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// BacklogReport is what Backlog measured.
+// BacklogReport holds the results of Backlog.
 type BacklogReport struct {
 	Broker         string
 	Messages, Size int
-	// Filling took so long; Filled is the broker's use of memory then, and
-	// Disk the bytes of its data directory.
+	// Filling is the time taken to fill the queue. Filled is the broker's memory use afterwards, and
+	// Disk is the size of its data directory in bytes.
 	Filling time.Duration
 	Filled  procstat.Usage
 	Disk    int64
-	// Killed says whether the broker was killed instead of stopped, which
-	// took Stopping.
+	// Killed is set if the broker was killed instead of stopped. Stopping is how long that took.
 	Killed   bool
 	Stopping time.Duration
-	// Serving is the time from starting the process again until it said that
-	// it serves, FirstMessage until a consumer had the first one.
+	// Serving is the time from the restart until the broker reported that it was ready. FirstMessage
+	// is the time from the restart until the first delivery.
 	Serving, FirstMessage time.Duration
-	// Restarted is the use of memory when it served again.
+	// Restarted is the memory use right after the restart.
 	Restarted procstat.Usage
-	// Draining took so long, and Drained is the use of memory after it.
+	// Draining is the time taken to drain the queue, and Drained is the memory use afterwards.
 	Draining time.Duration
 	Drained  procstat.Usage
-	// Problems say in words what the verification found wrong.
+	// Problems describes each verification failure.
 	Problems []string
 }
 
@@ -65,7 +64,7 @@ func (r BacklogReport) Write(w io.Writer) error {
 	return err
 }
 
-// BacklogOptions say how Backlog goes about it.
+// BacklogOptions configures Backlog.
 type BacklogOptions struct {
 	Messages, Size int
 	QueueType      string
@@ -76,7 +75,7 @@ type BacklogOptions struct {
 }
 
 // Backlog starts the peer, fills a queue, restarts the broker, and drains the
-// queue with one consumer, checking that all is there in order.
+// queue with one consumer, checking that all messages arrive in order.
 func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOptions) (BacklogReport, error) {
 	report := BacklogReport{Broker: peer.Program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
 	scenario := Throughput()
@@ -94,7 +93,7 @@ func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOpti
 	if err != nil {
 		return report, err
 	}
-	defer func() { broker.Kill() }() // the one that runs then
+	defer func() { broker.Kill() }() // a closure, because the restart replaces broker
 	if err := r.fill(ctx, broker, &report); err != nil {
 		return report, err
 	}
@@ -155,7 +154,7 @@ func stop(ctx context.Context, brokers interface{ Stop(context.Context) error })
 	return brokers.Stop(ctx)
 }
 
-// drain consumes what fill published, from the moment since on.
+// drain consumes the backlog. since is the time at which the restart finished.
 func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, report *BacklogReport) error {
 	r.Consumers = 1
 	c, err := newConsumer(r, 0, broker.URL())
@@ -198,7 +197,7 @@ func (r *run) awaitFirst(ctx context.Context) error {
 	return nil
 }
 
-// watchedCatchUp is catchUp, ended by what goes wrong with the consumer.
+// watchedCatchUp is like catchUp, but returns early if the consumer fails.
 func (r *run) watchedCatchUp(ctx context.Context, c *consumer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -14,11 +14,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// peerName is short enough for a table and a chart, and long enough for what
-// `git describe` says.
+// peerName matches valid peer names: short enough for tables and charts, and long enough for the
+// output of `git describe`.
 var peerName = regexp.MustCompile(`^[A-Za-z0-9._+-]{1,32}$`)
 
-// checkName says what is wrong with the name that a report is to call a peer.
+// checkName returns an error if a peer name is invalid or already taken.
 func checkName(name string, others []Peer) error {
 	if !peerName.MatchString(name) {
 		return errors.New("a name has 1 to 32 letters, digits, dots, dashes and underscores")
@@ -29,14 +29,14 @@ func checkName(name string, others []Peer) error {
 	return nil
 }
 
-// isFile says whether there is something at the path.
+// isFile reports whether path exists.
 func isFile(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-// buildOf is the mirrormq program at path, to be compared with ours. Reports
-// call it by name, which none of the others may have.
+// buildOf returns a peer for the mirrormq binary at path. Its name appears in reports and must
+// differ from the names of the others.
 func buildOf(ctx context.Context, name, path string, others []Peer) (Peer, error) {
 	if err := checkName(name, others); err != nil {
 		return Peer{}, fmt.Errorf("bench: build %q=%s: %w", name, path, err)
@@ -51,17 +51,17 @@ func buildOf(ctx context.Context, name, path string, others []Peer) (Peer, error
 	if _, err := exec.LookPath(binary); errors.Is(err, fs.ErrNotExist) {
 		return Peer{}, fmt.Errorf("bench: build %s=%s: there is no such file", name, path)
 	} else if err != nil {
-		// Not wrapped: an errno also is a net.Error, and so would pass for a broken connection.
+		// Not wrapped: an errno is also a net.Error, and would be mistaken for a broken connection.
 		return Peer{}, fmt.Errorf("bench: build %s=%s: not an executable file: %v", name, path, errors.Unwrap(err))
 	}
 	build := launch.MirrorMQ{Binary: binary, Label: name}
 	if launch.Version(ctx, build) == "" {
-		return Peer{}, fmt.Errorf("bench: build %s=%s: no mirrormq program: its command version doesn't answer as one", name, path)
+		return Peer{}, fmt.Errorf("bench: build %s=%s: not a mirrormq program: its version command failed or printed no mirrormq version", name, path)
 	}
 	return mirrorMQ(build), nil
 }
 
-// isBuild says whether the peer is mirrormq too.
+// isBuild reports whether the peer is a build of mirrormq.
 func (p Peer) isBuild() bool {
 	_, is := p.Program.(launch.MirrorMQ)
 	return is

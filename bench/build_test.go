@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// script is an executable file that stands in for a program.
+// script writes an executable file that stands in for a program.
 func script(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "program")
@@ -28,20 +28,20 @@ func TestAnotherBuildIsAPeerWithItsOwnName(t *testing.T) {
 	old := script(t, `[ "$1" = version ] && echo mirrormq 0.1.0`)
 	peers, missing, err := peersOf(t.Context(), "old="+old+",v0.1.0-3-gabc="+old, "./mirrormq")
 	if err != nil || len(missing) > 0 {
-		t.Fatal(missing, err)
+		t.Fatalf("peersOf: missing %v, error %v, want neither", missing, err)
 	}
 	var names []string
 	for _, p := range peers {
 		names = append(names, p.Program.Name())
 		if !p.isBuild() || p.counters == nil || p.leader == nil {
-			t.Errorf("%+v is no peer like ours", p)
+			t.Errorf("the peer is %+v, want a build with counters and a leader function", p)
 		}
 	}
 	if want := []string{"mirrormq", "old", "v0.1.0-3-gabc"}; !slices.Equal(names, want) {
-		t.Errorf("%q, want %q", names, want)
+		t.Errorf("the peers are %q, want %q", names, want)
 	}
 	if got := peers[1].Program.(launch.MirrorMQ).Binary; got != old {
-		t.Errorf("starts %s", got)
+		t.Errorf("the peer's binary is %s, want %s", got, old)
 	}
 }
 
@@ -64,13 +64,13 @@ func TestBuildsThatCannotBeComparedAreRefused(t *testing.T) {
 		"old=sh":                             "no such file", // not the one in $PATH
 		"old=" + t.TempDir():                 "not an executable file",
 		"old=" + plain:                       "not an executable file",
-		"old=" + script(t, "echo other 1.0"): "no mirrormq program",
-		"old=" + script(t, "echo mirrormq 0.1.0; exit 1"):     "no mirrormq program",
-		"old=" + script(t, "while :; do echo mirrormq; done"): "no mirrormq program",
+		"old=" + script(t, "echo other 1.0"): "not a mirrormq program",
+		"old=" + script(t, "echo mirrormq 0.1.0; exit 1"):     "not a mirrormq program",
+		"old=" + script(t, "while :; do echo mirrormq; done"): "not a mirrormq program",
 	} {
 		_, _, err := peersOf(t.Context(), against, "./mirrormq")
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", against, err, want)
+			t.Errorf("%s: got error %v, want %q", against, err, want)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		app := &cli.App{Commands: []*cli.Command{command}}
 		err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, strings.Fields(c.arguments)...))
 		if rounds != c.rounds || (err == nil) != (c.rounds > 0) {
-			t.Errorf("%s: %d rounds, %v", c.arguments, rounds, err)
+			t.Errorf("%s: got %d rounds and error %v, want %d (0 means an error)", c.arguments, rounds, err, c.rounds)
 		}
 	}
 }
@@ -108,13 +108,13 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 func TestEveryOtherRoundGoesBackwards(t *testing.T) {
 	for round, want := range [][]int{{0, 1, 2}, {2, 1, 0}, {0, 1, 2}} {
 		if got := turns(3, round); !slices.Equal(got, want) {
-			t.Errorf("round %d: %v, want %v", round, got, want)
+			t.Errorf("round %d: the order is %v, want %v", round, got, want)
 		}
 	}
 }
 
-// The program is compared with itself, for so short that either verdict may come;
-// it has to be the one that the output tells.
+// The program is compared with itself so briefly that either verdict is possible. The returned
+// error must match the printed verdict.
 func TestCompareTwoBuildsAndJudge(t *testing.T) {
 	var out strings.Builder
 	app := &cli.App{Name: "bench", Commands: Command(program(t)).Subcommands, Writer: &out}
@@ -127,11 +127,11 @@ func TestCompareTwoBuildsAndJudge(t *testing.T) {
 	}
 	text := out.String()
 	if missed := strings.Contains(text, "NO, by") || strings.Contains(text, "NOT MEASURED"); missed != (err != nil) {
-		t.Errorf("%v after\n%s", err, text)
+		t.Errorf("error %v does not match the printed verdict:\n%s", err, text)
 	}
 	for what, times := range map[string]int{"mirrormq (1): one-broker": 5, "old (1): one-broker": 5, "one-broker, no worse than old?": 1, "not known": 0} {
 		if got := strings.Count(text, what); got != times {
-			t.Errorf("%q is there %d times, not %d:\n%s", what, got, times, text)
+			t.Errorf("%q appears %d times, want %d:\n%s", what, got, times, text)
 		}
 	}
 }

@@ -13,9 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// Command is the load generator's command line, for the program mirrormq and
-// for one of its own. binary is the mirrormq program to start when a scenario
-// starts a broker and --binary doesn't name another.
+// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. binary
+// is the default of --binary: the mirrormq program that scenarios start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",
@@ -26,7 +25,7 @@ func Command(binary string) *cli.Command {
 			"   mirrormq bench run --url amqp://guest:guest@127.0.0.1:5672/ --pid $(pidof mirrormq)\n" +
 			"   mirrormq bench latency --duration 10s\n" +
 			"   mirrormq bench backlog --messages 1000000\n" +
-			"   mirrormq bench compare --against rabbitmq,jetstream  beside others, in turn; --help has the scenarios",
+			"   mirrormq bench compare --against rabbitmq,jetstream  compare with other brokers; --help lists the scenarios",
 		Subcommands: []*cli.Command{
 			runCommand(binary, "run", "publish and consume as fast as the windows allow", Throughput()),
 			runCommand(binary, "latency", "one publisher that waits for each confirm", Latency()),
@@ -36,7 +35,7 @@ func Command(binary string) *cli.Command {
 	}
 }
 
-// brokerFlags say which broker a scenario uses.
+// brokerFlags returns the flags that select the broker to start.
 func brokerFlags(binary string) []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "broker", Value: "mirrormq", Usage: "broker to start: " + strings.Join(PeerNames, ", ")},
@@ -46,11 +45,11 @@ func brokerFlags(binary string) []cli.Flag {
 	}
 }
 
-// runningFlags name a broker that runs already.
+// runningFlags returns the flags that name an already running broker.
 func runningFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "url", Usage: "use the broker that runs here instead of starting one; with commas, those of a cluster"},
-		&cli.IntSliceFlag{Name: "pid", Usage: "that broker's process, to measure its CPU time and memory; once for each"},
+		&cli.StringFlag{Name: "url", Usage: "use the running broker at this URL instead of starting one; for a cluster, separate URLs with commas"},
+		&cli.IntSliceFlag{Name: "pid", Usage: "that broker's process id, to measure its CPU time and memory; repeat for each broker"},
 		&cli.StringFlag{Name: "data", Usage: "that broker's data directory, to measure its size"},
 	}
 }
@@ -73,10 +72,10 @@ func withTarget(c *cli.Context, do func(target Target, dataDir string) error) er
 	})
 }
 
-// reporter is each scenario's report.
+// reporter is implemented by every scenario's report.
 type reporter interface{ Write(io.Writer) error }
 
-// show prints the report, also of a run that found the broker wrong.
+// show prints the report, even if the run failed verification.
 func show(c *cli.Context, report reporter, err error) error {
 	if err != nil && !errors.Is(err, ErrVerification) {
 		return err
@@ -90,7 +89,7 @@ func show(c *cli.Context, report reporter, err error) error {
 }
 
 func runCommand(binary, name, usage string, s Scenario) *cli.Command {
-	flags := append(brokerFlags(binary), &cli.IntFlag{Name: "brokers", Value: 1, Usage: "so many of them, as a cluster"})
+	flags := append(brokerFlags(binary), &cli.IntFlag{Name: "brokers", Value: 1, Usage: "number of brokers to start as a cluster"})
 	return &cli.Command{
 		Name: name, Usage: usage,
 		Flags: append(append(flags, runningFlags()...), scenarioFlags(&s)...),
@@ -98,7 +97,7 @@ func runCommand(binary, name, usage string, s Scenario) *cli.Command {
 			if err := apply(c, &s); err != nil {
 				return err
 			}
-			if err := s.validate(); err != nil { // Before a broker is started for it.
+			if err := s.validate(); err != nil { // Fail before starting a broker.
 				return err
 			}
 			return withTarget(c, func(target Target, _ string) error {
@@ -111,11 +110,11 @@ func runCommand(binary, name, usage string, s Scenario) *cli.Command {
 
 func idleCommand(binary string) *cli.Command {
 	return &cli.Command{
-		Name: "idle", Usage: "open connections that do nothing, and look at the broker's memory",
+		Name: "idle", Usage: "open idle connections and measure the broker's memory",
 		Flags: append(append(brokerFlags(binary), runningFlags()...),
 			&cli.IntFlag{Name: "connections", Value: 10_000, Usage: "connections to open"},
-			&cli.IntFlag{Name: "channels", Value: 0, Usage: "channels to open on each"},
-			&cli.DurationFlag{Name: "settle", Value: 5 * time.Second, Usage: "time to wait before looking"},
+			&cli.IntFlag{Name: "channels", Value: 0, Usage: "channels to open on each connection"},
+			&cli.DurationFlag{Name: "settle", Value: 5 * time.Second, Usage: "time to wait before measuring"},
 		),
 		Action: func(c *cli.Context) error {
 			if c.String("url") != "" && c.Int("pid") == 0 {
@@ -165,10 +164,10 @@ func backlogCommand(binary string) *cli.Command {
 func pinnedCommand(binary string) *cli.Command {
 	s := Throughput()
 	return &cli.Command{
-		Name: "pinned", Usage: "hold one old message while others pass it, and look at the data directory",
+		Name: "pinned", Usage: "hold one old message while others pass it, and measure the size of the data directory",
 		Flags: append(append(brokerFlags(binary), runningFlags()...),
 			driverFlag(),
-			&cli.Int64Flag{Name: "bytes", Value: 5 << 30, Usage: "bytes of bodies to publish and consume past it"},
+			&cli.Int64Flag{Name: "bytes", Value: 5 << 30, Usage: "bytes of bodies to publish and consume while the message is held"},
 			bodySizeFlag(),
 			&cli.StringFlag{Name: "queue-type", Value: s.QueueType, Usage: "x-queue-type argument; empty for none"},
 			&cli.DurationFlag{Name: "settle", Value: 10 * time.Second, Usage: "time for the broker to clean up"},

@@ -15,44 +15,44 @@ import (
 )
 
 func compareCommand(binary string) *cli.Command {
-	text := "Plays scenarios on MirrorMQ and on each broker of --against in turn, A B B A, every\n" +
-		"time on fresh brokers on loopback, in a temporary directory and with nothing else of\n" +
-		"ours running, and prints how they compare: the medians, their ratios, and the bounds\n" +
-		"of the ratios over the rounds. RabbitMQ is Debian's package with quorum queues, the\n" +
-		"others are part of this program. jetstream is a NATS server's, which syncs its disk\n" +
+	text := "Runs scenarios on MirrorMQ and on each broker of --against in turn (A B B A). Each\n" +
+		"run starts fresh brokers on loopback, in a temporary directory, and stops them before\n" +
+		"the next run. The output shows the medians, the ratios of the medians, and the range\n" +
+		"of the ratios over the rounds. RabbitMQ is Debian's package with quorum queues. The\n" +
+		"others are part of this program. jetstream is a NATS server that syncs its disk\n" +
 		"every two minutes; jetstream-sync is the same with sync: always. null is a broker that\n" +
-		"keeps nothing, and so the ceiling of any on this machine with this client.\n\n" +
+		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
 		"   mirrormq bench compare --against old=/usr/bin/mirrormq --driver lean --no-worse\n\n" +
-		"With --no-worse it fails unless this build's medians, divided by that one's, are\n" +
+		"With --no-worse the command fails unless the ratios of this build to that build are:\n" +
 		report.Bounds() + ".\n\n" +
-		"NAME=URL is a broker that runs already, whatever speaks AMQP 0-9-1, with more URLs for\n" +
-		"the others of its cluster, and its processes if they are on this machine. Without them\n" +
+		"NAME=URL is any running AMQP 0-9-1 broker. Add the URLs of the other brokers in its\n" +
+		"cluster, and the process ids if they run on this machine. Without process ids,\n" +
 		"its CPU time and memory are not known (-). It keeps running while others are measured,\n" +
-		"and its peak of memory is the largest since it was started:\n\n" +
+		"and its peak memory covers the whole time since it started:\n\n" +
 		"   mirrormq bench compare --against rabbit4=amqp://guest:guest@127.0.0.1:5672/,$(pidof beam.smp)\n\n" +
-		"Of every scenario with messages the table has the brokers' CPU time a message, and the\n" +
-		"times from a publish to its confirm and, as end to end, to its delivery. Memory after\n" +
-		"the load is read where --rest says how long brokers have been without clients by then.\n\n" +
+		"For scenarios with messages, the table shows the brokers' CPU time per message and the\n" +
+		"time from a publish to its confirm and to its delivery (end to end). Memory after\n" +
+		"the load is measured once the brokers have had no clients for the time set by --rest.\n\n" +
 		"Scenarios:\n"
 	for _, s := range Scenarios() {
 		text += fmt.Sprintf("   %-15s %s\n", s.Name, s.What)
 	}
 	return &cli.Command{
-		Name: "compare", Usage: "the same scenarios on MirrorMQ and others in turn, and the ratios",
+		Name: "compare", Usage: "run the same scenarios on MirrorMQ and other brokers, and print the ratios",
 		Description: strings.TrimRight(text, "\n"),
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma list: " + strings.Join(PeerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a broker that runs"},
-			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma list of those above"},
+			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma list: " + strings.Join(PeerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
+			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma list of the scenarios above"},
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "brokers of each cluster: 1 or 3"},
 			connectionsFlag(),
-			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "how often to go round (A B, B A, …)"},
-			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than one of --against NAME=PATH, and say in what"},
+			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "number of rounds (A B, B A, …)"},
+			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and name the figures"},
 			&cli.StringFlag{Name: "binary", Value: binary, Usage: "path of the mirrormq program to start"},
 			&cli.StringFlag{Name: "json", Usage: "write everything measured to this `FILE` (durations in nanoseconds, sizes in bytes)"},
 			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; it opens from disk"},
 			&cli.StringFlag{Name: "history", Usage: "append a line of JSON with commit, machine, medians and ratios to this `FILE`"},
-			&cli.StringFlag{Name: "commit", Usage: "the program's source, for what is written"},
+			&cli.StringFlag{Name: "commit", Usage: "commit of the measured program, to record in the output files"},
 			&cli.StringFlag{Name: "dir", Usage: "directory below which brokers keep their data (default: the system's temporary one)"},
 		}, scenarioFlags(nil)...),
 		Action: compareAction,
@@ -103,7 +103,7 @@ func compareAction(c *cli.Context) error {
 			break
 		}
 	}
-	// What was measured before something went wrong is worth as much.
+	// Results from before a failure are still valid, so publish them.
 	if err = errors.Join(err, publish(c, document)); err != nil || !c.Bool("no-worse") {
 		return err
 	}
@@ -111,14 +111,13 @@ func compareAction(c *cli.Context) error {
 }
 
 func connectionsFlag() cli.Flag {
-	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "connections that do nothing, in the scenario idle"}
+	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of idle connections in the scenario idle"}
 }
 
-// judgedRounds is the least that --no-worse judges by: with fewer, one odd round
-// decides.
+// judgedRounds is the minimum number of rounds for --no-worse. With fewer, one outlier decides.
 const judgedRounds = 5
 
-// roundsOf is how often to go round.
+// roundsOf returns the number of rounds to run.
 func roundsOf(c *cli.Context, peers []Peer) (int, error) {
 	rounds := c.Int("rounds")
 	if !c.Bool("no-worse") {
@@ -136,7 +135,7 @@ func roundsOf(c *cli.Context, peers []Peer) (int, error) {
 	return rounds, nil
 }
 
-// judge holds our build against each other one in every scenario.
+// judge checks in every scenario that our build is no worse than each other build.
 func judge(w io.Writer, peers []Peer, d report.Document) error {
 	var worse error
 	for _, comparison := range d.Comparisons {
@@ -149,7 +148,7 @@ func judge(w io.Writer, peers []Peer, d report.Document) error {
 	return worse
 }
 
-// scenariosOf are the ones named, with what the flags change.
+// scenariosOf returns the scenarios named by --scenario, with the other flags applied.
 func scenariosOf(c *cli.Context) ([]Named, error) {
 	scenarios, err := named(c.String("scenario"))
 	if err != nil {
@@ -175,7 +174,7 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 	return scenarios, nil
 }
 
-// changes are the flags given that change a scenario.
+// changes describes the flags that were set and that modify a scenario.
 func changes(c *cli.Context) string {
 	var given []string
 	for _, flag := range append(scenarioFlags(nil), &cli.IntFlag{Name: "brokers"}, connectionsFlag()) {
@@ -206,7 +205,7 @@ func publish(c *cli.Context, d report.Document) error {
 	)
 }
 
-// toFile writes to the file, made if need be; without a name it does nothing.
+// toFile writes to the named file, creating it if needed. It does nothing if name is empty.
 func toFile(name string, how int, write func(io.Writer) error) error {
 	if name == "" {
 		return nil

@@ -9,14 +9,14 @@ import (
 	"github.com/mirrormq/mirrormq/bench/peer"
 )
 
-// peerCommand serves as a broker that compare starts beside ours. It is hidden:
-// nobody else needs it.
+// peerCommand returns the command that runs a built-in peer. It is hidden because only the load
+// generator starts it.
 func peerCommand() *cli.Command {
 	return &cli.Command{
 		Name: "peer", Usage: "serve as a broker to compare with", Hidden: true,
 		Subcommands: []*cli.Command{
 			{
-				Name: "null", Usage: "a broker that keeps nothing: the ceiling of any",
+				Name: "null", Usage: "a broker that stores nothing: an upper limit for any real broker",
 				Flags: []cli.Flag{&cli.StringFlag{Name: "amqp", Usage: "address for clients"}},
 				Action: func(c *cli.Context) error {
 					listener, err := net.Listen("tcp", c.String("amqp"))

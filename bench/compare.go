@@ -23,13 +23,12 @@ func inDirectory(dir string, do func(own string) error) error {
 	return errors.Join(do(own), os.RemoveAll(own))
 }
 
-// startTries is how often brokers are started before that counts as failed: a
-// port that was free may be someone else's a moment later.
+// startTries is the number of attempts to start brokers. Another process may take a free port
+// before a broker binds it.
 const startTries = 3
 
-// WithCluster starts so many brokers of the program in a directory of their
-// own below dir, calls do, stops them and removes the directory, whatever
-// happens.
+// WithCluster starts the given number of brokers in a new directory below dir and calls do. It then
+// stops the brokers and removes the directory, even after an error.
 func WithCluster(ctx context.Context, program launch.Program, dir string, brokers int, do func(*launch.Cluster) error) error {
 	for try := 1; ; try++ {
 		started := false
@@ -62,12 +61,12 @@ func useAndEnd(ctx context.Context, cluster *launch.Cluster, do func(*launch.Clu
 	return stop(ctx, cluster)
 }
 
-// Compare plays the scenario on each peer in turn, rounds times over, each time
-// on fresh brokers with nothing else running but those that ran before, and writes each report to w as it
-// comes. Every other round goes backwards (A B B A …), which spreads whatever the
-// machine does meanwhile over all of them, also where it gets slower with time. A
-// peer's broken promise is part of its report; the first one's, which is to be
-// judged, is also an error once all have run, except in a failover.
+// Compare runs the scenario on each peer in turn, for the given number of rounds, and writes each
+// report to w. Every run gets fresh brokers, unless the peer was already running. Every other round
+// is reversed (A B B A …), so that background load and gradual slowdown affect all peers equally.
+//
+// Verification failures appear in the reports. The first peer is the one under test, so its
+// failures are also returned as an error at the end, except in a failover scenario.
 func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, rounds int, w io.Writer) (report.Comparison, error) {
 	if err := FilesFor(scenario.Publishers + scenario.Consumers + scenario.Connections); err != nil {
 		return report.Comparison{}, err
@@ -100,7 +99,7 @@ func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, roun
 	return comparison, broken
 }
 
-// turns is the order in which a round, counted from 0, plays so many peers.
+// turns returns the order of the peers in a round. Rounds count from 0.
 func turns(peers, round int) []int {
 	order := make([]int, peers)
 	for i := range order {

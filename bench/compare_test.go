@@ -47,8 +47,8 @@ func program(t *testing.T) string {
 	return filepath.Join(built.dir, "cli")
 }
 
-// compare runs the command line and returns what it wrote. Nothing of the
-// brokers may be left then.
+// compare runs the compare command and returns its JSON output. It checks that the brokers leave no
+// files behind.
 func compare(t *testing.T, arguments ...string) report.Document {
 	t.Helper()
 	brokers, files := t.TempDir(), t.TempDir()
@@ -60,7 +60,7 @@ func compare(t *testing.T, arguments ...string) report.Document {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(brokers); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("the directory holds %v (error %v), want it empty", left, err)
 	}
 	text, err := os.ReadFile(name("json"))
 	if err != nil {
@@ -72,23 +72,23 @@ func compare(t *testing.T, arguments ...string) report.Document {
 	}
 	for _, file := range []string{"html", "history"} {
 		if info, err := os.Stat(name(file)); err != nil || info.Size() == 0 {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("output file %s is missing or empty: %v", file, err)
 		}
 	}
 	return d
 }
 
-// expect checks that each broker took so many messages in each scenario.
+// expect checks that each broker handled the given number of messages in each scenario.
 func expect(t *testing.T, d report.Document, brokers []string, messages uint64) {
 	t.Helper()
 	for _, c := range d.Comparisons {
 		for i, name := range brokers {
 			if len(c.Reports[i]) != 1 {
-				t.Fatalf("%s: %d reports of %s", c.Scenario, len(c.Reports[i]), name)
+				t.Fatalf("%s: %d reports for %s, want 1", c.Scenario, len(c.Reports[i]), name)
 			}
 			r := c.Reports[i][0]
 			if r.Broker != name || r.Total != messages || len(r.Problems) > 0 || r.PeakRSS <= 0 {
-				t.Errorf("%s: %s: %+v", c.Scenario, name, r)
+				t.Errorf("%s: %s: the report is %+v, want %d messages, no problems and a peak RSS", c.Scenario, name, r, messages)
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func TestCompareOurBrokerWithTheNullBrokerAndJetStream(t *testing.T) {
 	d := compare(t, "--against", "null,jetstream", "--scenario", "one-broker,fan-out", "--brokers", "1", "--count", "400", "--driver", "lean")
 	expect(t, d, []string{"mirrormq", "null", "jetstream"}, 400)
 	if len(d.Comparisons) != 2 || d.Comparisons[0].Reports[0][0].Fsyncs <= 0 {
-		t.Errorf("%+v", d.Comparisons)
+		t.Errorf("the comparisons are %+v, want two, with fsyncs counted for our broker", d.Comparisons)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestCompareClusters(t *testing.T) {
 	d := compare(t, "--against", "jetstream-sync", "--scenario", "cluster", "--count", "200")
 	expect(t, d, []string{"mirrormq", "jetstream-sync"}, 200)
 	if d.Comparisons[0].Reports[1][0].Brokers != 3 {
-		t.Errorf("%+v", d.Comparisons)
+		t.Errorf("the comparisons are %+v, want 3 brokers for the peer", d.Comparisons)
 	}
 }
 
@@ -114,29 +114,29 @@ func TestCompareABacklog(t *testing.T) {
 	d := compare(t, "--against", "null", "--scenario", "backlog", "--count", "300")
 	expect(t, d, []string{"mirrormq"}, 300)
 	if ours := d.Comparisons[0].Reports[0][0]; ours.FillRate() <= 0 || ours.Drained <= 0 {
-		t.Errorf("%+v", ours)
+		t.Errorf("the report is %+v, want a fill rate and a drain time", ours)
 	}
 	if len(d.Comparisons[0].Reports[1]) != 0 {
-		t.Error("the null broker kept a backlog")
+		t.Error("the null broker ran the backlog scenario, want it skipped")
 	}
 }
 
-// One consumer, since what was on its way from the killed leader to one of several may
-// come to another behind later messages.
+// The test uses one consumer. With several, a message in flight from the killed leader to one
+// consumer may reach another consumer out of order.
 func TestCompareAFailover(t *testing.T) {
 	d := compare(t, "--against", "null", "--scenario", "failover", "--consumers", "1", "--duration", "1s", "--kill-after", "300ms")
 	ours := d.Comparisons[0].Reports[0][0]
 	if ours.KilledAt == 0 || ours.ConfirmGap <= 0 || ours.DeliveryGap <= 0 || ours.Brokers != 2 {
-		t.Errorf("%+v", ours)
+		t.Errorf("the report is %+v, want a kill time, both gaps and 2 brokers", ours)
 	}
 	if len(ours.Problems) > 0 {
-		t.Error(ours.Problems)
+		t.Errorf("verification found %q, want no problems", ours.Problems)
 	}
 }
 
 func TestCompareWithRabbitMQ(t *testing.T) {
 	if os.Getenv("CI") == "" {
-		t.Skip("takes half a minute: set CI to have it")
+		t.Skip("takes half a minute: set CI to run it")
 	}
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		t.Skip(err)
@@ -169,10 +169,10 @@ func TestBrokersEndWithWhatTheyWereStartedFor(t *testing.T) {
 				t.Error(err)
 			}
 			if len(pids) != 3 || slices.ContainsFunc(pids, runs) {
-				t.Errorf("of the processes %v some are left", pids)
+				t.Errorf("the broker processes are %v, want three that have all exited", pids)
 			}
 			if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-				t.Errorf("left behind: %v, %v", left, err)
+				t.Errorf("the directory holds %v (error %v), want it empty", left, err)
 			}
 		})
 	}
@@ -192,10 +192,10 @@ func TestBrokersThatDontStartAreTriedAgain(t *testing.T) {
 			return nil
 		})
 		if (err == nil) != want || used != want {
-			t.Errorf("serves at start %d: %v", starts, err)
+			t.Errorf("a broker that needs %d starts: error %v, want success = %t", starts, err, want)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-			t.Errorf("left behind: %v, %v", left, err)
+			t.Errorf("the directory holds %v (error %v), want it empty", left, err)
 		}
 	}
 }
@@ -204,12 +204,12 @@ func TestUnknownBrokersAndScenariosAreRefused(t *testing.T) {
 	for _, arguments := range [][]string{{"--against", "kafka"}, {"--scenario", "none"}, {"--size", "big"}} {
 		app := &cli.App{Name: "bench", Commands: Command("./no-such-program").Subcommands, Writer: &strings.Builder{}}
 		if err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, arguments...)); err == nil {
-			t.Errorf("%v: accepted", arguments)
+			t.Errorf("%v: accepted, want an error", arguments)
 		}
 	}
 }
 
-// runs says whether there is a process.
+// runs reports whether the process exists.
 func runs(pid int) bool {
 	p, err := os.FindProcess(pid)
 	return err == nil && p.Signal(syscall.Signal(0)) == nil

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// consumer is one consuming connection of a run. All but the atomics belong
-// to the goroutine that delivers until the connection is closed.
+// consumer is one consuming connection of a run. Until the connection is closed, its non-atomic
+// fields belong to the delivering goroutine.
 type consumer struct {
 	run *run
 	in  driver.Consumer
@@ -33,7 +33,7 @@ func newConsumer(r *run, id int, url string) (*consumer, error) {
 		return nil, err
 	}
 	c.in = in
-	close(c.ready) // the first delivery may be quicker than OpenConsumer
+	close(c.ready) // the first delivery may arrive before OpenConsumer returns
 	return c, nil
 }
 
@@ -52,7 +52,7 @@ func (c *consumer) onDelivery(d driver.Delivery) {
 	c.received.Add(1)
 }
 
-// ack settles all that is delivered.
+// ack acknowledges all deliveries so far.
 func (c *consumer) ack() {
 	if c.unacked == 0 {
 		return
@@ -68,7 +68,7 @@ func (c *consumer) ack() {
 	}
 }
 
-// watch returns what goes wrong with the consumer before done is closed.
+// watch returns the consumer's first error, or nil once done is closed or ctx ends.
 func (c *consumer) watch(ctx context.Context, done <-chan struct{}) error {
 	select {
 	case err := <-c.in.Failed():

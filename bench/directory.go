@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 )
 
-// directorySize is the bytes on disk of all files below dir. Files that
+// directorySize returns the bytes on disk of all files below dir. Files that
 // vanish meanwhile don't count.
 func directorySize(dir string) (int64, error) {
 	var size int64

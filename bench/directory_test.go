@@ -18,6 +18,6 @@ func TestDirectorySizeCountsTheBlocksOfAllFilesBelow(t *testing.T) {
 	}
 	size, err := directorySize(dir)
 	if err != nil || size < 2<<20 || size > 3<<20 {
-		t.Errorf("%d bytes, %v", size, err)
+		t.Errorf("directorySize returned %d, %v, want 2 to 3 MiB", size, err)
 	}
 }

@@ -51,7 +51,7 @@ func TestBothDriversCarryARunThrough(t *testing.T) {
 				change(&s)
 				result, err := Run(t.Context(), target, s)
 				if err != nil || result.Total != uint64(s.Count) || result.Consumed != uint64(s.Count*max(result.Copies, 1)) {
-					t.Errorf("%+v, %v", result, err)
+					t.Errorf("Run returned %+v, %v, want all messages sent and consumed", result, err)
 				}
 			})
 		}
@@ -70,7 +70,7 @@ func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
 			defer drop.Stop()
 			_, err := Run(ctx, target, scenario)
 			if err == nil || errors.Is(err, ErrVerification) || ctx.Err() != nil {
-				t.Errorf("%v", err)
+				t.Errorf("Run returned %v, want a connection error before the timeout", err)
 			}
 		})
 	}
@@ -85,12 +85,12 @@ func TestADeadPortIsAnError(t *testing.T) {
 	_ = listener.Close()
 	for name, client := range drivers {
 		if _, err := client.OpenPublisher(url, driver.Route{}, nil); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: OpenPublisher succeeded on a closed port", name)
 		}
 	}
 }
 
-// deletions counts what is deleted.
+// deletions wraps a driver and counts its Delete calls.
 type deletions struct {
 	driver.Driver
 	count int
@@ -119,6 +119,6 @@ func TestAnInterruptedRunDeletesItsQueues(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer time.AfterFunc(200*time.Millisecond, cancel).Stop()
 	if _, err := Run(ctx, target, scenario); !errors.Is(err, context.Canceled) || counted.count != 1 {
-		t.Errorf("%v; deleted %d times", err, counted.count)
+		t.Errorf("Run returned %v after %d deletions, want context.Canceled and 1", err, counted.count)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// victim is the broker that the run is to kill, nil for none.
+// victim returns the index of the broker that the run will kill, or nil.
 func (r *run) victim(ctx context.Context, target Target) (*int, error) {
 	if r.KillAfter <= 0 {
 		return nil, nil
@@ -23,9 +23,8 @@ func (r *run) victim(ctx context.Context, target Target) (*int, error) {
 	return &leader, nil
 }
 
-// scheduleKill kills the victim, if there is one, after KillAfter, and finds
-// how long publishers and consumers stand still from then until the function
-// that it returns is called.
+// scheduleKill kills the victim, if any, after KillAfter. It measures the longest stalls of
+// confirms and deliveries from then until finish is called.
 func (r *run) scheduleKill(result *report.Report) (finish func()) {
 	if r.kill == nil {
 		return func() {}
@@ -41,7 +40,7 @@ func (r *run) scheduleKill(result *report.Report) (finish func()) {
 		if !timer.Stop() {
 			<-killed
 		}
-		// One that goes on still counts, too.
+		// A stall that has not ended yet counts too.
 		for _, g := range []*gap{&r.confirmGap, &r.deliveryGap} {
 			g.note(now())
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// scenarioFlags change a scenario. Their help shows the values of s, or, when
-// it is nil, that they are the scenario's own.
+// scenarioFlags returns the flags that modify a scenario. Their help shows the values of s as
+// defaults, or "the scenario's" if s is nil.
 func scenarioFlags(s *Scenario) []cli.Flag {
 	text := ""
 	if s == nil {
@@ -27,7 +27,7 @@ func scenarioFlags(s *Scenario) []cli.Flag {
 	return []cli.Flag{
 		driverFlag(),
 		integer("publishers", s.Publishers, "publishing connections"),
-		integer("consumers", s.Consumers, "consuming connections; 0 only fills"),
+		integer("consumers", s.Consumers, "consuming connections; 0 only fills the queues"),
 		integer("queues", s.Queues, "queues, used side by side"),
 		&cli.BoolFlag{Name: "fan-out", DefaultText: text, Usage: "every message to all queues, through a fanout exchange"},
 		&cli.BoolFlag{Name: "fill-first", DefaultText: text, Usage: "publish --count messages before the first is consumed"},
@@ -36,22 +36,22 @@ func scenarioFlags(s *Scenario) []cli.Flag {
 		&cli.StringFlag{Name: "size", Value: s.Sizes.String(), DefaultText: text, Usage: "body size: 1KiB, 100-4096, or several with weights as in 100:8,4KiB:2"},
 		integer("window", s.Window, "unconfirmed publishes of each publisher"),
 		integer("prefetch", s.Prefetch, "unacked deliveries of each consumer"),
-		integer("ack-every", s.AckEvery, "ack so many deliveries with one multiple ack"),
+		integer("ack-every", s.AckEvery, "ack this many deliveries with one multiple ack"),
 		&cli.BoolFlag{Name: "transient", DefaultText: text, Usage: "publish without delivery mode 2"},
 		&cli.Float64Flag{
 			Name: "rate", Value: s.Rate, DefaultText: text,
-			Usage: "messages per second of all publishers together, each with its time, from which latencies count; 0 for as fast as the window allows",
+			Usage: "messages per second over all publishers, or 0 for as fast as the window allows; latencies count from each message's scheduled time",
 		},
 		duration("warm-up", s.WarmUp, "time before measuring begins"),
 		duration("duration", s.Duration, "time to measure"),
-		integer("count", s.Count, "messages to measure, if that ends before --duration"),
+		integer("count", s.Count, "stop measuring after this many messages, or after --duration if that comes first"),
 		duration("drain", s.Drain, "how long to wait for a missing message"),
-		duration("rest", s.Rest, "once the last client has gone, leave the brokers alone so long, and read their memory again"),
-		duration("kill-after", s.KillAfter, "kill the queue's leader so long after measuring began (brokers that bench has started; 3 or more)"),
+		duration("rest", s.Rest, "wait this long after the last client disconnects, then measure the brokers' memory again"),
+		duration("kill-after", s.KillAfter, "kill the queue's leader this long after measuring begins (needs 3 or more brokers started by bench)"),
 	}
 }
 
-// drivers by the name that --driver gives them.
+// drivers maps the values of --driver to drivers.
 var drivers = map[string]driver.Driver{"amqp091-go": driver.AMQP091{}, "lean": driver.Lean{}}
 
 func driverFlag() cli.Flag {
@@ -67,7 +67,7 @@ func driverFlag() cli.Flag {
 	}
 }
 
-// apply changes what flags were given for.
+// apply copies the flags that were set into s.
 func apply(c *cli.Context, s *Scenario) error {
 	s.Driver = drivers[c.String("driver")]
 	for name, value := range map[string]*int{
@@ -106,7 +106,7 @@ func apply(c *cli.Context, s *Scenario) error {
 	return nil
 }
 
-// named are the scenarios that a comma list names, in its order.
+// named returns the scenarios in a comma-separated list of names, in order.
 func named(list string) ([]Named, error) {
 	all := Scenarios()
 	var chosen []Named
@@ -128,7 +128,7 @@ func scenarioNames() []string {
 	return names
 }
 
-// bodySizeFlag is the one size of commands that know no distribution.
+// bodySizeFlag returns the --size flag for commands that take a single size.
 func bodySizeFlag() cli.Flag {
 	return &cli.StringFlag{Name: "size", Value: "1KiB", Usage: "body size: 1024, 1KiB"}
 }

@@ -2,15 +2,15 @@ package bench
 
 import "sync/atomic"
 
-// gap finds the longest time from one event to the next, of those that end
-// after it was armed. Events come from several goroutines.
+// gap measures the longest interval between consecutive events. Only intervals that end after it is
+// armed count. It is safe for concurrent use.
 type gap struct {
 	last, longest atomic.Int64 // by now(); 0 before the first event
 	armed         atomic.Bool
 }
 
-// note tells of an event now. Of two at the same time the one may hide that
-// the other came later, by no more than they lie apart.
+// note records an event. Concurrent events may be recorded out of order; the error is at most the
+// time between them.
 func (g *gap) note(at int64) {
 	last := g.last.Swap(at)
 	if last == 0 || !g.armed.Load() {

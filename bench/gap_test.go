@@ -15,7 +15,7 @@ func TestAGapCountsFromTheLastEventBeforeItWasArmed(t *testing.T) {
 		g.note(at)
 	}
 	if g.longest.Load() != 0 {
-		t.Errorf("%d before it was armed", g.longest.Load())
+		t.Errorf("the longest gap is %d before arming, want 0", g.longest.Load())
 	}
 	g.armed.Store(true)
 	for _, at := range []int64{600, 640, 650} {
@@ -42,10 +42,10 @@ func TestAScheduledKillArmsTheGaps(t *testing.T) {
 		}
 		victim, err := r.victim(t.Context(), target)
 		if err != nil || victim == nil || *victim != 1 {
-			t.Fatalf("victim %v, %v", victim, err)
+			t.Fatalf("victim returned %v, %v, want broker 1", victim, err)
 		}
 		if left := target.without(*victim); len(left.URLs) != 2 || left.URLs[1] != "c" || left.PIDs[1] != 3 {
-			t.Errorf("left are %v", left)
+			t.Errorf("the remaining target is %v, want the first and third broker", left)
 		}
 		r.kill = func() { target.Kill(*victim) }
 		var result report.Report
@@ -56,7 +56,7 @@ func TestAScheduledKillArmsTheGaps(t *testing.T) {
 		<-time.After(time.Second)
 		finish()
 		if killed != 1 || result.ConfirmGap != 2*time.Second || result.DeliveryGap != 0 || result.KilledAt != time.Second {
-			t.Errorf("killed %d, %+v", killed, result)
+			t.Errorf("killed broker %d with report %+v, want broker 1 at 1s, a confirm gap of 2s and no delivery gap", killed, result)
 		}
 	})
 }

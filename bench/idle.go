@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 )
 
-// IdleReport is what Idle measured.
+// IdleReport holds the results of Idle.
 type IdleReport struct {
 	Broker                string
 	Connections, Channels int
-	// Opening is how long it took to open them all.
+	// Opening is how long it took to open all connections.
 	Opening time.Duration
-	// Before and After are the broker's memory without and with them.
+	// Before and After are the broker's memory without and with the connections.
 	Before, After procstat.Usage
 }
 
@@ -33,11 +33,11 @@ func (r IdleReport) Write(w io.Writer) error {
 	return err
 }
 
-// FilesFor raises the limit of open files of this process, and of brokers that
-// it starts later, so that so many connections fit. It may need a privilege.
+// FilesFor raises the open-file limit to fit the given number of connections. Brokers that are
+// started later inherit the limit. It may need a privilege.
 func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
-// Idle opens so many connections of so many channels each, leaves them idle
+// Idle opens connections with the given number of channels each, leaves them idle
 // for settle, and reports the broker's memory. Each connection costs this
 // process a few goroutines and buffers of amqp091-go.
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
@@ -113,7 +113,7 @@ func closeIdle(open []*amqp.Connection) {
 	for worker := range dialers {
 		closing.Go(func() {
 			for i := worker; i < len(open); i += dialers {
-				_ = open[i].Close() // it has served its purpose
+				_ = open[i].Close() // the measurement is over
 			}
 		})
 	}

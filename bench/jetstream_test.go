@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// startJetStream serves in this process until the test ends.
+// startJetStream runs a NATS server in this process until the test ends.
 func startJetStream(t *testing.T) (url string) {
 	t.Helper()
 	addresses, err := freeport.Addresses(2)
@@ -42,7 +42,7 @@ func startJetStream(t *testing.T) (url string) {
 		case <-ready.C:
 		case err := <-served:
 			served <- nil
-			t.Fatalf("ended: %v", err)
+			t.Fatalf("the server exited during startup: %v", err)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestJetStreamCarriesARunThrough(t *testing.T) {
 			change(&s)
 			result, err := Run(t.Context(), Target{URLs: []string{url}}, s)
 			if err != nil || result.Total != 1000 || result.Consumed != uint64(1000*max(result.Copies, 1)) {
-				t.Errorf("%+v, %v", result, err)
+				t.Errorf("Run returned %+v, %v, want 1000 messages sent and all copies consumed", result, err)
 			}
 		})
 	}

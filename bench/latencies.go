@@ -7,11 +7,11 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// latencyShards bounds how many histograms a run has, of 200 KiB each: with a
-// thousand publishers they share.
+// latencyShards bounds the number of histograms, which take 200 KiB each. Additional workers share
+// them.
 const latencyShards = 8
 
-// latencies are a run's of one kind.
+// latencies records one kind of latency for a run.
 type latencies [latencyShards]latencyShard
 
 type latencyShard struct {
@@ -19,14 +19,14 @@ type latencyShard struct {
 	histogram *hdrhistogram.Histogram // made when first needed
 }
 
-// newHistogram holds latencies from 1 µs to 10 minutes with 3 digits.
+// newHistogram returns a histogram for 1 µs to 10 minutes, with 3 significant digits.
 func newHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, int64(10*time.Minute/time.Microsecond), 3)
 }
 
 func (l *latencies) of(worker int) *latencyShard { return &l[worker%latencyShards] }
 
-// record adds a latency in nanoseconds, clipped to what the histogram holds.
+// record adds a latency in nanoseconds, clipped to the histogram's range.
 func (s *latencyShard) record(nanoseconds int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,7 +38,7 @@ func (s *latencyShard) record(nanoseconds int64) {
 	_ = s.histogram.RecordValue(microseconds)
 }
 
-// merged is all of them together.
+// merged returns one histogram of all shards.
 func (l *latencies) merged() *hdrhistogram.Histogram {
 	all := newHistogram()
 	for i := range l {

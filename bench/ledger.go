@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// ledger is what one consumer has seen of each publisher: which sequence
-// numbers, and whether they came in order. Memory is a bit per message.
+// ledger records which sequence numbers one consumer has seen from each publisher, and whether they
+// came in order. It takes one bit per message.
 type ledger struct {
 	run    uint64
 	last   []uint64   // by publisher: the newest sequence seen
@@ -22,9 +22,8 @@ func newLedger(publishers int, run uint64) *ledger {
 	return &ledger{run: run, last: make([]uint64, publishers), bits: make([][]uint64, publishers)}
 }
 
-// note enters a delivery, and says whether it is one of this run's messages.
-// Of one publisher, a consumer sees growing numbers unless the broker says
-// that a message was delivered before.
+// note records a delivery and reports whether it belongs to this run. Each publisher's sequence
+// numbers must ascend, except in messages that are marked as redelivered.
 func (l *ledger) note(d driver.Delivery) (stamp, bool) {
 	s, err := readStamp(d.Body)
 	if err != nil {
@@ -47,7 +46,7 @@ func (l *ledger) note(d driver.Delivery) (stamp, bool) {
 	return s, true
 }
 
-// set marks a sequence number and says whether it is new.
+// set marks a sequence number and reports whether it is new.
 func (l *ledger) set(from uint32, sequence uint64) bool {
 	word, bit := sequence/64, uint64(1)<<(sequence%64)
 	for uint64(len(l.bits[from])) <= word {
@@ -60,7 +59,7 @@ func (l *ledger) set(from uint32, sequence uint64) bool {
 	return true
 }
 
-// merge adds what other saw. A message that both saw counts as repeated.
+// merge adds another ledger to l. A message in both counts as repeated.
 func (l *ledger) merge(other *ledger) {
 	for from, words := range other.bits {
 		for uint64(len(l.bits[from])) < uint64(len(words)) {
@@ -78,8 +77,8 @@ func (l *ledger) merge(other *ledger) {
 	l.counts.redelivered += other.counts.redelivered
 }
 
-// problems compares with how many messages each publisher sent, and says in
-// words what is wrong: nothing, when each was seen once, in order, intact.
+// problems checks the ledger against the number of messages that each publisher sent, and describes
+// each violation. It returns nil if every message arrived once, in order and intact.
 func (l *ledger) problems(sent []uint64) []string {
 	var lost uint64
 	example := ""

@@ -21,8 +21,8 @@ type memoryBroker struct {
 	next      int
 	count     int
 
-	// misbehave may change what the n-th message (from 1) becomes: none is a
-	// loss, two a repetition.
+	// misbehave returns the bodies to deliver for the n-th message (from 1). No body simulates a
+	// loss, and two simulate a duplicate.
 	misbehave func(n int, body []byte) [][]byte
 	// nack refuses the n-th publish.
 	nack func(n int) bool
@@ -109,9 +109,9 @@ func (c *memoryConsumer) Close() error {
 	return nil
 }
 
-// playInMemory runs what Run runs, without the queues that need a broker, in
-// a bubble of synctest's: nobody waits for a lost message, and a busy machine
-// makes none late. To read the counters takes a millisecond.
+// playInMemory is like Run, but declares no queues. It runs in a synctest bubble, so waiting for a
+// lost message takes no real time and a busy machine delays nothing. Reading the counters takes a
+// millisecond.
 func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report.Report) {
 	t.Helper()
 	slow := func(context.Context) (Counters, error) {
@@ -124,7 +124,7 @@ func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.accurate = 0 // An alarm waits for the kernel's clock, which stands still here.
+		r.accurate = 0 // An alarm uses the kernel's clock, not the bubble's.
 		result, err = r.play(t.Context(), Target{Name: "memory", URLs: []string{"memory"}, Counters: slow})
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +133,7 @@ func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report
 	return result
 }
 
-// counted sends exactly n messages.
+// counted returns a scenario that sends exactly n messages.
 func counted(n int) Scenario {
 	s := Throughput()
 	s.WarmUp, s.Duration, s.Count = 0, 0, n

@@ -5,13 +5,13 @@ import "time"
 // Named is a scenario with a name, for comparing brokers.
 type Named struct {
 	Scenario
-	// Brokers is how many form the cluster.
+	// Brokers is the size of the cluster.
 	Brokers int
-	// What says in words what it does.
+	// A description of the scenario, for help and reports.
 	What string
 }
 
-// Scenarios are the named ones, each as it is without further flags.
+// Scenarios returns the named scenarios with their default settings.
 func Scenarios() []Named {
 	base := Throughput()
 	base.Duration = 15 * time.Second
@@ -30,7 +30,7 @@ func Scenarios() []Named {
 		change("steady", "three brokers at a fixed 2,000 messages a second, latencies from each message's due time", 3, func(s *Scenario) {
 			s.Rate = 2000
 		}),
-		change("idle", "three brokers, their CPU time and memory without a client, and then with 1,000 connections and 1,000 quorum queues that nobody uses", 3, func(s *Scenario) {
+		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000
 		}),
 		change("after-load", "as cluster; then all clients leave, and memory is read again 10 s later", 3, func(s *Scenario) {

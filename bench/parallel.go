@@ -8,11 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// openers is how many connections are opened, and declared with, at a time: a
-// thousand queues and their clients would take minutes one after the other.
+// openers is the concurrency for opening connections and declaring queues. Setting up a thousand
+// queues and their clients one by one would take minutes.
 const openers = 16
 
-// each calls f with 0 to n-1, openers at a time, and returns what went wrong.
+// each calls f for 0 to n-1, with at most openers calls at a time, and joins the errors.
 // After a failure no more calls begin.
 func each(n int, f func(i int) error) error {
 	var mu sync.Mutex
@@ -43,8 +43,8 @@ func each(n int, f func(i int) error) error {
 	return errors.Join(failures...)
 }
 
-// open makes n workers, in the order of their numbers. Where one can't be made
-// those that were come along.
+// open creates n workers and returns them in id order. After an error it still returns the workers
+// that were created.
 func open[W any](n int, worker func(id int) (*W, error)) ([]*W, error) {
 	all := make([]*W, n)
 	err := each(n, func(id int) (err error) {
@@ -54,8 +54,8 @@ func open[W any](n int, worker func(id int) (*W, error)) ([]*W, error) {
 	return slices.DeleteFunc(all, func(w *W) bool { return w == nil }), err
 }
 
-// shares are topologies that make up t together, to be declared side by side: one
-// of an exchange is not shared out.
+// shares splits t into parts that can be declared concurrently. A topology with an exchange is not
+// split.
 func shares(t driver.Topology) []driver.Topology {
 	n := min(openers, len(t.Queues)/openers)
 	if t.Exchange != "" || n < 2 {

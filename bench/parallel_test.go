@@ -17,14 +17,14 @@ func TestEachIsCalledOnceAndEndsWithAFailure(t *testing.T) {
 	}
 	for i := range calls {
 		if n := calls[i].Load(); n != 1 {
-			t.Errorf("%d was called %d times", i, n)
+			t.Errorf("f(%d) was called %d times, want 1", i, n)
 		}
 	}
 	failure := errors.New("no")
 	var called atomic.Int32
 	err := each(1000, func(int) error { called.Add(1); return failure })
 	if !errors.Is(err, failure) || called.Load() > openers {
-		t.Errorf("%v after %d calls", err, called.Load())
+		t.Errorf("each returned %v after %d calls, want the failure after at most one call per opener", err, called.Load())
 	}
 }
 
@@ -38,16 +38,16 @@ func TestATopologyIsSharedOutWhole(t *testing.T) {
 		list := shares(whole)
 		for _, share := range list {
 			if len(share.Queues) == 0 || share.QueueType != "quorum" {
-				t.Errorf("%d queues: %+v", queues, share)
+				t.Errorf("%d queues: a share is %+v, want some queues of type quorum", queues, share)
 			}
 			got = append(got, share.Queues...)
 		}
 		if !slices.Equal(got, whole.Queues) || len(list) > openers {
-			t.Errorf("%d queues: %d shares of %d", queues, len(list), len(got))
+			t.Errorf("%d queues: %d shares hold %d queues, want all queues in order and at most one share per opener", queues, len(list), len(got))
 		}
 		whole.Exchange = "x"
 		if len(shares(whole)) != 1 {
-			t.Error("an exchange is shared out")
+			t.Error("a topology with an exchange was split")
 		}
 	}
 }

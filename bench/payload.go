@@ -12,7 +12,7 @@ import (
 const MinimumSize = 32
 
 var (
-	// ErrBody is returned for a body that a run did not send as it arrived.
+	// ErrBody is returned for a body that is too short or fails its checksum.
 	ErrBody = errors.New("bench: body damaged")
 
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -23,7 +23,7 @@ var (
 // monotonic.
 func now() int64 { return int64(time.Since(epoch)) }
 
-// stamp is what a body says about itself.
+// stamp is the verification header of a body.
 type stamp struct {
 	from     uint32
 	sequence uint64
@@ -31,7 +31,7 @@ type stamp struct {
 	run      uint64
 }
 
-// newBody is a body of size bytes with incompressible filler, to be stamped
+// newBody returns a body of size bytes with incompressible filler, to be stamped
 // before each publish.
 func newBody(size int, seed uint64) []byte {
 	body := make([]byte, size)

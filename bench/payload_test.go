@@ -12,7 +12,7 @@ func TestABodyTellsWhatWasStampedOnIt(t *testing.T) {
 		want.put(body)
 		got, err := readStamp(body)
 		if err != nil || got != want {
-			t.Errorf("size %d: %+v, %v; want %+v", size, got, err, want)
+			t.Errorf("size %d: readStamp returned %+v, %v; want %+v", size, got, err, want)
 		}
 	}
 }
@@ -23,13 +23,13 @@ func TestEveryFlippedBitAndEveryCutOfABodyIsFound(t *testing.T) {
 	for bit := range len(body) * 8 {
 		body[bit/8] ^= 1 << (bit % 8)
 		if _, err := readStamp(body); !errors.Is(err, ErrBody) {
-			t.Errorf("bit %d: %v", bit, err)
+			t.Errorf("with bit %d flipped readStamp returned %v, want ErrBody", bit, err)
 		}
 		body[bit/8] ^= 1 << (bit % 8)
 	}
 	for length := range body {
 		if _, err := readStamp(body[:length]); !errors.Is(err, ErrBody) {
-			t.Errorf("cut to %d: %v", length, err)
+			t.Errorf("for the first %d bytes readStamp returned %v, want ErrBody", length, err)
 		}
 	}
 }

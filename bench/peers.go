@@ -17,28 +17,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// Peer is a broker to compare, and what the load generator must know of it.
+// Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement, nil where running is set: brokers that
-	// others have started, and will stop.
+	// Program is started for each measurement. It is nil if running is set, which names brokers that
+	// the load generator neither starts nor stops.
 	Program launch.Program
 	running *Target
-	// driver is the one it needs with so many brokers, nil for any of AMQP.
+	// driver returns the driver for a cluster of that size. It is nil if any AMQP driver works.
 	driver func(brokers int) driver.Driver
-	// alone says that it forms no clusters: one stands for any number. It keeps
-	// nothing, either.
+	// alone marks a broker that forms no clusters and stores nothing. One instance stands in for a
+	// cluster of any size.
 	alone bool
-	// leader is which broker leads a queue that was declared at the first.
+	// leader returns the index of a queue's leader. The queue was declared at the first broker.
 	leader func(ctx context.Context, c *launch.Cluster, queue string) (int, error)
-	// counters is nil where there are none.
+	// counters is nil if the broker exposes none.
 	counters func(context.Context, *launch.Cluster) (Counters, error)
 }
 
-// PeerNames are what PeerOf knows.
+// PeerNames lists the names that PeerOf accepts.
 var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null"}
 
-// PeerOf is the peer with that name. binary is the path of the mirrormq
-// program, which all but RabbitMQ are part of.
+// PeerOf returns the named peer. binary is the path of the mirrormq program, which contains every
+// peer except RabbitMQ.
 func PeerOf(name, binary string) (Peer, error) {
 	switch name {
 	case "mirrormq":
@@ -64,7 +64,7 @@ func mirrorMQ(build launch.MirrorMQ) Peer {
 	return Peer{Program: build, leader: mirrorLeader, counters: mirrorCounters}
 }
 
-// Name is what reports call the peer.
+// Name returns the peer's name in reports.
 func (p Peer) Name() string {
 	if p.running != nil {
 		return p.running.Name
@@ -72,8 +72,8 @@ func (p Peer) Name() string {
 	return p.Program.Name()
 }
 
-// version is the peer's in its own words, "" when it doesn't tell. The error says that a
-// running broker can't be reached.
+// version returns the version that the peer reports, or "". It fails if a running broker can't be
+// reached.
 func (p Peer) version(ctx context.Context) (string, error) {
 	if p.running != nil {
 		return p.running.greet()
@@ -81,13 +81,13 @@ func (p Peer) version(ctx context.Context) (string, error) {
 	return launch.Version(ctx, p.Program), nil
 }
 
-// plays says whether the scenario asks nothing that the peer can't do: one alone keeps
-// no messages, and what others have started is not ours to kill.
+// plays reports whether the peer can run the scenario. The null broker supports neither backlog nor
+// failover, and brokers that were already running must not be killed.
 func (p Peer) plays(s Scenario) bool {
 	return !(p.alone && s.Backlog) && !((p.alone || p.running != nil) && s.KillAfter > 0)
 }
 
-// use calls do with the peer's brokers, which are so many where they have to be started.
+// use calls do with the peer's brokers. It starts them first, unless they are already running.
 func (p Peer) use(ctx context.Context, dir string, brokers int, do func(Target) error) error {
 	if p.running != nil {
 		return do(*p.running)
@@ -98,7 +98,7 @@ func (p Peer) use(ctx context.Context, dir string, brokers int, do func(Target) 
 	return WithCluster(ctx, p.Program, dir, brokers, func(c *launch.Cluster) error { return do(p.target(c)) })
 }
 
-// target is the peer's running cluster.
+// target returns the Target for a started cluster of the peer.
 func (p Peer) target(cluster *launch.Cluster) Target {
 	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs()}
 	t.Kill = func(broker int) { cluster.Brokers[broker].Kill() }
@@ -114,7 +114,7 @@ func (p Peer) target(cluster *launch.Cluster) Target {
 	return t
 }
 
-// mirrorLeader asks the management API.
+// mirrorLeader gets a queue's leader from the management API.
 func mirrorLeader(ctx context.Context, c *launch.Cluster, queue string) (int, error) {
 	var answer struct{ Leader, Node string }
 	body, err := get(ctx, c.Brokers[0].HTTPURL()+"/api/queues/%2F/"+url.PathEscape(queue))
@@ -127,7 +127,7 @@ func mirrorLeader(ctx context.Context, c *launch.Cluster, queue string) (int, er
 	return indexOf(answer.Leader, len(c.Brokers))
 }
 
-// indexOf is the index of the broker b1, b2, ….
+// indexOf converts a broker name (b1, b2, …) to its index.
 func indexOf(name string, brokers int) (int, error) {
 	number, err := strconv.Atoi(strings.TrimPrefix(name, "b"))
 	if err != nil || number < 1 || number > brokers {
@@ -136,7 +136,7 @@ func indexOf(name string, brokers int) (int, error) {
 	return number - 1, nil
 }
 
-// jetStreamLeader asks the server's monitoring.
+// jetStreamLeader gets a stream's leader from the server's monitoring endpoint.
 func jetStreamLeader(ctx context.Context, c *launch.Cluster, queue string) (int, error) {
 	body, err := get(ctx, c.Brokers[0].HTTPURL()+"/jsz?streams=true")
 	if err != nil {
@@ -163,7 +163,7 @@ func jetStreamLeader(ctx context.Context, c *launch.Cluster, queue string) (int,
 	return 0, fmt.Errorf("bench: no stream %q", queue)
 }
 
-// mirrorCounters adds up what the brokers' metrics say.
+// mirrorCounters sums the counters in the brokers' metrics.
 func mirrorCounters(ctx context.Context, c *launch.Cluster) (Counters, error) {
 	var total Counters
 	for _, b := range c.Brokers {
@@ -177,7 +177,7 @@ func mirrorCounters(ctx context.Context, c *launch.Cluster) (Counters, error) {
 	return total, nil
 }
 
-// plus is the sum of two counters, -1 when one isn't known.
+// plus returns the sum of two counters, or -1 if either is unknown.
 func plus(a, b int64) int64 {
 	if a < 0 || b < 0 {
 		return -1
@@ -185,8 +185,8 @@ func plus(a, b int64) int64 {
 	return a + b
 }
 
-// metric is a counter without labels in Prometheus' text format, -1 when it
-// isn't there: another build may not have it.
+// metric finds an unlabelled counter in Prometheus' text format. It returns -1 if the counter is
+// missing, as it may be in another build.
 func metric(text, name string) int64 {
 	lines := bufio.NewScanner(strings.NewReader(text))
 	for lines.Scan() {
@@ -200,7 +200,7 @@ func metric(text, name string) int64 {
 	return -1
 }
 
-// get is the body of a page that the user guest may see.
+// get fetches a URL as the user guest and returns the body.
 func get(ctx context.Context, url string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -208,7 +208,7 @@ func get(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	request.Close = true // what follows is measured: no idle connection
+	request.Close = true // leave no idle connection open during the measurement
 	request.SetBasicAuth("guest", "guest")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
@@ -225,9 +225,9 @@ func get(ctx context.Context, url string) ([]byte, error) {
 	return body, nil
 }
 
-// peersOf are ours and then the ones that the list names, of which NAME=PATH is another
-// build of ours and NAME=URL runs already. Others that aren't on this machine are left
-// out, and missing says why.
+// peersOf returns our build, followed by the peers in the list. NAME=PATH is another mirrormq
+// build, and NAME=URL is a running broker. Peers that are not installed are skipped, with the
+// reasons in missing.
 func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []error, err error) {
 	named, err := splitAgainst(list)
 	if err != nil {
@@ -252,8 +252,8 @@ func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []
 	return peers, missing, nil
 }
 
-// peerNamed is the peer of one item, or of several where it runs already. The error wraps
-// launch.ErrAbsent where its program isn't on this machine.
+// peerNamed returns the peer for one group of items from splitAgainst. The error wraps
+// launch.ErrAbsent if the peer's program is not installed.
 func peerNamed(ctx context.Context, items []string, binary string, others []Peer) (Peer, error) {
 	name, value, hasValue := strings.Cut(items[0], "=")
 	switch {
@@ -264,7 +264,7 @@ func peerNamed(ctx context.Context, items []string, binary string, others []Peer
 	}
 	peer, err := PeerOf(name, binary)
 	if err != nil {
-		return Peer{}, fmt.Errorf("%w, or NAME=PATH for another build of mirrormq, or NAME=URL for a broker that runs", err)
+		return Peer{}, fmt.Errorf("%w, or NAME=PATH for another build of mirrormq, or NAME=URL for a running broker", err)
 	}
 	return peer, launch.Installed(peer.Program)
 }

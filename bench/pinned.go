@@ -13,11 +13,11 @@ import (
 	benchreport "github.com/mirrormq/mirrormq/bench/report"
 )
 
-// PinnedReport is what Pinned measured.
+// PinnedReport holds the results of Pinned.
 type PinnedReport struct {
 	// Run is the traffic that went past the held message.
 	Run benchreport.Report
-	// Bytes is the sum of its bodies.
+	// Bytes is the total size of that traffic's bodies.
 	Bytes int64
 	// Peak is the largest size of the data directory during the traffic, End
 	// the size right after it, Settled the size a while later.
@@ -34,11 +34,9 @@ func (r PinnedReport) Write(w io.Writer) error {
 	return err
 }
 
-// Pinned holds one old unacked message while the scenario's traffic, of at
-// least the given bytes, is published and consumed past it through the same
-// queue, and looks at the size of the broker's data directory. In the end the
-// held message must still be there. settle is the time that the broker gets
-// to clean up before the last look.
+// Pinned holds one message unacked while at least the given number of bytes pass through the same
+// queue, and measures the size of the broker's data directory. The held message must still be there
+// at the end. settle is how long the broker may clean up before the last measurement.
 func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, scenario Scenario, settle time.Duration) (PinnedReport, error) {
 	scenario.Name, scenario.Queues = "pinned", 1
 	scenario.WarmUp, scenario.Duration = 0, 0
@@ -70,7 +68,7 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 	return report, errors.Join(err, fault(report.Run))
 }
 
-// pastPinned plays the run while it samples the directory.
+// pastPinned runs the traffic and samples the directory's size meanwhile.
 func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, report *PinnedReport) error {
 	type result struct {
 		report benchreport.Report
@@ -86,7 +84,7 @@ func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, rep
 	for {
 		select {
 		case <-sample.C:
-			// An unreadable directory shows at the end.
+			// The final measurement reports an unreadable directory.
 			if size, err := directorySize(dataDir); err == nil {
 				report.Peak = max(report.Peak, size)
 			}
@@ -116,7 +114,7 @@ func settled(ctx context.Context, dataDir string, settle time.Duration, report *
 	return err
 }
 
-// pinnedBody is what the held message says.
+// pinnedBody is the body of the held message.
 const pinnedBody = "the old message that a consumer holds"
 
 // holder is a connection that holds a message.
@@ -137,7 +135,7 @@ func openHolder(url string) (*holder, error) {
 	return &holder{conn: conn, ch: ch}, nil
 }
 
-// close says goodbye; by then nothing depends on how that goes.
+// close closes the connection. An error no longer affects the result.
 func (h *holder) close() { _ = h.conn.Close() }
 
 // hold publishes a message and takes it without acking.
@@ -160,7 +158,7 @@ func (h *holder) hold(queue string) (amqp.Delivery, error) {
 	return held, nil
 }
 
-// stillHeld gives the held message back and takes it again.
+// stillHeld requeues the held message and checks that it is redelivered.
 func (h *holder) stillHeld(queue string, held amqp.Delivery) error {
 	if err := held.Nack(false, true); err != nil {
 		return fmt.Errorf("bench: requeue the held message: %w", err)

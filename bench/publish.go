@@ -25,7 +25,7 @@ type publisher struct {
 	confirmed atomic.Uint64
 	nacked    atomic.Uint64
 	latency   *latencyShard
-	fault     chan error // capacity 1: a confirm that makes no sense
+	fault     chan error // capacity 1: an invalid confirm
 }
 
 func newPublisher(r *run, id int, url string) (*publisher, error) {
@@ -76,7 +76,7 @@ func (p *publisher) onConfirm(tag uint64, multiple, ack bool) {
 func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uint64) error {
 	random := rand.New(rand.NewPCG(p.run.id, uint64(p.id)))
 	body := newBody(p.run.Sizes.Largest(), uint64(p.id))
-	// The publishers take turns.
+	// Stagger the publishers evenly over one interval.
 	due := now() + int64(p.interval)*int64(p.id)/int64(p.run.Publishers)
 	for limit == 0 || p.sent.Load() < limit {
 		select {
@@ -90,7 +90,7 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 				if err := p.pause(ctx, stop, time.Duration(due-at)); err != nil {
 					return err
 				}
-				continue // to see whether it is to stop
+				continue // check stop again
 			}
 			at, due = due, due+int64(p.interval)
 		}
@@ -112,8 +112,8 @@ func (p *publisher) publish(ctx context.Context, stop <-chan struct{}, limit uin
 	return p.await(ctx, p.settled)
 }
 
-// pause waits for the next message's time, for some of it if that is far, or until
-// stop is closed.
+// pause waits until the next message is due or stop is closed. A long wait ends slightly early, so
+// that the next call can finish it precisely.
 func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.Duration) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)
@@ -135,7 +135,7 @@ func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.D
 	}
 }
 
-// settled says whether all is confirmed; if not, the next confirm wakes.
+// settled reports whether all messages are confirmed. If not, it arms window.wake.
 func (p *publisher) settled() bool {
 	p.window.mu.Lock()
 	defer p.window.mu.Unlock()
@@ -143,7 +143,7 @@ func (p *publisher) settled() bool {
 	return !p.window.mu.waiting
 }
 
-// await waits until done, which it asks again after each wake.
+// await flushes, then waits until done returns true. It rechecks after each wake-up.
 func (p *publisher) await(ctx context.Context, done func() bool) error {
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)

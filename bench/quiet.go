@@ -12,16 +12,16 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// quiet measures brokers that nobody asks anything of: without a client, and then with
-// the scenario's connections and queues. Their clients only keep up the connections, as
-// amqp091-go does unasked with a heartbeat every 10 s.
+// quiet measures idle brokers: first without clients, then with the scenario's connections and
+// queues. The clients only keep their connections alive, which amqp091-go does with a heartbeat
+// every 10 s.
 func (r *run) quiet(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{
 		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1,
 		Connections: r.Connections, Queues: r.Queues,
 	}
 	if len(target.PIDs) == 0 {
-		return result, nil // there is nothing to look at
+		return result, nil // no process to measure
 	}
 	var err error
 	if result.Alone, err = r.watchIdle(ctx, target); err != nil {
@@ -43,8 +43,8 @@ func (r *run) quiet(ctx context.Context, target Target) (report.Report, error) {
 	return result, err
 }
 
-// closeClients closes those that were opened. One that the broker has closed before is
-// an error: what was measured was less than asked for.
+// closeClients closes the clients that were opened. It fails if the broker has already closed one,
+// because the measurement then covered too few connections.
 func closeClients(clients []driver.Admin) error {
 	var lost atomic.Int64
 	err := each(len(clients), func(i int) error {
@@ -76,7 +76,7 @@ func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error)
 	return report.Idle{Measured: time.Duration(now() - start), CPU: after.CPU - before.CPU, RSS: after.RSS}, err
 }
 
-// rest leaves the brokers alone for the scenario's time, if it has one.
+// rest waits for Scenario.Rest, if set, and then measures the brokers' memory.
 // REQUIRES: all workers are closed.
 func (r *run) rest(ctx context.Context, target Target, result *report.Report) error {
 	if r.Rest <= 0 || len(target.PIDs) == 0 {

@@ -14,10 +14,10 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// idleDriver notes who connects where, and what is declared.
+// idleDriver counts connections per URL, and declared and deleted queues.
 type idleDriver struct {
 	driver.Driver
-	lose bool // the broker closes whoever does nothing
+	lose bool // simulate a broker that closes idle connections
 
 	mu              sync.Mutex
 	opened          map[string]int
@@ -59,8 +59,8 @@ func (a *idleAdmin) Close() error {
 	return nil
 }
 
-// runIdle plays the scenario idle with 30 connections and 40 queues on two brokers, both
-// of which this process stands for.
+// runIdle runs the idle scenario with 30 connections and 40 queues. This process stands in for both
+// brokers.
 func runIdle(t *testing.T, d *idleDriver) (result report.Report, took time.Duration, err error) {
 	t.Helper()
 	needProc(t)
@@ -83,22 +83,22 @@ func TestIdleBrokersAreMeasuredWithoutClientsAndWithIdleOnes(t *testing.T) {
 	d := &idleDriver{}
 	r, took, err := runIdle(t, d)
 	if err != nil || r.Brokers != 2 || r.Connections != 30 || r.Queues != 40 || took != 26*time.Second {
-		t.Errorf("%+v after %s, %v", r, took, err)
+		t.Errorf("got %+v after %s (error %v), want 2 brokers, 30 connections and 40 queues after 26s", r, took, err)
 	}
 	for _, one := range []report.Idle{r.Alone, r.Connected} {
 		if one.RSS <= 0 || one.Percent() < 0 {
-			t.Errorf("%+v", one)
+			t.Errorf("the idle usage is %+v, want memory and CPU time measured", one)
 		}
 	}
 	if d.queues != 40 || d.deleted != 40 || d.open != 0 || d.opened["b1"] < 15 || d.opened["b2"] < 15 {
-		t.Errorf("%+v", d)
+		t.Errorf("the driver counted %+v, want 40 queues declared and deleted, at least 15 connections per broker and none left open", d)
 	}
 }
 
 func TestIdleConnectionsThatWereLostAreTold(t *testing.T) {
 	d := &idleDriver{lose: true}
 	if _, _, err := runIdle(t, d); err == nil || !strings.Contains(err.Error(), "30 of 30 idle connections were lost") || d.open != 0 {
-		t.Errorf("%v, %d are open", err, d.open)
+		t.Errorf("got error %v with %d connections open, want all 30 reported lost and none open", err, d.open)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestMemoryIsReadAgainAfterARest(t *testing.T) {
 			start := time.Now()
 			result, err := r.play(t.Context(), Target{URLs: []string{"memory"}, PIDs: []int{os.Getpid()}})
 			if took := time.Since(start); err != nil || (result.RestedRSS > 0) != (rest > 0) || took < rest || took > rest+time.Second {
-				t.Errorf("rest %s: %+v after %s, %v", rest, result, took, err)
+				t.Errorf("rest %s: got %+v after %s (error %v), want the run to last that long, with RestedRSS only after a rest", rest, result, took, err)
 			}
 		})
 	}
@@ -130,13 +130,13 @@ func TestOnlyIdleScenariosGetIdleConnections(t *testing.T) {
 	for _, s := range got {
 		connections = append(connections, s.Connections)
 		if s.Rest != time.Minute {
-			t.Errorf("%s rests for %s", s.Name, s.Rest)
+			t.Errorf("%s rests for %s, want 1m", s.Name, s.Rest)
 		}
 	}
 	if !slices.Equal(connections, []int{0, 7, 0}) {
-		t.Errorf("%v", connections)
+		t.Errorf("the connection counts are %v, want [0 7 0]", connections)
 	}
 	if _, err := scenarios(t, "--scenario", "idle", "--connections", "0"); err == nil {
-		t.Error("0 connections: accepted")
+		t.Error("--connections 0 was accepted, want an error")
 	}
 }

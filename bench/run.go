@@ -15,36 +15,36 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// ErrVerification is wrapped by what Run returns when messages were lost,
-// repeated, damaged or out of order; the report tells which.
+// ErrVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
+// order. The report has the details.
 var ErrVerification = errors.New("bench: the broker broke a promise")
 
 // Target is a broker to measure, or several that form a cluster.
 type Target struct {
 	// Name appears in reports.
 	Name string
-	// URLs are where clients connect to, one for each broker.
+	// URLs holds the client URL of each broker.
 	URLs []string
 	// PIDs are the brokers' processes on this machine; none when unknown.
 	PIDs []int
-	// Driver is the one that the brokers need, nil for the scenario's.
+	// Driver overrides the scenario's driver, unless it is nil.
 	Driver driver.Driver
-	// Leader is which of the brokers leads the queue, and Kill kills one. nil
-	// when it can't be told.
+	// Leader returns the index of the broker that leads a queue, and Kill kills a broker. They are
+	// nil if the target does not support them.
 	Leader func(ctx context.Context, queue string) (int, error)
 	Kill   func(broker int)
-	// Counters asks the brokers for theirs, nil when they have none.
+	// Counters reads the brokers' counters. It is nil if they have none.
 	Counters func(context.Context) (Counters, error)
 }
 
-// Counters are what brokers count themselves, all of them together and since
-// they started; -1 is not told.
+// Counters holds the brokers' own counters since they started, summed over all brokers. -1 means
+// unknown.
 type Counters struct {
-	// Fsyncs are of the log, Allocations are objects on the heap.
+	// Fsyncs counts the log's fsyncs, and Allocations counts heap objects.
 	Fsyncs, Allocations int64
 }
 
-// without is the target with one broker less.
+// without returns the target minus one broker.
 func (t Target) without(broker int) Target {
 	t.URLs = slices.Delete(slices.Clone(t.URLs), broker, broker+1)
 	if broker < len(t.PIDs) {
@@ -67,8 +67,8 @@ type run struct {
 	id    uint64
 	phase atomic.Int32
 
-	// accurate is how much of a pause between messages is waited for by alarm, which
-	// nothing interrupts.
+	// accurate is the final part of a pause between messages. It uses alarm, which is precise but
+	// can't be interrupted.
 	accurate time.Duration
 
 	confirmLatency, deliveryLatency latencies
@@ -85,7 +85,7 @@ func (r *run) queueName(worker int) string {
 	return fmt.Sprintf("mirrormq-bench-%x-%d", r.id, worker%r.Queues)
 }
 
-// route is where publisher id publishes to, source where consumer id takes from.
+// route returns the route of publisher id. source does the same for a consumer.
 func (r *run) route(id int) driver.Route {
 	if r.FanOut {
 		return driver.Route{Exchange: r.topology().Exchange}
@@ -108,9 +108,9 @@ func (r *run) topology() driver.Topology {
 	return t
 }
 
-// Run declares queues of its own, plays the scenario on target, verifies what
-// came back and deletes the queues. An error without ErrVerification means
-// that the run could not be carried through and the report is incomplete.
+// Run declares its own queues, runs the scenario on target, verifies the deliveries and deletes the
+// queues. An error other than ErrVerification means that the run did not finish and the report is
+// incomplete.
 func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, error) {
 	if target.Driver != nil {
 		scenario.Driver = target.Driver
@@ -137,9 +137,9 @@ func newRun(scenario Scenario) (*run, error) {
 	return &run{Scenario: scenario, id: rand.Uint64(), accurate: 3 * time.Millisecond}, nil
 }
 
-// withQueues calls do between declaring the run's queues, at the first broker,
-// and deleting them at the last: a scenario may kill the first. Who interrupts a run goes on
-// with a broker that may not be the run's own.
+// withQueues declares the run's queues at the first broker and calls do. It deletes the queues at
+// the last broker, because a scenario may kill the first. It also deletes them after an interrupt,
+// because the broker may outlive the run.
 func (r *run) withQueues(ctx context.Context, target Target, do func() error) error {
 	if err := r.administer(target.URLs[0], driver.Admin.Declare); err != nil {
 		return err
@@ -147,9 +147,9 @@ func (r *run) withQueues(ctx context.Context, target Target, do func() error) er
 	err := do()
 	switch {
 	case err != nil && ctx.Err() == nil:
-		return err // a broker that died has no queues to delete: only the first error tells something
+		return err // the broker may be dead, and a failed deletion would only add noise
 	case r.KillAfter > 0:
-		return err // the brokers are the run's own, and one is gone
+		return err // the run started these brokers, and has killed one
 	}
 	deleting := r.administer(target.URLs[len(target.URLs)-1], driver.Admin.Delete)
 	if err != nil {
@@ -223,7 +223,7 @@ func (r *run) closeAll() error {
 }
 
 // measure runs the phases: warm up, measure, let the publishers finish, let
-// the consumers catch up. The first thing that goes wrong in a worker ends all.
+// the consumers catch up. The first error in any worker stops all workers.
 func (r *run) measure(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{
 		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Copies: 1, Written: -1, Fsyncs: -1, Allocations: -1,
@@ -264,7 +264,7 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 	return result, context.Cause(ctx)
 }
 
-// limit is how many messages publisher id sends in all, 0 for no limit. A count
+// limit returns how many messages publisher id sends in all, 0 for no limit. A count
 // without warm-up or duration is exact; otherwise it only ends the measurement.
 func (r *run) limit(id uint32) uint64 {
 	if r.Count == 0 || r.WarmUp > 0 || r.Duration > 0 {
@@ -277,8 +277,8 @@ func (r *run) limit(id uint32) uint64 {
 	return share
 }
 
-// phases has the publishers begin with the warm-up. Without one they begin with
-// the measurement, which so misses nothing.
+// phases runs the warm-up and the measurement. Without a warm-up, the publishers start after the
+// measurement has begun, so that it misses no message.
 func (r *run) phases(ctx context.Context, target Target, result *report.Report, publish func()) error {
 	if r.WarmUp > 0 {
 		publish()
@@ -310,8 +310,8 @@ func (r *run) phases(ctx context.Context, target Target, result *report.Report, 
 	return nil
 }
 
-// fillAndDrain is phases for a backlog: what is consumed and how long that
-// takes counts from the first consumer on.
+// fillAndDrain replaces phases in a backlog scenario. The drain time counts from when the consumers
+// are connected.
 func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Report, publish, watch func()) error {
 	before, err := r.snapshot(ctx, target)
 	if err != nil {
@@ -347,9 +347,9 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	return nil
 }
 
-// pass waits for the duration, or until confirmed messages are confirmed;
-// zero is no such bound, and with neither it returns at once. With a count it
-// also waits for the consumers to have seen as many.
+// pass waits until duration has passed or the number of confirms reaches confirmed. Zero disables
+// either bound; with neither, pass returns at once. With a count it also waits until the consumers
+// have received that many messages.
 func (r *run) pass(ctx context.Context, duration time.Duration, confirmed uint64) error {
 	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
 		return nil
@@ -399,8 +399,8 @@ func (r *run) sum(ofPublisher func(*publisher) uint64, ofConsumer func(*consumer
 	return total
 }
 
-// caughtUp says whether the consumers have received so many messages, or have
-// received none for so long that verify should tell what is missing.
+// caughtUp reports whether the consumers have received that many messages, or have received nothing
+// for Drain. In the second case verify reports the missing messages.
 func (r *run) caughtUp(messages uint64) bool {
 	if r.FanOut {
 		messages *= uint64(r.Queues)
@@ -410,8 +410,7 @@ func (r *run) caughtUp(messages uint64) bool {
 		time.Duration(now()-r.deliveryGap.last.Load()) > r.Drain
 }
 
-// catchUp waits until the consumers have received all that was sent, or
-// nothing comes any more.
+// catchUp waits until the consumers have received all sent messages, or deliveries have stopped.
 func (r *run) catchUp(ctx context.Context) error {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
@@ -448,8 +447,7 @@ func (r *run) verify(result *report.Report) {
 	}
 }
 
-// ledgers are what was seen of all messages together, or with a fan-out at
-// each of the queues.
+// ledgers merges the consumers' ledgers into one, or into one per queue with FanOut.
 func (r *run) ledgers() []*ledger {
 	ledgers := []*ledger{newLedger(len(r.publishers), r.id)}
 	for r.FanOut && len(ledgers) < r.Queues {
@@ -461,7 +459,7 @@ func (r *run) ledgers() []*ledger {
 	return ledgers
 }
 
-// fault is ErrVerification with the report's problems, nil when there are none.
+// fault returns ErrVerification with the report's problems, or nil if there are none.
 func fault(r report.Report) error { return verificationError(r.Problems) }
 
 func verificationError(problems []string) error {

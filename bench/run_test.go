@@ -23,13 +23,13 @@ func TestMain(m *testing.M) {
 func TestACountedRunSendsEachMessageOnceAndVerifiesIt(t *testing.T) {
 	report := playInMemory(t, &memoryBroker{}, counted(10_001))
 	if report.Total != 10_001 || report.Confirmed != 10_001 || report.Consumed != 10_001 {
-		t.Errorf("total %d, confirmed %d, consumed %d", report.Total, report.Confirmed, report.Consumed)
+		t.Errorf("total %d, confirmed %d, consumed %d, want 10001 each", report.Total, report.Confirmed, report.Consumed)
 	}
 	if len(report.Problems) > 0 || fault(report) != nil {
-		t.Errorf("problems: %v", report.Problems)
+		t.Errorf("verification found %v, want no problems", report.Problems)
 	}
 	if report.Confirm.Count != 10_001 || report.EndToEnd.Count != 10_001 || report.Rate() <= 0 {
-		t.Errorf("not all measured: %+v", report)
+		t.Errorf("the report is %+v, want a rate and latencies for all messages", report)
 	}
 }
 
@@ -38,15 +38,14 @@ func TestATimedRunLeavesTheWarmUpOutOfTheMeasurement(t *testing.T) {
 	s.WarmUp, s.Duration, s.Rate = 50*time.Millisecond, 100*time.Millisecond, 5000
 	report := playInMemory(t, &memoryBroker{}, s)
 	if report.Confirmed == 0 || report.Confirmed >= report.Total {
-		t.Errorf("measured %d of %d", report.Confirmed, report.Total)
+		t.Errorf("measured %d of %d messages, want some but not all", report.Confirmed, report.Total)
 	}
 	if report.Measured < s.Duration {
-		t.Errorf("measured for %s", report.Measured)
+		t.Errorf("measured for %s, want at least %s", report.Measured, s.Duration)
 	}
 }
 
-// A broker that stalls once holds up the messages that were due meanwhile, and
-// each counts.
+// A broker's stall must show in the latency of every message that was due during it.
 func TestAnOpenLoopCountsLatencyFromWhenMessagesWereDue(t *testing.T) {
 	stall := func(n int, body []byte) [][]byte {
 		if n == 500 {
@@ -58,13 +57,13 @@ func TestAnOpenLoopCountsLatencyFromWhenMessagesWereDue(t *testing.T) {
 	s.Publishers, s.Consumers, s.Rate = 1, 1, 1000
 	result := playInMemory(t, &memoryBroker{misbehave: stall}, s)
 	if p75 := result.Confirm.Curve[slices.Index(report.Percentiles, 75)]; p75 > time.Millisecond {
-		t.Errorf("p75 %s: messages after the stall were held up", p75)
+		t.Errorf("p75 is %s, want at most 1ms: messages after the stall were held up", p75)
 	}
 	if p95 := result.Confirm.Curve[slices.Index(report.Percentiles, 95)]; p95 < 40*time.Millisecond {
-		t.Errorf("p95 %s: messages that were due in the stall don't show it", p95)
+		t.Errorf("p95 is %s, want at least 40ms for the messages that were due during the stall", p95)
 	}
 	if result.Measured < 990*time.Millisecond || result.Measured > 1100*time.Millisecond {
-		t.Errorf("1000 messages at 1000 a second took %s", result.Measured)
+		t.Errorf("1000 messages at 1000 a second took %s, want about 1s", result.Measured)
 	}
 }
 
@@ -133,7 +132,7 @@ func TestMisbehaviourIsFound(t *testing.T) {
 				t.Errorf("problems %q, want %q", problems, c.want)
 			}
 			if err := fault(report); !errors.Is(err, ErrVerification) {
-				t.Errorf("error %v", err)
+				t.Errorf("got error %v, want ErrVerification", err)
 			}
 		})
 	}
@@ -158,7 +157,7 @@ func TestNacksAreAProblem(t *testing.T) {
 	s.Publishers = 1
 	report := playInMemory(t, broker, s)
 	if report.Nacked != 1 || !strings.Contains(report.Problems[0], "1 messages nacked") {
-		t.Errorf("%d nacked, problems %q", report.Nacked, report.Problems)
+		t.Errorf("%d nacked, problems %q, want one nack reported", report.Nacked, report.Problems)
 	}
 }
 
@@ -175,7 +174,7 @@ func TestScenariosThatMakeNoSenseAreRefused(t *testing.T) {
 		s := Throughput()
 		change(&s)
 		if _, err := newRun(s); err == nil {
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: accepted, want an error", name)
 		}
 	}
 }

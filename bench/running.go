@@ -17,26 +17,26 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 )
 
-// Nothing here prints what it was given: a URL may hold a password, and one whose
-// special characters aren't escaped falls apart, into items of --against that look like
-// others.
+// Errors in this file never quote a URL or anything that may be part of one, because a URL may hold
+// a password. A URL with unescaped special characters splits into pieces that look like other items
+// of --against.
 
-// urlStart tells a URL, also one that is none of AMQP, from a path.
+// urlStart matches the start of a URL of any scheme, to tell URLs from paths.
 var urlStart = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://`)
 
 func isURL(text string) bool { return urlStart.MatchString(text) }
 
-// afterName is what follows the = in NAME=URL and NAME=PATH.
+// afterName returns the text after the = in NAME=URL and NAME=PATH.
 func afterName(item string) string {
 	_, value, _ := strings.Cut(item, "=")
 	return value
 }
 
-// splitAgainst divides the list of --against into peers: a running broker's further URLs
-// and processes are items of their own. It refuses what may be a part of a URL.
+// splitAgainst splits the --against list into items and groups them by peer. A running broker's
+// extra URLs and PIDs belong to its group. Items that may be fragments of a URL are refused.
 func splitAgainst(list string) ([][]string, error) {
 	var peers [][]string
-	running := false // the last of peers
+	running := false // whether the last peer is a running broker
 	for i, item := range strings.Split(list, ",") {
 		isNumber := item != "" && strings.Trim(item, "0123456789") == ""
 		switch {
@@ -56,7 +56,7 @@ func splitAgainst(list string) ([][]string, error) {
 	return peers, nil
 }
 
-// runningOf is the peer NAME=URL that runs already, with its further URLs and PIDs.
+// runningOf returns the peer for a running broker: NAME=URL, followed by more URLs and PIDs.
 func runningOf(items []string, others []Peer) (Peer, error) {
 	name, first, _ := strings.Cut(items[0], "=")
 	if err := checkName(name, others); err != nil {
@@ -70,7 +70,7 @@ func runningOf(items []string, others []Peer) (Peer, error) {
 		}
 		pid, err := strconv.Atoi(item)
 		if err != nil {
-			return Peer{}, fmt.Errorf("bench: running broker %s: %s is no process id", name, item)
+			return Peer{}, fmt.Errorf("bench: running broker %s: %s is not a process id", name, item)
 		}
 		target.PIDs = append(target.PIDs, pid)
 	}
@@ -80,12 +80,12 @@ func runningOf(items []string, others []Peer) (Peer, error) {
 	return Peer{running: &target}, nil
 }
 
-// check looks whether the URLs are those of AMQP brokers, and the processes there.
+// check verifies that the URLs are valid AMQP URLs and that the processes exist.
 func (t Target) check() error {
 	for i, one := range t.URLs {
 		// The parser's error may quote the password.
 		if _, err := amqp.ParseURI(one); err != nil || !isURL(one) {
-			return fmt.Errorf("URL %d is none of AMQP: say amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
+			return fmt.Errorf("URL %d is not an AMQP URL: say amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
 				"with special characters as %%40 for @", i+1)
 		}
 	}
@@ -105,8 +105,8 @@ func (t Target) check() error {
 // greetingPatience bounds how long a broker may take to accept a connection.
 const greetingPatience = 10 * time.Second
 
-// greet connects to each of the brokers once, so that a wrong address is told before
-// anything is measured, and returns what they call themselves.
+// greet connects to each broker once, so that a wrong address fails before any measurement. It
+// returns the product and version that the last broker reports.
 func (t Target) greet() (version string, err error) {
 	for i, one := range t.URLs {
 		conn, err := amqp.DialConfig(one, amqp.Config{Dial: amqp.DefaultDial(greetingPatience)})
@@ -123,7 +123,7 @@ func (t Target) greet() (version string, err error) {
 	return version, nil
 }
 
-// speaks says whether the driver can connect to the peer's brokers, if these run already.
+// speaks returns an error if the driver can't connect to a running peer's URLs.
 func (p Peer) speaks(by driver.Driver) error {
 	if _, lean := by.(driver.Lean); !lean || p.running == nil {
 		return nil
@@ -136,8 +136,8 @@ func (p Peer) speaks(by driver.Driver) error {
 	return nil
 }
 
-// withoutSecrets is the command line as it may be kept: of running brokers' URLs the
-// scheme and the host.
+// withoutSecrets returns a copy of the command line that is safe to store. URLs of running brokers
+// are reduced to scheme and host.
 func withoutSecrets(arguments []string, peers []Peer) []string {
 	kept := slices.Clone(arguments)
 	for _, p := range peers {

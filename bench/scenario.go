@@ -8,48 +8,47 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// Scenario is what Run does.
+// Scenario describes the workload for Run.
 type Scenario struct {
 	// Name appears in reports.
 	Name string
-	// Publishers and Consumers are connections of one channel each, dealt out
-	// over the brokers in turn. Zero consumers only fill the queues.
+	// Publishers and Consumers are numbers of connections, with one channel each. They are spread
+	// round-robin over the brokers. With zero consumers the run only fills the queues.
 	Publishers, Consumers int
-	// Queues are filled and drained side by side: publisher i uses queue
-	// i mod Queues, and so does consumer i. Not more than either.
+	// Queues is the number of queues. Publisher i and consumer i use queue i mod Queues. Each queue
+	// needs a publisher (unless FanOut is set) and, if there are consumers, a consumer.
 	Queues int
-	// FanOut has every message go to all the queues, through an exchange.
+	// FanOut sends every message to all the queues, through an exchange.
 	FanOut bool
-	// Backlog publishes everything before the first consumer is there. It
+	// Backlog publishes everything before the first consumer connects. It
 	// needs Count.
 	Backlog bool
 	// QueueType is the x-queue-type argument and AckQuorum MirrorMQ's
 	// x-ack-quorum; "" declares without one.
 	QueueType, AckQuorum string
-	// Connections is how many are opened that do nothing, 0 in any scenario with
-	// messages. Otherwise nobody publishes: measured is what brokers use without a
-	// client, and then with these connections and the Queues.
+	// Connections is the number of idle connections, and 0 in scenarios with messages. If it is set,
+	// nothing is published. The run measures the brokers without clients, and then with these
+	// connections and the Queues.
 	Connections int
 	// Sizes of the bodies in bytes, at least MinimumSize each.
 	Sizes Sizes
-	// Window is how many publishes a publisher has unconfirmed at most.
+	// Window is the maximum number of unconfirmed publishes per publisher.
 	Window int
-	// Prefetch is each consumer's, and must be at least AckEvery.
+	// Prefetch is each consumer's prefetch, and must be at least AckEvery.
 	Prefetch int
 	// AckEvery n acks n deliveries with one basic.ack (multiple); 1 acks each
 	// on its own, as most users do.
 	AckEvery int
 	// Transient publishes without delivery mode 2.
 	Transient bool
-	// Rate of all publishers together, in messages per second; 0 is as fast as
-	// the window allows (a closed loop). With a rate each message has its
-	// time, and latencies count from that time even when the publisher was held
-	// up before it: a broker that stops for a second is seen by all messages of
-	// that second, not by one (no coordinated omission).
+	// Rate is the total of all publishers, in messages per second; 0 means as fast as the window
+	// allows (a closed loop). With a rate, each message has a scheduled time. Its latency counts from
+	// then, even if the publisher was blocked. So a one-second stall shows in all messages of that
+	// second, not just in one (no coordinated omission).
 	Rate float64
-	// KillAfter kills the broker that leads the first queue so long after
-	// measuring began, 0 none. No client is connected to that one: the report
-	// tells how long those of the others stood still.
+	// KillAfter is the time into the measurement at which the first queue's leader is killed; 0 means
+	// never. No client connects to that broker. The report shows how long the clients of the other
+	// brokers stalled.
 	KillAfter time.Duration
 	// WarmUp runs before measuring begins.
 	WarmUp time.Duration
@@ -61,14 +60,14 @@ type Scenario struct {
 	// Drain is how long consumers may go without a delivery before the
 	// messages still missing count as lost.
 	Drain time.Duration
-	// Rest is how long brokers are left alone after their last client has gone, until
-	// their memory is read once more; 0 doesn't.
+	// Rest is how long to wait after the last client disconnects before measuring the brokers' memory
+	// again; 0 skips that measurement.
 	Rest time.Duration
 	// Driver to use, driver.AMQP091 when nil.
 	Driver driver.Driver
 }
 
-// Throughput is the scenario of the project's promise against RabbitMQ: two
+// Throughput returns the scenario behind the project's promise against RabbitMQ: two
 // publishers with 500 unconfirmed, two consumers acking each message.
 func Throughput() Scenario {
 	return Scenario{
@@ -78,7 +77,7 @@ func Throughput() Scenario {
 	}
 }
 
-// Latency is one publisher that waits for each confirm, and one consumer.
+// Latency returns a scenario with one publisher that waits for each confirm, and one consumer.
 func Latency() Scenario {
 	s := Throughput()
 	s.Name, s.Publishers, s.Consumers, s.Window = "latency", 1, 1, 1
@@ -110,7 +109,7 @@ func (s *Scenario) validate() error {
 		return errors.New("bench: consumers, connections, rate, warm-up, rest and the time of a kill can't be negative")
 	case s.Connections > 0 && s.Duration <= 0:
 		return errors.New("bench: idle brokers are measured for a duration: give one")
-	case s.Connections > 0: // and so without publishers and consumers
+	case s.Connections > 0: // idle scenarios have no publishers or consumers to check
 	case !s.FanOut && s.Queues > s.Publishers || s.Consumers > 0 && s.Queues > s.Consumers:
 		return fmt.Errorf("bench: %d queues need as many publishers and consumers", s.Queues)
 	case s.Duration <= 0 && s.Count <= 0:

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// Sizes is a distribution of body sizes: ranges that are chosen by their
-// weights, and within which every size is as likely.
+// Sizes is a distribution of body sizes. A range is chosen by weight, and a size is drawn uniformly
+// from that range.
 type Sizes []SizeRange
 
 // SizeRange is the sizes from Low to High bytes, both included.
@@ -19,7 +19,7 @@ type SizeRange struct {
 	Weight    float64
 }
 
-// Fixed is the one size.
+// Fixed returns a distribution with a single size.
 func Fixed(size int) Sizes { return Sizes{{size, size, 1}} }
 
 // ParseSizes reads one size ("1024", "1KiB"), a range ("100-4KiB") or several of
@@ -45,7 +45,7 @@ func ParseSizes(text string) (Sizes, error) {
 			}
 		}
 		if r.Low < 0 || r.High < r.Low || !(r.Weight > 0) {
-			return nil, fmt.Errorf("bench: sizes %q: %q is no range of sizes with a weight above 0", text, part)
+			return nil, fmt.Errorf("bench: sizes %q: %q is not a range of sizes with a weight above 0", text, part)
 		}
 		sizes = append(sizes, r)
 	}
@@ -57,7 +57,7 @@ func parseSize(text string) (int, error) {
 	return int(n), err
 }
 
-// String is what ParseSizes reads.
+// String returns s in the format of ParseSizes.
 func (s Sizes) String() string {
 	parts := make([]string, len(s))
 	for i, r := range s {
@@ -72,7 +72,7 @@ func (s Sizes) String() string {
 	return strings.Join(parts, ",")
 }
 
-// Smallest and Largest are the bounds of all; 0 of no sizes.
+// Smallest returns the smallest possible size, or 0 if s is empty.
 func (s Sizes) Smallest() int {
 	smallest := 0
 	for i, r := range s {
@@ -83,7 +83,7 @@ func (s Sizes) Smallest() int {
 	return smallest
 }
 
-// Largest: see Smallest.
+// Largest returns the largest possible size, or 0 if s is empty.
 func (s Sizes) Largest() int {
 	largest := 0
 	for _, r := range s {
@@ -108,5 +108,5 @@ func (s Sizes) pick(random *rand.Rand) int {
 			return r.Low + random.IntN(r.High-r.Low+1)
 		}
 	}
-	return s[len(s)-1].High // by rounding
+	return s[len(s)-1].High // reached only through rounding errors
 }

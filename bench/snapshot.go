@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// snapshot is the counters at one time.
+// snapshot holds the counters at one time.
 type snapshot struct {
 	at                  int64
 	confirmed, consumed uint64
@@ -31,13 +31,13 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 			return s, err
 		}
 	}
-	// Only itself: a broker that it started is its child. Where the system doesn't tell,
-	// that is not known.
+	// Measure this process only, because its children are the brokers. On an error the usage stays
+	// unknown.
 	s.load, _ = procstat.One(os.Getpid())
 	return s, nil
 }
 
-// since enters what happened from before to s.
+// since stores the differences between before and s in result.
 func (s snapshot) since(before snapshot, result *report.Report) {
 	result.Measured = time.Duration(s.at - before.at)
 	result.Confirmed = s.confirmed - before.confirmed
@@ -52,7 +52,7 @@ func (s snapshot) since(before snapshot, result *report.Report) {
 	result.Allocations = grown(before.counters.Allocations, s.counters.Allocations)
 }
 
-// grown is how far a counter came, -1 when it isn't known.
+// grown returns a counter's increase, or -1 if it is unknown.
 func grown(before, after int64) int64 {
 	if before < 0 || after < 0 {
 		return -1
@@ -60,11 +60,11 @@ func grown(before, after int64) int64 {
 	return after - before
 }
 
-// sampleEvery is how finely a report tells the course of a run.
+// sampleEvery is the sampling interval of Report.Course.
 const sampleEvery = 100 * time.Millisecond
 
-// sample enters the rates of every sampleEvery into the result, until the
-// function that it returns is called. Times count from start.
+// sample appends the current rates to result.Course every sampleEvery, until stop is called. Times
+// are relative to start.
 func (r *run) sample(start snapshot, result *report.Report) (stop func()) {
 	done := make(chan struct{})
 	var sampling sync.WaitGroup

@@ -25,7 +25,7 @@ func raiseFileLimit(n uint64) error {
 		return fmt.Errorf("bench: file limit: %w", err)
 	}
 	if limit.Cur >= n {
-		n = limit.Cur // set it all the same: Go passes on only what was set
+		n = limit.Cur // set it anyway: Go passes a raised limit to children only if it was set explicitly
 	}
 	raised := syscall.Rlimit{Cur: n, Max: max(n, limit.Max)}
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &raised); err != nil {

@@ -21,14 +21,14 @@ type window struct {
 }
 
 func newWindow(size int) *window {
-	// Twice the size: with tags confirmed out of order, the oldest may lag
-	// while newer ones take its successors' places. add waits for that too.
+	// Allocate twice the size: with out-of-order confirms, the oldest tag may stay unconfirmed while
+	// newer tags come and go. full also checks that no slot is overwritten.
 	w := &window{sentAt: make([]atomic.Int64, 2*size), wake: make(chan struct{}, 1)}
 	w.mu.oldest = 1
 	return w
 }
 
-// full says whether another message must wait, and if so arranges for wake.
+// full reports whether the next message must wait, and if so arms wake.
 func (w *window) full() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -47,8 +47,8 @@ func (w *window) add(at int64) uint64 {
 	return w.mu.published
 }
 
-// confirm settles tag, or all up to it, and calls each with the time that
-// every newly settled message was sent at.
+// confirm settles tag, or with multiple all tags up to it. It passes the send time of every newly
+// settled message to the callback.
 func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

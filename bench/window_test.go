@@ -45,12 +45,12 @@ func confirmSome(t *rapid.T, w *window, outstanding map[uint64]int64) {
 	}
 	err := w.confirm(tag, multiple, func(at int64) {
 		if !want[at] {
-			t.Fatalf("message sent at %d settled by tag %d (multiple %t)", at, tag, multiple)
+			t.Fatalf("message sent at %d was wrongly settled by tag %d (multiple %t)", at, tag, multiple)
 		}
 		delete(want, at)
 	})
 	if err != nil || len(want) > 0 {
-		t.Fatalf("tag %d (multiple %t): %v, not settled: %v", tag, multiple, err, want)
+		t.Fatalf("tag %d (multiple %t): error %v, not settled: %v, want neither", tag, multiple, err, want)
 	}
 }
 
@@ -59,7 +59,7 @@ func TestAConfirmOfWhatWasNeverPublishedIsAnError(t *testing.T) {
 	w.add(1)
 	for _, tag := range []uint64{0, 2} {
 		if err := w.confirm(tag, false, func(int64) {}); err == nil {
-			t.Errorf("tag %d accepted", tag)
+			t.Errorf("the confirm of tag %d was accepted, want an error", tag)
 		}
 	}
 }

@@ -7,14 +7,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// amqpAdmin is a connection for declaring and deleting over AMQP. It is off
-// the hot path and so amqp091-go's for both drivers.
+// amqpAdmin is a connection for declaring and deleting over AMQP. It is off the hot path, so both
+// AMQP drivers use amqp091-go for it.
 type amqpAdmin struct {
 	conn *amqp.Connection
 	ch   *amqp.Channel
 }
 
-// openAMQPAdmin implements Driver for those that speak AMQP.
+// openAMQPAdmin implements OpenAdmin for both AMQP drivers.
 func openAMQPAdmin(url string) (Admin, error) {
 	conn, err := amqp.Dial(url)
 	if err != nil {
@@ -33,7 +33,7 @@ func (AMQP091) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) 
 // OpenAdmin implements Driver.
 func (Lean) OpenAdmin(url string) (Admin, error) { return openAMQPAdmin(url) }
 
-// published is the route as basic.publish has it: a fanout exchange needs no
+// published returns the route for basic.publish: a fanout exchange needs no
 // routing key.
 func (r Route) published() Route {
 	if r.Exchange != "" {
@@ -42,7 +42,8 @@ func (r Route) published() Route {
 	return r
 }
 
-// Declare makes the queues, and with an exchange (fanout, durable) binds them.
+// Declare creates the queues. If t has an exchange, it declares it (fanout, durable) and binds
+// them.
 func (a *amqpAdmin) Declare(t Topology) error {
 	arguments := amqp.Table{}
 	for name, value := range map[string]string{"x-queue-type": t.QueueType, "x-ack-quorum": t.AckQuorum} {
@@ -69,7 +70,7 @@ func (a *amqpAdmin) Declare(t Topology) error {
 	return nil
 }
 
-// Delete removes what Declare made.
+// Delete removes the queues and the exchange.
 func (a *amqpAdmin) Delete(t Topology) error {
 	for _, queue := range t.Queues {
 		if _, err := a.ch.QueueDelete(queue, false, false, false); err != nil {

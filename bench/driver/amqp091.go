@@ -12,13 +12,13 @@ import (
 // AMQP091 is the Driver over github.com/rabbitmq/amqp091-go.
 type AMQP091 struct{}
 
-// channel is a connection with one channel, and the watch over both.
+// channel is a connection with one channel, and a goroutine that watches both for failures.
 type channel struct {
 	conn   *amqp.Connection
 	ch     *amqp.Channel
 	failed chan error
 	once   sync.Once
-	closed chan struct{} // closed by close: what fails from then on is no news
+	closed chan struct{} // closed by close; later failures are ignored
 	watch  sync.WaitGroup
 }
 
@@ -77,7 +77,7 @@ func (AMQP091) OpenPublisher(url string, to Route, confirmed func(tag uint64, mu
 		return nil, errors.Join(fmt.Errorf("driver: confirm.select: %w", err), c.close())
 	}
 	p := &amqpPublisher{channel: c, to: to.published()}
-	// amqp091-go takes apart the broker's multiple confirms itself.
+	// amqp091-go splits the broker's multiple confirms into single ones.
 	confirms := c.ch.NotifyPublish(make(chan amqp.Confirmation, 1024))
 	p.confirms.Go(func() {
 		for confirm := range confirms {

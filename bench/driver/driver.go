@@ -1,10 +1,9 @@
-// Package driver is the load generator's ways to a broker, one type each:
-// AMQP091 as a Go user would have it, Lean, which leaves the machine to the
-// broker that is measured, and JetStream for NATS servers, which know no AMQP.
-// It counts and measures nothing itself.
+// Package driver has the load generator's clients. AMQP091 is the client that a Go user would
+// choose. Lean uses less CPU, which leaves more for the measured broker. JetStream talks to NATS
+// servers, which don't speak AMQP. The package measures nothing itself.
 package driver
 
-// Driver is the way to a broker. Each Open is a connection of its own.
+// Driver connects to a broker. Each Open method creates a new connection.
 type Driver interface {
 	// OpenAdmin opens a connection for declaring and deleting.
 	OpenAdmin(url string) (Admin, error)
@@ -18,22 +17,22 @@ type Driver interface {
 	OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error)
 }
 
-// Topology is what a run declares before it begins, and deletes at its end.
+// Topology lists the objects that a run declares at its start and deletes at its end.
 type Topology struct {
-	// Queues are durable. With an Exchange each gets every message, else each
-	// is published to by its name.
+	// Queues are durable. With an Exchange, every queue gets every message. Otherwise publishers
+	// address a queue by name.
 	Queues   []string
 	Exchange string
 	// QueueType is the x-queue-type argument and AckQuorum x-ack-quorum; ""
-	// declares without.
+	// omits the argument.
 	QueueType, AckQuorum string
 	// MaxUnacked is how many messages of a queue its consumers may hold
 	// together, for brokers that bound it at the queue.
 	MaxUnacked int
 }
 
-// Route is where a message goes: to the Exchange, or where that is "" to the
-// Queue. A consumer takes from the Queue.
+// Route is a message's destination: the Exchange, or the Queue if Exchange is "". Consumers always
+// read from the Queue.
 type Route struct{ Exchange, Queue string }
 
 // Admin declares and deletes. Not for use by several goroutines.
@@ -45,8 +44,7 @@ type Admin interface {
 
 // Publisher publishes to one route. Not for use by several goroutines.
 type Publisher interface {
-	// Publish sends body, or buffers it. The body is the caller's again when
-	// it returns.
+	// Publish sends or buffers body. The caller may reuse body afterwards.
 	Publish(persistent bool, body []byte) error
 	// Flush sends what is buffered. It is called before waiting for confirms.
 	Flush() error
@@ -61,7 +59,7 @@ type Consumer interface {
 	// Ack settles the delivery with that tag, and with multiple all before it.
 	Ack(tag uint64, multiple bool) error
 	Failed() <-chan error
-	// Close closes the connection and waits until deliver is called no more.
+	// Close closes the connection and waits until deliver has returned for the last time.
 	Close() error
 }
 

@@ -13,34 +13,34 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// JetStream is the Driver for NATS servers, over nats.go as its users have it:
-// asynchronous publishes and pull consumers. A queue is a stream with work
-// queue retention and one durable consumer that all consumers share, so that
-// an acked message is gone as it is from a queue; an exchange is a stream that
-// keeps a message until each queue, a durable consumer of its own, has acked
-// it. Queue types and ack quorums mean nothing to it.
+// JetStream is the Driver for NATS servers. It uses nats.go in the usual way, with asynchronous
+// publishes and pull consumers. It ignores queue types and ack quorums.
+//
+// A queue becomes a stream with work queue retention and one shared durable consumer, so an acked
+// message is removed. An exchange becomes a stream with one durable consumer per queue, which keeps
+// a message until all of them have acked it.
 type JetStream struct {
 	// Replicas of each stream and consumer: 1 or 3.
 	Replicas int
 }
 
 const (
-	// jetStreamPatience bounds each call, and how long a cluster may take to
-	// be ready for streams after it serves clients.
+	// jetStreamPatience is the timeout of each call. It also bounds the wait for a new cluster to
+	// accept streams.
 	jetStreamPatience = 20 * time.Second
 	// jetStreamAckWait is how long a publish waits for its ack before it is sent
-	// again. nats.go waits for ever if not told.
+	// again. By default nats.go waits forever.
 	jetStreamAckWait = 2 * time.Second
-	// jetStreamRedeliver is how long a message may be unacked before it is
-	// delivered again, above all after a leader's death. It must be shorter than
-	// a run waits for missing messages; the default is 30 s.
+	// jetStreamRedeliver is how long a message may stay unacked before it is redelivered, mainly
+	// after a leader dies. It must be shorter than a run's wait for missing messages; JetStream's
+	// default is 30 s.
 	jetStreamRedeliver = 10 * time.Second
-	// jetStreamPending bounds a publisher's unconfirmed messages above any
-	// window: the window is the load generator's to keep.
+	// jetStreamPending is nats.go's limit on unconfirmed messages. It exceeds any window, because the
+	// load generator enforces the window itself.
 	jetStreamPending = 1 << 17
 )
 
-// natsConn is a connection and the watch over it.
+// natsConn is a connection that reports its failure.
 type natsConn struct {
 	conn    *nats.Conn
 	js      jetstream.JetStream
@@ -78,7 +78,7 @@ func (c *natsConn) Close() error {
 	if c.closing.Swap(true) {
 		return nil
 	}
-	// A server that has gone can't answer: Failed has told that already.
+	// If the server is gone the flush fails, but Failed has already reported that.
 	_ = c.conn.FlushTimeout(time.Second)
 	c.conn.Close()
 	<-c.closed
@@ -99,8 +99,7 @@ func (j JetStream) OpenAdmin(url string) (Admin, error) {
 	return &jetStreamAdmin{natsConn: c, replicas: max(j.Replicas, 1)}, nil
 }
 
-// streams are what the topology becomes: each stream's name, and the durable
-// consumers of it.
+// streams maps the topology to streams: it returns the durable consumers by stream name.
 func (t Topology) streams() map[string][]string {
 	if t.Exchange != "" {
 		return map[string][]string{t.Exchange: t.Queues}
@@ -112,8 +111,8 @@ func (t Topology) streams() map[string][]string {
 	return streams
 }
 
-// Declare makes the streams and their consumers. A cluster that has only just
-// started may refuse at first; so it tries for a while.
+// Declare creates the streams and their consumers. It retries, because a cluster that has just
+// started may refuse at first.
 func (a *jetStreamAdmin) Declare(t Topology) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience+time.Duration(len(t.Queues))*time.Second)
 	defer cancel()
@@ -179,7 +178,7 @@ func (a *jetStreamAdmin) Delete(t Topology) error {
 type jetStreamPublisher struct {
 	*natsConn
 	subject string
-	// pending are the publishes whose outcome is to come, in their order.
+	// pending holds the unconfirmed publishes, in order.
 	pending  chan jetstream.PubAckFuture
 	confirms sync.WaitGroup
 	stop     chan struct{}
@@ -211,12 +210,12 @@ func (j JetStream) OpenPublisher(url string, to Route, confirmed func(tag uint64
 	return p, nil
 }
 
-// notExpected is the error code of a stream that was published to as another.
+// notExpected is JetStream's error code for a publish whose expected stream does not match.
 const notExpected = 10060
 
-// awaitStream waits until what is published here reaches the stream: a server
-// learns of a new one some time after the one that made it. What it publishes
-// to find out is refused.
+// awaitStream waits until publishes on this connection reach the stream. A server learns of a new
+// stream later than the server that created it. The probe message names the wrong expected stream,
+// so it is never stored.
 func (c *natsConn) awaitStream(stream string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience)
 	defer cancel()
@@ -227,7 +226,7 @@ func (c *natsConn) awaitStream(stream string) error {
 			return nil
 		}
 		if err == nil {
-			return errors.New("a message was taken that was not to be")
+			return errors.New("the stream accepted a probe message that it should have refused")
 		}
 		return err
 	})
@@ -237,7 +236,7 @@ func (c *natsConn) awaitStream(stream string) error {
 	return nil
 }
 
-// stream is the one that a route publishes to; its only subject has its name.
+// stream returns the name of a route's stream, which is also the stream's only subject.
 func (r Route) stream() string {
 	if r.Exchange != "" {
 		return r.Exchange
@@ -245,7 +244,7 @@ func (r Route) stream() string {
 	return r.Queue
 }
 
-// outcome waits for the oldest publish to be settled; ok is false at the end.
+// outcome waits for the oldest publish to be settled; ok is false after Close.
 func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	select {
 	case future := <-p.pending:
@@ -261,9 +260,8 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	return false, false
 }
 
-// again sends a message a second time whose ack did not come: what is meant to
-// arrive needs that of a NATS client when a leader dies. It may arrive twice
-// and out of order, and says whether it did at all.
+// again republishes an unacked message, as a NATS client must when a leader dies. The message may
+// then arrive twice or out of order. again reports whether it was acked.
 func (p *jetStreamPublisher) again(m *nats.Msg) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience)
 	defer cancel()
@@ -299,7 +297,7 @@ func (p *jetStreamPublisher) Close() error {
 type jetStreamConsumer struct {
 	*natsConn
 	consuming jetstream.ConsumeContext
-	// held are the unacked messages, oldest first; tag is the newest's.
+	// held lists the unacked messages, oldest first. tag is the newest message's tag.
 	mu struct {
 		sync.Mutex
 		held []jetstream.Msg
@@ -320,8 +318,8 @@ func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver fu
 		return nil, errors.Join(fmt.Errorf("driver: consume: %w", err), c.Close())
 	}
 	consumer := &jetStreamConsumer{natsConn: c}
-	// What nats.go tells of on the way (a missed heartbeat, a leader that
-	// changes) it mends itself; what it can't shows as messages that are missing.
+	// Ignore consume errors (a missed heartbeat, a change of leader): nats.go recovers from them. If
+	// it can't, verification reports missing messages.
 	consumer.consuming, err = durable.Consume(func(m jetstream.Msg) { deliver(consumer.take(m)) },
 		jetstream.PullMaxMessages(prefetch), jetstream.ConsumeErrHandler(func(jetstream.ConsumeContext, error) {}))
 	if err != nil {
@@ -339,17 +337,17 @@ func (c *jetStreamConsumer) take(m jetstream.Msg) Delivery {
 	return Delivery{Tag: c.mu.tag, Redelivered: err == nil && metadata.NumDelivered > 1, Body: m.Data()}
 }
 
-// Ack acks each message on its own: a work queue's consumer knows no multiple.
+// Ack acks each message on its own: a work queue's consumer has no multiple ack.
 func (c *jetStreamConsumer) Ack(tag uint64, multiple bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	oldest := c.mu.tag + 1 - uint64(len(c.mu.held))
 	if tag < oldest || tag > c.mu.tag {
-		return fmt.Errorf("driver: ack of tag %d, held are %d to %d", tag, oldest, c.mu.tag)
+		return fmt.Errorf("driver: ack of tag %d, but the unacked tags are %d to %d", tag, oldest, c.mu.tag)
 	}
 	at := int(tag - oldest)
 	if at > 0 && !multiple {
-		return fmt.Errorf("driver: ack of tag %d before that of %d: only in order", tag, oldest)
+		return fmt.Errorf("driver: ack of tag %d before tag %d: acks must be in order", tag, oldest)
 	}
 	for _, m := range c.mu.held[:at+1] {
 		if err := m.Ack(); err != nil {

@@ -15,19 +15,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Lean is a Driver that costs a fifth of AMQP091: it speaks AMQP through our
-// own codec, reuses its buffers, writes publishes together until the window
-// is full, and acks together once the socket has no further delivery. On a
-// small machine the load generator otherwise takes the cores from the broker
-// that it measures. It sends the broker the same methods.
+// Lean is a Driver that uses a fifth of AMQP091's CPU time and sends the same methods. It uses our
+// own codec and reuses its buffers. It batches publishes until the window is full, and acks until
+// the socket has no further delivery. On a small machine the load generator would otherwise take
+// the cores from the broker that it measures.
 type Lean struct{}
 
 const (
 	// leanChannel is the one channel of a lean connection.
 	leanChannel = 1
-	// leanBuffer is how many bytes are written together at most, about.
+	// leanBuffer is the number of buffered bytes that triggers a write.
 	leanBuffer = 32 << 10
-	// leanPatience bounds the handshake, each call and the goodbye.
+	// leanPatience bounds the handshake, each call and the close.
 	leanPatience = 10 * time.Second
 )
 
@@ -41,7 +40,7 @@ type leanConn struct {
 	closing  atomic.Bool
 	reading  sync.WaitGroup
 
-	// mu guards out: publishes, acks and the goodbye come from several
+	// mu guards out: publishes, acks and the close come from several
 	// goroutines. Writing happens under it, so that the bytes keep their order.
 	mu  sync.Mutex
 	out []byte
@@ -105,7 +104,7 @@ func (c *leanConn) method(channel uint16, m amqp.Method) {
 	c.out = amqp.AppendMethod(c.out, channel, m)
 }
 
-// flush writes what is buffered. The same is required.
+// flush writes the buffer. REQUIRES: the same as for method.
 func (c *leanConn) flush() error {
 	if len(c.out) == 0 {
 		return nil
@@ -146,7 +145,7 @@ func expect[M amqp.Method](c *leanConn) (M, error) {
 	}
 }
 
-// unexpected makes the broker's reason an error, if it gives one.
+// unexpected returns the error for an unexpected method, with the broker's reason if there is one.
 func unexpected(m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
@@ -193,7 +192,7 @@ func (c *leanConn) readAll(handle func(amqp.Frame) error) error {
 	}
 }
 
-// refuse is what handle returns for a method that it has no use for.
+// refuse returns the error for a method frame that a handler does not expect.
 func refuse(payload []byte) error {
 	method, err := amqp.ParseMethod(payload)
 	if err != nil {
@@ -205,14 +204,14 @@ func refuse(payload []byte) error {
 // Failed is part of Publisher and Consumer.
 func (c *leanConn) Failed() <-chan error { return c.failed }
 
-// Close says goodbye, waits for the answer and joins the reading goroutine.
+// Close sends connection.close, waits for the answer and joins the reading goroutine.
 func (c *leanConn) Close() error {
 	if c.closing.Swap(true) {
 		return nil
 	}
 	c.mu.Lock()
 	c.method(0, &amqp.ConnectionClose{ReplyCode: amqp.CodeReplySuccess, ReplyText: "bye"})
-	// A broker that has gone can't answer: Failed has told that already.
+	// If the broker is gone the flush fails, but Failed has already reported that.
 	_ = c.flush()
 	c.mu.Unlock()
 	_ = c.conn.SetReadDeadline(time.Now().Add(leanPatience))

@@ -91,8 +91,8 @@ type leanConsumer struct {
 	*leanConn
 	deliver func(Delivery)
 
-	next    Delivery // the content of it is still to come
-	missing uint64   // bytes of its body that are
+	next    Delivery // the delivery whose content is being read
+	missing uint64   // bytes of its body not yet read
 	body    []byte   // a body of several frames; reused
 }
 
@@ -120,7 +120,7 @@ func (c *leanConsumer) Ack(tag uint64, multiple bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing.Load() {
-		return nil // a delivery that crossed the goodbye; it goes back to the queue
+		return nil // the delivery raced with Close, and the broker requeues it
 	}
 	c.out = amqp.AppendAck(c.out, leanChannel, tag, multiple)
 	return nil
@@ -183,7 +183,7 @@ func (c *leanConsumer) takeBody(payload []byte) error {
 		c.body = append(c.body, payload...)
 		c.next.Body = c.body
 	default:
-		c.next.Body = payload // of one frame: no copy
+		c.next.Body = payload // a single frame needs no copy
 	}
 	c.deliver(c.next)
 	return nil

@@ -1,7 +1,6 @@
-// Package peer has the brokers that the load generator brings along to
-// measure ours beside: a NATS server with JetStream, and a null broker. Each
-// serves until its context ends, in a process of its own that package launch
-// starts, so that its use of the machine can be seen.
+// Package peer has the built-in brokers that the load generator compares ours with: a NATS server
+// with JetStream, and a null broker. Each serves until its context ends. Package launch starts each
+// in its own process, so that its resource use can be measured.
 package peer
 
 import (
@@ -18,14 +17,14 @@ import (
 
 // JetStreamConfig says where a NATS server listens and keeps its streams.
 type JetStreamConfig struct {
-	// Name is the server's, different from others of its cluster.
+	// Name is the server's name, unique in its cluster.
 	Name string
 	// Data is the directory of its streams.
 	Data string
-	// Listen is the address for clients, HTTP that for monitoring.
+	// Listen is the address for clients, and HTTP is the address for monitoring.
 	Listen, HTTP string
-	// Cluster is the address for routes, and Routes those of all members. A
-	// server alone has none.
+	// Cluster is this server's route address, and Routes lists the route addresses of all members.
+	// Both are empty for a single server.
 	Cluster string
 	Routes  []string
 	// SyncAlways syncs each write before it is answered.
@@ -33,8 +32,8 @@ type JetStreamConfig struct {
 	Logger     *slog.Logger
 }
 
-// JetStream runs a NATS server until ctx ends. Apart from the places above and
-// messages of up to 8 MiB (its default is 1) it has the server's defaults.
+// JetStream runs a NATS server until ctx ends. It uses the server's defaults, except for the
+// settings in c and a message size limit of 8 MiB instead of 1 MiB.
 func JetStream(ctx context.Context, c JetStreamConfig) error {
 	options, err := c.options()
 	if err != nil {
@@ -88,7 +87,7 @@ func (c JetStreamConfig) options() (*server.Options, error) {
 	return o, nil
 }
 
-// natsLogger passes on what the server says.
+// natsLogger forwards the server's log to slog.
 type natsLogger struct{ log *slog.Logger }
 
 func (l natsLogger) Noticef(format string, v ...any) { l.log.Debug(fmt.Sprintf(format, v...)) }

@@ -9,15 +9,13 @@ import (
 // nullFrameMax is RabbitMQ's default, and MirrorMQ's.
 const nullFrameMax = 131072
 
-// Null serves AMQP 0-9-1 at the listener until ctx ends, as a broker that does
-// the least that a broker must: it parses a publish, hands it at once to one
-// consumer of each queue that has credit, and confirms it. It stores and
-// mirrors nothing, and what no consumer is there for is gone. So it shows how
-// fast the machine, the network stack and the client are; no broker is faster.
+// Null serves AMQP 0-9-1 on the listener until ctx ends. It does the minimum work: it parses a
+// publish, hands it to one consumer with credit in each queue, and confirms it. It stores and
+// mirrors nothing, and drops messages for queues without consumers. So it measures the machine, the
+// network stack and the client; no broker is faster.
 //
-// It knows queues and fanout exchanges, by name and never deleted, one channel
-// a connection, and as user anybody. A connection that publishes to its own
-// consumer may stand still.
+// It supports queues and fanout exchanges, which it never deletes, and one channel per connection.
+// It accepts any user. A connection that publishes to its own consumer may deadlock.
 func Null(ctx context.Context, listener net.Listener) error {
 	b := &nullBroker{queues: map[string]*nullQueue{}, exchanges: map[string][]*nullQueue{}}
 	ctx, cancel := context.WithCancel(ctx)
@@ -44,7 +42,7 @@ type nullBroker struct {
 	exchanges map[string][]*nullQueue // fanout
 }
 
-// queue is the one with that name, made if need be.
+// queue returns the named queue, creating it if needed.
 func (b *nullBroker) queue(name string) *nullQueue {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -63,7 +61,7 @@ func (b *nullBroker) bind(exchange string, q *nullQueue) {
 	b.exchanges[exchange] = append(b.exchanges[exchange], q)
 }
 
-// route is the queues that a publish goes to.
+// route returns the queues that a publish goes to.
 func (b *nullBroker) route(exchange, key string) []*nullQueue {
 	if exchange == "" {
 		return []*nullQueue{b.queue(key)}
@@ -73,7 +71,7 @@ func (b *nullBroker) route(exchange, key string) []*nullQueue {
 	return b.exchanges[exchange]
 }
 
-// nullQueue is the consumers of one name.
+// nullQueue is a queue without storage: just a list of consumers.
 type nullQueue struct {
 	mu        sync.Mutex
 	changed   sync.Cond // a consumer came, went, or got credit
@@ -128,8 +126,8 @@ func (q *nullQueue) settle(c *nullConsumer, tag uint64, multiple bool) {
 	}
 }
 
-// hand gives the message to the next consumer with credit, and waits until one
-// has it. Without a consumer the message is gone.
+// hand delivers a message to the next consumer with credit, and waits if none has credit. Without
+// consumers the message is dropped.
 func (q *nullQueue) hand(exchange, key, properties, body []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

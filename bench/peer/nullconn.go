@@ -10,12 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// nullBuffer bounds what waits for a client that reads slowly, but for one
-// message.
+// nullBuffer bounds the bytes buffered for a slow client. One message may exceed it.
 const nullBuffer = 1 << 20
 
-// nullConn is a client's connection. All but out belongs to the goroutine that
-// reads.
+// nullConn is a client's connection. All fields except out belong to the reading goroutine.
 type nullConn struct {
 	broker *nullBroker
 	conn   net.Conn
@@ -44,14 +42,13 @@ func newNullConn(b *nullBroker, conn net.Conn) *nullConn {
 	return c
 }
 
-// serve ends with the connection, or when ctx does.
+// serve runs until the connection closes or ctx ends.
 func (c *nullConn) serve(ctx context.Context) {
 	cut := context.AfterFunc(ctx, func() { _ = c.conn.Close() })
 	defer cut()
 	var writing sync.WaitGroup
 	writing.Go(c.write)
-	// Whatever ends it, the client sees a closed socket: a null broker needs no
-	// better errors.
+	// On any error the client just sees a closed socket. That is enough for a null broker.
 	_ = c.read()
 	if c.consumer != nil {
 		c.consumer.queue.detach(c.consumer)
@@ -64,8 +61,7 @@ func (c *nullConn) serve(ctx context.Context) {
 	_ = c.conn.Close()
 }
 
-// write writes what append leaves, until the connection is closed and nothing
-// is left.
+// write sends the output buffer until the connection is closed and the buffer is empty.
 func (c *nullConn) write() {
 	var spare []byte
 	for {
@@ -80,16 +76,16 @@ func (c *nullConn) write() {
 		if len(bytes) == 0 {
 			return
 		}
-		// A client that doesn't read for so long is not one of ours any more.
+		// Give up on a client that doesn't read for a minute.
 		_ = c.conn.SetWriteDeadline(time.Now().Add(time.Minute))
 		if _, err := c.conn.Write(bytes); err != nil {
-			_ = c.conn.Close() // reading notices
+			_ = c.conn.Close() // this also ends the reader
 		}
 		spare = bytes
 	}
 }
 
-// append lets encode append to what is to be written, once there is room.
+// append waits for room in the output buffer, and calls encode to append to it.
 func (c *nullConn) append(encode func([]byte) []byte) {
 	c.out.Lock()
 	defer c.out.Unlock()
@@ -143,7 +139,7 @@ func (c *nullConn) read() error {
 	}
 }
 
-// method takes the hot ones without allocating.
+// method handles a method frame. Publishes and acks don't allocate.
 func (c *nullConn) method(frame amqp.Frame) error {
 	id, arguments, err := amqp.CutMethod(frame.Payload)
 	if err != nil {
@@ -173,7 +169,7 @@ func (c *nullConn) method(frame amqp.Frame) error {
 	return c.answer(frame.Channel, method)
 }
 
-// answer does what happens a few times a connection.
+// answer handles the methods that occur only a few times per connection.
 func (c *nullConn) answer(channel uint16, method amqp.Method) error {
 	switch m := method.(type) {
 	case *amqp.ConnectionStartOk:
@@ -208,14 +204,14 @@ func (c *nullConn) answer(channel uint16, method amqp.Method) error {
 	case *amqp.BasicConsume:
 		return c.consume(channel, m)
 	default:
-		return fmt.Errorf("peer: the null broker knows no %T", m)
+		return fmt.Errorf("peer: the null broker does not support %T", m)
 	}
 	return nil
 }
 
 func (c *nullConn) consume(channel uint16, m *amqp.BasicConsume) error {
 	if c.consumer != nil {
-		return fmt.Errorf("peer: the null broker knows one consumer a connection")
+		return fmt.Errorf("peer: the null broker supports only one consumer per connection")
 	}
 	c.consumer = &nullConsumer{
 		queue: c.broker.queue(m.Queue), conn: c, channel: channel, tag: m.ConsumerTag, prefetch: uint64(c.prefetch),
@@ -251,7 +247,7 @@ func (c *nullConn) content(frame amqp.Frame) error {
 	}
 	c.missing -= size
 	if c.missing == 0 && len(c.body) == 0 {
-		c.hand(frame.Payload) // of one frame: no copy
+		c.hand(frame.Payload) // a single frame needs no copy
 		return nil
 	}
 	c.body = append(c.body, frame.Payload...)

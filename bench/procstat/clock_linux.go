@@ -6,11 +6,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockCPU is the CPU time of all threads of a process, ended ones included, to the
-// nanosecond. /proc/pid/stat has the same in steps of 10 ms, which is more than an idle
-// broker uses in a second; the schedstat files leave out threads that have ended.
+// clockCPU returns the CPU time of all threads of a process, including ended ones, to the
+// nanosecond. /proc/pid/stat counts in steps of 10 ms, which is more than an idle broker uses in a
+// second. The schedstat files leave out threads that have ended.
 func clockCPU(pid int) (time.Duration, bool) {
-	// What clock_getcpuclockid(3) makes of a process's id: CPUCLOCK_SCHED in the last bits.
+	// Build the clock id as clock_getcpuclockid(3) does, with CPUCLOCK_SCHED in the low bits.
 	const sched = 2
 	clock := ^int32(pid)<<3 | sched
 	var used unix.Timespec

@@ -31,7 +31,7 @@ func TestCPUTimeIsFinerThanATick(t *testing.T) {
 		}
 		last = next
 	}
-	t.Errorf("grows in steps of %s or more", clockTick)
+	t.Errorf("the CPU time grows in steps of %s or more, want finer steps", clockTick)
 }
 
 func TestThreadsThatEndedCount(t *testing.T) {
@@ -50,7 +50,7 @@ func TestThreadsThatEndedCount(t *testing.T) {
 		runtime.Gosched()
 	}
 	if got := cpuOfThisProcess(t) - before; got < least {
-		t.Errorf("%s, of which a thread that ended used %s", got, least)
+		t.Errorf("the process used %s, want at least the %s of its ended thread", got, least)
 	}
 }
 
@@ -58,7 +58,7 @@ func cpuOfThisThread(t *testing.T) time.Duration {
 	var used unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used); err != nil {
 		t.Error(err)
-		return time.Hour // ends whoever waits for it to grow
+		return time.Hour // ends the caller's busy loop
 	}
 	return time.Duration(used.Nano())
 }

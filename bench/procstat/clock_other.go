@@ -4,5 +4,5 @@ package procstat
 
 import "time"
 
-// clockCPU is known on Linux only.
+// clockCPU is available on Linux only.
 func clockCPU(int) (time.Duration, bool) { return 0, false }

@@ -1,4 +1,4 @@
-// Package procstat reads from Linux's /proc what processes use: CPU time,
+// Package procstat reads the resource use of processes from Linux's /proc: CPU time,
 // memory, and the bytes that they write to disks.
 package procstat
 
@@ -14,16 +14,15 @@ import (
 // architecture that Go supports.
 const clockTick = 10 * time.Millisecond
 
-// Usage is what processes and their descendants use.
+// Usage is the resource use of processes and their descendants.
 type Usage struct {
-	// CPU is user and system time so far, also that of threads that ended. It
-	// includes descendants that ended and were waited for, these in steps of 10 ms.
+	// CPU is the user and system time so far, including threads that have ended. Descendants that
+	// have exited and were waited for count too, in steps of 10 ms.
 	CPU time.Duration
-	// RSS is the resident memory in bytes, and PeakRSS the largest that it
-	// was (for several processes: the sum of each one's largest).
+	// RSS is the resident memory in bytes, and PeakRSS is its peak. For several processes, PeakRSS is
+	// the sum of their peaks.
 	RSS, PeakRSS int64
-	// Written is the bytes that were caused to go to disks so far, -1 where
-	// the system doesn't tell.
+	// Written is the number of bytes written to disk so far, or -1 if unknown.
 	Written int64
 }
 
@@ -39,7 +38,7 @@ func (u *Usage) add(other Usage) {
 }
 
 // Of adds up the processes and all their descendants: RabbitMQ's virtual
-// machine is a child of the script that starts it. An error means that one is
+// machine is a child of the script that starts it. An error means that a process is
 // gone or that there is no /proc.
 func Of(pids ...int) (Usage, error) {
 	children, err := processChildren()
@@ -68,7 +67,7 @@ func Of(pids ...int) (Usage, error) {
 func processChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		// Not wrapped: it would pass for a process that isn't there.
+		// Not wrapped: callers would mistake it for a missing process.
 		return nil, fmt.Errorf("procstat: process usage needs Linux's /proc: %v", err)
 	}
 	children := make(map[int][]int)
@@ -88,7 +87,7 @@ func processChildren() (map[int][]int, error) {
 	return children, nil
 }
 
-// statFields are those of /proc/pid/stat from the third on (proc(5)): the
+// statFields returns the fields of /proc/pid/stat from the third on (proc(5)): the
 // second is the program's name, which may hold spaces and brackets.
 func statFields(pid int) ([][]byte, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -102,7 +101,7 @@ func statFields(pid int) ([][]byte, error) {
 	return fields, nil
 }
 
-// One is the process alone, without its descendants.
+// One returns the usage of one process, without its descendants.
 func One(pid int) (Usage, error) {
 	fields, err := statFields(pid)
 	if err != nil {
@@ -130,8 +129,8 @@ func One(pid int) (Usage, error) {
 	return usage, nil
 }
 
-// writtenBytes is write_bytes of /proc/pid/io (proc(5)): what was put into the
-// page cache for a disk, -1 where that may not be read.
+// writtenBytes returns write_bytes from /proc/pid/io (proc(5)): the bytes put into the page cache
+// for a disk. It returns -1 if the file can't be read.
 func writtenBytes(pid int) int64 {
 	io, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {
@@ -149,7 +148,7 @@ func writtenBytes(pid int) int64 {
 	return written
 }
 
-// statusBytes is a field of /proc/pid/status, which counts in KiB.
+// statusBytes returns a field of /proc/pid/status, converted from KiB to bytes.
 func statusBytes(status []byte, name string) int64 {
 	_, rest, found := bytes.Cut(status, []byte("\n"+name))
 	if !found {
@@ -166,5 +165,5 @@ func statusBytes(status []byte, name string) int64 {
 	return kib << 10
 }
 
-// MiB prints a number of bytes in mebibytes.
+// MiB formats a number of bytes in mebibytes.
 func MiB(n int64) string { return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20)) }

@@ -52,13 +52,13 @@ func TestUsageIncludesDescendants(t *testing.T) {
 		select {
 		case <-poll.C:
 		case <-deadline:
-			t.Fatalf("usage %+v of a process whose child spins", usage)
+			t.Fatalf("the usage is %+v, want it to include the spinning child", usage)
 		}
 	}
 }
 
 func TestUsageOfAMissingProcessIsAnError(t *testing.T) {
 	if _, err := Of(1 << 30); err == nil {
-		t.Error("no error")
+		t.Error("Of succeeded for a missing process, want an error")
 	}
 }

@@ -13,10 +13,10 @@ const (
 	leftMargin, rightMargin, topMargin, belowIt  = 64.0, 16.0, 12.0, 34.0
 	plotWidth, plotHeight                        = chartWidth - leftMargin - rightMargin, chartHeight - topMargin - belowIt
 	barHeight, barStep, barLabel, barValue, barW = 18.0, 26.0, 120.0, 90.0, chartWidth
-	characterWidth                               = 7.5 // of text, at most and on average
+	characterWidth                               = 7.5 // upper estimate of a character's average width
 )
 
-// chart is lines over two axes, in the SVG's coordinates.
+// chart is a line chart, in SVG coordinates.
 type chart struct {
 	Title          string
 	XTicks, YTicks []tick
@@ -30,7 +30,7 @@ type tick struct {
 	Label string
 }
 
-// line is a path of SVG. Broker chooses its colour.
+// line is an SVG path. Broker chooses its colour.
 type line struct {
 	Broker int
 	Name   string
@@ -84,7 +84,7 @@ func path(points []point, x, y axis) string {
 	return b.String()
 }
 
-// extent is the bounds of the points' values.
+// extent returns the minimum and maximum of the points' values.
 func extent(all []series, of func(point) float64) (low, high float64) {
 	low, high = math.Inf(1), math.Inf(-1)
 	for _, s := range all {
@@ -95,8 +95,8 @@ func extent(all []series, of func(point) float64) (low, high float64) {
 	return low, high
 }
 
-// percentileChart has latencies in ms over the percentiles, which are spread so
-// that each further nine has the same room.
+// percentileChart plots latencies in ms against percentiles. Each additional nine (90, 99, 99.9)
+// gets the same width.
 func percentileChart(title string, all []series) chart {
 	if len(all) == 0 {
 		return chart{}
@@ -119,7 +119,7 @@ func percentileChart(title string, all []series) chart {
 	return c
 }
 
-// nines is a percentile's place: 90 is 1, 99 is 2, 99.9 is 3; 100 comes after
+// nines returns a percentile's x position: 90 is 1, 99 is 2, 99.9 is 3; 100 comes after
 // 99.99.
 func nines(percentile float64) float64 {
 	if percentile >= 100 {
@@ -128,7 +128,7 @@ func nines(percentile float64) float64 {
 	return -math.Log10(1 - percentile/100)
 }
 
-// timeChart has rates over seconds.
+// timeChart plots rates against time in seconds.
 func timeChart(title string, all []series, marks []tick) chart {
 	if len(all) == 0 {
 		return chart{}
@@ -158,8 +158,8 @@ func (c *chart) draw(all []series, x, y axis) {
 	}
 }
 
-// niceStep divides up to high into a handful of round steps, and returns high
-// rounded up to one.
+// niceStep divides 0…high into a few round steps. It returns the step, and high rounded up to a
+// multiple of it.
 func niceStep(high float64) (step, rounded float64) {
 	if high <= 0 {
 		return 1, 1
@@ -174,7 +174,7 @@ func niceStep(high float64) (step, rounded float64) {
 	return step, step * math.Ceil(high/step)
 }
 
-// bars is one figure of all brokers.
+// bars is a bar chart of one figure, with a bar per broker.
 type bars struct {
 	Title  string
 	Height float64
@@ -185,12 +185,11 @@ type bar struct {
 	Broker                   int
 	Name, Value              string
 	X, Y, Middle, Width, End float64
-	// Dots are the rounds.
+	// Dots marks the value of each round.
 	Dots []float64
 }
 
-// barChart leaves out brokers whose figure isn't known; without any it has no
-// bars.
+// barChart returns the chart for a figure. Brokers for which the figure is unknown get no bar.
 func barChart(c Comparison, f Figure) bars {
 	b := bars{Title: f.Name}
 	high, label := 0.0, barLabel
@@ -225,7 +224,7 @@ func barChart(c Comparison, f Figure) bars {
 	return b
 }
 
-// thousands prints a whole number with a thin gap every three digits.
+// thousands formats a whole number with a thin gap every three digits.
 func thousands(value float64) string {
 	text := fmt.Sprintf("%.0f", value)
 	for at := len(text) - 3; at > 0; at -= 3 {

@@ -23,7 +23,7 @@ func TestEachNineHasTheSameRoom(t *testing.T) {
 		}
 	}
 	if nines(100) <= nines(99.99) {
-		t.Error("the maximum is not the last")
+		t.Error("the maximum is not to the right of p99.99")
 	}
 }
 
@@ -31,29 +31,29 @@ func TestAnAxisPutsItsBoundsAtItsEnds(t *testing.T) {
 	for _, log := range []bool{false, true} {
 		a := axis{low: 1, high: 100, from: 200, to: 20, log: log}
 		if a.at(1) != 200 || a.at(100) != 20 {
-			t.Errorf("log %t: from %g to %g", log, a.at(1), a.at(100))
+			t.Errorf("log %t: the axis runs from %g to %g, want 200 to 20", log, a.at(1), a.at(100))
 		}
 	}
 	if got := (axis{low: 1, high: 100, from: 0, to: 2, log: true}).at(10); math.Abs(got-1) > 1e-9 {
-		t.Errorf("10 of 1 to 100 at %g", got)
+		t.Errorf("10 on a log axis from 1 to 100 is at %g, want 1", got)
 	}
 }
 
 func TestThousandsAreSetApart(t *testing.T) {
 	for value, want := range map[float64]string{0: "0", 999: "999", 1000: "1\u202f000", 1234567: "1\u202f234\u202f567"} {
 		if got := thousands(value); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("thousands returned %q, want %q", got, want)
 		}
 	}
 }
 
-// A build may have a name as long as `git describe` makes them.
+// A build's name may be as long as the output of `git describe`.
 func TestBarsBeginBehindTheLongestName(t *testing.T) {
 	for name, least := range map[string]float64{"old": barLabel, "v0.1.0-12-g0123456789ab-dirty": 200} {
 		b := barChart(Comparison{Reports: [][]Report{build("mirrormq", 1, 1, 1000), build(name, 1, 1, 500)}}, Figures[0])
 		for _, one := range b.Bars {
 			if one.X < least || one.Dots[0] != one.X+one.Width || one.End > barW-barValue+8 {
-				t.Errorf("%s: %+v", name, one)
+				t.Errorf("%s: the bar is %+v, want it between label and value, with its dot at its end", name, one)
 			}
 		}
 	}

@@ -7,27 +7,27 @@ import (
 	"text/tabwriter"
 )
 
-// Comparison is a scenario's reports by broker, each broker's in the order of
-// the rounds. The first broker is the one that the others are compared with.
+// Comparison holds a scenario's reports, indexed by broker and then by round. The other brokers are
+// compared with the first.
 type Comparison struct {
 	Scenario string
-	// What says in words what the scenario does.
+	// A description of the scenario.
 	What    string
 	Reports [][]Report
 }
 
 // Figure is one number of a report.
 type Figure struct {
-	// Name is with its unit, Key the same for programs.
+	// Name is the label, including the unit. Key is the machine-readable name.
 	Name, Key string
-	// Of is the number, negative when it isn't known or means nothing in this
+	// Of extracts the number. The result is negative if it is unknown or does not apply to the
 	// scenario.
 	Of func(Report) float64
 	// Format is for fmt.
 	Format string
 }
 
-// Figures are what a comparison sets side by side.
+// Figures lists the rows of a comparison.
 var Figures = []Figure{
 	{"msgs/s", "rate", sentRate, "%.0f"},
 	{"confirmed/s", "confirmed_rate", func(r Report) float64 { return whileBoth(r, r.Confirmed) }, "%.0f"},
@@ -54,7 +54,7 @@ var Figures = []Figure{
 	{"client CPU µs/msg", "load_cpu_us", func(r Report) float64 { return some(microseconds(perMessage(r.LoadCPU, r.through()))) }, "%.1f"},
 }
 
-// sentRate is Rate where messages were sent.
+// sentRate returns Rate, or -1 for an idle scenario.
 func sentRate(r Report) float64 {
 	if r.Connections > 0 {
 		return -1
@@ -62,8 +62,8 @@ func sentRate(r Report) float64 {
 	return r.Rate()
 }
 
-// whileBoth is the rate of so many messages where publishing and consuming
-// went on at the same time.
+// whileBoth converts a message count to a rate. It returns -1 unless publishing and consuming ran
+// at the same time.
 func whileBoth(r Report, messages uint64) float64 {
 	if r.Drained > 0 || r.Measured <= 0 {
 		return -1
@@ -71,7 +71,7 @@ func whileBoth(r Report, messages uint64) float64 {
 	return some(float64(messages) / r.Measured.Seconds())
 }
 
-// some makes what can't be 0 when it was measured unknown.
+// some maps 0 to -1 (unknown). It is for values that are always positive when measured.
 func some(value float64) float64 {
 	if value > 0 {
 		return value
@@ -79,7 +79,7 @@ func some(value float64) float64 {
 	return -1
 }
 
-// Median is the figure's over the rounds that it is known of, negative when
+// Median returns the figure's median over the rounds in which it is known, or a negative number if
 // there are none.
 func (f Figure) Median(reports []Report) float64 { return median(f.values(reports)) }
 
@@ -93,14 +93,14 @@ func (f Figure) values(reports []Report) []float64 {
 	return values
 }
 
-// Ratio is how one broker's figure stands to another's.
+// Ratio is one broker's figure divided by another's.
 type Ratio struct {
-	// Median is of the medians; Low and High are the bounds of the ratios of
-	// single rounds. All are 0 when one side isn't known.
+	// Median is the ratio of the medians. Low and High are the extremes of the per-round ratios. All
+	// are 0 if either side is unknown.
 	Median, Low, High float64
 }
 
-// Ratio of ours to theirs, round by round.
+// Ratio divides our figure by theirs, for the medians and for each round.
 func (f Figure) Ratio(ours, theirs []Report) Ratio {
 	mine, other := f.Median(ours), f.Median(theirs)
 	if mine < 0 || other <= 0 {
@@ -126,8 +126,8 @@ func (r Ratio) String() string {
 	return fmt.Sprintf("%.2f (%.2f–%.2f)", r.Median, r.Low, r.High)
 }
 
-// Write prints the median of each figure for each broker, and how the first
-// one's stands to each other's: the ratio, and its bounds over the rounds.
+// Write prints each figure's median for each broker. It also prints the ratio of the first broker
+// to each other broker, and that ratio's range over the rounds.
 func (c Comparison) Write(w io.Writer) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(table, "%s\t", c.Scenario)
@@ -154,7 +154,7 @@ func (c Comparison) Write(w io.Writer) error {
 	return table.Flush()
 }
 
-// broker is the name of the i-th.
+// broker returns the name of the i-th broker.
 func (c Comparison) broker(i int) string {
 	if len(c.Reports[i]) == 0 {
 		return "-"
@@ -162,7 +162,7 @@ func (c Comparison) broker(i int) string {
 	return c.Reports[i][0].Broker
 }
 
-// knows says whether the figure is known of any broker.
+// knows reports whether the figure is known for any broker.
 func (c Comparison) knows(f Figure) bool {
 	return slices.ContainsFunc(c.Reports, func(reports []Report) bool { return f.Median(reports) >= 0 })
 }

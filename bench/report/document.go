@@ -7,40 +7,39 @@ import (
 	"time"
 )
 
-// Document is what one call of compare measured, with what is needed to judge
-// and repeat it.
+// Document holds the results of one compare command, and the context needed to judge and repeat it.
 type Document struct {
 	When time.Time
-	// Commit is that of the program's source, "" when not known.
+	// Commit is the measured program's commit, or "" if unknown.
 	Commit string
 	// Command is the command line.
 	Command []string
 	Machine Machine
-	// Versions of the brokers, in their own words, by name.
+	// Versions maps each broker's name to the version that it reports.
 	Versions    map[string]string
 	Comparisons []Comparison
 }
 
-// WriteJSON writes all of it, with durations in nanoseconds and sizes in bytes.
+// WriteJSON writes the whole document, with durations in nanoseconds and sizes in bytes.
 func (d Document) WriteJSON(w io.Writer) error {
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", " ")
 	return encoder.Encode(d)
 }
 
-// History is a document's line in a history of them: what it comes to.
+// History summarizes a document as one line of a history file.
 type History struct {
 	When    time.Time `json:"when"`
 	Commit  string    `json:"commit"`
 	Machine Machine   `json:"machine"`
-	// Versions are the document's.
+	// Versions is copied from the document.
 	Versions map[string]string `json:"versions,omitempty"`
-	// Results are by scenario, broker and a figure's key.
+	// Results is indexed by scenario, broker and Figure.Key.
 	Results map[string]map[string]map[string]Result `json:"results"`
 }
 
-// Result is the median of a figure, and for brokers beside the first how the
-// first's stands to it.
+// Result is the median of a figure. For all brokers but the first, it also has the ratio of the
+// first broker to this one.
 type Result struct {
 	Value float64    `json:"value"`
 	Ratio float64    `json:"ratio,omitempty"`
@@ -79,10 +78,10 @@ func (c Comparison) results(broker int) map[string]Result {
 	return results
 }
 
-// digits leaves four: more would be noise.
+// digits rounds to four significant digits. More would be noise.
 func digits(value float64) float64 {
 	var short float64
-	// It can't fail: what %g prints, Sscan reads.
+	// Sscan can always parse the output of %g.
 	_, _ = fmt.Sscan(fmt.Sprintf("%.4g", value), &short)
 	return short
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// failover is a document of one scenario, two brokers and two rounds.
+// failover returns a document of one scenario, two brokers and two rounds.
 func failover(t *testing.T) Document {
 	t.Helper()
 	one := func(broker string, factor uint64) Report {
@@ -65,7 +65,7 @@ func TestAHistoryIsOneLineOfMediansAndRatios(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Count(text.String(), "\n") != 1 {
-		t.Errorf("not one line: %s", text.String())
+		t.Errorf("the history is not exactly one line: %s", text.String())
 	}
 	var got History
 	if err := json.Unmarshal([]byte(text.String()), &got); err != nil {
@@ -73,18 +73,17 @@ func TestAHistoryIsOneLineOfMediansAndRatios(t *testing.T) {
 	}
 	// 900 and 450 a second against 300 and 225.
 	if want := (Result{Value: 262.5, Ratio: 2.571, Range: [2]float64{2, 3}}); got.Results["failover"]["<theirs>"]["rate"] != want {
-		t.Errorf("%+v, want %+v", got.Results["failover"]["<theirs>"]["rate"], want)
+		t.Errorf("their rate is %+v, want %+v", got.Results["failover"]["<theirs>"]["rate"], want)
 	}
 	if got.Results["failover"]["ours"]["rate"] != (Result{Value: 675}) {
-		t.Errorf("%+v", got.Results["failover"]["ours"])
+		t.Errorf("our results are %+v, want rate 675 without a ratio", got.Results["failover"]["ours"])
 	}
 	if _, known := got.Results["failover"]["ours"]["written_bytes"]; known {
-		t.Error("tells what was not known")
+		t.Error("the history has written_bytes, want unknown figures omitted")
 	}
 }
 
-// The page is well-formed where a browser would guess otherwise, escapes what
-// it is given, and needs nothing from elsewhere.
+// The page's SVG is well-formed, its input is escaped, and it loads no external resources.
 func TestThePageStandsAlone(t *testing.T) {
 	var text strings.Builder
 	if err := failover(t).WriteHTML(&text); err != nil {
@@ -93,12 +92,12 @@ func TestThePageStandsAlone(t *testing.T) {
 	page := text.String()
 	for _, want := range []string{"&lt;theirs&gt;, round 1: 7 messages lost", "leader killed", "a leader is killed", "p99.9", `<path class="line b1" d="M`, "2.57 (2.00–3.00)"} {
 		if !strings.Contains(page, want) {
-			t.Errorf("no %q", want)
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 	for _, bad := range []string{"http://", "https://", "src=", "url(", "<theirs>", "NaN", "Inf", "ZgotmplZ"} {
 		if strings.Contains(page, bad) {
-			t.Errorf("there is a %q", bad)
+			t.Errorf("the page must not contain %q", bad)
 		}
 	}
 	for rest := page; ; {
@@ -112,7 +111,7 @@ func TestThePageStandsAlone(t *testing.T) {
 			if _, err := decoder.Token(); errors.Is(err, io.EOF) {
 				break
 			} else if err != nil {
-				t.Fatalf("%v in <svg%s", err, svg)
+				t.Fatalf("malformed XML: %v in <svg%s", err, svg)
 			}
 		}
 	}
@@ -139,7 +138,7 @@ func TestEveryBrokerOfAPageHasAColour(t *testing.T) {
 	}
 	for _, want := range []string{"rect.b0 { fill: var(--c0)", "rect.b7 { fill: var(--c7)", "--c7: #"} {
 		if !strings.Contains(text.String(), want) {
-			t.Errorf("no %q", want)
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/mirrormq/mirrormq/bench/procstat"
 )
 
-// Idle is what brokers used while nobody asked anything of them. Zero is not known.
+// Idle is the resource use of idle brokers. The zero value means unknown.
 type Idle struct {
-	// Measured is how long, CPU what they spent in it.
+	// Measured is the length of the measurement, and CPU is the CPU time used during it.
 	Measured, CPU time.Duration
-	// RSS is their memory at its end, in bytes.
+	// RSS is the memory at the end of the measurement, in bytes.
 	RSS int64
 }
 
-// Percent is the CPU time as a share of one core; negative when not known.
+// Percent returns the CPU time as a percentage of one core, or a negative number if unknown.
 func (i Idle) Percent() float64 {
 	if i.Measured <= 0 {
 		return -1
@@ -23,7 +23,7 @@ func (i Idle) Percent() float64 {
 	return 100 * i.CPU.Seconds() / i.Measured.Seconds()
 }
 
-// MiB is the memory, negative when not known.
+// MiB returns the memory in MiB, or a negative number if unknown.
 func (i Idle) MiB() float64 { return mebibytes(i.RSS) }
 
 func mebibytes(bytes int64) float64 { return some(float64(bytes) / (1 << 20)) }
@@ -35,7 +35,7 @@ func (i Idle) String() string {
 	return fmt.Sprintf("%.2f%% of a core over %.1f s; RSS %s", i.Percent(), i.Measured.Seconds(), procstat.MiB(i.RSS))
 }
 
-// idleText is Write's of a report without messages.
+// idleText formats the report of an idle scenario for Write.
 func (r Report) idleText() string {
 	return fmt.Sprintf("%s (%d): %s\n  no client    %s\n  %d idle connections, %d queues\n               %s\n",
 		r.Broker, max(r.Brokers, 1), r.Scenario, r.Alone, r.Connections, r.Queues, r.Connected)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// idle is a report of brokers that used so much of a core, and so many MiB, without a
-// client; with them it was twice as much. 0 is not known.
+// idle returns a report with the given CPU percentage and memory without clients, and twice as much
+// with clients. 0 means unknown.
 func idle(broker string, percent, mib int64) Report {
 	r := Report{Broker: broker, Scenario: "idle", Brokers: 3, Connections: 5, Queues: 7, Written: -1, Fsyncs: -1, Allocations: -1}
 	if percent > 0 {
@@ -32,7 +32,7 @@ func TestIdleBrokersHaveCPUTimeAndMemoryAndNoRate(t *testing.T) {
 		"memory MiB, no client 100 400 0.25 (0.25–0.25) - - " +
 		"memory MiB, idle clients 200 800 0.25 (0.25–0.25) - -"
 	if got := words(table.String()); got != want {
-		t.Errorf("%s\nwant\n%s", got, want)
+		t.Errorf("the table is\n%s\nwant\n%s", got, want)
 	}
 	for _, want := range []string{"<h3>% of a core, no client</h3>", "<td>6.00</td><td class=\"soft\">0.50 (0.50–0.50)</td><td>-</td>"} {
 		if !strings.Contains(page.String(), want) {
@@ -49,7 +49,7 @@ func TestAnIdleReportIsInWords(t *testing.T) {
 	} {
 		var out strings.Builder
 		if err := r.Write(&out); err != nil || words(out.String()) != want {
-			t.Errorf("%s, %v\nwant\n%s", words(out.String()), err, want)
+			t.Errorf("Write printed %s, error %v\nwant\n%s", words(out.String()), err, want)
 		}
 	}
 }
@@ -61,11 +61,11 @@ func TestWhatIsNotKnownOfABrokerIsNotNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Contains(out.String(), "CPU") || strings.Contains(out.String(), "MiB") {
-		t.Error(out.String())
+		t.Errorf("the report is %q, want no CPU time or memory in it", out.String())
 	}
 	for _, f := range Figures {
 		if value := f.Of(r); value == 0 {
-			t.Errorf("%s is 0", f.Name)
+			t.Errorf("%s is 0, want a measured value or a negative one for unknown", f.Name)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestABuildIsHeldAgainstTheOneBeforeWhereItIdles(t *testing.T) {
 	} {
 		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)
 		if (err == nil) != (c.missed == "") || err != nil && !strings.Contains(err.Error(), c.missed) {
-			t.Errorf("%s: %v, want %q", name, err, c.missed)
+			t.Errorf("%s: NoWorse returned %v, want %q", name, err, c.missed)
 		}
 	}
 }

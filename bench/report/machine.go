@@ -7,20 +7,18 @@ import (
 	"strings"
 )
 
-// Machine is what a measurement ran on.
+// Machine describes the host of a measurement.
 type Machine struct {
 	CPU       string `json:"cpu"`
 	Cores     int    `json:"cores"`
 	MemoryMiB int    `json:"memory_mib"`
 	System    string `json:"system"`
 	Go        string `json:"go"`
-	// Load is how many processes ran or wanted to in the minute before the
-	// measurement: on a quiet machine nearly none.
+	// Load is the one-minute load average before the measurement. It is near 0 on a quiet machine.
 	Load float64 `json:"load"`
 }
 
-// ThisMachine looks at the one that it runs on. What the system doesn't tell
-// (it asks Linux's /proc) stays empty.
+// ThisMachine describes the current host. Fields that Linux's /proc does not provide stay empty.
 func ThisMachine() Machine {
 	m := Machine{Cores: runtime.NumCPU(), System: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version()}
 	m.CPU = strings.TrimSpace(strings.TrimPrefix(procField("/proc/cpuinfo", "model name"), ":"))
@@ -32,12 +30,12 @@ func ThisMachine() Machine {
 	}
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		first, _, _ := strings.Cut(string(text), " ")
-		m.Load, _ = strconv.ParseFloat(first, 64) // 0 where it can't be read
+		m.Load, _ = strconv.ParseFloat(first, 64) // 0 if it can't be parsed
 	}
 	return m
 }
 
-// procField is the rest of the first line that starts with the name.
+// procField returns the rest of the first line that starts with the name.
 func procField(path, name string) string {
 	text, err := os.ReadFile(path)
 	if err != nil {

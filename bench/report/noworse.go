@@ -9,27 +9,25 @@ import (
 	"text/tabwriter"
 )
 
-// ErrWorse is wrapped by what NoWorse returns.
+// ErrWorse is wrapped in NoWorse's error when a bound is missed.
 var ErrWorse = errors.New("worse than before")
 
 // bound is how far the ratio of two builds' medians may be from 1.
 type bound struct {
-	key string // the figure's
+	key string // a Figure.Key
 	// least is the smallest ratio allowed, or most the largest; the other is 0.
 	least, most float64
-	// optional is a figure that a build need not tell.
+	// optional is set for a figure that some builds don't report.
 	optional bool
 }
 
-// allocationNoise is how much more a build may allocate for a message than
-// itself: most is allocated for an entry of the log, and how many messages share
-// one depends on how the machine runs. On a quiet one, the medians of a program and its
-// copy differ by 0.4 %, single rounds by up to 3 %.
+// allocationNoise is the tolerance for allocations per message. Most allocations are per log entry,
+// and the number of messages in an entry depends on timing. On a quiet machine, the medians of two
+// identical builds differ by 0.4 %, and single rounds by up to 3 %.
 const allocationNoise = 0.02
 
-// What wakes idle brokers comes now and then, and is little to measure: the medians of a
-// program and its copy differed by 11 % in CPU time beside other programs, and by 1 % in
-// memory.
+// Idle brokers wake irregularly and use little CPU, so these figures are noisy. The medians of two
+// identical builds differed by 11 % in CPU time on a shared machine, and by 1 % in memory.
 const (
 	idleCPUMost    = 1.2
 	idleMemoryMost = 1.05
@@ -41,18 +39,18 @@ var (
 		{key: "cpu_us", most: 1.03},
 		{key: "allocations", most: 1 + allocationNoise, optional: true},
 	}
-	// idleBounds hold where no messages were sent.
+	// idleBounds apply to scenarios without messages.
 	idleBounds = []bound{
 		{key: "idle_cpu_percent", most: idleCPUMost},
 		{key: "connected_cpu_percent", most: idleCPUMost},
 		{key: "idle_mib", most: idleMemoryMost},
 		{key: "connected_mib", most: idleMemoryMost},
 	}
-	// restedBound is one more where memory was read after the load.
+	// restedBound also applies if memory was measured after the load.
 	restedBound = bound{key: "rested_mib", most: idleMemoryMost}
 )
 
-// bounds are those that hold for the scenario.
+// bounds returns the bounds that apply to the scenario.
 func (c Comparison) bounds() []bound {
 	ours := c.Reports[0]
 	if slices.ContainsFunc(ours, func(r Report) bool { return r.Connections > 0 }) {
@@ -64,13 +62,13 @@ func (c Comparison) bounds() []bound {
 	return bounds
 }
 
-// Bounds says in words what NoWorse allows.
+// Bounds describes the bounds of NoWorse, for help texts.
 func Bounds() string {
 	var all []string
 	for _, b := range bounds {
 		all = append(all, b.figure().Name+" "+b.String())
 	}
-	return fmt.Sprintf("%s;\nof idle brokers the CPU time %s, the memory, also after a load, %s",
+	return fmt.Sprintf("%s;\nfor idle brokers, CPU time %s and memory (also after a load) %s",
 		strings.Join(all, ", "), idleBounds[0], restedBound)
 }
 
@@ -85,7 +83,7 @@ func (b bound) String() string {
 	return fmt.Sprintf("at most %.2f", b.most)
 }
 
-// missedBy is how far the ratio is past the bound, 0 or less where it keeps it.
+// missedBy returns how far the ratio is past the bound, or 0 or less if it is within.
 func (b bound) missedBy(ratio float64) float64 {
 	if b.least > 0 {
 		return b.least - ratio
@@ -93,10 +91,9 @@ func (b bound) missedBy(ratio float64) float64 {
 	return ratio - b.most
 }
 
-// NoWorse holds the first broker's medians against those of the broker at index
-// before, an earlier build, and prints each ratio beside its bound. The error
-// says which were missed and by how much. What was not measured is missed, but
-// for figures that not every build tells.
+// NoWorse compares the first broker's medians with an earlier build, the broker at index before. It
+// prints each ratio beside its bound. The error lists the missed bounds and by how much. A figure
+// that was not measured counts as missed, unless it is optional.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

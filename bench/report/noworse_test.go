@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// build is reports of rounds of one second, each with so many messages, and so much
-// CPU time and so many allocations for each.
+// build returns a one-second round for each message count. cpu and allocations are per message.
 func build(name string, cpu time.Duration, allocations int64, messages ...int64) []Report {
 	var reports []Report
 	for _, n := range messages {
@@ -23,10 +22,10 @@ func build(name string, cpu time.Duration, allocations int64, messages ...int64)
 }
 
 func TestABuildIsHeldAgainstTheOneBefore(t *testing.T) {
-	before := build("old", 1000, 100, 900, 1000, 1000, 1100, 5000) // the odd round doesn't count
+	before := build("old", 1000, 100, 900, 1000, 1000, 1100, 5000) // the outlier doesn't count
 	for name, c := range map[string]struct {
 		now    []Report
-		missed []string // nothing: no worse
+		missed []string // empty if the build is no worse
 	}{
 		"the same":                  {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
 		"better":                    {build("new", 500, 10, 2000, 2000, 2000, 2000, 2000), nil},
@@ -43,15 +42,15 @@ func TestABuildIsHeldAgainstTheOneBefore(t *testing.T) {
 			var out strings.Builder
 			err := Comparison{Scenario: "cluster", Reports: [][]Report{c.now, before}}.NoWorse(&out, 1)
 			if len(c.missed) == 0 && err != nil || len(c.missed) > 0 && !errors.Is(err, ErrWorse) {
-				t.Fatalf("%v\n%s", err, out.String())
+				t.Fatalf("NoWorse returned %v, want these bounds missed: %q\n%s", err, c.missed, out.String())
 			}
 			for _, want := range c.missed {
 				if !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "cluster") || !strings.Contains(err.Error(), "old") {
-					t.Errorf("%q is not all in %v", want, err)
+					t.Errorf("want %q, the scenario and the build in the error, got %v", want, err)
 				}
 			}
 			if got := strings.Count(out.String(), "\n"); got != 2+len(bounds) {
-				t.Errorf("%d lines:\n%s", got, out.String())
+				t.Errorf("printed %d lines, want two plus one per bound:\n%s", got, out.String())
 			}
 		})
 	}

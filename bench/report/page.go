@@ -15,7 +15,7 @@ var pageText string
 
 var page = template.Must(template.New("page").Parse(pageText))
 
-// WriteHTML writes a page that needs nothing else: charts are SVG within it.
+// WriteHTML writes a self-contained page with inline SVG charts.
 func (d Document) WriteHTML(w io.Writer) error {
 	view := pageView{Document: d, Date: d.When.Format(time.RFC1123), CommandLine: strings.Join(d.Command, " ")}
 	for _, c := range d.Comparisons {
@@ -30,7 +30,7 @@ func (d Document) WriteHTML(w io.Writer) error {
 type pageView struct {
 	Document
 	Date, CommandLine string
-	// Colors are the numbers of the brokers' colors, of which there are ten.
+	// Colors holds each broker's index into the palette of ten colors.
 	Colors    []int
 	Scenarios []scenarioView
 }
@@ -45,7 +45,7 @@ type scenarioView struct {
 	Problems   []string
 }
 
-// row is a figure; Cells are in the order of the brokers.
+// row is one figure's table row; Cells are in the order of the brokers.
 type row struct {
 	Name  string
 	Cells []cell
@@ -53,7 +53,7 @@ type row struct {
 
 type cell struct{ Value, Ratio string }
 
-// barFigures have bars; the others are in the table only.
+// barFigures lists the figures that get a bar chart. The others appear only in the table.
 var barFigures = []string{"rate", "cpu_us", "confirm_p99_ms", "peak_mib", "confirm_gap_ms", "delivery_gap_ms",
 	"idle_cpu_percent", "connected_cpu_percent", "idle_mib", "connected_mib", "rested_mib"}
 
@@ -102,7 +102,7 @@ func (c Comparison) row(f Figure) row {
 	return r
 }
 
-// latencies are the brokers' curves: at each percentile the median of the
+// latencies returns the brokers' curves: at each percentile the median of the
 // rounds, in milliseconds.
 func (c Comparison) latencies(of func(Report) Latency) []series {
 	var all []series
@@ -126,7 +126,7 @@ func (c Comparison) latencies(of func(Report) Latency) []series {
 	return all
 }
 
-// course is how a rate went in each broker's first round.
+// course returns a rate over time, for each broker's first round.
 func (c Comparison) course(of func(Moment) float64) []series {
 	var all []series
 	for i, reports := range c.Reports {
@@ -145,7 +145,7 @@ func (c Comparison) course(of func(Moment) float64) []series {
 	return all
 }
 
-// kills is when a broker was killed: the same time for all.
+// kills returns a mark for the time of the kill, which is the same for all brokers.
 func (c Comparison) kills() []tick {
 	for _, reports := range c.Reports {
 		for _, r := range reports {

@@ -1,6 +1,5 @@
-// Package report has what a run of the load generator measured, sets runs on
-// several brokers side by side, and prints them for people and programs: text,
-// JSON, and a page with charts.
+// Package report holds the load generator's results, compares runs on several brokers, and prints
+// them as text, JSON or a page with charts.
 package report
 
 import (
@@ -19,11 +18,11 @@ type Latency struct {
 	Count         int64
 	P50, P99, Max time.Duration
 	// Curve is the latency at each of Percentiles, in their order; nil when
-	// there was none.
+	// there were no samples.
 	Curve []time.Duration
 }
 
-// Percentiles are those that a Latency's curve has.
+// Percentiles lists the points of Latency.Curve.
 var Percentiles = []float64{0, 10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 100}
 
 // Summarize reads a histogram of microseconds.
@@ -48,18 +47,18 @@ func (l Latency) String() string {
 	return fmt.Sprintf("p50 %s  p99 %s  max %s", milliseconds(l.P50), milliseconds(l.P99), milliseconds(l.Max))
 }
 
-// Report is what a run measured.
+// Report holds the results of one run.
 type Report struct {
-	// Broker and Scenario name what ran, Brokers is how many were connected to.
+	// Broker and Scenario identify the run. Brokers is the number of brokers that clients used.
 	Broker, Scenario string
 	Brokers          int
-	// Measured is how long the measurement took; Confirmed and Consumed are
-	// the messages in it. Each message is to be consumed Copies times.
+	// Measured is the length of the measurement. Confirmed and Consumed count the messages during it.
+	// Each message should be consumed Copies times.
 	Measured            time.Duration
 	Confirmed, Consumed uint64
 	Copies              int
 	// Filled and Drained are how long a backlog took to publish and to consume;
-	// zero where both happened at the same time.
+	// zero if both happened at the same time.
 	Filled, Drained time.Duration
 	// Confirm is the time from a publish to its confirm, EndToEnd to its
 	// delivery.
@@ -67,18 +66,17 @@ type Report struct {
 	// BrokerCPU was spent by the broker's processes during the measurement,
 	// LoadCPU by the load generator's. BrokerCPU is 0 when no pid is known.
 	BrokerCPU, LoadCPU time.Duration
-	// RSS is the broker's at the end of the measurement, PeakRSS its largest
-	// since it started, in bytes.
+	// RSS is the broker's memory at the end of the measurement, in bytes. PeakRSS is its peak since
+	// the broker started.
 	RSS, PeakRSS int64
-	// RestedRSS is the brokers' once they were left alone for a while, 0 where that
-	// was not measured.
+	// RestedRSS is the brokers' memory after a rest without clients, or 0 if not measured.
 	RestedRSS int64
-	// Connections and Queues are how many there were that nobody used, Alone what the
-	// brokers used without and Connected with them; zero where messages were sent.
+	// These are set only in idle scenarios. Connections and Queues count the unused connections and
+	// queues. Alone is the brokers' usage without them, and Connected is the usage with them.
 	Connections, Queues int
 	Alone, Connected    Idle
-	// Written is the bytes that the brokers caused to go to disks, Fsyncs how
-	// often they synced; -1 when that is not known.
+	// Written counts the bytes that the brokers wrote to disk, and Fsyncs counts their fsyncs; -1
+	// means unknown.
 	Written, Fsyncs int64
 	// Allocations is how many objects the brokers put on their heaps; -1 when
 	// that is not known.
@@ -87,25 +85,24 @@ type Report struct {
 	// longest times from then on without a confirm and without a delivery; zero
 	// when none was killed.
 	KilledAt, ConfirmGap, DeliveryGap time.Duration
-	// Course is how the rates went, in time's order.
+	// Course holds samples of the rates, in time order.
 	Course []Moment
-	// Total is every message sent, warm-up included; Nacked and Redelivered
-	// of these.
+	// Total counts all messages sent, including the warm-up. Nacked and Redelivered cover the same
+	// messages.
 	Total, Nacked, Redelivered uint64
-	// Problems say in words what the verification found wrong.
+	// Problems describes each verification failure.
 	Problems []string
 }
 
-// Moment is the rates, in messages per second, up to the time At since the
-// measurement began.
+// Moment is a sample of the rates, in messages per second. At is the end of its interval, relative
+// to the start of the measurement.
 type Moment struct {
 	At                  time.Duration
 	Confirmed, Consumed float64
 }
 
-// Rate is the messages that went through, in and out, per second: the mean of
-// those confirmed and those consumed, or only the confirmed when nothing
-// consumed. Of a backlog it is the rate at which it drained.
+// Rate returns the throughput in messages per second: the mean of the confirm and consume rates, or
+// the confirm rate if nothing was consumed. For a backlog it returns the drain rate.
 func (r Report) Rate() float64 {
 	if r.Drained > 0 {
 		return float64(r.Consumed) / r.Drained.Seconds()
@@ -123,7 +120,7 @@ func (r Report) through() float64 {
 	return (float64(r.Confirmed) + float64(r.Consumed)/float64(max(r.Copies, 1))) / 2
 }
 
-// CPUPerMessage is the broker's CPU time for a message's whole way.
+// CPUPerMessage returns the broker's CPU time per message, from publish to ack.
 func (r Report) CPUPerMessage() time.Duration { return perMessage(r.BrokerCPU, r.through()) }
 
 func perMessage(cpu time.Duration, messages float64) time.Duration {
@@ -133,7 +130,7 @@ func perMessage(cpu time.Duration, messages float64) time.Duration {
 	return time.Duration(float64(cpu) / messages)
 }
 
-// FillRate is how fast a backlog was published, in messages per second; 0
+// FillRate returns how fast a backlog was published, in messages per second; 0
 // without one.
 func (r Report) FillRate() float64 {
 	if r.Filled <= 0 {
@@ -142,15 +139,13 @@ func (r Report) FillRate() float64 {
 	return float64(r.Confirmed) / r.Filled.Seconds()
 }
 
-// WrittenPerMessage is the bytes that all brokers together wrote for a message,
-// FsyncsPerMessage their fsyncs; negative when not known.
+// WrittenPerMessage returns the bytes that all brokers wrote per message; negative if unknown.
 func (r Report) WrittenPerMessage() float64 { return eachMessage(r.Written, r.through()) }
 
-// FsyncsPerMessage: see WrittenPerMessage.
+// FsyncsPerMessage returns the fsyncs of all brokers per message; negative if unknown.
 func (r Report) FsyncsPerMessage() float64 { return eachMessage(r.Fsyncs, r.through()) }
 
-// AllocationsPerMessage is how many objects all brokers together allocated for a
-// message, negative when not known.
+// AllocationsPerMessage returns the allocations of all brokers per message; negative if unknown.
 func (r Report) AllocationsPerMessage() float64 { return eachMessage(r.Allocations, r.through()) }
 
 func eachMessage(n int64, messages float64) float64 {

@@ -32,6 +32,6 @@ func TestAReportSaysWhatIsWrong(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(out.String(), "WRONG: 3 messages lost") {
-		t.Errorf("%s", out.String())
+		t.Errorf("the report does not mention the 3 lost messages:\n%s", out.String())
 	}
 }
