@@ -4,18 +4,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// disposition is what a client wants done with a delivery.
+// disposition says how a client settles a delivery.
 type disposition uint8
 
 const (
 	acked disposition = iota
 	requeued
-	// rejected messages are dead-lettered. Where the queue has no dead-letter exchange
-	// they are deleted, like acked ones.
+	// rejected messages are dead-lettered. If the queue has no dead-letter exchange they are deleted,
+	// like acked ones.
 	rejected
 )
 
-// nacked is the disposition that a basic.nack or basic.reject asks for.
+// nacked returns the disposition that a basic.nack or basic.reject asks for.
 func nacked(requeue bool) disposition {
 	if requeue {
 		return requeued
@@ -47,9 +47,8 @@ func (ch *channel) basicReject(arguments []byte) error {
 	return ch.settle(m.DeliveryTag, false, nacked(m.Requeue))
 }
 
-// settle takes the delivery with the tag, or all up to it, from the channel's unacked
-// deliveries, and has them submitted with the connection's next flush. In tx mode they
-// wait for the commit.
+// settle removes the delivery with the tag, or all up to it, from the channel's unacked deliveries.
+// The connection's next flush submits them. In tx mode they wait for the commit.
 func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
 	if ch.mode.Load() == modeTx {
 		return ch.tx.settle(ch, tag, multiple, to)

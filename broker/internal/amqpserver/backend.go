@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Metadata is the topology and the broker's queues. All methods are safe from any
-// goroutine. Those with a context may wait for other brokers.
+// Metadata gives access to the topology and the broker's queues. All methods are safe from any
+// goroutine. Methods that take a context may wait for other brokers.
 type Metadata interface {
 	// Authenticate checks a user's password, and that the user guest connects from
 	// loopback. The error's text is for the log, not for the client. It wraps
@@ -25,21 +25,22 @@ type Metadata interface {
 	// Version changes with every change of the topology: a route that was
 	// computed under the same version is still right.
 	Version() uint64
-	// Moves changes with every step of a queue's way to another group, before Version does.
+	// Moves changes with every step of moving a queue to another group. It changes before Version
+	// does.
 	Moves() uint64
-	// FormatLevel is the level whose formats may be written: see topology.FormatLevel.
+	// FormatLevel returns the level of the formats that may be written: see topology.FormatLevel.
 	FormatLevel() uint64
 	// Change proposes ops (topology.Append…) and returns their results when
 	// they are applied on this broker.
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
-	// DeleteOwned deletes the exclusive queues of a connection that is gone. If that fails it is
-	// done later.
+	// DeleteOwned deletes the exclusive queues of a connection that has ended. A failed deletion is
+	// retried later.
 	DeleteOwned(ctx context.Context, owner string) error
-	// Add is Change for ops that make something. The error is an *amqp.Error 406 where
-	// there is no room for it.
+	// Add is like Change, for ops that create an object. It returns an *amqp.Error 406 if there is no
+	// room for the object.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeclareQueue creates the queue in a group and registers it. The backend chooses
-	// ID, Group, Broker and Boot. Where a queue of that name exists it returns that
+	// ID, Group, Broker and Boot. If a queue of that name exists it returns that
 	// queue with created false, and the caller compares the two.
 	DeclareQueue(ctx context.Context, wanted topology.Queue) (q *topology.Queue, created bool, err error)
 	// DeleteQueue deletes q and returns how many messages it held. The error is an
@@ -52,28 +53,28 @@ type Metadata interface {
 	QueueCounts(ctx context.Context, q *topology.Queue) (ready uint64, consumers int, err error)
 	// UnregisterMissing removes q from the registry if its group does not have it.
 	UnregisterMissing(ctx context.Context, q *topology.Queue) error
-	// MemoryGroup is this broker's group of queues in memory.
+	// MemoryGroup returns this broker's group of in-memory queues.
 	MemoryGroup() entry.GroupID
 }
 
-// Group is a queue group as a connection sees it, wherever the group is led. All
-// methods return at once and are safe from any goroutine; calls of one goroutine take
-// effect in their order. The functions that they are given run on the group's
-// goroutine and must not block.
+// Group is a connection's handle to a queue group, whichever broker leads it. All methods return at
+// once and are safe from any goroutine; calls from one goroutine take effect in order. Callbacks
+// run on the group's goroutine and must not block.
 type Group interface {
-	// Submit hands over ops. The prefetch of what Submission.Settlements names is
-	// free at once, before the ops are committed.
+	// Submit hands over ops. The messages in Submission.Settlements stop counting toward the prefetch
+	// at once, before the ops are committed.
 	Submit(*raftgroup.Submission)
 	// Attach adds a consumer. done is called before its first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
 	// Detach removes a consumer. No delivery comes after done.
 	Detach(id queue.ConsumerID, done func())
-	// Leave is Detach for a consumer that goes after its queue to another group.
+	// Leave is like Detach, for a consumer that follows its queue to another group.
 	Leave(id queue.ConsumerID, done func())
-	// Precedence is that of a consumer, to be attached with to another group: see queue.Consumer.
+	// Precedence returns a consumer's rank, so that it can keep that rank in another group: see
+	// queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
-	// Credit says that n deliveries of a consumer were written to the socket. written
-	// are those messages if the consumer needs no acks: this settles them.
+	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack
+	// consumer, written lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)
 	// Limit sets a channel's shared prefetch (basic.qos with global=true).
 	Limit(channel queue.ChannelID, prefetch uint32)
@@ -83,11 +84,11 @@ type Group interface {
 	// DeadLetter hands over messages that the channel rejected. They need no op: done
 	// is called when they are dead-lettered, or when the broker stops.
 	DeadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range, done func())
-	// CloseChannel detaches a channel's consumers and requeues all that it has not
-	// settled. done is called when that is applied.
+	// CloseChannel detaches a channel's consumers and requeues its unsettled messages. done is called
+	// when that is applied.
 	CloseChannel(channel queue.ChannelID, done func())
-	// OwnershipOf says whether a delivery that arrived in one epoch of the pause
-	// detector is still the channel's in a later one. See stale.go.
+	// OwnershipOf reports whether the channel still owns a delivery that arrived in an earlier epoch
+	// of the pause detector. See stale.go.
 	OwnershipOf(c gateway.OwnershipKey, message entry.MessageID, arrived, now uint32) gateway.Ownership
 }
 
@@ -97,6 +98,6 @@ type Bodies interface {
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
 	// Expect announces the contents that Content will be asked for next.
 	Expect(gateway.UpcomingBodies)
-	// Rest frees what was kept for the next call: none follows for a while.
+	// Rest frees the memory kept for the next call. It is called before an idle period.
 	Rest()
 }

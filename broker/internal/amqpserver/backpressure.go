@@ -11,19 +11,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// maxSharedBytes and maxSharedCount bound the submissions of all connections in flight to
-// one group. That is more than keeps disks and links busy, and little enough to be
-// through in a moment. Without the bound a thousand clients would have their whole
-// windows wait in the group, in memory and in front of what others ask of it. Each group
-// has its own: one without a majority holds up only who submits to it.
+// maxSharedBytes and maxSharedCount bound the submissions that all connections together have in
+// flight to one group. The bound is high enough to keep disks and links busy, and low enough to
+// drain quickly. Without it the full windows of a thousand clients could queue up in the group,
+// using memory and delaying other requests. The bound is per group, so a group without a majority
+// blocks only the connections that submit to it.
 const (
 	maxSharedBytes = 16 << 20
 	maxSharedCount = 1024
 )
 
-// sharedWindow counts the submissions of all connections in flight to one group. A
-// connection that has none there ignores the bound, so it may be exceeded by one
-// submission for each connection. Safe from any goroutine.
+// sharedWindow counts the submissions that all connections have in flight to one group. A
+// connection with nothing in flight ignores the bound, so the bound may be exceeded by one
+// submission per connection. Safe from any goroutine.
 type sharedWindow struct {
 	maxBytes     int64 // 0 for maxSharedBytes
 	bytes, count atomic.Int64
@@ -45,8 +45,8 @@ func (s *sharedWindow) hasRoom() bool {
 	return s.count.Load() < maxSharedCount && s.bytes.Load() < cmp.Or(s.maxBytes, maxSharedBytes)
 }
 
-// enlist adds a waiter to the list, or returns false if it is in there. After true the
-// caller has to look for room once more: nobody tells it of room that was made before.
+// enlist adds a waiter to the list, or returns false if it is already listed. After true the caller
+// must check for room again: room that was freed earlier causes no wakeup.
 func (s *sharedWindow) enlist(w *waiter) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +72,7 @@ func (s *sharedWindow) leave(w *waiter) {
 	s.wakeNext()
 }
 
-// wakeNext wakes the first waiter if there is room. Whoever releases something calls it.
+// wakeNext wakes the first waiter if there is room. Call it after every release.
 // REQUIRES: no outbox's mutex is held.
 func (s *sharedWindow) wakeNext() {
 	if s.waiting.Load() == 0 || !s.hasRoom() {
@@ -137,8 +137,8 @@ func (g *groupWindow) release(size int) {
 	g.shared.bytes.Add(-int64(size))
 }
 
-// tryReserve counts a submission of size bytes to a group, if it may go now or need not
-// wait any more. It shows counted.
+// tryReserve reserves size bytes for a submission to a group, if they fit or the connection must
+// not wait. It reports whether it did. It also makes the counts in counted visible.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -151,8 +151,8 @@ func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	return true
 }
 
-// reserveFor waits until a submission of size bytes to a group may go, or need not wait
-// any more, and counts it.
+// reserveFor reserves size bytes for a submission to a group. It blocks until they fit or the
+// connection must not wait.
 func (o *outbox) reserveFor(to *groupWindow, size int) {
 	o.reserve(&o.mu.submissions, size)
 	w := &waiter{out: o}
@@ -167,9 +167,9 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 	to.shared.leave(w)
 }
 
-// awaitRoom waits until a shared window has room, or the connection must not wait or ends, and
-// calls take, which counts what is to be there: before the next one looks for room. It returns
-// false if patience is over before, unless that is 0. w keeps its place then.
+// awaitRoom blocks until a shared window has room, or the connection must not wait or is ending. It
+// then calls take, which claims the room before the next waiter is woken. patience is a timeout, 0
+// for none. On timeout awaitRoom returns false, and w keeps its place in line.
 func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, patience time.Duration, take func()) bool {
 	o.mu.Lock()
 	over := false
@@ -196,8 +196,8 @@ func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, patience time.Durati
 	return true
 }
 
-// reserve waits until size bytes fit into one of the connection's windows, or need not
-// wait any more, and counts them there.
+// reserve reserves size bytes in one of the connection's windows. It blocks until they fit or the
+// connection must not wait.
 func (o *outbox) reserve(w *gateway.Window, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -213,16 +213,16 @@ func (o *outbox) release(w *gateway.Window, size int) {
 	o.room.Broadcast()
 }
 
-// mustNotWait reports whether the connection has died, is being closed by this broker, or
-// has to free what its client held: what was read of it is submitted without waiting for a
-// group, which may have no majority for long. REQUIRES: mu held.
+// mustNotWait reports whether the connection is dead, is being closed by this broker, or has to
+// release its client's resources. Frames already read are then submitted without waiting for room,
+// because a group may lack a majority for a long time. REQUIRES: mu held.
 func (o *outbox) mustNotWait() bool {
 	return o.mu.dead || o.mu.closing || o.mu.client == clientLeft
 }
 
-// awaitReadable waits while the client must not be read: it is blocked by an alarm, or it
-// doesn't read what its publishes cause. left is true if the client has left meanwhile: call
-// released, and then awaitReadable again.
+// awaitReadable waits while reading is paused: an alarm blocks the client, or the client doesn't
+// read its confirms and returns. left is true if the client has disconnected meanwhile. The caller
+// must then call released, and awaitReadable again.
 func (o *outbox) awaitReadable() (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -234,16 +234,16 @@ func (o *outbox) awaitReadable() (left bool) {
 	return left
 }
 
-// clientState is what is known of a client while it isn't read.
+// clientState is the known state of a client whose socket isn't being read.
 type clientState uint8
 
 const (
 	clientThere    clientState = iota
 	clientLeft                 // it has closed its socket
-	clientReleased             // and what it held is free
+	clientReleased             // it has left, and its resources are released
 )
 
-// clientHasLeft has the reader free what the client held.
+// clientHasLeft tells the reader to release the client's resources.
 func (o *outbox) clientHasLeft() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -261,7 +261,8 @@ func (o *outbox) hasLeft() bool {
 	return o.mu.client != clientThere
 }
 
-// released follows clientHasLeft. mayWait says whether the reader waits again.
+// released records that the reader has handled clientHasLeft. mayWait says whether the reader may
+// block again.
 func (o *outbox) released(mayWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -269,14 +270,14 @@ func (o *outbox) released(mayWait bool) {
 	o.mu.closing = o.mu.closing || !mayWait
 }
 
-// unread is how many bytes of confirms, returns and answers wait for the client.
+// unread returns how many bytes of confirms, returns and answers wait for the client.
 func (o *outbox) unread() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.mu.next.uncredited() + o.mu.unwritten
 }
 
-// mustNotRead: see awaitReadable. REQUIRES: mu held.
+// mustNotRead reports whether reading must pause: see awaitReadable. REQUIRES: mu held.
 func (o *outbox) mustNotRead() bool {
 	return o.mu.blocked != "" && o.mu.publishing ||
 		o.mu.next.uncredited()+o.mu.unwritten > maxControlBytes

@@ -39,22 +39,22 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 		t.Error("the window of all connections is exceeded")
 	}
 	if !newSender(all.of(2)).try(2) || !(&sender{outbox: other.outbox, to: groupWindow{shared: all.of(2)}}).try(2) {
-		t.Error("submissions to one group hold up those to another")
+		t.Error("submissions to one group block submissions to another group")
 	}
 	some.complete(maxSharedBytes - 1)
 	if !other.try(1) {
-		t.Error("there is room again, and the submission may not go")
+		t.Error("the submission is refused although there is room again")
 	}
 	for shared.count.Load() < maxSharedCount {
 		newSender(shared).submit(1)
 	}
 	if other.try(1) {
-		t.Error("more submissions than all may have are in flight")
+		t.Error("more than maxSharedCount submissions are in flight")
 	}
 }
 
 // A connection's own submissions may be stuck, as acks are in a group without a majority.
-// It goes on when other connections make room.
+// The connection must still proceed when other connections make room.
 func TestRoomThatAnotherConnectionMakesIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
@@ -74,21 +74,21 @@ func TestRoomThatAnotherConnectionMakesIsUsed(t *testing.T) {
 		full.complete(maxSharedBytes)
 		synctest.Wait()
 		if len(submitted) != cap(submitted) {
-			t.Fatalf("there is room, and %d of %d went", len(submitted), cap(submitted))
+			t.Fatalf("%d of %d submissions proceeded, want all: there is room", len(submitted), cap(submitted))
 		}
 		for i := range waiting {
 			if got := <-submitted; got != i {
-				t.Errorf("%d went in place of %d", got, i)
+				t.Errorf("sender %d proceeded, want sender %d", got, i)
 			}
 		}
 		if len(shared.mu.waiters) > 0 || shared.waiting.Load() > 0 {
-			t.Errorf("%d still wait", len(shared.mu.waiters))
+			t.Errorf("%d waiters are left, want none", len(shared.mu.waiters))
 		}
 	})
 }
 
-// A submission that need not wait any more leaves the list of waiters: else the next room
-// would be given to it, and nobody would wake the others.
+// A submission that stops waiting must leave the list of waiters. Otherwise it would get the next
+// wakeup, and the other waiters would never wake.
 func TestSubmissionThatNeedNotWaitLeavesTheWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
@@ -109,10 +109,10 @@ func TestSubmissionThatNeedNotWaitLeavesTheWaiters(t *testing.T) {
 			select {
 			case got := <-submitted:
 				if got != want {
-					t.Errorf("%s went in place of %s", got, want)
+					t.Errorf("%s proceeded, want %s", got, want)
 				}
 			default:
-				t.Errorf("%s waits", want)
+				t.Errorf("%s still waits, want it to proceed", want)
 			}
 		}
 		completed.complete(1)

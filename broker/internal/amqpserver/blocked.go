@@ -2,9 +2,8 @@ package amqpserver
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// block stops reading from the client once it publishes, or lets it go on when reason is
-// empty. A client that has published hears of it if it understands connection.blocked,
-// which canBlock says.
+// block stops reading from the client once it publishes. An empty reason unblocks it. A client that
+// has published is sent connection.blocked if it supports that method (canBlock).
 func (o *outbox) block(reason string, canBlock bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// The states of a channel. It closes once: open, closing, closed. It is closing only
-// where the broker closes it and waits for the client's close-ok.
+// The states of a channel, in the order it passes through them. A channel is closing only if the
+// broker has closed it and waits for the client's close-ok.
 const (
 	channelOpen uint32 = iota
 	channelClosing
@@ -29,9 +29,8 @@ const (
 	modeTx
 )
 
-// channel is one AMQP channel. Its fields belong to the connection's reader, but for a
-// method that has to wait: that owns them until busy is closed, while the reader serves
-// other channels.
+// channel is one AMQP channel. The connection's reader owns its fields. A method that has to wait
+// takes them over until busy is closed, while the reader serves other channels.
 type channel struct {
 	conn   *connection
 	number uint16
@@ -44,10 +43,10 @@ type channel struct {
 	tx        *transaction
 	lastQueue string    // the last declared queue, which an empty name stands for
 	replies   *consumer // the last consumer of direct replies
-	// withoutAcks says that it has got or consumed messages without acks.
+	// withoutAcks is set once the channel has used basic.get or basic.consume with no-ack.
 	withoutAcks bool
 
-	prefetch       atomic.Uint32 // of the next consumers
+	prefetch       atomic.Uint32 // for consumers created from now on
 	globalPrefetch atomic.Uint32 // basic.qos global=true
 	freed          int           // deliveries settled since freePrefetch
 
@@ -60,8 +59,8 @@ type channel struct {
 	counts   admin.Counters
 	confirms confirms
 	tags     map[string]*consumer
-	// deleting is the queue that the client deletes over this channel, and cancelled its
-	// consumers here, which the client is told of after the answer.
+	// deleting is the queue that the client is deleting on this channel. cancelled holds the tags of
+	// this channel's consumers of that queue. Their basic.cancel is sent after the reply.
 	deleting       entry.QueueID
 	cancelled      []string
 	sharedPrefetch sharedPrefetch
@@ -85,8 +84,8 @@ func (ch *channel) isOpen() bool { return ch.state.Load() == channelOpen }
 // boundContext makes a context that ends when a method has waited for too long.
 type boundContext = func(context.Context) (context.Context, context.CancelFunc)
 
-// begin gives the channel to a method that waits: its next frame is handled after done,
-// which may be called on any goroutine.
+// begin hands the channel to a method that waits. The channel's next frame is handled after done is
+// called, which any goroutine may do.
 func (ch *channel) begin() (done func()) {
 	busy := make(chan struct{})
 	ch.busy = busy
@@ -97,13 +96,13 @@ func (ch *channel) begin() (done func()) {
 	}
 }
 
-// run handles a method with f, which may wait, on a goroutine of its own. Everything
-// that came before on the connection is submitted first.
+// run calls the handler f, which may wait, on a new goroutine. It first submits the connection's
+// pending ops.
 func (ch *channel) run(ctx context.Context, id amqp.MethodID, f func(context.Context) error) {
 	ch.runWithin(ctx, ch.conn.server.config.CallContext, id, f)
 }
 
-// runWithin is run for a method whose wait is bounded in another way.
+// runWithin is like run, but bound sets the method's timeout.
 func (ch *channel) runWithin(ctx context.Context, bound boundContext, id amqp.MethodID, f func(context.Context) error) {
 	ch.conn.flush()
 	done := ch.begin()
@@ -158,9 +157,8 @@ func (ch *channel) fail(e *amqp.Error) {
 	}
 }
 
-// release detaches the channel's consumers and requeues its unacked messages. done is
-// called when all groups have done so, perhaps on a group's goroutine. The publish whose
-// content is arriving stays.
+// release detaches the channel's consumers and requeues its unacked messages. done is called when
+// all groups have done so, perhaps on a group's goroutine. A partly received publish is kept.
 func (ch *channel) release(done func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()
@@ -188,8 +186,9 @@ func (ch *channel) release(done func()) {
 	wait.Done()
 }
 
-// channelClose handles the client's channel.close. Close-ok follows when all unacked
-// messages are back in their queues, or will be as soon as these are led again.
+// channelClose handles the client's channel.close. It sends close-ok once all unacked messages are
+// requeued or the wait times out. A group without a leader requeues its messages when it has one
+// again.
 func (ch *channel) channelClose() {
 	ch.conn.flush()
 	done := ch.begin()

@@ -10,24 +10,23 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// maxChannelQueues bounds how many queues a channel remembers: one that gets from a new
-// queue each time must not grow.
+// maxChannelQueues bounds how many queues a channel remembers. Otherwise a channel that calls
+// basic.get on a new queue each time would grow forever.
 const maxChannelQueues = 1024
 
-// channelQueue is a queue that a channel consumes or gets from. It collects what the
-// client settles of the queue's messages until the next submission to the queue's group.
-// Owned by the connection's reader.
+// channelQueue is a queue that a channel consumes or gets from. It collects the messages that the
+// client settles until the next submission to the queue's group. Owned by the connection's reader.
 type channelQueue struct {
 	buffer  *groupBuffer // of the queue's group
 	queue   *topology.Queue
 	channel *channel
 	get     bool // its messages came by basic.get, which no prefetch limits
 
-	// What is settled and not submitted yet, by disposition.
+	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
 	rejected        bool // the channel's rejections may have some of its messages
-	// refused are rejected messages of a queue without a dead-letter exchange: they are settled
-	// as acked ones, and don't count as such.
+	// refused holds rejected messages of a queue without a dead-letter exchange. They are deleted
+	// like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // in buffer.settled
 }
@@ -36,20 +35,20 @@ type channelQueue struct {
 // one for messages that came by basic.get.
 type channelQueueKey struct {
 	queue entry.QueueID
-	group entry.GroupID // It has another one once the queue has moved.
+	group entry.GroupID // changes when the queue moves to another group
 	get   bool
 }
 
-// channelQueue returns what the channel has of a queue. The group that b leads to learns of
-// the channel's shared prefetch with the first of its queues.
+// channelQueue returns the channel's state for a queue. When the channel first uses b's group, it
+// sends its shared prefetch to that group.
 func (ch *channel) channelQueue(q *topology.Queue, b *groupBuffer, get bool) *channelQueue {
 	key := channelQueueKey{q.ID, b.id, get}
 	if s := ch.channelQueues[key]; s != nil {
 		return s
 	}
 	if len(ch.channelQueues) >= maxChannelQueues {
-		// Consumers and unacked deliveries refer to the channelQueues that are in use; the
-		// others are of queues that this channel will perhaps never use again.
+		// Consumers and unacked deliveries keep pointers to the channelQueues in use. The channel may
+		// never need the others again.
 		clear(ch.channelQueues)
 	}
 	if !slices.Contains(ch.groups, b) {
@@ -66,7 +65,7 @@ func (ch *channel) channelQueue(q *topology.Queue, b *groupBuffer, get bool) *ch
 	return s
 }
 
-// deadLetters reports whether the queue has a dead-letter exchange by now.
+// deadLetters reports whether the queue currently has a dead-letter exchange.
 func (s *channelQueue) deadLetters() bool {
 	_, _, _, has := queueargs.DeadLetterExchange(s.queue)
 	return has
@@ -82,7 +81,7 @@ func (s *channelQueue) settle(message entry.MessageID, to disposition) {
 	}
 }
 
-// add puts a message among those of its disposition.
+// add appends a message to the list for its disposition.
 func (s *channelQueue) add(message entry.MessageID, to disposition) {
 	if !s.get {
 		s.channel.freed++
@@ -105,8 +104,8 @@ func (s *channelQueue) empty() bool {
 	return len(s.acked)+len(s.refused)+len(s.requeued) == 0 && !s.rejected
 }
 
-// appendOps appends the ops for what is settled, and the settlements that go with
-// them. Rejected messages need no op: they go to the dead-letter worker.
+// appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
+// op: they go to the dead-letter worker.
 func (s *channelQueue) appendOps(ops []byte, settlements []raftgroup.Settlement) ([]byte, []raftgroup.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if len(s.acked) > 0 {

@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	// closeTimeout is how long a client has to answer connection.close, to take what is
-	// left to be written, and to close its socket in the end.
+	// closeTimeout is how long a client has to answer connection.close, to read the remaining output,
+	// and finally to close its socket.
 	closeTimeout = 5 * time.Second
-	// releaseTimeout bounds how long the end of a channel or connection waits for its messages to be
+	// releaseTimeout bounds how long a closing channel or connection waits for its messages to be
 	// requeued, and for its exclusive queues to be deleted.
 	releaseTimeout = 10 * time.Second
 )
 
-// report acts on a method's error: it closes the channel or the connection. ch is nil
-// where there is none. Safe from any goroutine that owns ch.
+// report handles a method's error by closing the channel or the connection. ch is nil if no channel
+// is involved. Safe from any goroutine that owns ch.
 func (c *connection) report(ch *channel, id amqp.MethodID, err error) {
 	var e *amqp.Error
 	if errors.Is(err, context.Canceled) && c.outbox.hasLeft() {
-		return // Nobody waits for the answer any more.
+		return // The client no longer waits for the answer.
 	}
 	if !errors.As(err, &e) {
 		level := slog.LevelError
 		if errors.Is(err, context.Canceled) || errors.Is(err, raftgroup.ErrStopping) {
-			level = slog.LevelDebug // The client has left, or has to.
+			level = slog.LevelDebug // The client has left, or is being disconnected.
 		}
 		c.log.Log(context.Background(), level, "method failed", "method", id.String(), "err", err)
 		e = amqp.InternalError("%v", err)
@@ -47,8 +47,8 @@ func (c *connection) report(ch *channel, id amqp.MethodID, err error) {
 	}
 }
 
-// fail sends connection.close. The reader then frees what the client held, and discards what
-// it sends until it answers, for closeTimeout at most. Safe from any goroutine.
+// fail sends connection.close. The reader then releases the client's resources and discards its
+// frames until it answers, for at most closeTimeout. Safe from any goroutine.
 func (c *connection) fail(e *amqp.Error) {
 	c.outbox.mu.Lock()
 	failed := c.state.CompareAndSwap(connRunning, connClosing)
@@ -60,12 +60,12 @@ func (c *connection) fail(e *amqp.Error) {
 	c.outbox.mu.Unlock()
 	if failed {
 		c.log.Info("connection closed", "code", e.Code, "text", e.Text)
-		c.socket.SetReadDeadline(time.Now()) // It wakes the reader.
+		c.socket.SetReadDeadline(time.Now()) // Wake the reader.
 	}
 }
 
-// releaseClosing frees what the client held as soon as the connection is to end, and not only
-// when the client answers connection.close.
+// releaseClosing releases the client's resources as soon as the connection starts to close, without
+// waiting for close-ok.
 func (c *connection) releaseClosing() {
 	if c.state.Load() != connRunning && c.released.IsZero() {
 		c.releaseAll()
@@ -74,7 +74,7 @@ func (c *connection) releaseClosing() {
 	}
 }
 
-// awaitCloseOk bounds how long the reader waits for the client's answer, if one is to come.
+// awaitCloseOk sets the read deadline for the client's close-ok, if one is expected.
 func (c *connection) awaitCloseOk() {
 	deadline := time.Time{}
 	if c.state.Load() != connLeft {
@@ -83,15 +83,15 @@ func (c *connection) awaitCloseOk() {
 	c.socket.SetReadDeadline(deadline)
 }
 
-// forceClosed closes the connection for no fault of its client: what that goes on to publish
-// without confirms is taken until it has noticed. Safe from any goroutine.
+// forceClosed closes a connection whose client is not at fault. Publishes without confirms are
+// still accepted until the client notices. Safe from any goroutine.
 func (c *connection) forceClosed(e *amqp.Error) {
 	c.forced.Store(true)
 	c.fail(e)
 }
 
-// discard handles a frame after connection.close was sent, or after the client has left. It
-// returns true for the last one, and an error if the client should have noticed.
+// discard handles a frame after connection.close was sent, or after the client has left. It returns
+// true for the last frame, and an error if the client ignores the close for too long.
 func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 	if c.evicted.Load() {
 		return false, errEvicted
@@ -117,8 +117,8 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 	return false, nil
 }
 
-// look is called every watchInterval while the connection waits for this broker. n counts the
-// calls of one wait, from 0 on.
+// look checks whether the client has hung up. It is called every watchInterval while the connection
+// is stalled. n numbers the calls during one stall, starting at 0.
 func (c *connection) look(n int) {
 	if hungUp(c.socket) {
 		c.outbox.clientHasLeft()
@@ -126,14 +126,14 @@ func (c *connection) look(n int) {
 		return
 	}
 	if n%heartbeatLooks == 0 {
-		// A socket that was closed with something left to send answers with a reset.
+		// If the client closed its socket with unsent data, this write provokes a reset.
 		c.outbox.sendHeartbeat()
 	}
 	c.server.closeQuietHolders()
 }
 
-// giveUp treats a client that isn't read as if it had closed its socket. Unlike abort it keeps
-// the publishes that have arrived. Safe from any goroutine.
+// giveUp treats the client of a stalled connection as if it had closed its socket. Unlike abort it
+// keeps the publishes that have arrived. Safe from any goroutine.
 func (c *connection) giveUp(err error) {
 	c.setCause(err)
 	c.outbox.clientHasLeft()
@@ -142,12 +142,12 @@ func (c *connection) giveUp(err error) {
 	hangUp(c.socket)
 }
 
-// leave frees what the client held, and its place within the limits on connections: it has left
-// while it wasn't read. Its leftovers are taken as soon as publishers go on. Without any, the
-// connection ends now.
+// leave handles a client that disconnected while reading was paused. It releases the client's
+// resources and stops counting it toward connection limits. Its unread publishes (leftovers) are
+// processed once publishers are unblocked. If there can be none, the connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
-		c.log.Info("client has left while it was not read", "err", c.causeOr(io.EOF))
+		c.log.Info("client has left while reading was paused", "err", c.causeOr(io.EOF))
 		c.outbox.end()
 	}
 	c.server.config.Sockets.Abandon(c.socket, c.evict)
@@ -156,16 +156,16 @@ func (c *connection) leave() {
 	c.outbox.released(len(c.leftovers.channels) > 0)
 }
 
-// evict ends a connection whose client has left, and drops its leftovers: a new client needs its
-// socket's place. Safe from any goroutine.
+// evict ends a connection whose client has left and drops its unread publishes, to make room for a
+// new client's socket. Safe from any goroutine.
 func (c *connection) evict() {
 	c.log.Warn("no room for more sockets: the unread publishes of a client that has left are dropped")
 	c.evicted.Store(true)
-	hangUp(c.socket) // Else closing a TLS socket may wait for the client.
+	hangUp(c.socket) // Otherwise closing a TLS socket may wait for the client.
 	c.abort(errEvicted)
 }
 
-// setCause records why the connection ends. The first cause stays.
+// setCause records why the connection ends. Only the first cause is kept.
 func (c *connection) setCause(err error) {
 	text := err.Error()
 	c.cause.CompareAndSwap(nil, &text)
@@ -189,7 +189,7 @@ func (c *connection) abort(err error) {
 }
 
 // releaseAll closes all channels, which requeues their unacked messages, and deletes the
-// connection's exclusive queues. It waits for that as long as releaseContext lets it.
+// connection's exclusive queues. releaseContext bounds the wait for both.
 func (c *connection) releaseAll() {
 	c.flush()
 	done := make(chan struct{})
@@ -217,7 +217,7 @@ func (c *connection) releaseAll() {
 		select {
 		case <-done:
 		case <-ctx.Done():
-			c.log.Warn("queues will take messages back later", "err", context.Cause(ctx))
+			c.log.Warn("unacked messages will be requeued later", "err", context.Cause(ctx))
 		}
 		if !c.exclusive {
 			return
@@ -230,16 +230,17 @@ func (c *connection) releaseAll() {
 	})
 }
 
-// awaitWritten waits until the groups know what was written, if messages without acks may be among that. What they don't
-// know is requeued when its channel closes, and the client may have it: it closes as soon as it has read a message.
+// awaitWritten waits until the writer has reported its writes to the groups, if withoutAcks is set.
+// A client may close right after it reads a no-ack message. If the group did not know of that write
+// yet, it would requeue a message that the client already has.
 func (c *connection) awaitWritten(withoutAcks bool) {
 	if withoutAcks {
 		c.slot.ReleaseDuring(c.outbox.awaitWritten)
 	}
 }
 
-// releaseContext bounds how long the end of a channel or a connection waits for other brokers.
-// What it has begun goes on.
+// releaseContext bounds how long a closing channel or connection waits for other brokers. Work
+// already started continues after the timeout.
 func (s *Server) releaseContext() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	ctx, release := s.config.CallContext(ctx)
@@ -261,8 +262,8 @@ func (c *connection) end(err error) {
 	<-c.writerDone
 	c.outbox.kill()
 	c.tally.showNow(c)
-	// Before close-ok: the client may open its next connection at once, for which the
-	// connection limit must have room.
+	// Unlist before close-ok: the client may reconnect at once, and must not hit the connection
+	// limit.
 	c.unlist()
 	c.leaveSocket(err)
 	c.work.Wait()
@@ -281,7 +282,7 @@ func (c *connection) leaveSocket(err error) {
 		err = c.writeMethod(&amqp.ConnectionCloseOk{})
 	} else if err == nil {
 		// The client has answered connection.close. It may wait for the end of the stream
-		// now, and may have sent more behind its answer.
+		// now, and may have sent more after its answer.
 		err = closeWrite(c.socket)
 	}
 	if err != nil {
@@ -291,9 +292,9 @@ func (c *connection) leaveSocket(err error) {
 	c.server.closingSockets.add(c.socket)
 }
 
-// closeWrite ends the stream to the client, and not the one from it.
+// closeWrite shuts down the writing side of the socket.
 func closeWrite(socket net.Conn) error {
-	half, ok := socket.(interface{ CloseWrite() error }) // TCP's, and TLS's
+	half, ok := socket.(interface{ CloseWrite() error }) // TCP and TLS sockets have it
 	if !ok {
 		return errors.ErrUnsupported
 	}

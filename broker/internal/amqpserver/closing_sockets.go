@@ -9,17 +9,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/sockets"
 )
 
-// closingSockets has the sockets of connections that both sides have closed: close-ok was
-// sent. Like RabbitMQ, the broker leaves it to the client to close the socket, for two
-// reasons. For amqp091-go the end of the stream is an error if it comes before its own
-// close. And a socket that is closed with unread input is reset, so that the client may
-// lose the last frames that were written.
+// closingSockets holds the sockets of connections after close-ok. Like RabbitMQ, the broker lets
+// the client close the socket, for two reasons. First, amqp091-go reports an error if the stream
+// ends before its own close. Second, closing a socket with unread input resets it, and the client
+// may lose the last frames.
 //
-// A client can keep its socket here for closeTimeout, whatever it sends. The rest of its
-// connection is freed before: memory, and its place among the open connections.
+// A socket stays here for at most closeTimeout, whatever the client sends. By then the connection's
+// memory is freed, and it no longer counts as open.
 type closingSockets struct {
 	slots *slots.Slots
-	limit *sockets.Limit // that has counted them
+	limit *sockets.Limit // counts these sockets
 	mu    struct {
 		sync.Mutex
 		closed  bool
@@ -76,8 +75,8 @@ func (s *closingSockets) has(socket net.Conn) bool {
 	return is
 }
 
-// close closes all sockets without waiting for their clients, and from then on each one
-// that is added.
+// close closes all sockets without waiting for their clients. Sockets added later are closed at
+// once.
 func (s *closingSockets) close() {
 	s.mu.Lock()
 	s.mu.closed = true

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// closingGroup is told when channels close.
+// closingGroup counts closed channels.
 type closingGroup struct {
 	confirmingGroup
 	closed int
@@ -25,14 +25,14 @@ func line() []byte {
 	return amqp.AppendContent(b, 1, 4096, []byte{0, 0}, []byte("a line"))
 }
 
-// A client that writes its log to a broker and never reads.
+// The client publishes log lines and never reads its socket.
 func TestPublisherThatNeverReadsNoticesTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &closingGroup{}
 		s := newTestServer(withQueue(t, "q"), g)
 		c := pipeClient(t, s, 0)
 		c.write(t, line())
-		synctest.Wait() // It is known as a publisher.
+		synctest.Wait() // Now the server knows that the client publishes.
 		s.CloseAll("shutdown")
 		stopped, sent := time.Now(), 1
 		for ; ; sent++ {
@@ -42,16 +42,16 @@ func TestPublisherThatNeverReadsNoticesTheEnd(t *testing.T) {
 			}
 		}
 		if after := time.Since(stopped); after > 2*noticeTime {
-			t.Errorf("its socket was closed after %v", after)
+			t.Errorf("the socket was closed after %v, want at most %v", after, 2*noticeTime)
 		}
 		<-c.served
 		if n := g.count("a line"); n < sent {
-			t.Errorf("%d of the %d lines arrived that it could send", n, sent)
+			t.Errorf("%d lines arrived, want all %d that the client sent", n, sent)
 		}
 	})
 }
 
-// Once, such a client kept its messages until the alarm ended.
+// Regression test: such a client kept its unacked messages until the alarm ended.
 func TestClientThatLeavesWhileItIsBlockedHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &closingGroup{}
@@ -71,16 +71,16 @@ func TestClientThatLeavesWhileItIsBlockedHoldsNothing(t *testing.T) {
 		if g.closed > 0 {
 			t.Fatal("the channel is closed too early")
 		}
-		left.outbox.clientHasLeft() // A pipe can't be asked.
+		left.outbox.clientHasLeft() // hungUp doesn't work on a pipe.
 		synctest.Wait()
 		if g.closed != 1 || g.count("a line") != 1 {
-			t.Errorf("%d channels are closed, %d messages arrived during the alarm", g.closed, g.count("a line"))
+			t.Errorf("during the alarm %d channels closed and %d messages arrived, want 1 and 1", g.closed, g.count("a line"))
 		}
 		<-time.After(time.Minute)
 		s.Block("")
 		<-c.served
 		if n := g.count("a line"); n != 2 {
-			t.Errorf("%d messages arrived, want that from before it left too", n)
+			t.Errorf("%d messages arrived, want 2, including the one sent just before the client left", n)
 		}
 	})
 }
@@ -112,12 +112,12 @@ func TestHungUp(t *testing.T) {
 		socket = wrap(socket)
 		client.Write([]byte("not read"))
 		if hungUp(socket) {
-			t.Errorf("%s: the client is there", name)
+			t.Errorf("%s: hungUp is true, but the client is connected", name)
 		}
 		client.Close()
 		for deadline := time.Now().Add(10 * time.Second); !hungUp(socket); {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: the client has left", name)
+				t.Fatalf("%s: hungUp is false, but the client has left", name)
 			}
 		}
 	}

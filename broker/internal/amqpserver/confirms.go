@@ -14,7 +14,7 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.tally.showNow(ch.conn) // What came before asks for no confirms.
+	ch.conn.tally.showNow(ch.conn) // Earlier publishes count as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	if !m.NoWait {
 		ch.reply(&amqp.ConfirmSelectOk{})
@@ -35,7 +35,7 @@ type confirms struct {
 	published atomic.Uint64
 	listed    bool // in outbox.mu.confirms
 	closed    bool // the channel is closed: nothing is sent
-	// total is the number of tags that were marked, confirmed of those that were not nacked.
+	// total counts the marked tags. confirmed counts the marked tags that were not nacked.
 	total, confirmed uint64
 	// low is the tag up to which everything was sent.
 	low uint64
@@ -43,13 +43,13 @@ type confirms struct {
 	// from base*64. Empty while publishes are confirmed in order.
 	words []uint64
 	base  uint64
-	// unsent is what was marked since the last appendFrames.
+	// unsent holds the tags marked since the last appendFrames.
 	unsent []tagRange
-	// most is about how many publishes were unconfirmed at most of late.
+	// most is a decaying maximum of the number of unconfirmed publishes.
 	most float64
 }
 
-// tagRange is publishes with consecutive tags and the same result.
+// tagRange is a run of publishes with consecutive tags and the same result.
 type tagRange struct {
 	first, last uint64
 	nack        bool
@@ -68,15 +68,16 @@ func (c *confirms) markConfirmed(first, last uint64, nack bool) {
 	c.unsent = append(c.unsent, tagRange{first, last, nack})
 }
 
-// goesOn reports whether the publisher goes on without waiting for a confirm, as far as it can be told once so
-// many publishes have come: fewer are unconfirmed than there were of late. Who waits has as many as he ever has.
+// goesOn estimates whether the publisher keeps sending without waiting for a confirm. published is
+// its number of publishes so far. A waiting publisher has filled its window, so goesOn returns true
+// if clearly fewer publishes are unconfirmed than the recent maximum.
 func (c *confirms) goesOn(published uint64) bool {
 	unconfirmed := float64(published - c.total)
 	c.most = max(unconfirmed, c.most*(1-1./32))
 	return unconfirmed <= 0.75*c.most
 }
 
-// goOn reports whether the publishers of a submission's publishes go on without waiting for a confirm.
+// goOn reports whether all publishers in a submission keep sending without waiting for a confirm.
 func (o *outbox) goOn(publishes []confirmRange) bool {
 	if len(publishes) == 0 {
 		return false
@@ -90,7 +91,7 @@ func (o *outbox) goOn(publishes []confirmRange) bool {
 	return all
 }
 
-// appendFrames appends basic.ack and basic.nack for what was marked since the last call.
+// appendFrames appends basic.ack and basic.nack for the tags marked since the last call.
 // Nacks come first, one for each publish, so that no multiple ack covers them.
 func (c *confirms) appendFrames(dst []byte) []byte {
 	if c.closed {
@@ -128,7 +129,7 @@ func (c *confirms) appendFrames(dst []byte) []byte {
 	return dst
 }
 
-// setBits sets the bits of first to last, or moves low where they follow it.
+// setBits sets the bits first to last, or just advances low if they directly follow it.
 func (c *confirms) setBits(first, last uint64) {
 	if len(c.words) == 0 {
 		if first == c.low+1 {
@@ -169,8 +170,8 @@ func (c *confirms) advance() {
 	}
 }
 
-// confirmRange is publishes of one channel that a submission confirms: they have
-// consecutive tags and are consecutive ops.
+// confirmRange is a run of one channel's publishes in a submission. They have consecutive tags and
+// are consecutive ops.
 type confirmRange struct {
 	to          *confirms
 	first, last uint64

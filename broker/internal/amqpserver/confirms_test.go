@@ -44,7 +44,7 @@ func (w *confirmsClient) apply(b []byte) {
 			}
 			w.settle(v.DeliveryTag, v.Multiple, w.nacked)
 		default:
-			w.t.Fatalf("%v", id)
+			w.t.Fatalf("got method %v, want basic.ack or basic.nack", id)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestEachTagIsConfirmedOnceAndRightly(t *testing.T) {
 		c := &confirms{channel: 1}
 		w := &confirmsClient{t: t, outstanding: map[uint64]bool{}, acked: map[uint64]bool{}, nacked: map[uint64]bool{}}
 		refused := map[uint64]bool{}
-		// Groups confirm their own publishes in order, but not one another's.
+		// Each group confirms its publishes in order, but there is no order between groups.
 		groups := make([][]tagRange, 1+random.IntN(4))
 		for tag := uint64(1); tag <= 500; {
 			last := tag + uint64(random.IntN(20))
@@ -104,16 +104,16 @@ func TestEachTagIsConfirmedOnceAndRightly(t *testing.T) {
 		}
 		for tag := range w.nacked {
 			if !refused[tag] {
-				t.Fatalf("seed %d: tag %d was nacked", seed, tag)
+				t.Fatalf("seed %d: tag %d was nacked, want an ack", seed, tag)
 			}
 		}
 		for tag := range w.acked {
 			if refused[tag] {
-				t.Fatalf("seed %d: tag %d was acked", seed, tag)
+				t.Fatalf("seed %d: tag %d was acked, want a nack", seed, tag)
 			}
 		}
 		if c.words != nil || c.low != uint64(total) {
-			t.Fatalf("seed %d: low %d, %d words are left", seed, c.low, len(c.words))
+			t.Fatalf("seed %d: low is %d with %d words left, want %d and none", seed, c.low, len(c.words), total)
 		}
 	}
 }
@@ -160,11 +160,11 @@ func TestConfirmsOutOfOrderTakeLittleMemory(t *testing.T) {
 		frames = c.appendFrames(frames[:0])
 	}
 	if bytes := 8 * len(c.words); bytes > 130_000 {
-		t.Errorf("%d bytes for a million confirms", bytes)
+		t.Errorf("a million confirms take %d bytes, want at most 130000", bytes)
 	}
 	c.markConfirmed(1, 1, false)
 	if c.appendFrames(nil); c.words != nil || c.low != 1_000_000 {
-		t.Errorf("low %d, %d words", c.low, len(c.words))
+		t.Errorf("low is %d with %d words left, want 1000000 and none", c.low, len(c.words))
 	}
 }
 
@@ -172,7 +172,7 @@ func TestClosedChannelGetsNoConfirms(t *testing.T) {
 	c := &confirms{channel: 1, closed: true}
 	c.markConfirmed(1, 5, false)
 	if got := c.appendFrames(nil); len(got) != 0 {
-		t.Errorf("sent %x", got)
+		t.Errorf("sent %x on a closed channel, want nothing", got)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestRefusedPublishesAreSplitFromTheirRange(t *testing.T) {
 		want    string
 	}{
 		{nil, "5-8 1-1 9-11 2-3"},
-		{[]int{5}, "5-8 1-1 9-11 2-3"}, // Nobody waits for it.
+		{[]int{5}, "5-8 1-1 9-11 2-3"}, // Op 5 needs no confirm.
 		{[]int{0}, "5-5! 6-8 1-1 9-11 2-3"},
 		{[]int{1, 3}, "5-5 6-6! 7-7 8-8! 1-1 9-11 2-3"},
 		{[]int{0, 1, 2, 3, 4, 5, 6}, "5-5! 6-6! 7-7! 8-8! 1-1! 9-9! 10-11 2-3"},
@@ -202,15 +202,15 @@ func TestRefusedPublishesAreSplitFromTheirRange(t *testing.T) {
 			got = append(got, text)
 		}
 		if strings.Join(got, " ") != c.want {
-			t.Errorf("%v are refused: %v, want %s", c.refused, got, c.want)
+			t.Errorf("with ops %v refused the ranges are %v, want %s", c.refused, got, c.want)
 		}
 	}
 }
 
 func TestWhoGoesOnWithoutConfirms(t *testing.T) {
 	for name, c := range map[string]struct {
-		waiting []uint64 // publishes without a confirm, at each publish, again and again
-		atLeast int      // of 100 publishes go on
+		waiting []uint64 // unconfirmed publishes at each publish; the pattern repeats
+		atLeast int      // bounds on how often goesOn is true in 100 publishes
 		atMost  int
 	}{
 		"waits for each confirm":           {waiting: []uint64{1}},
@@ -229,7 +229,7 @@ func TestWhoGoesOnWithoutConfirms(t *testing.T) {
 				}
 			}
 			if on < c.atLeast || on > c.atMost {
-				t.Errorf("%d of 100 publishes go on", on)
+				t.Errorf("goesOn was true for %d of 100 publishes, want %d to %d", on, c.atLeast, c.atMost)
 			}
 		})
 	}

@@ -22,13 +22,13 @@ import (
 // The states of a connection once it is open.
 const (
 	connRunning uint32 = iota
-	connClosing        // connection.close was sent: only its answer counts, and leftovers
-	connLeft           // the client has closed its socket: only leftovers count
+	connClosing        // connection.close was sent: only close-ok and leftovers are handled
+	connLeft           // the client has closed its socket: only leftovers are handled
 	connEnded          // nothing more is read or queued for the client
 )
 
-// connection is a client's connection. The goroutine of serve is its reader, which owns
-// all fields that aren't said to belong to another.
+// connection is a client's connection. The goroutine that runs serve is its reader. The reader owns
+// all fields unless noted otherwise.
 type connection struct {
 	server  *Server
 	socket  net.Conn
@@ -37,8 +37,7 @@ type connection struct {
 	id      string // unique in the cluster: the owner of exclusive queues
 	started time.Time
 
-	// What the handshake agreed on, fixed from then on. The last three are in session
-	// too.
+	// Negotiated in the handshake and constant afterwards. The last three are copies from session.
 	session     session
 	user, vhost string
 	frameMax    uint32
@@ -50,7 +49,7 @@ type connection struct {
 
 	state         atomic.Uint32
 	stalls        stalls      // the reader waits for this broker, not for the client
-	forced        atomic.Bool // connection.close is no fault of the client
+	forced        atomic.Bool // closed by the broker, and the client is not at fault
 	evicted       atomic.Bool // its leftovers are dropped
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // ends the methods that wait
@@ -63,10 +62,10 @@ type connection struct {
 	permits      permitCache
 	publishes    bool      // the client has published
 	exclusive    bool      // the client has declared an exclusive queue
-	discounted   bool      // it no longer counts for limits on connections
+	discounted   bool      // it no longer counts toward connection limits
 	closeAsked   bool      // the client has sent connection.close and waits for close-ok
-	moves        moves     // of queues that it publishes to and consumes from
-	released     time.Time // when all was freed that the client held, once the connection closes
+	moves        moves     // tracks queues that move to another group
+	released     time.Time // when the closing connection released the client's resources
 	leftovers    leftovers
 	tally        tally // the reader's
 
@@ -86,12 +85,12 @@ type connection struct {
 	dropsQueues    atomic.Bool // its exclusive queues are being deleted
 }
 
-// connName is a connection's name, as RabbitMQ makes it.
+// connName returns a connection's name in RabbitMQ's format.
 func connName(socket net.Conn) string {
 	return fmt.Sprintf("%s -> %s", socket.RemoteAddr(), socket.LocalAddr())
 }
 
-// serve is the life of a connection, from the protocol header to the end of the socket.
+// serve runs a connection, from the protocol header until the socket closes.
 func (c *connection) serve(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -112,13 +111,13 @@ func (c *connection) serve(ctx context.Context) {
 	c.slot.End()
 	if err != nil {
 		c.outbox.clientHasLeft()
-		c.discount() // Freeing what it held may take long.
+		c.discount() // Do this first: releasing the client's resources may be slow.
 	}
 	cancel()
 	c.end(err)
 }
 
-// read handles frames until the connection is to end. It returns nil after a close that
+// read handles frames until the connection must end. It returns nil after a close that
 // both sides agreed on.
 func (c *connection) read(ctx context.Context) error {
 	for {
@@ -130,11 +129,11 @@ func (c *connection) read(ctx context.Context) error {
 		frame, err := c.reader.Next()
 		c.releaseClosing()
 		if errors.Is(err, os.ErrDeadlineExceeded) && (time.Since(c.released) < closeTimeout || c.state.Load() == connLeft) {
-			c.awaitCloseOk() // It was fail that woke the reader, or followSoon.
+			c.awaitCloseOk() // fail or followSoon woke the reader.
 			continue
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.state.Load() == connRunning {
-			c.socket.SetReadDeadline(time.Time{}) // It was followSoon that woke the reader.
+			c.socket.SetReadDeadline(time.Time{}) // followSoon woke the reader.
 			c.followQueues()
 			continue
 		}
@@ -161,8 +160,8 @@ func (c *connection) read(ctx context.Context) error {
 	}
 }
 
-// wait calls f, which waits for something in this broker. slot is that of the calling
-// goroutine.
+// wait calls f, which blocks on something inside this broker, and marks the connection as stalled
+// meanwhile. slot is the calling goroutine's slot.
 func (c *connection) wait(slot *slots.Slot, f func()) {
 	c.stalls.begin(c)
 	slot.ReleaseDuring(f)
@@ -170,10 +169,10 @@ func (c *connection) wait(slot *slots.Slot, f func()) {
 	c.stalls.end()
 }
 
-// awaitReadable waits while the client must not be read. If the client leaves meanwhile, what
-// it held is free at once.
+// awaitReadable waits while reading is paused. If the client disconnects meanwhile, its resources
+// are released at once.
 func (c *connection) awaitReadable() {
-	// They would stay as long as the client doesn't read them.
+	// Pending output counts as held memory: it stays until the client reads it.
 	unread := c.outbox.unread()
 	c.hold(unread)
 	defer c.hold(-unread)
@@ -185,7 +184,7 @@ func (c *connection) awaitReadable() {
 		}
 		again = left
 		if c.followQueues() {
-			c.socket.SetReadDeadline(time.Time{}) // releaseClosing sets another one if there is to be any.
+			c.socket.SetReadDeadline(time.Time{}) // releaseClosing sets a new deadline if needed.
 			again = true
 		}
 	}
@@ -201,8 +200,8 @@ func (c *connection) unreadable(err error) error {
 		c.releaseAll()
 		c.fail(protocol)
 	}
-	// What follows a malformed frame can't be split into frames. The client's close-ok is
-	// somewhere in it, and then the end of the stream.
+	// The bytes after a malformed frame can't be split into frames. Discard them, including the
+	// client's close-ok, until the stream ends.
 	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
 	c.slot.End()
 	io.Copy(io.Discard, c.socket)
@@ -249,8 +248,8 @@ func (c *connection) channelFrame(ctx context.Context, f amqp.Frame) {
 		ch.discard(f)
 	default:
 		if id, err := ch.frame(ctx, f); err != nil {
-			// Acks that came before the error count. Their groups must get them before
-			// they hear that the channel is closed, or they would requeue the messages.
+			// Acks that came before the error are valid. They must reach their groups before the
+			// channel's close does, or the groups would requeue the messages.
 			c.flush()
 			c.report(ch, id, err)
 		}

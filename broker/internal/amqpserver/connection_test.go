@@ -63,7 +63,7 @@ func TestConnectionThatWaitsForItsGroupCanBeClosed(t *testing.T) {
 	}
 	s.connections.list()[0].fail(amqp.ConnectionForced("user '%s' is deleted", "guest"))
 	if m := <-closed; m.ReplyCode != 320 || m.ReplyText != "CONNECTION_FORCED - user 'guest' is deleted" {
-		t.Errorf("closed with %d %q", m.ReplyCode, m.ReplyText)
+		t.Errorf("closed with %d %q, want 320 for a deleted user", m.ReplyCode, m.ReplyText)
 	}
 	client.Close()
 	<-served

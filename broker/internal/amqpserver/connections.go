@@ -19,12 +19,12 @@ type connections struct {
 		open    map[string]*connection // by id
 		places  int                    // open connections whose clients have not left
 		blocked string                 // why publishers are blocked, "" if they are not
-		closing *amqp.Error            // what no connection is let in with, once the broker stops
+		closing *amqp.Error            // set when the broker stops; refuses new connections
 		ended   ended
 	}
 }
 
-// ended is what connections that have ended had counted, see tally.go.
+// ended sums the counters of the connections that have ended: see tally.go.
 type ended struct {
 	admin.Counters
 	admin.Published
@@ -63,7 +63,7 @@ func (r *connections) freePlace() {
 	r.mu.places--
 }
 
-// keeps reports whether the connection with an id has its exclusive queues still.
+// keeps reports whether the connection with this id still owns its exclusive queues.
 func (r *connections) keeps(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +86,7 @@ func (r *connections) remove(c *connection) {
 	r.mu.ended.sent += c.sent.Load()
 }
 
-// count is the number of open connections.
+// count returns the number of open connections.
 func (r *connections) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,23 +105,22 @@ func (r *connections) unsorted() []*connection {
 	return list
 }
 
-// counted returns the open connections, and what all others have counted.
+// counted returns the open connections, and the summed counters of the ended ones.
 func (r *connections) counted() ([]*connection, ended) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.AppendSeq(make([]*connection, 0, len(r.mu.open)), maps.Values(r.mu.open)), r.mu.ended
 }
 
-// RecheckStale has every connection look again at the deliveries that it holds back (see
-// stale.go). To be called when a group's leader has said which of them are still owned.
+// RecheckStale makes every connection recheck the deliveries that it holds back (see stale.go).
+// Call it when a group's leader has reported which of them are still owned.
 func (s *Server) RecheckStale() {
 	for _, c := range s.connections.list() {
 		c.outbox.recheckStale()
 	}
 }
 
-// Block stops reading from publishers for the reason, and lets them go on when it is
-// empty.
+// Block stops reading from publishers, for the given reason. An empty reason unblocks them.
 func (s *Server) Block(reason string) {
 	r := s.connections
 	r.mu.Lock()
@@ -133,8 +132,8 @@ func (s *Server) Block(reason string) {
 	r.mu.Unlock()
 }
 
-// CloseAll closes every connection with 320 CONNECTION_FORCED and the reason, and lets
-// no other in.
+// CloseAll closes every connection with 320 CONNECTION_FORCED and the reason, and refuses new
+// connections.
 func (s *Server) CloseAll(reason string) {
 	e := amqp.ConnectionForced("%s", reason)
 	s.connections.mu.Lock()
@@ -158,9 +157,9 @@ func (s *Server) CloseConnection(name, reason string) bool {
 	return found
 }
 
-// CloseOrphans closes the connections whose user or vhost was deleted: those of the given
-// ones, which may exist again by now, and all others whose user or vhost is missing. It
-// doesn't wait for them. A connection that is being opened checks by itself (connectionOpen).
+// CloseOrphans closes the connections whose user or vhost is missing or is listed in the arguments.
+// Listed users and vhosts were deleted, but may have been created again since. It doesn't wait for
+// the connections to end. A connection still in its handshake makes its own check (connectionOpen).
 func (s *Server) CloseOrphans(users, vhosts []string) {
 	for _, c := range s.connections.list() {
 		deleted := ""

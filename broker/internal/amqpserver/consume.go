@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// How many deliveries of one consumer may wait for the socket: unwrittenBudget shared
-// among the connection's consumers, but from minUnwritten to maxUnwritten each.
+// These bound how many deliveries per consumer may wait for the socket. The connection's consumers
+// share unwrittenBudget, and each gets between minUnwritten and maxUnwritten.
 const (
 	maxUnwritten    = 512
 	minUnwritten    = 16
@@ -23,8 +23,8 @@ const (
 	// maxConsumers bounds the consumers of one connection, each of which costs a few KiB here
 	// and at its queue's leader.
 	maxConsumers = 1 << 16
-	// maxShownArguments is the size up to which the arguments of basic.consume are kept, to be
-	// shown. Only x-priority is used.
+	// maxShownArguments is the largest size of basic.consume arguments that are kept for display. The
+	// broker itself uses only x-priority.
 	maxShownArguments = 1 << 10
 )
 
@@ -40,15 +40,15 @@ type consumer struct {
 	prefetch     uint32
 	arguments    amqp.Table
 
-	// Of a basic.get: what to call when get-ok is written, if anything.
+	// get marks a basic.get. written, if set, is called once its get-ok is written.
 	get     bool
 	written func()
 
-	maxUnwritten int // deliveries that may wait for the socket, as it was attached
+	maxUnwritten int // limit on deliveries that wait for the socket; set by attach
 
-	// The writer's:
+	// Owned by the writer.
 	uncredited int           // deliveries written since the last credit
-	unsettled  []entry.Range // those, of a consumer without acks
+	unsettled  []entry.Range // the same deliveries, for a no-ack consumer
 	stale      int           // deliveries that the writer holds back (see stale.go)
 	listed     bool          // in writer.credited
 }
@@ -81,8 +81,8 @@ func (ch *channel) basicConsume(ctx context.Context, m *amqp.BasicConsume) error
 	return nil
 }
 
-// nameConsumer generates a tag for a consumer without one. It refuses a tag that another
-// consumer of the channel has, and a consumer too many.
+// nameConsumer generates a tag for a consumer without one. It fails if the tag is in use on the
+// channel, or if the connection already has maxConsumers.
 func (ch *channel) nameConsumer(m *amqp.BasicConsume) error {
 	o := &ch.conn.outbox
 	o.mu.Lock()
@@ -145,7 +145,7 @@ func (s *consumer) attach(ctx context.Context, noWait bool) error {
 	return err
 }
 
-// keptArguments are the arguments of basic.consume that stay in memory with the consumer.
+// keptArguments returns the arguments of basic.consume that stay in memory with the consumer.
 func keptArguments(arguments amqp.Table) amqp.Table {
 	if encoded, err := amqp.AppendTable(nil, arguments); err == nil && len(encoded) <= maxShownArguments {
 		return arguments
@@ -156,14 +156,14 @@ func keptArguments(arguments amqp.Table) amqp.Table {
 	return nil
 }
 
-// consumerPriority is the argument x-priority, 0 if it isn't there.
+// consumerPriority returns the argument x-priority, or 0 if it is absent.
 func consumerPriority(arguments amqp.Table) int32 {
 	n, _ := amqp.Integer(arguments["x-priority"])
 	return int32(min(max(n, gateway.MoverPriority+1), 1<<31-1))
 }
 
-// basicCancel detaches a consumer. Cancel-ok follows its last delivery. What is unacked
-// stays with the channel.
+// basicCancel detaches a consumer. Cancel-ok follows its last delivery. Unacked deliveries stay
+// with the channel.
 func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	c := ch.conn
 	c.flush()
@@ -201,7 +201,7 @@ func (c *connection) consumerCancelled(id queue.ConsumerID) {
 		return
 	}
 	if c.hasToFollow(s) {
-		c.followSoon() // Its group has given the queue up, which is elsewhere.
+		c.followSoon() // The queue was not deleted: it moved to another group.
 		return
 	}
 	c.outbox.mu.Lock()
@@ -227,8 +227,8 @@ func (ch *channel) tellCancelled(tag string) {
 	}
 }
 
-// holdCancels has the client told only after release that consumers of the channel were
-// cancelled because their queue is deleted.
+// holdCancels delays basic.cancel for the channel's consumers of q, which is being deleted, until
+// release is called.
 func (ch *channel) holdCancels(q entry.QueueID) (release func()) {
 	o := &ch.conn.outbox
 	o.mu.Lock()

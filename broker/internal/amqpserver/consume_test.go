@@ -19,10 +19,10 @@ func TestLargeArgumentsOfConsumersAreNotKept(t *testing.T) {
 	} {
 		kept := keptArguments(test.given)
 		if !reflect.DeepEqual(kept, test.kept) {
-			t.Errorf("of %d arguments %v is kept, want %v", len(test.given), kept, test.kept)
+			t.Errorf("given %d arguments, kept %v, want %v", len(test.given), kept, test.kept)
 		}
 		if consumerPriority(kept) != consumerPriority(test.given) {
-			t.Errorf("%v has another priority", kept)
+			t.Errorf("the kept arguments %v change the consumer's priority", kept)
 		}
 	}
 }
@@ -39,6 +39,6 @@ func TestConsumersOfAConnectionAreBounded(t *testing.T) {
 	}
 	err := ch.nameConsumer(&amqp.BasicConsume{})
 	if e, ok := err.(*amqp.Error); !ok || e.Code != 530 || e.Text != "NOT_ALLOWED - reached maximum (65536) of consumers per connection" {
-		t.Errorf("one more: %v", err)
+		t.Errorf("a consumer beyond the limit got %v, want error 530", err)
 	}
 }

@@ -5,18 +5,18 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// delivery is a message on its way to a client. It refers to the body, which the
-// writer reads when it gets there.
+// delivery is a message on its way to a client. It holds a reference to the body, which the writer
+// reads when it encodes the delivery.
 type delivery struct {
 	to          *consumer
 	message     entry.MessageID
 	ref         entry.Ref
 	deliveries  uint32 // how often the message was requeued before
 	remaining   uint32 // messages left in the queue; basic.get only
-	epoch       uint32 // the pause detector's, when the delivery arrived
+	epoch       uint32 // the pause detector's epoch when the delivery arrived
 	redelivered bool
-	// cancelOk marks the answer to basic.cancel, which takes its place behind the
-	// consumer's last delivery. There is no message then.
+	// cancelOk marks the answer to basic.cancel, which is queued after the consumer's last delivery.
+	// Such a delivery has no message.
 	cancelOk bool
 }
 

@@ -3,11 +3,11 @@
 // deliveries, the outstanding confirms and the open transaction. It does not know where a
 // queue's group is led.
 //
-// Package broker makes a Server and gives it what it needs of the rest: a Metadata (the
-// topology and the queues), a Group for each queue group (package gateway) and Bodies,
-// which read messages' bodies (package bodies).
+// Package broker creates a Server and supplies its dependencies: a Metadata (the topology and the
+// queues), a Group for each queue group (package gateway), and Bodies, which read message bodies
+// (package bodies).
 //
-// # Where a method is handled
+// # Method handlers
 //
 // The handler of class.method is called classMethod. methods.go calls it.
 //
@@ -24,28 +24,28 @@
 //	confirm.select, and basic.ack, nack     confirms.go
 //	  to publishers
 //	tx.*                                    tx.go
-//	a queue goes to another group           moves.go
+//	a queue moves to another group          moves.go
 //
 // # Goroutines of a connection
 //
 //	reader      connection.serve. It owns the connection, its channels and its
 //	            groupBuffers, and handles all methods that need not wait.
-//	writer      writer.run. It owns the writer and the consumers' fields that say so.
+//	writer      writer.run. It owns the writer and the consumer fields marked as such.
 //	a method    channel.run starts it for a method that waits for the topology or a group.
 //	            It owns its channel until it is done. The reader serves other channels.
 //	groups      call groupBuffer.deliver, submission.complete and other callbacks. These
-//	            change only what a mutex guards, and never block.
+//	            change only state that a mutex guards, and never block.
 //	a timer     heartbeat.beat.
 //
-// A mutex guards what several of them use:
+// Mutexes guard the state that these goroutines share:
 //
-//	outbox.mu         what the writer is to write, what the reader waits for, and the
+//	outbox.mu         the pending output, the conditions that block the reader, and the
 //	                  connection's consumers and open channels
 //	unacked.mu        a channel's unacked deliveries: the writer adds, the reader takes
 //	sharedWindow.mu   the connections that wait for room in one group's window
 //	connections.mu    the broker's open connections
 //
-// Who needs two locks them in this order: connections, outbox, then one of the others.
+// The lock order is: connections, outbox, then one of the others.
 //
 // # A publish, until its confirm
 //
@@ -54,14 +54,14 @@
 //  2. contentHeader checks the properties, contentBody takes the body. enqueue appends the
 //     message as an op to the groupBuffer of each of its groups (group_buffer.go). For a
 //     body of one frame this is the only copy.
-//  3. When no further frame can be read without waiting, or 256 KiB of ops have come
-//     together, connection.flush hands the ops of each group over as one submission
+//  3. When no further frame can be read without waiting, or 256 KiB of ops have
+//     accumulated, connection.flush hands the ops of each group over as one submission
 //     (groupBuffer.submit, submission.go).
 //  4. When the ops are applied and their ack quorum holds, the group calls
 //     submission.complete, which marks the publishes in the channel's confirms. With an ack
 //     quorum below the majority it does so as soon as the quorum holds, before the commit.
-//  5. The writer takes them from the outbox, and confirms.appendFrames makes one basic.ack
-//     of as many as it can.
+//  5. The writer takes them from the outbox, and confirms.appendFrames covers as many as
+//     it can with one basic.ack.
 //
 // # A delivery
 //
@@ -69,9 +69,9 @@
 //     messages into the outbox.
 //  2. writer.encode (writer.go) reads the body, gives the delivery its tag, adds it to the
 //     channel's unacked deliveries and appends its frames to the buffer. After a pause of
-//     the process it first asks whose the message is (stale.go).
+//     the process it first checks that the channel still owns the message (stale.go).
 //  3. writer.flush writes the buffer to the socket.
-//  4. writer.credit tells the group, which then delivers more. For a consumer without acks
+//  4. writer.credit returns credit to the group, which then delivers more. For a consumer without acks
 //     this settles the messages.
 //
 // # An ack, nack or reject
@@ -79,19 +79,19 @@
 //  1. basicAck, basicNack and basicReject (ack.go) take the deliveries out of unacked.
 //  2. channelQueue.settle (channel_queue.go) collects them by queue and disposition: acked,
 //     requeued or rejected.
-//  3. The next connection.flush submits them: channelQueue.appendOps makes an op of the acked
-//     and one of the requeued messages. Rejected ones go to the dead-letter worker if the
+//  3. The next connection.flush submits them: channelQueue.appendOps makes one op for the acked
+//     and one for the requeued messages. Rejected ones go to the dead-letter worker if the
 //     queue has a dead-letter exchange, and count as acked if not.
 //
 // In tx mode publishes, acks and so on wait in the channel's transaction (tx.go).
 //
 // # Back-pressure
 //
-// A client that causes more than the broker can take is not read, until TCP stops it. The
-// reader waits in these places:
+// If a client sends more than the broker can handle, the broker stops reading its socket, and TCP
+// flow control stops the client. The reader waits in these places:
 //
 //	groupBuffer.submit       for its own submissions in flight (8 MiB, 256), and for those of
-//	                         all connections to the group (16 MiB, 1024; one each is free)
+//	                         all connections to the group (16 MiB, 1024; each may always have one)
 //	groupBuffer.deadLetter   for its rejected messages that are not dead-lettered yet
 //	outbox.awaitReadable     while more than 4 MiB of confirms, returns and answers are not
 //	                         read by the client, or while an alarm blocks publishers
@@ -102,9 +102,9 @@
 // waits for memory before it reads a large body (writer.awaitBodies). A connection that is
 // being closed never waits.
 //
-// Nobody reads the socket while the reader waits, so a timer looks whether the client has
-// closed it (stalls.go). Heartbeats count meanwhile (heartbeat.isAlive). A client that has left
-// holds nothing and counts for no limit (connection.leave).
+// The socket is not read while the reader waits, so a timer checks whether the client has closed it
+// (stalls.go). Heartbeats are still monitored (heartbeat.isAlive). Once a client has disconnected,
+// its resources are released and it no longer counts toward any limit (connection.leave).
 //
 // Only some connections work at a time (package slots). Reader and writer give up their
 // slot whenever they wait.

@@ -16,20 +16,20 @@ type exchangeCounts struct{ in, out atomic.Uint64 }
 
 type exchangeKey struct{ vhost, name string }
 
-// fewExchanges that were deleted may stay counted.
+// fewExchanges is how many deleted exchanges may keep their counts without causing a cleanup.
 const fewExchanges = 1000
 
-// countedExchanges are the counts of all exchanges that clients publish to. Routes hold on to
-// them. A route that is made anew, as after each change of the topology, finds them without a
-// lock, and without an allocation: that's why the keys are handles.
+// countedExchanges holds the counts of all exchanges that clients publish to. Routes keep pointers
+// to the counts. Routes are rebuilt after each change of the topology, so the lookup takes no lock.
+// The keys are handles so that it doesn't allocate either.
 type countedExchanges struct {
 	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
 	size   atomic.Int64 // of counts
-	room   atomic.Int64 // size from which on the deleted ones are looked for
+	room   atomic.Int64 // size above which deleted exchanges are cleaned up
 }
 
-// of returns an exchange's counts. They are forgotten once the exchange is deleted, and with that
-// the routes that hold them.
+// of returns an exchange's counts. Deleting the exchange drops both the counts and the routes that
+// point to them.
 func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})
 	counts, known := x.counts.Load(key)
@@ -41,8 +41,8 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *exchangeCounts {
 	return counts.(*exchangeCounts)
 }
 
-// bound forgets deleted exchanges when there are many more than after the last time: where nobody
-// monitors the broker, nothing else does.
+// bound drops the counts of deleted exchanges when the map has grown a lot since the last cleanup.
+// On an unmonitored broker nothing else drops them.
 func (x *countedExchanges) bound(m Metadata, size int64) {
 	if room := x.room.Load(); size > room && x.room.CompareAndSwap(room, math.MaxInt64) {
 		x.forgetDeleted(m)
@@ -50,12 +50,12 @@ func (x *countedExchanges) bound(m Metadata, size int64) {
 	}
 }
 
-// forgetDeleted looks for each exchange by itself, so that changes of the topology, and publishers
-// behind them, needn't wait for all.
+// forgetDeleted drops the counts of deleted exchanges. It locks the topology once per exchange, so
+// that topology changes and the publishers behind them don't wait for the whole scan.
 func (x *countedExchanges) forgetDeleted(m Metadata) {
 	x.counts.Range(func(key, _ any) bool {
 		exchange := key.(unique.Handle[exchangeKey]).Value()
-		m.View(func(s *topology.State) { // In it: the exchange may be declared again right after.
+		m.View(func(s *topology.State) { // Delete under the lock: the exchange may be redeclared right after.
 			if s.Exchange(exchange.vhost, exchange.name) == nil {
 				if _, was := x.counts.LoadAndDelete(key); was {
 					x.size.Add(-1)
@@ -66,8 +66,8 @@ func (x *countedExchanges) forgetDeleted(m Metadata) {
 	})
 }
 
-// CountExchanges sets what this broker's clients have published to exchanges. O(exchanges); no
-// publisher waits for it.
+// CountExchanges fills in the exchanges' publish counts for this broker's clients. It is
+// O(exchanges) and blocks no publisher.
 func (s *Server) CountExchanges(exchanges []admin.Exchange) {
 	s.exchanges.forgetDeleted(s.metadata)
 	published := make(map[exchangeKey]*exchangeCounts)

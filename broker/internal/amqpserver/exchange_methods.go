@@ -127,7 +127,7 @@ func (ch *channel) exchangeUnbind(ctx context.Context, m *amqp.ExchangeUnbind) e
 func (ch *channel) bind(ctx context.Context, id amqp.MethodID, add bool, ok amqp.Method, b topology.Binding) error {
 	c := ch.conn
 	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
-	propose := c.server.metadata.Change // also of what is bound already
+	propose := c.server.metadata.Change // for an unbind, or a binding that already exists
 	if b.ToExchange {
 		kind, destination = topology.ExchangeKind, topology.CheckNotDefaultExchange(b.Destination)
 	}

@@ -30,7 +30,7 @@ func (ch *channel) basicGet(ctx context.Context, m *amqp.BasicGet) error {
 				s.answerGet(r)
 			}
 			return orNoSuchQueue(r.Err, q)
-		case <-ctx.Done(): // What still comes is requeued with the channel.
+		case <-ctx.Done(): // A late message is requeued when the channel closes.
 			return ctx.Err()
 		}
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// gettingGroup has a message for each basic.get, and tells what it is told.
+// gettingGroup answers each basic.get with a message, and reports writes and closes to the test.
 type gettingGroup struct {
 	confirmingGroup
 	told chan string
@@ -28,7 +28,7 @@ func (g *gettingGroup) CloseChannel(_ queue.ChannelID, done func()) {
 	done()
 }
 
-// slowConn is a socket whose writer goes on long after the other end has what it wrote.
+// slowConn is a socket whose Write returns long after the peer has received the data.
 type slowConn struct{ net.Conn }
 
 func (c slowConn) Write(b []byte) (int, error) {
@@ -37,8 +37,8 @@ func (c slowConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// A client that had got a message without acks, and closed at once, got it again: the group did not know yet that it was
-// written, and requeued it.
+// Regression test: a client that closed right after a no-ack get received the message again. The
+// group did not yet know that the message was written, and requeued it.
 func TestAMessageWithoutAckIsSettledBeforeItsChannelCloses(t *testing.T) {
 	for name, last := range map[string]amqp.Method{"channel": &amqp.ChannelClose{}, "connection": &amqp.ConnectionClose{}} {
 		t.Run(name, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestAMessageWithoutAckIsSettledBeforeItsChannelCloses(t *testing.T) {
 				}
 				c.write(t, amqp.AppendMethod(nil, number, last))
 				if told := []string{<-g.told, <-g.told}; !slices.Equal(told, []string{"written", "closed"}) {
-					t.Errorf("the group is told %v", told)
+					t.Errorf("the group saw %v, want [written closed]", told)
 				}
 				c.Close()
 				<-c.served

@@ -10,12 +10,12 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// flushBytes is the size from which a buffer's ops are submitted although more frames
-// can be read without waiting.
+// flushBytes is the size at which a buffer's ops are submitted even if more frames can be read
+// without waiting.
 const flushBytes = 256 << 10
 
 // groupBuffer collects the ops of one connection for one queue group until they are
-// submitted. Owned by the connection's reader, but for receiver and window.
+// submitted. Owned by the connection's reader, except for receiver and window.
 type groupBuffer struct {
 	conn     *connection
 	id       entry.GroupID
@@ -24,14 +24,14 @@ type groupBuffer struct {
 	window   groupWindow      // guarded by the outbox's mutex
 
 	ops       []byte           // encoded, in order
-	published int              // the number of publishes in ops; acks are appended behind them
+	published int              // the number of publishes in ops; acks are appended after them
 	confirms  []confirmRange   // of the publishes in ops
-	quorum    replicate.Quorum // at which these are confirmed
+	quorum    replicate.Quorum // the ack quorum of those publishes
 	settled   []*channelQueue  // with settlements that are not in ops yet
 	dirty     bool             // in conn.dirty
 }
 
-// groupBuffers are a connection's. Methods that wait look them up too.
+// groupBuffers holds a connection's buffers. It has a lock because waiting methods use it too.
 type groupBuffers struct {
 	sync.Mutex
 	byID map[entry.GroupID]*groupBuffer
@@ -58,7 +58,7 @@ func (c *connection) groupBuffer(id entry.GroupID) *groupBuffer {
 	return b
 }
 
-// markDirty has the connection's next flush submit the buffer.
+// markDirty schedules the buffer for the connection's next flush.
 func (b *groupBuffer) markDirty() {
 	if !b.dirty {
 		b.dirty = true
@@ -66,8 +66,8 @@ func (b *groupBuffer) markDirty() {
 	}
 }
 
-// requireQuorum sets the quorum at which the next publish is confirmed. A submission
-// has one quorum: publishes that are confirmed at another are submitted first.
+// requireQuorum sets the ack quorum for the next publish. A submission has a single quorum, so
+// buffered publishes with a different quorum are submitted first.
 func (b *groupBuffer) requireQuorum(quorum replicate.Quorum) {
 	if quorum != b.quorum {
 		if len(b.confirms) > 0 {
@@ -89,8 +89,8 @@ func (b *groupBuffer) enqueue(o *queueargs.PublishOptions, queues []entry.QueueI
 	b.markDirty()
 }
 
-// confirmTo has the last publish in ops confirmed to a channel. shared is set when
-// other groups have to confirm it too.
+// confirmTo records the channel and tag for confirming the last publish in ops. shared is set if
+// other groups must confirm the publish too.
 //
 // REQUIRES: requireQuorum was called before the publish was appended.
 func (b *groupBuffer) confirmTo(to *confirms, tag uint64, shared *sharedConfirm) {
@@ -104,7 +104,7 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, shared *sharedConfirm)
 	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, shared: shared})
 }
 
-// flush submits what the connection has for any group.
+// flush submits the connection's buffered ops to their groups.
 func (c *connection) flush() {
 	for _, b := range c.dirty {
 		b.dirty = false
@@ -117,7 +117,7 @@ func (c *connection) flush() {
 // flush submits the buffer's ops. It waits while too much is in flight.
 func (b *groupBuffer) flush() {
 	var settlements []raftgroup.Settlement
-	mayLinger := b.published == 0 // Nobody waits for an ack. A requeued message has to be delivered.
+	mayLinger := b.published == 0 // No client waits for acks, but a requeued message must be redelivered promptly.
 	for _, s := range b.settled {
 		s.listed = false
 		mayLinger = mayLinger && len(s.requeued) == 0

@@ -19,12 +19,12 @@ import (
 const (
 	// MinFrameMax is the lowest frame_max that AMQP allows (section 4.2.3).
 	MinFrameMax = 4096
-	// handshakeFrameMax bounds frames until the limit is agreed on. Peers must accept
-	// frames of that size before.
+	// handshakeFrameMax bounds frames until frame_max is negotiated. Every peer must accept frames of
+	// this size.
 	handshakeFrameMax = MinFrameMax
 )
 
-// session is what a client and the broker agreed on in the handshake.
+// session holds the parameters negotiated in the handshake.
 type session struct {
 	user, vhost string
 	mechanism   string
@@ -52,7 +52,7 @@ func clientCapabilities(properties amqp.Table) capabilities {
 	return capabilities{is("connection.blocked"), is("consumer_cancel_notify"), is("authentication_failure_close")}
 }
 
-// clientName is what the client calls itself, for the log.
+// clientName returns the client's connection name or product, for the log.
 func (s *session) clientName() string {
 	for _, key := range []string{"connection_name", "product"} {
 		if name, ok := s.properties[key].(string); ok {
@@ -62,21 +62,21 @@ func (s *session) clientName() string {
 	return ""
 }
 
-// givenName is what the client calls the connection, "" for nothing.
+// givenName returns the name that the client gave the connection, or "".
 func (s *session) givenName() string {
 	name, _ := s.properties["connection_name"].(string)
 	return name
 }
 
-// clusterNodesKey is the server property with the URLs, without user and vhost, at which
-// clients reach the brokers of the cluster: a list of texts such as
-// "amqp://10.0.0.7:5672". RabbitMQ has no such property, and its clients ignore it.
+// clusterNodesKey is the server property that lists the client URLs of the cluster's brokers,
+// without user and vhost: strings such as "amqp://10.0.0.7:5672". RabbitMQ has no such property,
+// and its clients ignore it.
 const clusterNodesKey = "cluster_nodes"
 
-// compatibleVersion is the RabbitMQ whose behaviour clients can expect.
+// compatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const compatibleVersion = "3.13.7"
 
-// serverProperties are those of connection.start.
+// serverProperties returns the properties sent in connection.start.
 func serverProperties(c Config) amqp.Table {
 	return amqp.Table{
 		"capabilities": amqp.Table{
@@ -116,9 +116,9 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	return properties
 }
 
-// handshake takes the connection from the protocol header to connection.open-ok. Until it
-// returns, only the calling goroutine uses the socket. On an error the client has got what
-// RabbitMQ would send.
+// handshake takes the connection from the protocol header to connection.open-ok. Until it returns,
+// only the calling goroutine uses the socket. On an error it sends the client the same reply as
+// RabbitMQ.
 func (c *connection) handshake(ctx context.Context) error {
 	c.socket.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout))
 	if secure, ok := c.socket.(*tls.Conn); ok {
@@ -145,7 +145,7 @@ func (c *connection) handshake(ctx context.Context) error {
 		return err
 	}
 	err := c.socket.SetDeadline(time.Time{})
-	if err != nil { // Somebody has closed it just now.
+	if err != nil { // Another goroutine has just closed the socket.
 		c.unlist()
 	}
 	return err
@@ -159,7 +159,7 @@ func (c *connection) writeMethod(m amqp.Method) error {
 	return err
 }
 
-// readMethod reads the next method on channel 0, which must be m's, into m.
+// readMethod reads the next method on channel 0 into m. The method must be of m's type.
 func (c *connection) readMethod(m amqp.Method) error {
 	for {
 		frame, err := c.reader.Next()
@@ -180,7 +180,7 @@ func (c *connection) readMethod(m amqp.Method) error {
 	}
 }
 
-// refuse closes the connection with an error, and returns that.
+// refuse closes the connection with e and returns e.
 func (c *connection) refuse(e *amqp.Error) error {
 	if err := c.writeMethod(e.ConnectionClose()); err != nil {
 		return e
@@ -189,7 +189,7 @@ func (c *connection) refuse(e *amqp.Error) error {
 	return e
 }
 
-// awaitClose waits until the client closes the socket, for closeTimeout at most. To close a
+// awaitClose waits until the client closes the socket, for closeTimeout at most. Closing a
 // socket with unread input resets it, and the client may lose what was written.
 func (c *connection) awaitClose() {
 	c.socket.SetReadDeadline(time.Now().Add(closeTimeout))
@@ -241,7 +241,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 	return nil
 }
 
-// admit checks who connects. The HTTP API has done so for its clients.
+// admit authenticates the user, unless the HTTP API has already done so.
 func (c *connection) admit(ctx context.Context, user, password string) error {
 	if inside, is := c.socket.(inside); is && inside.user != "" && inside.user == user {
 		return nil

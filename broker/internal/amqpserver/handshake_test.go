@@ -33,7 +33,7 @@ func TestCredentials(t *testing.T) {
 	} {
 		user, password, known, err := credentials(test.mechanism, test.response)
 		if user != test.user || password != test.password || known != test.known || (err != nil) != test.fails {
-			t.Errorf("%s %q: %q, %q, %v, %v", test.mechanism, test.response, user, password, known, err)
+			t.Errorf("got user %q, password %q, known %v, error %v; want %#v", user, password, known, err, test)
 		}
 	}
 }
@@ -58,10 +58,10 @@ func TestNegotiation(t *testing.T) {
 	} {
 		channels, frame, refusal := negotiate(offer, &amqp.ConnectionTuneOk{ChannelMax: test.channels, FrameMax: test.frame})
 		if (refusal != nil) != test.refused || !test.refused && (channels != test.wantChannels || frame != test.wantFrame) {
-			t.Errorf("%+v: %d, %d, %v", test, channels, frame, refusal)
+			t.Errorf("got channel_max %d, frame_max %d, refusal %v; want %+v", channels, frame, refusal, test)
 		}
 		if refusal != nil && !refusal.Connection {
-			t.Errorf("%+v: %v closes a channel", test, refusal)
+			t.Errorf("%+v: %v is a channel error, want a connection error", test, refusal)
 		}
 	}
 }
@@ -71,9 +71,9 @@ func TestClientCapabilities(t *testing.T) {
 		"connection.blocked": true, "consumer_cancel_notify": false, "authentication_failure_close": "yes",
 	}})
 	if want := (capabilities{blocked: true}); can != want {
-		t.Errorf("%+v", can)
+		t.Errorf("the capabilities are %+v, want %+v", can, want)
 	}
 	if can := clientCapabilities(amqp.Table{"capabilities": int32(1)}); can != (capabilities{}) {
-		t.Errorf("%+v", can)
+		t.Errorf("a malformed table gives the capabilities %+v, want none", can)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// fakeBackend is a broker with a fixed topology. The methods that no test needs are
-// those of a nil Metadata.
+// fakeBackend is a broker with a fixed topology. Methods that no test needs fall through to a nil
+// Metadata.
 type fakeBackend struct {
 	Metadata
 	topology *topology.State
@@ -26,7 +26,7 @@ func (b *fakeBackend) View(f func(*topology.State))                             
 func (b *fakeBackend) Version() uint64                                              { return 1 }
 func (b *fakeBackend) FormatLevel() uint64                                          { return topology.FormatLevel }
 
-// withQueue is a topology with one durable queue, in group 1.
+// withQueue returns a topology with one durable queue, in group 1.
 func withQueue(t testing.TB, name string) *topology.State {
 	t.Helper()
 	ops, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 1, Group: 1, Vhost: "/", Name: name, Durable: true})
@@ -42,7 +42,7 @@ func withQueue(t testing.TB, name string) *topology.State {
 }
 
 // newTestServer returns a server of a broker in which every queue belongs to the group g.
-// Its message bodies are those of namedBodies.
+// Its message bodies come from namedBodies.
 func newTestServer(state *topology.State, g Group) *Server {
 	return New(&fakeBackend{topology: state}, Config{
 		Name: "test", Version: "0", Copies: 1, MaxMessageSize: 16 << 20, ChannelMax: 2047, FrameMax: 131072,
@@ -53,8 +53,7 @@ func newTestServer(state *topology.State, g Group) *Server {
 	})
 }
 
-// openingFrames are what a client without heartbeats sends to open a connection and
-// channel 1.
+// openingFrames returns the frames that open a connection, without heartbeats, and channel 1.
 func openingFrames() []byte { return openingFramesWith(0) }
 
 func openingFramesWith(heartbeat uint16) []byte { return openingFramesOf(nil, heartbeat) }
@@ -70,7 +69,7 @@ func openingFramesOf(client amqp.Table, heartbeat uint16) []byte {
 // pipedClient is a client at the other end of a pipe, for tests in virtual time.
 type pipedClient struct {
 	net.Conn
-	methods chan amqp.Method // what it is sent, but for its handshake; closed at the end
+	methods chan amqp.Method // methods received after the handshake; closed at the end
 	served  chan struct{}    // closed when the server is done with it
 }
 
@@ -80,7 +79,7 @@ func pipeClient(t *testing.T, s *Server, heartbeat uint16) *pipedClient {
 	return pipeClientBy(t, s, heartbeat, func(socket net.Conn) net.Conn { return socket })
 }
 
-// pipeClientBy has the server use what by makes of its socket.
+// pipeClientBy is like pipeClient, but wraps the server's socket with by.
 func pipeClientBy(t *testing.T, s *Server, heartbeat uint16, by func(net.Conn) net.Conn) *pipedClient {
 	t.Helper()
 	client, socket := net.Pipe()
@@ -107,7 +106,7 @@ func pipeClientBy(t *testing.T, s *Server, heartbeat uint16, by func(net.Conn) n
 			return c
 		}
 	}
-	t.Fatal("the connection is not opened")
+	t.Fatal("the connection did not open")
 	return nil
 }
 

@@ -12,9 +12,9 @@ import (
 var errHeartbeat = errors.New("missed heartbeats from client")
 
 // heartbeat sends a heartbeat when nothing else was sent for half an interval, and ends the
-// connection when not a byte was received for two intervals. It counts bytes and not frames,
-// since a large frame may take longer. It has no goroutine: 10,000 idle connections cost
-// timers only.
+// connection when nothing was received for two intervals. It counts bytes, not frames, since a
+// large frame may take longer than that. It has no goroutine: 10,000 idle connections cost only
+// timers.
 type heartbeat struct {
 	mu struct {
 		sync.Mutex
@@ -22,8 +22,8 @@ type heartbeat struct {
 		stopped bool
 	}
 	period         time.Duration // half an interval
-	received, sent uint64        // the connection's counts at the last beat; the timer's
-	quiet          int           // beats since something was received; the timer's
+	received, sent uint64        // the connection's counts at the last beat; owned by the timer
+	quiet          int           // beats since something was received; owned by the timer
 }
 
 // start begins the heartbeats that were agreed on, if any were.
@@ -46,8 +46,8 @@ func (h *heartbeat) beat(c *connection) {
 	if h.quiet++; h.isAlive(c, stalled) {
 		h.quiet = 0
 	}
-	// Four halves are two intervals. One more is for a heartbeat that arrives while the
-	// timer fires.
+	// Four beats are two intervals. One more allows for a heartbeat that arrives just as the timer
+	// fires.
 	if h.quiet > 4 {
 		if stalled {
 			c.giveUp(errHeartbeat)
@@ -70,21 +70,21 @@ func (h *heartbeat) beat(c *connection) {
 
 // socketState is the kernel's view of a socket.
 type socketState struct {
-	known      bool   // the system tells the other fields
+	known      bool   // the operating system provides the other fields
 	unread     uint64 // bytes that have arrived and are not read
 	unanswered bool   // the client's host doesn't acknowledge what the broker sends
 }
 
-// mayBeFull is the number of unread bytes from which a socket may take no more. It is far below
-// Linux's default buffer of 128 KiB, of which small packets waste much.
+// mayBeFull is the number of unread bytes at which a socket's receive buffer may be full. It is far
+// below Linux's default of 128 KiB, because small packets waste much of the buffer.
 const mayBeFull = 8 << 10
 
 // isAlive reports whether the client gave a sign of life since the last beat.
 //
-// While the connection is stalled nobody reads the socket, so bytes count when the kernel gets
-// them. Once the socket is full, the client's heartbeats are stuck behind its publishes. Then it
-// counts as alive as long as its host acknowledges the broker's heartbeats. So does a client
-// that pauses its heartbeats.
+// A stalled connection doesn't read its socket, so bytes count as soon as the kernel receives them.
+// Once the socket is full, the client's heartbeats are stuck behind its publishes. The client then
+// counts as alive as long as its host acknowledges the broker's heartbeats. The same applies to a
+// client that pauses its heartbeats.
 func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 	before := h.received
 	h.received = c.reader.Received()
@@ -99,7 +99,7 @@ func (h *heartbeat) isAlive(c *connection, stalled bool) bool {
 
 // pausesHeartbeats reports whether the client is silent by design. The Rust client lapin writes
 // nothing between connection.blocked and connection.unblocked, which RabbitMQ tolerates. Only its
-// name tells it from a client that hangs.
+// name distinguishes it from a client that hangs.
 func (c *connection) pausesHeartbeats() bool {
 	return c.session.properties["product"] == "lapin" && c.outbox.blockState() == "blocked"
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Once, frames counted in the place of bytes: a client with a slow link was cut off while it
-// sent a large one.
+// Regression test: liveness was measured in frames instead of bytes, so a client on a slow link was
+// disconnected while it sent a large frame.
 func TestClientThatSendsALargeFrameSlowlyIsAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := pipeClient(t, newTestServer(withQueue(t, "q"), silentGroup{}), 2)
@@ -22,7 +22,7 @@ func TestClientThatSendsALargeFrameSlowlyIsAlive(t *testing.T) {
 		silent := time.Now()
 		<-c.served
 		if after := time.Since(silent); after < 4*time.Second || after > 6*time.Second {
-			t.Errorf("a silent client was cut off after %v", after)
+			t.Errorf("a silent client was cut off after %v, want 4s to 6s", after)
 		}
 	})
 }

@@ -12,60 +12,60 @@ import (
 )
 
 const (
-	// defaultMaxHeld is Config.MaxHeld where none is given.
+	// defaultMaxHeld is the default for Config.MaxHeld.
 	defaultMaxHeld = 256 << 20
-	// largeContent is the size from which a content begins to arrive only if there is room.
+	// Contents of at least largeContent bytes must reserve memory before they are read.
 	largeContent = 64 << 10
-	// hugeContent is the size from which a content keeps that room until it is committed. Each
-	// connection may have one submission beyond a group's window, and many huge ones would fill
-	// the memory faster than an alarm notices.
+	// Contents of at least hugeContent bytes keep their reservation until they are committed. Each
+	// connection may have one submission beyond a group's window, and many huge submissions would
+	// fill the memory before an alarm fires.
 	hugeContent = 4 << 20
-	// smallContent is the size up to which an unfinished content isn't counted: each channel
-	// keeps as much for its next one.
+	// Unfinished contents of up to smallContent bytes aren't counted: each channel keeps a buffer of
+	// that size anyway.
 	smallContent = 1 << 10
 	// quietTime is how long a client may send nothing in the middle of a large message while
 	// others wait for its memory.
 	quietTime = 10 * time.Second
-	// It sends something if that is leastProgress bytes, and one of progressParts of all large
-	// messages that it has announced: heartbeats and a byte now and then keep no memory.
+	// To count as sending, a client must send at least leastProgress bytes and at least
+	// 1/progressParts of the large messages that it has announced. Heartbeats or a trickle of bytes
+	// don't keep a reservation.
 	leastProgress = 4 << 10
 	progressParts = 128
-	// bodyTime is how long a client may take nothing of a large message while others wait for
-	// its memory. Then it waits behind them for the rest, and has twice the time for it, up to
-	// maxBodyTime: each time the message is read again.
+	// bodyTime is how long a client may pause reading a large message while other connections wait
+	// for its memory. The writer then frees the body and waits behind them. The time doubles on each
+	// attempt, up to maxBodyTime, because each attempt loads the body again.
 	bodyTime    = 50 * time.Millisecond
 	maxBodyTime = time.Second
-	// deafTime is the same where a write can't be interrupted, with TLS and on Windows: the
-	// connection is closed.
+	// deafTime replaces bodyTime if a write can't be interrupted, as with TLS and on Windows. When it
+	// expires, the connection is closed.
 	deafTime = 30 * time.Second
 )
 
 var (
 	// errDeaf ends a connection after deafTime.
-	errDeaf = errors.New("client takes nothing of a large message, and others wait for its memory")
+	errDeaf = errors.New("client stopped reading a large message while other connections wait for memory")
 	// errUnread ends a connection whose client doesn't read, if its memory is needed.
 	errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 )
 
-// heldMemory counts what clients have sent that waits here for more to come from them:
-// contents that have not wholly arrived, and open transactions. No group's window has it
-// yet. An alarm can't free it either, since it keeps the clients from going on.
+// heldMemory counts client data that can't be submitted until the client sends more: partly
+// received contents and open transactions. No group's window counts this memory yet. An alarm can't
+// free it either, because an alarm stops the clients from sending the rest.
 //
-// Large contents begin to arrive only while there is room for them, by their announced
-// sizes, and have half of the memory. That room is theirs: if all of the memory is taken
-// nevertheless, those are closed who hold something else (see closeHolders). Safe from any
-// goroutine.
+// A large content is read only after its announced size is reserved. Reservations may use half of
+// the memory, and are guaranteed: if memory still runs out, closeHolders closes connections that
+// hold unreserved memory. Safe from any goroutine.
 type heldMemory struct {
 	most     int64 // Config.MaxHeld
 	bytes    atomic.Int64
 	contents sharedWindow
-	// bodies are large ones that are being written to clients. They have as much memory again.
+	// bodies counts the large bodies being written to clients. Its budget is another MaxHeld.
 	bodies  sharedWindow
 	awaited atomic.Int64 // connections that wait for room in bodies
 	watched atomic.Bool  // interruptBodies is about to be called
 	closing struct {
 		sync.Mutex
-		looked time.Time // when closeQuietHolders did last
+		looked time.Time // when closeQuietHolders last ran
 	}
 }
 
@@ -87,30 +87,31 @@ func (h *heldMemory) removeHuge(size int) {
 // holding is a connection's part of heldMemory.
 type holding struct {
 	bytes    atomic.Int64
-	partial  atomic.Int64  // those of bytes that are contents
+	partial  atomic.Int64  // the part of bytes that is in partly received contents
 	moved    atomic.Int64  // when goesOn was called, since processStart
-	contents atomic.Int64  // announced sizes of large ones that are arriving
-	reserved atomic.Int64  // the same of those for which there was room
-	body     atomic.Int64  // size of the one that is being written
-	arrived  atomic.Uint64 // bytes of large contents
+	contents atomic.Int64  // announced sizes of the large contents being received
+	reserved atomic.Int64  // the part of contents that has a reservation
+	body     atomic.Int64  // size of the large body being written
+	arrived  atomic.Uint64 // bytes of large contents received so far
 
 	// Guarded by heldMemory.closing.
 	receives, takes progress
 }
 
-// processStart is where holding.moved counts from: a wall clock may be set.
+// processStart is the origin of holding.moved, which must not depend on the wall clock.
 var processStart = time.Now()
 
-// goesOn is called when something of a content has come, or could not.
+// goesOn restarts the quiet time. It is called when part of a content arrives, and after a stall.
 func (h *holding) goesOn() { h.moved.Store(int64(time.Since(processStart))) }
 
-// progress tells since when a count has hardly changed.
+// progress records when a counter last grew significantly.
 type progress struct {
 	count uint64
 	since time.Time
 }
 
-// standsFor returns for how long the count has not risen by least. It begins anew unless counts.
+// standsFor returns the time since count last grew by least or more. If counts is false, the
+// measurement restarts.
 func (p *progress) standsFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
@@ -118,8 +119,7 @@ func (p *progress) standsFor(count, least uint64, now time.Time, counts bool) ti
 	return now.Sub(p.since)
 }
 
-// hold counts n bytes more that the connection holds, or fewer if n is negative. Safe from
-// any goroutine.
+// hold adds n bytes to the connection's held memory; n may be negative. Safe from any goroutine.
 func (c *connection) hold(n int) {
 	c.holding.bytes.Add(int64(n))
 	if held := &c.server.held; held.bytes.Add(int64(n)) > held.most && n > 0 {
@@ -127,17 +127,17 @@ func (c *connection) hold(n int) {
 	}
 }
 
-// holder is a connection that may have to go.
+// holder is a connection that closeHolders may close.
 type holder struct {
 	conn  *connection
-	bytes int64 // without those for which there was room
+	bytes int64 // not counting reserved bytes
 	quiet bool  // nothing has come for quietTime in the middle of a message
 }
 
-// closeHolders closes connections until the rest have room: first those that have stopped in
-// the middle of a message, then those that hold most. What a large message takes for which
-// there was room when it began doesn't count: among many that hold a little each, an honest
-// publisher would hold most.
+// closeHolders closes connections until held memory is within its limit. It closes connections that
+// stopped in the middle of a message first, then the largest holders. Reserved bytes don't count.
+// Otherwise an honest publisher of one large message would be closed before many connections that
+// hold a little each.
 func (s *Server) closeHolders() {
 	s.held.closing.Lock()
 	defer s.held.closing.Unlock()
@@ -176,13 +176,13 @@ func (s *Server) closeHolders() {
 			h.conn.abort(errUnread) // It wouldn't read connection.close either.
 			continue
 		}
-		h.conn.fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes, those of all connections may take %d", h.bytes, s.held.most))
+		h.conn.fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.most))
 	}
 }
 
-// awaitContents waits until a large content may begin to arrive, and counts it. A connection
-// on which another one is arriving doesn't wait: the two may come in turns. It returns whether
-// there was room.
+// awaitContents waits for room for a large content, and counts it. A connection that is already
+// receiving a large content doesn't wait, because the frames of the two may be interleaved. It
+// reports whether the content got a reservation.
 func (c *connection) awaitContents(size int) (reserved bool) {
 	contents := &c.server.held.contents
 	count := func() {
@@ -201,8 +201,8 @@ func (c *connection) awaitContents(size int) (reserved bool) {
 	return reserved
 }
 
-// freeContents is called when a large content no longer arrives. reserved is what
-// awaitContents has returned.
+// freeContents undoes awaitContents when a large content is complete or dropped. reserved is the
+// result of awaitContents.
 func (c *connection) freeContents(size int, reserved bool) {
 	contents := &c.server.held.contents
 	if reserved {
@@ -213,8 +213,8 @@ func (c *connection) freeContents(size int, reserved bool) {
 	contents.wakeNext()
 }
 
-// awaitBodies waits until a large body may be read to be written to the client, and counts it.
-// Nobody else writes to the socket, so the client gets its heartbeats from here meanwhile.
+// awaitBodies waits for room to load a large body for delivery, and counts it. Only the writer
+// writes to the socket, so awaitBodies sends heartbeats while it waits.
 func (w *writer) awaitBodies(size int) error {
 	c, bodies := w.conn, &w.conn.server.held.bodies
 	count := func() {
@@ -245,15 +245,15 @@ func (w *writer) awaitBodies(size int) error {
 	}
 }
 
-// watchBodies has interruptBodies called every bodyTime while anybody waits for room.
+// watchBodies runs interruptBodies every bodyTime while a writer waits for room.
 func (s *Server) watchBodies() {
 	if s.held.watched.CompareAndSwap(false, true) {
 		time.AfterFunc(bodyTime, s.interruptBodies)
 	}
 }
 
-// interruptBodies takes the memory of large bodies from those whose clients have taken nothing for
-// too long. They wait behind the others for the rest.
+// interruptBodies interrupts the writers of large bodies whose clients have read nothing for too
+// long. Each frees its body, and waits behind the other writers before it sends the rest.
 func (s *Server) interruptBodies() {
 	s.held.watched.Store(false)
 	if s.held.awaited.Load() == 0 {
@@ -273,7 +273,7 @@ func (s *Server) interruptBodies() {
 	}
 }
 
-// freeBodies is called when the writer keeps no body any more.
+// freeBodies releases the writer's reservation once it no longer holds a body.
 func (w *writer) freeBodies() {
 	if w.conn.holding.body.Load() == 0 {
 		return
@@ -285,9 +285,9 @@ func (w *writer) freeBodies() {
 	}
 }
 
-// closeQuietHolders closes connections that have sent next to nothing for quietTime in the middle
-// of a large message, or taken nothing of one for deafTime. Who waits for their memory calls
-// it now and then.
+// closeQuietHolders closes connections that are stuck in a large message: the client has sent
+// almost nothing for quietTime, or read nothing for deafTime. Stalled connections call it
+// periodically.
 func (s *Server) closeQuietHolders() {
 	arriving, leaving := !s.held.contents.hasRoom(), !s.held.bodies.hasRoom()
 	if !arriving && !leaving {
@@ -297,7 +297,7 @@ func (s *Server) closeQuietHolders() {
 	defer s.held.closing.Unlock()
 	now := time.Now()
 	if now.Sub(s.held.closing.looked) < watchInterval/2 {
-		return // Another one that waits has just looked.
+		return // Another stalled connection has just checked.
 	}
 	s.held.closing.looked = now
 	for _, c := range s.connections.list() {
@@ -305,7 +305,7 @@ func (s *Server) closeQuietHolders() {
 		contents := h.contents.Load()
 		least := max(leastProgress, uint64(contents)/progressParts)
 		if h.receives.standsFor(h.arrived.Load(), least, now, arriving && contents > 0 && !c.stalls.now()) >= quietTime {
-			c.fail(amqp.ResourceError("next to nothing of a message has come for %v, and others wait for its memory", quietTime))
+			c.fail(amqp.ResourceError("client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}
 		if h.takes.standsFor(c.taken(), 1, now, leaving && h.body.Load() > 0) >= deafTime {
 			c.abort(errDeaf)

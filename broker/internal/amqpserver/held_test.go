@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// confirmingGroup confirms what it is given at once, and keeps it.
+// confirmingGroup confirms each submission at once and records its ops.
 type confirmingGroup struct {
 	Group
 	mu  sync.Mutex
@@ -31,15 +31,15 @@ func (g *confirmingGroup) Submit(s *raftgroup.Submission) {
 
 func (*confirmingGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 
-// count is how often a text is in what the group was given.
+// count returns how often text occurs in the submitted ops.
 func (g *confirmingGroup) count(text string) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return bytes.Count(bytes.Join(g.ops, nil), []byte(text))
 }
 
-// newHoldingServer is a server on which unfinished messages and transactions may take so many
-// bytes. At the end of the test nothing may be counted any more.
+// newHoldingServer returns a server that limits unfinished messages and transactions to most bytes.
+// All of that memory must be released by the end of the test.
 func newHoldingServer(t *testing.T, most int64) (*Server, *confirmingGroup) {
 	g := &confirmingGroup{}
 	s := newTestServer(withQueue(t, "q"), g)
@@ -47,7 +47,7 @@ func newHoldingServer(t *testing.T, most int64) (*Server, *confirmingGroup) {
 	return s, g
 }
 
-// expectNothingHeld ends the clients' connections.
+// expectNothingHeld ends the clients' connections and checks that no memory is still counted.
 func expectNothingHeld(t *testing.T, s *Server, clients ...*pipedClient) {
 	t.Helper()
 	for _, c := range clients {
@@ -55,21 +55,22 @@ func expectNothingHeld(t *testing.T, s *Server, clients ...*pipedClient) {
 		<-c.served
 	}
 	if n := s.routes.Load(); n != 0 {
-		t.Errorf("%d bytes of routes are counted", n)
+		t.Errorf("%d bytes of routes are still counted, want 0", n)
 	}
 	if n, contents := s.held.bytes.Load(), s.held.contents.bytes.Load(); n != 0 || contents != 0 {
-		t.Errorf("%d bytes are counted as held, %d of large contents", n, contents)
+		t.Errorf("%d bytes are counted as held, %d as large contents; want 0 and 0", n, contents)
 	}
 }
 
-// publishOn is the begin of a message: its method and its header.
+// publishOn returns the method and header frames of a publish.
 func publishOn(channel uint16, size uint64, headers amqp.Table) []byte {
 	p := amqp.Properties{Headers: headers}
 	b := amqp.AppendMethod(nil, channel, &amqp.BasicPublish{RoutingKey: "q"})
 	return amqp.AppendHeader(b, channel, size, p.Append(nil))
 }
 
-// closedWith is the code of the connection.close that a client is sent, 0 for none.
+// closedWith returns the code of the connection.close that the client receives, or 0 if there is
+// none.
 func (c *pipedClient) closedWith() (code uint16) {
 	for m := range c.methods {
 		if e, closed := m.(*amqp.ConnectionClose); closed {
@@ -102,26 +103,26 @@ func TestWhoHoldsMostIsClosed(t *testing.T) {
 					c.write(t, hold(c, channel))
 				}
 				if code := c.closedWith(); code != 506 {
-					t.Errorf("the connection that holds most is closed with %d", code)
+					t.Errorf("the connection that holds most was closed with code %d, want 506", code)
 				}
 				if list := s.connections.list(); len(list) != 2 || list[0].state.Load()+list[1].state.Load() != connClosing {
 					t.Error("the other connection is not running any more")
 				}
 				expectNothingHeld(t, s, c, other)
 				if len(g.ops) > 0 {
-					t.Errorf("%d submissions of unfinished messages", len(g.ops))
+					t.Errorf("%d submissions of unfinished messages, want none", len(g.ops))
 				}
 			})
 		})
 	}
 }
 
-// partOf is the begin of a message that goes on: its header and so much of its body.
+// partOf returns the frames of an unfinished publish, with only part bytes of its body.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))
 }
 
-// running is how many connections the server has not closed.
+// running returns how many connections the server has not closed.
 func running(s *Server) (n int) {
 	for _, c := range s.connections.list() {
 		if c.state.Load() == connRunning {
@@ -131,7 +132,8 @@ func running(s *Server) (n int) {
 	return n
 }
 
-// Once, an honest publisher of a large message was closed where many others held a little each.
+// Regression test: an honest publisher of a large message was closed when many other clients held a
+// little each.
 func TestALargeMessageWithRoomIsNotRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, g := newHoldingServer(t, 200_000)
@@ -148,8 +150,8 @@ func TestALargeMessageWithRoomIsNotRefused(t *testing.T) {
 		if len(g.ops) != 1 {
 			t.Error("the large message has not arrived")
 		}
-		if n := running(s); n < 8 || n > 11 { // 100,000 bytes are left for a little more than 10,000 each.
-			t.Errorf("%d connections go on", n)
+		if n := running(s); n < 8 || n > 11 { // 100,000 bytes are left, and each client holds just over 10,000.
+			t.Errorf("%d connections are running, want 8 to 11", n)
 		}
 		expectNothingHeld(t, s, append(clients, honest)...)
 	})
@@ -168,16 +170,16 @@ func TestWhoStopsInTheMiddleOfAMessageIsClosedFirst(t *testing.T) {
 		transaction.write(t, partOf(1, 60_000, 60_000))
 		synctest.Wait()
 		if n := running(s); n != 2 {
-			t.Errorf("%d connections go on", n)
+			t.Errorf("%d connections are running, want 2", n)
 		}
 		if code := quiet.closedWith(); code != 506 {
-			t.Errorf("the quiet client is closed with %d", code)
+			t.Errorf("the quiet client was closed with code %d, want 506", code)
 		}
 		expectNothingHeld(t, s, quiet, slow, transaction)
 	})
 }
 
-// Where many clients send large messages, they take turns.
+// When many clients send large messages, they take turns.
 func TestLargeMessagesWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, g := newHoldingServer(t, 200_000)
@@ -202,29 +204,29 @@ func TestLargeMessagesWaitForMemory(t *testing.T) {
 		first.write(t, rest)
 		synctest.Wait()
 		if sent != 3 || len(g.ops) != 4 {
-			t.Errorf("%d messages went on, %d arrived", sent, len(g.ops))
+			t.Errorf("%d waiting messages were sent and %d arrived in all, want 3 and 4", sent, len(g.ops))
 		}
 
-		// A client that sends nothing more is closed, so that others can.
+		// A client that stops sending is closed, so that the others can proceed.
 		first.write(t, begin)
 		synctest.Wait()
 		go func() { second.Write(begin); second.Write(rest) }()
 		start := time.Now()
 		if code := first.closedWith(); code != 506 {
-			t.Errorf("closed with %d", code)
+			t.Errorf("the quiet client was closed with code %d, want 506", code)
 		}
 		if after := time.Since(start); after < quietTime || after > quietTime+3*watchInterval {
-			t.Errorf("the quiet client is closed after %v", after)
+			t.Errorf("the quiet client was closed after %v, want just over %v", after, quietTime)
 		}
 		synctest.Wait()
 		if len(g.ops) != 5 {
-			t.Error("the client that waited does not go on")
+			t.Error("the waiting client's message did not arrive")
 		}
 		expectNothingHeld(t, s, first, second)
 	})
 }
 
-// Once, each client that read nothing cost as much memory as its largest message.
+// Regression test: each client that read nothing cost as much memory as its largest message.
 func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newHoldingServer(t, 200_000)
@@ -239,30 +241,30 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 			go func() {
 				waits[i] = true
 				_ = writers[i].awaitBodies(100_000)
-				_ = writers[i].awaitBodies(200_000) // Who has one may go on.
+				_ = writers[i].awaitBodies(200_000) // A writer that already holds a body doesn't wait.
 				waits[i] = false
 			}()
 			synctest.Wait()
 		}
 		if waits[0] || !waits[1] || !waits[2] {
-			t.Errorf("who waits: %v", waits)
+			t.Errorf("the writers wait: %v, want all but the first", waits)
 		}
 		writers[0].freeBodies()
 		synctest.Wait()
 		if waits[1] || !waits[2] {
-			t.Errorf("when one has written its body these wait: %v", waits)
+			t.Errorf("after the first body is written the writers wait: %v, want only the third", waits)
 		}
 		start := time.Now()
 		for !(writers[1].conn.state.Load() == connEnded) {
 			<-time.After(watchInterval)
 		}
 		if after := time.Since(start); after < deafTime || after > deafTime+3*watchInterval {
-			t.Errorf("a deaf client is closed after %v", after)
+			t.Errorf("a client that doesn't read was closed after %v, want just over %v", after, deafTime)
 		}
 		writers[1].freeBodies()
 		synctest.Wait()
 		if waits[2] {
-			t.Error("the last one still waits")
+			t.Error("the last writer still waits")
 		}
 	})
 }

@@ -5,26 +5,26 @@ import (
 	"net"
 )
 
-// Connect opens a connection that stays in the process, for a client of the HTTP API, which has let the user in: no
-// password is looked at.
+// Connect opens an in-process connection for a client of the HTTP API. The API has already
+// authenticated the user, so no password is checked.
 func (s *Server) Connect(client net.Addr, user string) net.Conn {
 	ours, theirs := net.Pipe()
 	s.start(context.Background(), inside{theirs, client, user})
 	return ours
 }
 
-// inside is the server's end of such a connection.
+// inside is the server's end of an in-process connection.
 type inside struct {
 	net.Conn
 	client net.Addr
-	user   string // "" for somebody who is no user, and so may do nothing here
+	user   string // "" if the caller is not a user; it then has no access
 }
 
 // RemoteAddr implements net.Conn.
 func (c inside) RemoteAddr() net.Addr { return c.client }
 
-// isInside reports whether it is a connection of the HTTP API: limits are for clients, and who sets them must
-// get in.
+// isInside reports whether the connection belongs to the HTTP API. Such connections are exempt from
+// limits, so that limits can't lock out the operator.
 func (c *connection) isInside() bool {
 	_, is := c.socket.(inside)
 	return is

@@ -9,16 +9,16 @@ import (
 
 const (
 	notWriting  uint32 = iota
-	writing            // and may be interrupted
-	interrupted        // and has yet to notice
+	writing            // the write may be interrupted
+	interrupted        // the writer has not noticed yet
 )
 
-// interruption ends a write to a client that takes little, because others wait for the memory
-// of what is written. Safe from any goroutine.
+// interruption aborts a write to a slow client when other connections wait for the body's memory.
+// Safe from any goroutine.
 type interruption struct {
 	state atomic.Uint32
-	begun atomic.Uint64 // writes
-	// gaveWay is how often others were let go first with the message that is written.
+	begun atomic.Uint64 // number of writes started
+	// gaveWay counts how often the writer has yielded during the current message.
 	gaveWay atomic.Uint32
 	// ending is held while a write is interrupted.
 	ending sync.Mutex
@@ -30,7 +30,7 @@ func (i *interruption) begin() {
 	i.state.Store(writing)
 }
 
-// end reports whether the write of c, which i belongs to, was interrupted.
+// end follows a write and reports whether it was interrupted. i must belong to c.
 func (i *interruption) end(c *connection) bool {
 	if i.state.CompareAndSwap(writing, notWriting) {
 		return false
@@ -45,8 +45,8 @@ func (i *interruption) end(c *connection) bool {
 	return true
 }
 
-// interrupt ends the write that c is in, if it may be. Windows doesn't tell how much of such a
-// write was sent.
+// interrupt aborts c's current write if it is interruptible. It does nothing on Windows, which
+// doesn't report how much of an aborted write was sent.
 func (i *interruption) interrupt(c *connection) {
 	if runtime.GOOS == "windows" {
 		return
@@ -58,10 +58,10 @@ func (i *interruption) interrupt(c *connection) {
 	}
 }
 
-// patience is for how long the client may take nothing.
+// patience returns how long the client may read nothing before the write is interrupted.
 func (i *interruption) patience() time.Duration {
 	return min(bodyTime<<min(i.gaveWay.Load(), 10), maxBodyTime)
 }
 
-// taken changes when the client takes something, and when it is offered more.
+// taken returns a counter that grows when the client accepts bytes or a new write starts.
 func (c *connection) taken() uint64 { return c.sent.Load() + c.interruption.begun.Load() }

@@ -28,10 +28,10 @@ func (b *oneBody) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 	return entry.Content{Properties: []byte{0, 0}, Body: b.body}, nil
 }
 
-// buffers is how much of a message the sockets take before the client does.
+// buffers is the size of the socket buffers, which fill even if the client doesn't read.
 const buffers = 32 << 10
 
-// writeLargeMessage writes a message to a new client, and tells when that is done.
+// writeLargeMessage writes a message to a new client, and reports the result on done.
 func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint32) (client net.Conn, done chan error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -97,13 +97,13 @@ func readBody(t *testing.T, from net.Conn) (body []byte) {
 	return body
 }
 
-// Once, clients that took nothing of a large message kept the others from theirs for half a
-// minute, as many at a time as had room.
+// Regression test: clients that didn't read their large messages used up the memory for bodies.
+// Each batch of them delayed other clients' large messages by half a minute.
 func TestNobodyWaitsForWhoTakesNothingOfALargeMessage(t *testing.T) {
 	for name, frameMax := range map[string]uint32{"frames of 128 KiB": 128 << 10, "frames of 4 KiB": 4 << 10} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestServer(nil, nil)
-			s.held.bodies.maxBytes = 1 // for one at a time
+			s.held.bodies.maxBytes = 1 // room for one body at a time
 			body := make([]byte, 16<<20+12345)
 			random := rand.NewChaCha8([32]byte{})
 			_, _ = random.Read(body)
@@ -116,21 +116,21 @@ func TestNobodyWaitsForWhoTakesNothingOfALargeMessage(t *testing.T) {
 			}
 			client, done := writeLargeMessage(t, s, message, frameMax)
 			if !bytes.Equal(readBody(t, client), body) {
-				t.Error("who reads gets something else")
+				t.Error("the client that reads at once got a wrong body")
 			}
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
 			for i, client := range deaf {
 				if !bytes.Equal(readBody(t, client), body) {
-					t.Error("who reads late gets something else")
+					t.Error("a client that reads late got a wrong body")
 				}
 				if err := <-written[i]; err != nil {
 					t.Error(err)
 				}
 			}
 			if n := s.held.bodies.bytes.Load(); n != 0 {
-				t.Errorf("%d bytes are still counted", n)
+				t.Errorf("%d bytes are still counted, want 0", n)
 			}
 		})
 	}
@@ -144,7 +144,7 @@ func (c slowClient) Read(b []byte) (int, error) {
 	return c.Conn.Read(b[:min(len(b), 4000)])
 }
 
-// Each time that a client gives way its message has to be read again.
+// Each interrupted write means that the body has to be loaded again.
 func TestSlowClientsHaveALargeMessageReadAFewTimesOnly(t *testing.T) {
 	s := newTestServer(nil, nil)
 	s.held.bodies.maxBytes = 1
@@ -162,6 +162,6 @@ func TestSlowClientsHaveALargeMessageReadAFewTimesOnly(t *testing.T) {
 	reading.Wait()
 	took := time.Since(start)
 	if reads := message.reads.Load(); reads > 10+int64(took/maxBodyTime) {
-		t.Errorf("read %d times in %v", reads, took)
+		t.Errorf("the body was loaded %d times in %v, want at most 10 plus one per maxBodyTime", reads, took)
 	}
 }

@@ -8,32 +8,33 @@ import (
 )
 
 const (
-	// noticeTime is how long a client may go on sending after connection.close, before its
-	// socket is closed: it may never read, and has to notice.
+	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
+	// the socket, so that even a client that never reads notices.
 	noticeTime = time.Second
-	// maxLeftover bounds what is taken of it meanwhile. Its groups can't hold it back then.
+	// maxLeftover bounds the bytes accepted in that time, when groups apply no back-pressure.
 	maxLeftover = 256 << 10
 )
 
-// errUnanswered ends a connection whose client goes on after connection.close.
-var errUnanswered = errors.New("client goes on sending after connection.close")
+// errUnanswered ends a connection whose client keeps sending after connection.close.
+var errUnanswered = errors.New("client keeps sending after connection.close")
 
 // errEvicted ends a connection whose leftovers are dropped.
 var errEvicted = errors.New("client has left, and a new one needs its place")
 
-// leftovers are what is still taken of a client when its channels are closed: messages that
-// it publishes without confirms. It has no other way to learn that they were dropped, and
-// where the broker ends the connection for no fault of the client, or the client has closed
-// its socket while it was not read, they came before the end. Owned by the reader.
+// leftovers accepts publishes without confirms after a connection's channels are closed, because
+// the client could not learn that they were dropped. It applies in two cases: the broker closes a
+// connection whose client is not at fault, or the client closed its socket while reading was
+// paused. In both, the client published while it saw an open connection. Owned by the reader.
 type leftovers struct {
 	channels map[uint16]*channel
 	bytes    int
 }
 
-// keepsLeftovers reports whether there are to be any.
+// keepsLeftovers reports whether the connection accepts publishes after its channels are closed.
 func (c *connection) keepsLeftovers() bool { return c.forced.Load() || c.state.Load() == connLeft }
 
-// keep keeps a closed channel for what is left, or drops the publish that was arriving.
+// keep retains a closed channel for its remaining publishes. If the channel doesn't qualify, keep
+// drops its partly received publish.
 func (l *leftovers) keep(ch *channel) {
 	if ch.mode.Load() != modePlain || !ch.conn.keepsLeftovers() {
 		ch.dropContent()
@@ -45,7 +46,7 @@ func (l *leftovers) keep(ch *channel) {
 	l.channels[ch.number] = ch
 }
 
-// drop forgets a channel, nil for none.
+// drop forgets a channel. ch may be nil.
 func (l *leftovers) drop(ch *channel) {
 	if ch != nil {
 		ch.dropContent()
@@ -53,7 +54,8 @@ func (l *leftovers) drop(ch *channel) {
 	}
 }
 
-// take takes a frame, if it belongs to such a publish. There is nobody to tell of an error.
+// take handles a frame if it is part of a publish on a retained channel. An error can't be reported
+// to the client, so it only drops the channel.
 func (l *leftovers) take(f amqp.Frame, bounded bool) {
 	ch := l.channels[f.Channel]
 	if ch == nil {

@@ -9,8 +9,8 @@ import (
 // The handler of an AMQP method class.method is called classMethod: basic.nack is
 // handled by basicNack.
 
-// frame handles one frame of an open channel. It returns the method that an error is
-// of. Publishes and acks are parsed in place, without an allocation.
+// frame handles one frame of an open channel. With an error it returns the method that caused it.
+// Publishes and acks are parsed in place, without an allocation.
 func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, error) {
 	switch f.Type {
 	case amqp.FrameHeader:
@@ -42,8 +42,7 @@ func (ch *channel) frame(ctx context.Context, f amqp.Frame) (amqp.MethodID, erro
 	return id, ch.method(ctx, m)
 }
 
-// method handles all other methods, with those of the classes basic, confirm and tx in
-// basicMethod.
+// method handles all other methods. It passes the classes basic, confirm and tx to basicMethod.
 func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelOpen:
@@ -53,7 +52,7 @@ func (ch *channel) method(ctx context.Context, m amqp.Method) error {
 	case *amqp.ChannelFlow:
 		return ch.channelFlow(m)
 	case *amqp.AccessRequest:
-		ch.reply(&amqp.AccessRequestOk{Ticket: 1}) // Old clients ask. Nobody looks at tickets.
+		ch.reply(&amqp.AccessRequestOk{Ticket: 1}) // Old clients send this. Tickets are ignored.
 	case *amqp.ExchangeDeclare:
 		return ch.exchangeDeclare(ctx, m)
 	case *amqp.ExchangeDelete:
@@ -104,7 +103,7 @@ func (ch *channel) basicMethod(ctx context.Context, m amqp.Method) error {
 	return amqp.CommandInvalid("unimplemented method")
 }
 
-// channelFlow answers a client that asks for deliveries to go on. Like RabbitMQ, the
+// channelFlow answers a client that asks for deliveries to resume. Like RabbitMQ, the
 // broker can't pause them: clients use a prefetch.
 func (ch *channel) channelFlow(m *amqp.ChannelFlow) error {
 	if !m.Active {

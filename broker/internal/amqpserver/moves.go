@@ -15,45 +15,45 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue may go to another group while clients use it: see metadata/moves.go. Their connections
+// A queue may move to another group while clients use it: see metadata/moves.go. Connections then:
+//   - hold back publishes to the queue while its Home has a Next (awaitMove);
+//   - report when all publishes routed earlier are submitted (Server.SettleMoves);
+//   - reattach the queue's consumers to the new group (followQueues).
 //
-//   - publish nothing to it while its Home has a Next: who wants to waits (awaitMove);
-//   - tell when nothing is left that was routed before (Server.SettleMoves);
-//   - have its consumers go after it (followQueues).
-//
-// What a client has unacked stays with the former group, and so does what it says of it.
+// Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
 
-// movePause is how often a connection that waits for a queue looks whether it has moved. That is rare, and over in some
-// milliseconds: nobody has to keep a list of those who wait.
+// movePause is the polling interval of a connection that waits for a queue to move. Queue moves are
+// rare and take milliseconds, so a list of waiters isn't worth keeping.
 const movePause = time.Millisecond
 
-// moveLook is after how long one looks again where a queue is: it may have been deleted.
+// moveLook is how long a connection waits before it looks the queue up again: the queue may have
+// been deleted.
 const moveLook = 50 * time.Millisecond
 
-// moves is what a connection knows of queues that move.
+// moves is a connection's state for queues that move to another group.
 type moves struct {
-	// adopted is up to which of Metadata.Moves no publish is left that was routed before.
+	// adopted is a value of Metadata.Moves. All publishes routed before that value are submitted.
 	adopted atomic.Uint64
-	// resting says that nothing is left at all, and that what comes is routed after it was unset. committing are
-	// transactions that are being submitted.
+	// resting is set while no publish is buffered. The next publish is routed only after resting is
+	// cleared. committing counts the transactions being submitted.
 	resting    atomic.Bool
 	committing atomic.Int64
 }
 
-// rest calls f, which waits. REQUIRES: what was published is submitted.
+// rest sets resting while f blocks. REQUIRES: all publishes are submitted.
 func (m *moves) rest(f func()) {
 	m.resting.Store(true)
 	f()
 	m.resting.Store(false)
 }
 
-// isSettled reports whether no publish is left that was routed before a move.
+// isSettled reports whether all publishes routed before Metadata.Moves reached count are submitted.
 func (m *moves) isSettled(count uint64) bool {
 	return (m.resting.Load() || m.adopted.Load() >= count) && m.committing.Load() == 0
 }
 
-// restingSlot is the reader's slot. It is given up for the time of a read from the socket, when all that came before is
-// submitted.
+// restingSlot wraps the reader's slot to set moves.resting. The reader releases the slot during
+// each socket read, and by then has submitted all earlier publishes.
 type restingSlot struct{ c *connection }
 
 // Begin implements amqp.Slot.
@@ -68,8 +68,8 @@ func (s restingSlot) End() {
 	s.c.slot.End()
 }
 
-// SettleMoves returns when no connection has a publish left that was routed before one of Metadata.Moves, or when ctx
-// ends. Their consumers go after the queues.
+// SettleMoves waits until all connections have submitted the publishes routed before Metadata.Moves
+// reached count, or until ctx ends. It also makes consumers follow the moved queues.
 func (s *Server) SettleMoves(ctx context.Context, count uint64, queues []topology.MovedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
@@ -81,7 +81,7 @@ func (s *Server) SettleMoves(ctx context.Context, count uint64, queues []topolog
 	}
 }
 
-// follow has connections look after their consumers of queues that are in another group now.
+// follow tells connections to reattach their consumers of the queues that changed group.
 func (s *Server) follow(queues []topology.MovedQueue) {
 	gone := make(map[entry.QueueID]bool)
 	for _, q := range queues {
@@ -110,16 +110,17 @@ func (c *connection) consumesFrom(queues map[entry.QueueID]bool) bool {
 	return false
 }
 
-// followSoon has the reader call followQueues. Any goroutine.
+// followSoon asks the reader to call followQueues. Safe from any goroutine.
 func (c *connection) followSoon() {
 	c.outbox.mu.Lock()
 	c.outbox.follow.Store(true)
 	c.outbox.room.Broadcast()
 	c.outbox.mu.Unlock()
-	c.socket.SetReadDeadline(time.Now()) // It wakes the reader.
+	c.socket.SetReadDeadline(time.Now()) // Wake the reader.
 }
 
-// followQueues attaches the consumers whose queues are in another group now there. It reports whether it was to look.
+// followQueues reattaches the consumers whose queues have moved to another group. It does nothing
+// and returns false unless followSoon has asked for it.
 func (c *connection) followQueues() bool {
 	if !c.outbox.follow.Swap(false) || c.state.Load() != connRunning {
 		return false
@@ -131,7 +132,7 @@ func (c *connection) followQueues() bool {
 		if c.hasToFollow(s) {
 			c.followQueue(s)
 		} else if c.isGone(s.queue) {
-			c.consumerCancelled(s.id) // Nobody else says so if it was to follow.
+			c.consumerCancelled(s.id) // No group reports the deletion to a consumer that was about to follow.
 		}
 	}
 	return true
@@ -142,7 +143,7 @@ func (c *connection) isGone(q *topology.Queue) (gone bool) {
 	return gone
 }
 
-// hasToFollow reports whether a consumer is not where its queue is.
+// hasToFollow reports whether a consumer's queue has moved to another group.
 func (c *connection) hasToFollow(s *consumer) bool {
 	c.outbox.mu.Lock()
 	q, at := s.queue, s.channelQueue.buffer.id
@@ -150,7 +151,7 @@ func (c *connection) hasToFollow(s *consumer) bool {
 	return c.whereNow(q).Group != at
 }
 
-// whereNow is the record of a queue as it is by now.
+// whereNow returns the current record of q, or q itself if the queue was deleted.
 func (c *connection) whereNow(q *topology.Queue) *topology.Queue {
 	c.server.metadata.View(func(s *topology.State) {
 		if now := s.QueueByID(q.ID); now != nil {
@@ -160,11 +161,11 @@ func (c *connection) whereNow(q *topology.Queue) *topology.Queue {
 	return q
 }
 
-// followQueue detaches a consumer from the former group of its queue, and attaches another one with its tag to the group
-// that has the queue now. Its client notices nothing.
+// followQueue detaches a consumer from its queue's former group, and attaches a replacement with
+// the same tag to the new group. The client notices nothing.
 func (c *connection) followQueue(s *consumer) {
 	ch := s.channel
-	ch.await() // It may be about to cancel the consumer.
+	ch.await() // A pending method may be about to cancel the consumer.
 	q := c.whereNow(s.queue)
 	c.outbox.mu.Lock()
 	there := ch.tags[s.tag] == s
@@ -179,22 +180,22 @@ func (c *connection) followQueue(s *consumer) {
 	}
 	spec := next.spec()
 	former := s.channelQueue.buffer.group
-	spec.Precedence = max(former.Precedence(s.id), 1) // It was there before who comes anew.
+	spec.Precedence = max(former.Precedence(s.id), 1) // Rank it ahead of new consumers.
 	attach := func(then func()) {
 		b.group.Attach(spec, &b.receiver, func(err error) {
 			if err != nil {
-				c.consumerCancelled(next.id) // Its queue was deleted, or another one has it to itself.
+				c.consumerCancelled(next.id) // The queue was deleted, or has an exclusive consumer.
 			}
 			then()
 		})
 	}
-	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single { // It stays the active one.
+	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single { // Attach first, so that it stays active.
 		s.giveWay(next)
 		attach(func() { former.Leave(s.id, func() { c.forgetConsumer(s) }) })
 		return
 	}
 	done := ch.begin()
-	former.Leave(s.id, func() { // Nothing comes from there any more.
+	former.Leave(s.id, func() { // The former group has stopped delivering.
 		c.forgetConsumer(s)
 		if s.giveWay(next) {
 			attach(func() {})
@@ -203,14 +204,14 @@ func (c *connection) followQueue(s *consumer) {
 	})
 }
 
-// forgetConsumer is called when nothing more comes for a consumer.
+// forgetConsumer removes a consumer after its last delivery.
 func (c *connection) forgetConsumer(s *consumer) {
 	c.outbox.mu.Lock()
 	defer c.outbox.mu.Unlock()
 	delete(c.consumers, s.id)
 }
 
-// giveWay gives the tag of a consumer to another one; false if that was cancelled.
+// giveWay transfers the tag of s to next. It returns false if s was cancelled.
 func (s *consumer) giveWay(next *consumer) bool {
 	ch, c := s.channel, s.channel.conn
 	c.outbox.mu.Lock()
@@ -222,7 +223,7 @@ func (s *consumer) giveWay(next *consumer) bool {
 	return there
 }
 
-// spec is the consumer as its group has it.
+// spec returns the description of the consumer for its group.
 func (s *consumer) spec() queue.Consumer {
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
@@ -230,8 +231,9 @@ func (s *consumer) spec() queue.Consumer {
 	}
 }
 
-// hasMoved reports whether a consumer that could not be attached, or has just been, is to go after its queue, and has it
-// do so: the queue may have moved since it was looked up.
+// hasMoved handles a queue that moved between its lookup and the attach, whose result is err. If
+// the attach succeeded, the consumer follows later. If it failed, hasMoved points the consumer at
+// the new group and returns true, and the caller retries.
 func (s *consumer) hasMoved(err error) bool {
 	c := s.channel.conn
 	q := c.whereNow(s.queue)
@@ -253,7 +255,7 @@ func (s *consumer) hasMoved(err error) bool {
 	return true
 }
 
-// adoptMoves submits what was routed before the last move.
+// adoptMoves submits the publishes that were routed before the latest queue move.
 func (c *connection) adoptMoves() {
 	if count := c.server.metadata.Moves(); count != c.moves.adopted.Load() {
 		c.flush()
@@ -261,7 +263,8 @@ func (c *connection) adoptMoves() {
 	}
 }
 
-// awaitMove waits until a queue has moved to which something is to be published; false if the connection must not wait.
+// awaitMove holds back a publish to a moving queue until Metadata.Moves differs from since, for at
+// most moveLook. It returns false if the connection must not wait.
 func (c *connection) awaitMove(since uint64) bool {
 	c.flush()
 	waits := true
@@ -283,7 +286,8 @@ func (o *outbox) closes() bool {
 	return o.mustNotWait()
 }
 
-// followRoute returns the way of a message that has arrived whole: its queues may have moved since it began to.
+// followRoute returns the current route of a fully received message. Its queues may have moved
+// while it was arriving.
 func (c *connection) followRoute(r *route) *route {
 	for r.moves != c.server.metadata.Moves() {
 		next := *r
@@ -295,7 +299,7 @@ func (c *connection) followRoute(r *route) *route {
 				q := c.whereNow(&topology.Queue{ID: id, Group: b.id})
 				same = same && q.Group == b.id && q.Next == 0
 				if next.add(c, q) != nil {
-					return r // This broker can't reach the group. It has told others so.
+					return r // This broker can't reach the group, which is reported elsewhere.
 				}
 			}
 		}
@@ -312,13 +316,13 @@ func (c *connection) followRoute(r *route) *route {
 	return r
 }
 
-// followQueues has the publishes of a transaction go where their queues are by now.
+// followQueues redirects a transaction's publishes to the current groups of their queues.
 func (tx *transaction) followQueues(c *connection) {
 	for tx.moves != c.server.metadata.Moves() && len(tx.parts) > 0 {
 		tx.moves = c.server.metadata.Moves()
 		parts, held := tx.parts, false
 		tx.parts = nil
-		for _, moved := range []bool{true, false} { // What was published before a queue moved comes before the rest.
+		for _, moved := range []bool{true, false} { // Publishes made before their queue moved come first.
 			for i := range parts {
 				p := &parts[i]
 				for _, ops := range append(p.full, p.ops) {
@@ -334,8 +338,9 @@ func (tx *transaction) followQueues(c *connection) {
 	}
 }
 
-// redirect appends a publish to the parts of the groups that its queues are in now: those that have moved, or those that
-// have not. It reports whether one of them is about to move.
+// redirect appends a publish to the parts for its queues' current groups. If moved is true it
+// handles only the queues that changed group, otherwise only the rest. It reports whether one of
+// those queues is about to move.
 func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, moved bool) (held bool) {
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {

@@ -11,32 +11,31 @@ import (
 )
 
 const (
-	// maxControlBytes is how much may wait for a client that publishes without reading
-	// its confirms and returns: beyond it the client's frames aren't read.
+	// maxControlBytes bounds the pending output for a client that publishes without reading its
+	// confirms and returns. Beyond it the broker stops reading from the client.
 	maxControlBytes = 4 << 20
-	// cancelOkBytes is what an answer to basic.cancel counts for there. It waits among
-	// the deliveries, but no credit bounds it.
+	// cancelOkBytes is how much a cancel-ok counts toward maxControlBytes. A cancel-ok is queued
+	// among the deliveries, but no credit bounds it.
 	cancelOkBytes = 256
-	// idleControl and idleDeliveries bound the memory of its last burst that an idle
-	// connection keeps.
+	// idleControl and idleDeliveries bound the buffer capacity that an idle connection keeps.
 	idleControl    = 512
 	idleDeliveries = 8
 )
 
-// outgoing is what the writer takes from the outbox at a time: control frames (all but
-// deliveries), already encoded, and deliveries, which the writer encodes.
+// outgoing is one batch that the writer takes from the outbox. It holds deliveries, which the
+// writer encodes, and all other frames (control frames), which are already encoded.
 type outgoing struct {
 	control    []byte
 	deliveries []delivery
 	segments   []segment // the order in which they are written
 	cancelOks  int       // among deliveries
-	// recheckStale says that a group's leader has answered whose stale deliveries are.
+	// recheckStale is set when a group's leader has reported the owners of stale deliveries.
 	recheckStale bool
-	// tally is what the writer has counted since.
+	// tally holds the writer's counts for this batch.
 	tally tally
 }
 
-// segment is so many bytes of control frames, or so many deliveries.
+// segment is a run of control frames (in bytes) or a run of deliveries (a count).
 // Invariant: one of them is 0.
 type segment struct{ control, deliveries int }
 
@@ -53,7 +52,7 @@ func (out *outgoing) At(i int) (entry.GroupID, entry.Ref, bool) {
 	return d.to.channelQueue.buffer.id, d.ref, true
 }
 
-// uncredited is the size, in bytes, of what no credit bounds.
+// uncredited returns the bytes of control frames and cancel-oks, which no credit bounds.
 func (out *outgoing) uncredited() int { return len(out.control) + out.cancelOks*cancelOkBytes }
 
 // reset empties out and keeps its memory.
@@ -79,9 +78,9 @@ func (out *outgoing) trim() {
 	}
 }
 
-// outbox is the ordered queue between everybody who has something for a client and the
-// connection's writer. Its mutex also guards what the reader waits for (backpressure.go),
-// because the same events end both waits: groups confirm, and the writer writes.
+// outbox is the ordered queue of a connection's output, which the writer drains. Its mutex also
+// guards the conditions that block the reader (backpressure.go), because the same events wake
+// reader and writer: groups confirm, and the writer writes.
 //
 // Control frames and cancel-oks are bounded in bytes, by not reading the client that
 // causes them. Deliveries are bounded in number, by consumer.maxUnwritten.
@@ -90,7 +89,7 @@ type outbox struct {
 		sync.Mutex
 		next      outgoing
 		unwritten int    // uncredited bytes that the writer has taken and not written
-		takes     uint64 // counts the calls of take that had something; the last is being written if writing
+		takes     uint64 // batches returned by take; writing is set while the last is in progress
 		writing   bool
 		confirms  []*confirms // with something to send
 
@@ -106,15 +105,15 @@ type outbox struct {
 
 		recheckStale bool
 		client       clientState
-		closing      bool // connection.close was sent, or nothing is left to take: the reader must not wait
+		closing      bool // connection.close was sent, or no leftovers remain: the reader must not wait
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 	}
 	ready sync.Cond // there is something to write, or ending or dead is set
-	room  sync.Cond // the reader may look again whether it has to wait
-	// checkRead has the reader call awaitReadable before it handles the next frame.
+	room  sync.Cond // the reader should recheck whether it has to wait
+	// checkRead asks the reader to call awaitReadable before it handles the next frame.
 	checkRead atomic.Bool
-	// follow has the reader call followQueues: see moves.go.
+	// follow asks the reader to call followQueues: see moves.go.
 	follow atomic.Bool
 }
 
@@ -156,8 +155,8 @@ func (o *outbox) sendHeartbeat() {
 	o.mu.Unlock()
 }
 
-// appended notes the control frames behind the first before bytes, or removes them if
-// nothing more is written. REQUIRES: mu held.
+// appended records the control frames that were appended at offset before. It drops them if the
+// outbox is dead or ending. REQUIRES: mu held.
 func (o *outbox) appended(before int) {
 	if o.mu.dead || o.mu.ending {
 		o.mu.next.control = o.mu.next.control[:before]
@@ -173,8 +172,8 @@ func (o *outbox) appended(before int) {
 	o.ready.Signal()
 }
 
-// checkUncredited has the reader check whether it may go on when half of the limit is
-// reached. REQUIRES: mu held.
+// checkUncredited asks the reader to check for back-pressure once half of maxControlBytes is
+// pending. REQUIRES: mu held.
 func (o *outbox) checkUncredited() {
 	if o.mu.next.uncredited() > maxControlBytes/2 {
 		o.checkRead.Store(true)
@@ -199,8 +198,8 @@ func (o *outbox) putDelivery(d delivery) {
 	o.ready.Signal()
 }
 
-// putConfirms lists a channel's confirms that have something to send. They are encoded
-// when the writer takes them: all that was confirmed until then can be one frame.
+// putConfirms schedules a channel's pending confirms. They are encoded only when the writer takes
+// them, so that one frame can cover as many as possible.
 // REQUIRES: mu held.
 func (o *outbox) putConfirms(c *confirms) {
 	if !c.listed {
@@ -211,7 +210,7 @@ func (o *outbox) putConfirms(c *confirms) {
 }
 
 // take waits for something to write and returns it, or false when the writer must end.
-// last is what take returned before: it has been written, and its memory is reused.
+// last is the previous batch: it has been written, and its memory is reused.
 //
 // Confirms are put behind everything that was queued before, so that a basic.return
 // precedes the confirm of its publish.
@@ -251,10 +250,10 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	return taken, true
 }
 
-// writtenTime bounds awaitWritten: a client may close what it has and read nothing more.
+// writtenTime bounds awaitWritten: a client may send a close and then stop reading.
 const writtenTime = time.Second
 
-// awaitWritten waits until the writer has written what it has taken, and told the groups.
+// awaitWritten waits until the writer has written its current batch and reported it to the groups.
 func (o *outbox) awaitWritten() {
 	until := time.Now().Add(writtenTime)
 	defer time.AfterFunc(writtenTime, func() {
@@ -269,7 +268,7 @@ func (o *outbox) awaitWritten() {
 	}
 }
 
-// recheckStale has the writer look again at the deliveries that it holds back.
+// recheckStale asks the writer to recheck the deliveries that it holds back.
 func (o *outbox) recheckStale() {
 	o.mu.Lock()
 	o.mu.recheckStale = true
@@ -277,7 +276,7 @@ func (o *outbox) recheckStale() {
 	o.mu.Unlock()
 }
 
-// end lets the writer write what is queued and then end. What comes later is dropped.
+// end lets the writer drain the outbox and then exit. Anything queued later is dropped.
 func (o *outbox) end() {
 	o.mu.Lock()
 	o.mu.ending = true

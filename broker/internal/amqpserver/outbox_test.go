@@ -18,7 +18,7 @@ func newOutbox() *outbox {
 	return o
 }
 
-// shown prints what the writer took: d for a delivery, method names for the rest.
+// shown formats a batch: d for a delivery, method names for the rest.
 func shown(t *testing.T, b outgoing) string {
 	t.Helper()
 	var out []string
@@ -46,7 +46,7 @@ func shown(t *testing.T, b outgoing) string {
 		control, deliveries = control[s.control:], deliveries[s.deliveries:]
 	}
 	if len(control)+len(deliveries) > 0 {
-		t.Errorf("%d bytes and %d deliveries without a place", len(control), len(deliveries))
+		t.Errorf("%d bytes and %d deliveries are in no segment", len(control), len(deliveries))
 	}
 	return strings.Join(out, " ")
 }
@@ -62,7 +62,7 @@ func TestOutboxKeepsTheOrder(t *testing.T) {
 	o.send(1, &amqp.BasicQosOk{})
 	b, ok := o.take(outgoing{})
 	if got := shown(t, b); !ok || got != "basic.consume-ok d1 d2 basic.cancel-ok basic.qos-ok" {
-		t.Errorf("%v %q", ok, got)
+		t.Errorf("take returned %q, %v; want all five frames in the order they were queued", got, ok)
 	}
 }
 
@@ -80,11 +80,11 @@ func TestOutboxPutsConfirmsBehindReturns(t *testing.T) {
 	o.mu.Unlock()
 	b, _ := o.take(outgoing{})
 	if got := shown(t, b); got != "basic.return basic.ack" {
-		t.Errorf("%q", got)
+		t.Errorf("the batch is %q, want basic.return, then basic.ack", got)
 	}
 	o.send(1, &amqp.BasicQosOk{})
 	if b, _ = o.take(b); shown(t, b) != "basic.qos-ok" {
-		t.Errorf("%q", shown(t, b))
+		t.Errorf("the next batch is %q, want only basic.qos-ok", shown(t, b))
 	}
 }
 
@@ -94,7 +94,7 @@ func TestOutboxHeartbeatOnlyWhenIdle(t *testing.T) {
 	o.sendHeartbeat()
 	b, _ := o.take(outgoing{})
 	if got := shown(t, b); got != "heartbeat" {
-		t.Errorf("%q", got)
+		t.Errorf("the batch is %q, want one heartbeat", got)
 	}
 }
 
@@ -105,10 +105,10 @@ func TestOutboxEndsWhenAllIsTaken(t *testing.T) {
 	o.send(1, &amqp.BasicQosOk{})
 	b, ok := o.take(outgoing{})
 	if got := shown(t, b); !ok || got != "connection.close-ok" {
-		t.Errorf("%v %q", ok, got)
+		t.Errorf("take returned %q, %v; want connection.close-ok, true", got, ok)
 	}
 	if _, ok := o.take(b); ok {
-		t.Error("there is more after the end")
+		t.Error("take returned another batch after end")
 	}
 }
 
@@ -136,31 +136,31 @@ func TestReaderWaitsForAClientThatDoesNotRead(t *testing.T) {
 			o.sendFrames(returned)
 		}
 		if !o.checkRead.Load() {
-			t.Error("the reader isn't told to check")
+			t.Error("checkRead is not set")
 		}
 		went := false
 		var reader sync.WaitGroup
 		reader.Go(func() { o.awaitReadable(); went = true })
 		synctest.Wait()
 		if went {
-			t.Error("the reader goes on")
+			t.Error("the reader proceeded, want it to wait")
 		}
 		b, _ := o.take(outgoing{})
 		synctest.Wait()
 		if went {
-			t.Error("the reader goes on although nothing is written yet")
+			t.Error("the reader proceeded although nothing is written yet")
 		}
-		go o.take(b) // The writer is back for more: all is written.
+		go o.take(b) // The next take marks the previous batch as written.
 		reader.Wait()
 		if o.checkRead.Load() {
-			t.Error("the reader still has to check")
+			t.Error("checkRead is still set after everything was written")
 		}
 		o.kill()
 	})
 }
 
-// Once, the outbox of a client that consumes and cancels in a loop and never reads grew
-// without bound.
+// Regression test: the outbox grew without bound if a client consumed and cancelled in a loop and
+// never read.
 func TestReaderWaitsForAClientThatDoesNotReadItsCancelOks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox()
@@ -170,7 +170,7 @@ func TestReaderWaitsForAClientThatDoesNotReadItsCancelOks(t *testing.T) {
 			o.mu.Unlock()
 		}
 		if !o.checkRead.Load() {
-			t.Error("the reader isn't told to check")
+			t.Error("checkRead is not set")
 		}
 		went := false
 		var reader sync.WaitGroup
@@ -179,9 +179,9 @@ func TestReaderWaitsForAClientThatDoesNotReadItsCancelOks(t *testing.T) {
 		b, _ := o.take(outgoing{})
 		synctest.Wait()
 		if went {
-			t.Error("the reader goes on although nothing is written yet")
+			t.Error("the reader proceeded although nothing is written yet")
 		}
-		go o.take(b) // The writer is back for more: all is written.
+		go o.take(b) // The next take marks the previous batch as written.
 		reader.Wait()
 		o.kill()
 	})
@@ -190,12 +190,12 @@ func TestReaderWaitsForAClientThatDoesNotReadItsCancelOks(t *testing.T) {
 func TestInFlightIsBoundedInBytesAndCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox()
-		o.reserve(&o.mu.submissions, gateway.MaxInFlightBytes*3) // Alone, a larger one may go.
+		o.reserve(&o.mu.submissions, gateway.MaxInFlightBytes*3) // An empty window admits an oversized submission.
 		departed := make(chan bool)
 		go func() { o.reserve(&o.mu.submissions, 1); departed <- true }()
 		select {
 		case <-departed:
-			t.Error("another one goes while a large one is in flight")
+			t.Error("a second submission was admitted while a large one is in flight")
 		case <-time.After(time.Second):
 		}
 		o.mu.Lock()
@@ -208,7 +208,7 @@ func TestInFlightIsBoundedInBytesAndCount(t *testing.T) {
 		go func() { o.reserve(&o.mu.submissions, 1); departed <- true }()
 		select {
 		case <-departed:
-			t.Error("too many go")
+			t.Error("a submission beyond the window's count limit was admitted")
 		case <-time.After(time.Second):
 		}
 		o.mu.Lock()
@@ -234,7 +234,7 @@ func TestIdleOutboxKeepsLittle(t *testing.T) {
 		kept := cap(o.mu.next.control) + cap(o.mu.next.deliveries)
 		o.mu.Unlock()
 		if kept > idleControl+idleDeliveries {
-			t.Errorf("%d are kept", kept)
+			t.Errorf("the idle outbox keeps a capacity of %d, want at most %d", kept, idleControl+idleDeliveries)
 		}
 		o.kill()
 	})

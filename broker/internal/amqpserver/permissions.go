@@ -15,9 +15,9 @@ type permit struct {
 	name   string
 }
 
-// permitCache remembers what a connection's user was granted, because each question to the
-// topology runs a regular expression. It is dropped when users, permissions or vhosts
-// change. Owned by the reader.
+// permitCache caches the permissions granted to a connection's user, because each check in the
+// topology runs a regular expression. It is dropped when users, permissions or vhosts change. Owned
+// by the reader.
 type permitCache struct {
 	version uint64
 	granted map[permit]struct{}
@@ -60,18 +60,18 @@ func (c *connection) firstRefusal(checks ...func(*topology.State) *amqp.Error) e
 	return refusal
 }
 
-// may is a check that the user has a permission.
+// may returns a check that the user has a permission.
 func (c *connection) may(action topology.Action, kind topology.ResourceKind, name string) func(*topology.State) *amqp.Error {
 	return func(s *topology.State) *amqp.Error { return c.checkAccess(s, action, kind, name) }
 }
 
-// always is a check whose result is known.
+// always returns a check with a fixed result.
 func always(refusal *amqp.Error) func(*topology.State) *amqp.Error {
 	return func(*topology.State) *amqp.Error { return refusal }
 }
 
-// mayDeadLetter is a check for a new queue with a dead-letter exchange: as in RabbitMQ, the
-// user needs to read from the queue and to write to the exchange.
+// mayDeadLetter returns the check for a new queue with a dead-letter exchange. As in RabbitMQ, the
+// user needs read permission on the queue and write permission on the exchange.
 func (c *connection) mayDeadLetter(m *amqp.QueueDeclare) func(*topology.State) *amqp.Error {
 	return func(s *topology.State) *amqp.Error {
 		exchange, ok := m.Arguments["x-dead-letter-exchange"].(string)

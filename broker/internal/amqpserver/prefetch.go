@@ -27,10 +27,9 @@ func (ch *channel) basicQos(m *amqp.BasicQos) error {
 // sharedPrefetch is basic.qos with global=true: how many deliveries all consumers of a
 // channel may have unacked together.
 //
-// Each group keeps to the limit by itself. Where a channel consumes from queues of
-// several groups, they may deliver more between them: what is above the limit is parked
-// here until acks make room. Guarded by the outbox's mutex; unused while there is no
-// limit.
+// Each group enforces the limit separately. If a channel consumes from several groups, their total
+// may exceed it. The excess deliveries are parked here until acks make room. Guarded by the
+// outbox's mutex; unused while there is no limit.
 type sharedPrefetch struct {
 	limit  int
 	sent   int // deliveries in the outbox or at the client, and not settled
@@ -75,8 +74,8 @@ func (s *sharedPrefetch) sendParked(o *outbox) {
 	}
 }
 
-// sendAllTo sends what is parked for a consumer that is cancelled by its client, above
-// the limit too: its deliveries precede cancel-ok. REQUIRES: outbox's mu held.
+// sendAllTo sends all parked deliveries of a consumer that its client has cancelled. It ignores the
+// limit, because they must precede cancel-ok. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
 	for _, d := range s.remove(to) {
 		s.sent++
@@ -84,7 +83,7 @@ func (s *sharedPrefetch) sendAllTo(to *consumer, o *outbox) {
 	}
 }
 
-// remove takes out what is parked for a consumer. REQUIRES: outbox's mu held.
+// remove removes and returns a consumer's parked deliveries. REQUIRES: outbox's mu held.
 func (s *sharedPrefetch) remove(to *consumer) (removed []delivery) {
 	kept := s.parked[:0]
 	for _, d := range s.parked {

@@ -24,7 +24,7 @@ func (c *connection) checkProperties(properties amqp.RawProperties) error {
 	return nil
 }
 
-// impersonator reports whether the user may set another's user_id.
+// impersonator reports whether the user may set user_id to another user's name.
 func (c *connection) impersonator() (yes bool) {
 	c.server.metadata.View(func(s *topology.State) {
 		if u := s.User(c.user); u != nil {
@@ -34,11 +34,11 @@ func (c *connection) impersonator() (yes bool) {
 	return yes
 }
 
-// maxExpiration is ten years in milliseconds: what RabbitMQ 3.10 accepts.
+// maxExpiration is ten years in milliseconds, the most that RabbitMQ 3.10 accepts.
 const maxExpiration = 315_360_000_000
 
-// checkExpiration checks an expiration: an integer of milliseconds. The texts are
-// RabbitMQ's, which show the terms of its string:to_integer.
+// checkExpiration checks that an expiration is a whole number of milliseconds. The error texts copy
+// RabbitMQ's, which contain Erlang terms from string:to_integer.
 func checkExpiration(s string) error {
 	digits := len(s)
 	for i, r := range s {

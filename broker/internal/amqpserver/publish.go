@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// ownSubmissionBytes is the size from which a message of several frames becomes a
-	// submission of its own, instead of being copied behind the group's other ops.
+	// A multi-frame message of at least ownSubmissionBytes becomes a submission of its own, instead
+	// of being appended to the group's other ops.
 	ownSubmissionBytes = 64 << 10
 )
 
-// expectedContent is what a channel expects of a publish's content next.
+// expectedContent is the kind of content frame that a channel expects next.
 type expectedContent uint8
 
 const (
@@ -24,37 +24,36 @@ const (
 	bodyNext
 )
 
-// incoming is a channel's publish whose content has not wholly arrived. A message whose
-// body is one frame is not stored here: its body is copied from the frame to the ops of
-// its groups. Owned by the reader.
+// incoming is a channel's partly received publish. A single-frame body is not stored here: it is
+// copied straight from the frame to the ops of its groups. Owned by the reader.
 type incoming struct {
 	expects   expectedContent
 	mandatory bool
 	route     *route
-	options   queueargs.PublishOptions // of the headers; the memory of Producer is reused
+	options   queueargs.PublishOptions // parsed from the headers; the memory of Producer is reused
 	// properties is copied from the header's frame, with the BCC keys (withBCC); its memory is reused.
 	properties []byte
 	size, got  uint64 // bytes of the body: announced, and arrived
 
-	// assembled is the body so far, if it comes in several frames. With a target it is
-	// ops for that target, which end in the body.
+	// assembled is the part of a multi-frame body received so far. If target is set, assembled holds
+	// the ops for that target, with the body at their end.
 	assembled []byte
 	target    *target
 
-	routed int // bytes of the route, if it is this message's alone
-	held   int // what is counted of all that: see heldMemory
-	large  int // size, if that is counted as a large content
-	// reserved says that there was room for a large one when it began.
+	routed int // size of the route in bytes, if it was built for this message only
+	held   int // bytes counted in heldMemory
+	large  int // equals size for a large content, otherwise 0
+	// reserved is set if the large content has a reservation: see awaitContents.
 	reserved bool
 }
 
-// dropContent forgets the publish that is arriving.
+// dropContent discards the partly received publish.
 func (ch *channel) dropContent() {
 	ch.letGo()
 	ch.incoming = incoming{}
 }
 
-// holdContent counts what is in memory of the publish that is arriving.
+// holdContent counts the memory of the partly received publish as held.
 func (ch *channel) holdContent() {
 	in := &ch.incoming
 	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
@@ -65,7 +64,7 @@ func (ch *channel) holdContent() {
 	}
 }
 
-// letGo is called when it has arrived, or never will.
+// letGo releases the held memory of a publish that is complete or dropped.
 func (ch *channel) letGo() {
 	in := &ch.incoming
 	if in.held > 0 {
@@ -79,7 +78,7 @@ func (ch *channel) letGo() {
 	}
 }
 
-// unexpectedMethod is the error for a method where content should come.
+// unexpectedMethod returns the error for a method frame that arrives instead of content.
 func (in *incoming) unexpectedMethod() error {
 	if in.expects == bodyNext {
 		return amqp.UnexpectedFrame("expected content body, got non content body frame instead").At(amqp.IDBasicPublish)
@@ -87,8 +86,8 @@ func (in *incoming) unexpectedMethod() error {
 	return amqp.UnexpectedFrame("expected content header for class 60, got non content header frame instead").At(amqp.IDBasicPublish)
 }
 
-// basicPublish looks up the route at once, so that a publish that is refused is refused
-// before its body is taken. The content follows in contentHeader and contentBody.
+// basicPublish looks up the route at once, so that a bad publish is refused before its body is
+// read. The content follows in contentHeader and contentBody.
 func (ch *channel) basicPublish(arguments []byte) error {
 	var m amqp.PublishView
 	if err := m.Parse(arguments); err != nil {
@@ -203,7 +202,7 @@ func (ch *channel) contentBody(payload []byte) error {
 	if got < in.size {
 		return nil
 	}
-	// No other content may take the room between the end of this one and its submission.
+	// Keep the memory reserved between the last frame and the submission.
 	ch.conn.server.held.addHuge(in.large)
 	defer ch.conn.server.held.removeHuge(in.large)
 	if in.target != nil {
@@ -213,7 +212,8 @@ func (ch *channel) contentBody(payload []byte) error {
 	return ch.enqueue(in.properties, in.assembled)
 }
 
-// appendProducer appends whose publish comes next, if it is an idempotent producer's.
+// appendProducer appends the producer and sequence of the next publish, if the producer is
+// idempotent.
 func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -225,9 +225,8 @@ func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions) []b
 	return o.AppendProducerSequence(ops, c.vhost, user)
 }
 
-// assemble prepares for a body of several frames. If the message goes to one group, the
-// body is assembled behind the head of its op, from where it is submitted without
-// another copy.
+// assemble prepares for a multi-frame body. If the message goes to one group, the body is assembled
+// directly after the head of its op, so it can be submitted without another copy.
 func (ch *channel) assemble() {
 	in := &ch.incoming
 	if in.size >= largeContent {
@@ -236,7 +235,7 @@ func (ch *channel) assemble() {
 	}
 	switch {
 	case len(in.route.targets) == 0 && !in.mandatory:
-		// It is counted and dropped: its body is not needed.
+		// The message will be counted and dropped, so its body is not needed.
 	case len(in.route.targets) == 1 && ch.mode.Load() != modeTx:
 		in.target = &in.route.targets[0]
 		in.assembled = ch.conn.appendProducer(raftgroup.TakeOps(), &in.options)
@@ -246,10 +245,10 @@ func (ch *channel) assemble() {
 	}
 }
 
-// grow makes room for the n bytes that come next; got counts them already. It doubles
-// the capacity, up to the announced size: append's steps of a quarter would leave four
-// times a large body behind as garbage. The announced size is not allocated at once,
-// because a client need not send what it announces.
+// grow makes room for the next n bytes, which got already includes. It doubles the capacity, up to
+// the announced size. Growing by a quarter, as append does, would leave garbage of four times the
+// body's size. The announced size is not allocated up front, because the client may never send that
+// much.
 func (in *incoming) grow(n int) {
 	if cap(in.assembled)-len(in.assembled) >= n {
 		return
@@ -258,8 +257,8 @@ func (in *incoming) grow(n int) {
 	in.assembled = slices.Grow(in.assembled, min(max(len(in.assembled), n), rest))
 }
 
-// enqueue appends a whole message to the buffers of its queues' groups. The error is that of
-// a transaction that has grown too large.
+// enqueue appends a complete message to the buffers of its queues' groups. It fails only if the
+// channel's transaction has grown too large.
 func (ch *channel) enqueue(properties, body []byte) error {
 	in, c := &ch.incoming, ch.conn
 	r, mandatory, options, size := c.followRoute(in.route), in.mandatory, in.options, in.size
@@ -300,7 +299,7 @@ func (ch *channel) enqueueAssembled() {
 	if r := c.followRoute(in.route); r != in.route {
 		in.route, in.target = r, nil
 		body := in.assembled[len(in.assembled)-int(in.size):]
-		_ = ch.enqueue(in.properties, body) // It is in no transaction.
+		_ = ch.enqueue(in.properties, body) // It can't fail outside a transaction.
 		return
 	}
 	b, ops, quorum := in.target.buffer, in.assembled, in.target.required(in.options.MinQuorum)
@@ -335,8 +334,8 @@ func (ch *channel) enqueueAssembled() {
 	b.submit(&submission{confirms: confirms, Submission: raftgroup.Submission{Ops: ops, Quorum: quorum}}, &c.slot, &c.tally)
 }
 
-// nextTag is the confirm tag of the publish that has just arrived, 0 where the channel
-// does not confirm.
+// nextTag assigns the confirm tag of the publish that has just arrived. It returns 0 if the channel
+// is not in confirm mode.
 func (ch *channel) nextTag() uint64 {
 	if ch.mode.Load() != modeConfirm {
 		return 0

@@ -44,7 +44,7 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid one.
 	}
-	var unlike, left *topology.Queue // are in the way, unless gone with their broker, or connection
+	var unlike, left *topology.Queue // conflicting queues whose broker (unlike) or connection (left) may be gone
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {
 			existing := s.Queue(c.vhost, m.Queue)
@@ -96,8 +96,8 @@ func (s *Server) isElsewhere(q *topology.Queue) bool {
 	return q.Group >= entry.Volatile && q.Group != s.metadata.MemoryGroup()
 }
 
-// declareOrFind declares a queue that may exist. If it does, and is deleted as unused before
-// the answer, it is declared again.
+// declareOrFind declares a queue that may exist. If the existing queue is deleted as unused before
+// the answer, declareOrFind retries.
 func (ch *channel) declareOrFind(ctx context.Context, wanted topology.Queue, noWait bool) error {
 	metadata := ch.conn.server.metadata
 	for {
@@ -161,8 +161,8 @@ func (ch *channel) queueDeclarePassive(ctx context.Context, m *amqp.QueueDeclare
 	return nil
 }
 
-// queueDeclared answers a declare. The counts of an existing queue are asked for even with
-// no-wait if it expires: that restarts its x-expires.
+// queueDeclared answers a declare. For an existing queue with x-expires it requests the counts even
+// with no-wait, because the request restarts the expiry timer.
 func (ch *channel) queueDeclared(ctx context.Context, q *topology.Queue, created, noWait bool) error {
 	ch.lastQueue = q.Name
 	if noWait && (created || q.Argument("x-expires") == nil) {
@@ -182,7 +182,7 @@ func (ch *channel) queueDeclared(ctx context.Context, q *topology.Queue, created
 	return nil
 }
 
-// count32 is n, or the highest number that AMQP's counts can hold.
+// count32 clamps n to the range of AMQP's counts.
 func count32(n uint64) uint32 { return uint32(min(n, 1<<32-1)) }
 
 func (ch *channel) queueDelete(ctx context.Context, m *amqp.QueueDelete) error {
@@ -269,8 +269,8 @@ func (ch *channel) queueUnbind(ctx context.Context, m *amqp.QueueUnbind) error {
 	})
 }
 
-// queueNamed returns the name of the queue that a method means: an empty one stands for
-// the channel's last declared queue.
+// queueNamed resolves a method's queue name. An empty name stands for the channel's last declared
+// queue.
 func (ch *channel) queueNamed(name string) (string, error) {
 	if name = topology.StripName(name); name != "" {
 		return name, nil
@@ -281,7 +281,7 @@ func (ch *channel) queueNamed(name string) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// queueFor finds the queue that a method means. It must exist, not be exclusive to another
+// queueFor finds the queue that a method names. It must exist, not be exclusive to another
 // connection, and the user needs the permission.
 func (ch *channel) queueFor(name string, action topology.Action) (*topology.Queue, error) {
 	name, err := ch.queueNamed(name)
@@ -299,7 +299,7 @@ func (ch *channel) queueFor(name string, action topology.Action) (*topology.Queu
 	return q, err
 }
 
-// orNoSuchQueue turns the error of a group that q is not in into what the client is told.
+// orNoSuchQueue converts queue.ErrNoQueue to the AMQP error for a missing q.
 func orNoSuchQueue(err error, q *topology.Queue) error {
 	if errors.Is(err, queue.ErrNoQueue) {
 		return topology.NoSuchQueue(q.Vhost, q.Name)
@@ -307,7 +307,7 @@ func orNoSuchQueue(err error, q *topology.Queue) error {
 	return err
 }
 
-// notHere is the error for a queue whose group this broker can't reach.
+// notHere returns the error for a queue whose group this broker can't reach.
 func notHere(q *topology.Queue) error {
 	return amqp.InternalError("queue '%s' in vhost '%s': its group is not on this broker", q.Name, q.Vhost)
 }

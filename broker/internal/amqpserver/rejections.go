@@ -2,19 +2,19 @@ package amqpserver
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// rejections collects the messages that a channel rejects for dead-lettering, and keeps each
-// queue's in order. A group does that by itself, but a channel has messages from two groups after
-// their queue has moved. Owned by the connection's reader.
+// rejections collects the messages that a channel rejects for dead-lettering, and preserves their
+// order per queue. A single group preserves the order itself, but after a queue has moved a channel
+// can hold its messages from two groups. Owned by the connection's reader.
 type rejections struct {
 	pending []*rejection                 // not handed over yet, in order
 	latest  map[entry.QueueID]*rejection // handed over or not
 }
 
-// rejection is messages of one queue in one group.
+// rejection is a run of rejected messages from one queue in one group.
 type rejection struct {
 	from     *channelQueue
 	messages []entry.Range // nil once they are handed over
-	waits    bool          // the queue's rejection before it went to another group
+	waits    bool          // the queue's previous rejection went to another group and must finish first
 }
 
 func (r *rejections) add(from *channelQueue, message entry.MessageID) {

@@ -13,9 +13,9 @@ import (
 //  1. A requester consumes from the pseudo-queue replyTo.
 //  2. It publishes requests with replyTo as their reply_to. The broker replaces that by a
 //     name that is unique to the consumer.
-//  3. Whoever answers publishes to that name through the default exchange.
+//  3. The responder publishes to that name through the default exchange.
 //
-// The unique name is that of an exclusive, auto-delete queue, the reply queue, which the
+// The unique name belongs to an exclusive, auto-delete queue, the reply queue, which the
 // broker declares for the consumer. So answers can come from any broker, and the queue is
 // deleted with the channel. RabbitMQ has no such queue, so clients can't see this one:
 // they can only declare it passively and publish to it.
@@ -27,7 +27,7 @@ const (
 	replyQueuePrefix = replyTo + "."
 )
 
-// isReplyQueue reports whether a name is that of a reply queue.
+// isReplyQueue reports whether queue names a reply queue.
 func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
 
 // checkNotReplyQueue returns 404 for a reply queue.
@@ -84,7 +84,8 @@ func (ch *channel) consumeReplyTo(ctx context.Context, m *amqp.BasicConsume) err
 	return nil
 }
 
-// replyQueue is the name of the channel's reply queue, "" if it has no consumer of one.
+// replyQueue returns the name of the channel's reply queue, or "" if the channel has no reply
+// consumer.
 func (ch *channel) replyQueue() string {
 	s := ch.replies
 	if s == nil {

@@ -9,35 +9,35 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// maxRoutes bounds a connection's route cache: its routes and the queues of these.
+// maxRoutes bounds a connection's route cache. Each route and each of its queues counts as one.
 const maxRoutes = 8192
 
-// fewRoutes is how many each connection may remember although all of them together have too
-// many. routeBytes is about what one takes, without its names and queues.
+// fewRoutes is how many routes a connection may cache even if all caches together are over their
+// limit. routeBytes is the approximate size of a route, without its names and queues.
 const fewRoutes, routeBytes = 64, 400
 
-// route is the queues of messages with one exchange and routing key. It is immutable,
-// and valid for one version of the topology.
+// route lists the destination queues for one exchange and routing key. It is immutable, and valid
+// for one version of the topology.
 type route struct {
 	exchange, key []byte
-	moves         uint64 // Metadata.Moves of before it was made
+	moves         uint64 // Metadata.Moves before the route was computed
 	held          bool   // one of the queues is about to move: see moves.go
 	targets       []target
 	// byHeaders says that the route depends on each message's headers. targets is unused
 	// then.
 	byHeaders bool
-	fanout    uint64          // queues
-	counts    *exchangeCounts // nil where the exchange isn't counted
+	fanout    uint64          // number of queues
+	counts    *exchangeCounts // nil if the exchange isn't counted
 }
 
-// target is those queues of a route that are in one group.
+// target holds a route's queues in one group.
 type target struct {
 	buffer *groupBuffer
 	queues []entry.QueueID
-	quorum replicate.Quorum // the strongest of its queues
+	quorum replicate.Quorum // the strongest ack quorum among the queues
 }
 
-// size is how many bytes the route's queues take.
+// size returns the memory used by the route's queue ids, in bytes.
 func (r *route) size() (bytes int) {
 	for i := range r.targets {
 		bytes += 8 * cap(r.targets[i].queues)
@@ -45,8 +45,8 @@ func (r *route) size() (bytes int) {
 	return bytes
 }
 
-// required is the quorum at which a publish is confirmed whose headers ask for at least
-// the quorum least.
+// required returns the ack quorum for a publish to t. least is the minimum that the publish's
+// headers ask for.
 func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	if least == replicate.QuorumLeader || t.buffer.id >= entry.Volatile {
 		return t.quorum
@@ -54,14 +54,14 @@ func (t *target) required(least replicate.Quorum) replicate.Quorum {
 	return t.buffer.conn.server.quorums.Load().ForPublish(t.quorum, least)
 }
 
-// routeCache remembers a connection's routes, and with them what was checked: that the
-// exchange exists and that the user may write to it. All of it is dropped when the
-// topology changes. Owned by the reader.
+// routeCache caches a connection's routes. A cached route has passed the checks that the exchange
+// exists and that the user may write to it. The cache is dropped when the topology changes. Owned
+// by the reader.
 type routeCache struct {
 	version uint64
 	last    *route
-	routes  map[string]*route // by exchange, 0 and key
-	weight  int               // routes, and their queues
+	routes  map[string]*route // keyed by exchange, a zero byte and routing key
+	weight  int               // number of routes plus number of their queues
 	counted int64             // bytes, in Server.routes
 	scratch []byte
 	queues  []*topology.Queue
@@ -103,12 +103,12 @@ func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) 
 	bytes := int64(routeBytes + 2*len(rc.scratch) + r.size())
 	rc.counted += bytes
 	if c.server.routes.Add(bytes) > c.server.held.most && len(rc.routes) > fewRoutes {
-		rc.weight = maxRoutes + 1 // The next publish begins anew.
+		rc.weight = maxRoutes + 1 // The next publish clears the cache.
 	}
 	return r, nil
 }
 
-// forget takes the routes out of the count of all connections.
+// forget subtracts this cache's size from the server's total.
 func (rc *routeCache) forget(c *connection) {
 	c.server.routes.Add(-rc.counted)
 	rc.counted = 0
@@ -140,8 +140,8 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 	}
 }
 
-// make computes a route, by one key or by more. With headers nil it finds out whether the
-// route depends on them.
+// make computes the route for key and any further keys. If headers is nil and routing needs the
+// headers, it returns a route with byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
 	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), moves: c.server.metadata.Moves()}

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// BenchmarkRouteCache is what finding the route of a publish costs when it was
-// used before, and when another was used last.
+// BenchmarkRouteCache measures the lookup of a cached route, with one repeated routing key and
+// with two alternating keys.
 func BenchmarkRouteCache(b *testing.B) {
 	s := newTestServer(topology.New(), nil)
 	c := newPublisher(s)
@@ -39,7 +39,7 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 		}
 	}
 	if n := s.routes.Load(); n > int64(1000+len(all)*2*fewRoutes)*routeBytes {
-		t.Errorf("%d bytes of routes are remembered", n)
+		t.Errorf("%d bytes of routes are cached, more than the limit allows", n)
 	}
 	for _, c := range all {
 		c.routes.forget(c)
@@ -49,7 +49,7 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 	}
 }
 
-// changingBackend has another version of the topology each time that it is asked.
+// changingBackend returns a new topology version on every call.
 type changingBackend struct {
 	fakeBackend
 	version uint64
@@ -66,7 +66,7 @@ func newPublisher(s *Server) *connection {
 	return c
 }
 
-// BenchmarkRouteAfterChange is what the first publish after a change of the topology costs.
+// BenchmarkRouteAfterChange measures the first publish after a change of the topology.
 func BenchmarkRouteAfterChange(b *testing.B) {
 	s := newTestServer(nil, nil)
 	s.metadata = &changingBackend{fakeBackend: fakeBackend{topology: topology.New()}}
@@ -84,12 +84,12 @@ func TestPublishersGoOnWithoutTheServersLockWhenTheTopologyChanges(t *testing.T)
 	s := newTestServer(nil, nil)
 	s.metadata = &changingBackend{fakeBackend: fakeBackend{topology: topology.New()}}
 	c := newPublisher(s)
-	s.connections.mu.Lock() // A publish that wants it waits for ever.
+	s.connections.mu.Lock() // A publish that needs this lock would deadlock.
 	defer s.connections.mu.Unlock()
 	exchange, key := []byte("amq.topic"), []byte("a")
 	find := func() {
 		if r, err := c.routes.find(c, exchange, key); err != nil || r.counts == nil {
-			t.Fatal(r, err)
+			t.Fatalf("find returned %v, %v; want a route with counts", r, err)
 		}
 	}
 	find()
@@ -97,14 +97,14 @@ func TestPublishersGoOnWithoutTheServersLockWhenTheTopologyChanges(t *testing.T)
 	all := testing.AllocsPerRun(100, find)
 	route := testing.AllocsPerRun(100, func() { _, _ = c.routes.make(c, exchange, key, nil) })
 	if remembered := all - route; remembered > 3 { // The map, its first entries and the key in it.
-		t.Errorf("%v allocations to make a route, and %v to remember it", route, remembered)
+		t.Errorf("%v allocations to make a route, and %v to cache it; want at most 3 to cache it", route, remembered)
 	}
 	if c.routes.last.counts != counts {
-		t.Error("the exchange is counted anew")
+		t.Error("the exchange got new counters, want the same ones")
 	}
 }
 
-// Without the HTTP API nobody asks for the counts.
+// Without the HTTP API, CountExchanges is never called to clean up.
 func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	s := newTestServer(topology.New(), nil)
 	for i := range 3 * fewExchanges {
@@ -114,11 +114,11 @@ func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	size := 0
 	s.exchanges.counts.Range(func(any, any) bool { size++; return true })
 	if n := s.exchanges.of(s.metadata, "/", "").in.Load(); n != 3*fewExchanges || size > fewExchanges+3 || int64(size) != s.exchanges.size.Load() {
-		t.Errorf("%d messages, %d exchanges, %d counted", n, size, s.exchanges.size.Load())
+		t.Errorf("got %d messages, %d exchanges and a recorded size of %d; want %d messages, at most %d exchanges and a matching size", n, size, s.exchanges.size.Load(), 3*fewExchanges, fewExchanges+3)
 	}
 	list := []admin.Exchange{{Vhost: "/"}, {Vhost: "/", Name: "amq.topic"}}
 	s.CountExchanges(list)
 	if list[0].PublishIn != 3*fewExchanges || list[1].PublishIn != 0 || s.exchanges.size.Load() != 1 {
-		t.Errorf("%+v, %d counted", list, s.exchanges.size.Load())
+		t.Errorf("the exchanges are %+v, %d with counters; want all publishes on the first, and 1 with counters", list, s.exchanges.size.Load())
 	}
 }

@@ -28,9 +28,8 @@ func credentials(mechanism, response string) (user, password string, known bool,
 	return user, password, true, err
 }
 
-// plain parses SASL PLAIN (RFC 4616): authorization identity, 0, user, 0,
-// password. Like RabbitMQ it takes no authorization identity, since nobody may
-// act for another.
+// plain parses SASL PLAIN (RFC 4616): authorization identity, 0, user, 0, password. Like RabbitMQ
+// it rejects an authorization identity, since no user may act for another.
 func plain(response []byte) (user, password string, err error) {
 	parts := bytes.Split(response, []byte{0})
 	if len(parts) != 3 || len(parts[0]) > 0 {

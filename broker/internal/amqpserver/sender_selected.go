@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// rewriteHeaders returns a publish's properties without BCC, and with the deaths marked that a
-// client copied from another message. more are the keys of CC and BCC, bcc those of BCC alone.
-// Few publishes have any of these headers.
+// rewriteHeaders removes the BCC header from a publish's properties, and marks any x-death entries
+// that the client copied from another message. more holds the routing keys from CC and BCC, bcc
+// only the keys from BCC. Few publishes have any of these headers.
 func rewriteHeaders(properties amqp.RawProperties) (rewritten amqp.RawProperties, more, bcc []string, err error) {
 	var p amqp.Properties
 	if err := p.Parse(properties); err != nil {

@@ -25,38 +25,39 @@ import (
 type Config struct {
 	Name, Version    string          // of the broker
 	Copies           int             // of a queue, this broker's included; see SetCopies
-	AckQuorum        string          // of queues without one of their own; "" for the majority
+	AckQuorum        string          // default for queues; "" for the majority
 	MaxMessageSize   int64           // bytes of a body
 	ChannelMax       uint16          // channels of a connection
 	FrameMax         uint32          // bytes of a frame
-	Heartbeat        time.Duration   // what clients are offered
+	Heartbeat        time.Duration   // the interval offered to clients
 	HandshakeTimeout time.Duration   // default 10 s
 	MaxConnections   int             // 0 for no limit
-	Sockets          *sockets.Limit  // of all, also without a login; nil for none
+	Sockets          *sockets.Limit  // limits all sockets, even before login; nil for no limit
 	MaxHeld          int64           // bytes of unfinished messages and open transactions; default 256 MiB
 	Slots            int             // connections that work at a time; 0 for the default of slots.New
-	Pause            *pause.Detector // nil for a broker alone: nobody else gets its messages
+	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	Logger           *slog.Logger
 	// Nodes returns the URLs of the cluster's brokers for a client at an address. Nil for
-	// a broker alone.
+	// a single broker.
 	Nodes func(client net.Addr) []any
-	// Group returns the way to a group, nil if this broker can't reach it.
+	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
-	// Bodies returns a reader of message bodies for one goroutine, whose slot it gives up
-	// while it waits. ctx ends its waits for other brokers.
+	// Bodies returns a reader of message bodies for one goroutine. The reader releases slot while it
+	// blocks. ctx cancels its waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Unique returns this broker's nth number, which no other broker of the cluster has.
 	Unique func(n uint64) uint64
-	// UseElsewhere is what a vhost or a user has at the other brokers, and OnUse is told that one with limits
-	// has more or less here. Neither may wait. Nil for a broker alone.
+	// UseElsewhere returns the connections and channels that a vhost or user has on the other
+	// brokers. OnUse is called when the local counts change for a vhost or user with limits. Neither
+	// may block. Both are nil for a single broker.
 	UseElsewhere func(topology.LimitOf) topology.Use
 	OnUse        func()
-	// CallContext bounds how long a method may wait for other brokers: its cause says why it
-	// ended. By default a method waits as long as it takes.
+	// CallContext bounds how long a method may wait for other brokers. The context's cause explains a
+	// timeout. By default there is no timeout.
 	CallContext boundContext
 }
 
-// churn is what has come and gone since the broker's start.
+// churn counts opens, closes and declares since the broker started.
 type churn struct {
 	opened, closed                 atomic.Uint64 // connections
 	channelsOpened, channelsClosed atomic.Uint64
@@ -77,9 +78,9 @@ type Server struct {
 	closingSockets *closingSockets
 	windows        sharedWindows
 	held           heldMemory
-	routes         atomic.Int64 // bytes of what all connections remember
+	routes         atomic.Int64 // bytes in the route caches of all connections
 	exchanges      countedExchanges
-	refusedAt      atomic.Int64 // when a socket was refused that is in the log, in seconds
+	refusedAt      atomic.Int64 // when a refused socket was last logged, in Unix seconds
 	// The numbers of channels and consumers so far.
 	channels, consumers atomic.Uint64
 
@@ -87,7 +88,7 @@ type Server struct {
 		sync.Mutex
 		stopping  bool
 		listeners map[net.Listener]struct{}
-		sockets   map[net.Conn]struct{} // those in their handshake too
+		sockets   map[net.Conn]struct{} // including sockets still in the handshake
 	}
 	serving sync.WaitGroup // listeners and connections
 }
@@ -114,7 +115,7 @@ func New(metadata Metadata, config Config) *Server {
 	return s
 }
 
-// SetCopies is told how many copies each queue has by now, before the topology's version changes.
+// SetCopies sets the number of copies of each queue. Call it before the topology's version changes.
 func (s *Server) SetCopies(n int) {
 	quorums := queueargs.NewAckQuorums(n, s.config.AckQuorum)
 	s.quorums.Store(&quorums)
@@ -202,7 +203,7 @@ func (s *Server) start(ctx context.Context, socket net.Conn) {
 	}()
 }
 
-// noRoom logs that a socket was refused, once a minute.
+// noRoom logs that a socket was refused, at most once a minute.
 func (s *Server) noRoom() {
 	now := time.Now().Unix()
 	if last := s.refusedAt.Load(); now-last >= 60 && s.refusedAt.CompareAndSwap(last, now) {

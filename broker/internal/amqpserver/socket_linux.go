@@ -9,7 +9,7 @@ import (
 
 // control calls f with the socket's file descriptor, if it has one.
 func control(socket net.Conn, f func(fd int)) {
-	if secure, ok := socket.(interface{ NetConn() net.Conn }); ok { // TLS's
+	if secure, ok := socket.(interface{ NetConn() net.Conn }); ok { // unwrap TLS
 		socket = secure.NetConn()
 	}
 	if s, ok := socket.(syscall.Conn); ok {
@@ -19,11 +19,11 @@ func control(socket net.Conn, f func(fd int)) {
 	}
 }
 
-// hungUp reports whether the client has closed its end of the socket, without reading:
-// what it had sent before may still wait there.
+// hungUp reports whether the client has closed its end of the socket. It doesn't read, and works
+// even if unread data is pending.
 func hungUp(socket net.Conn) (gone bool) {
 	control(socket, func(fd int) {
-		// POLLRDHUP has the value of EPOLLRDHUP, and POLLHUP and POLLERR need no asking.
+		// POLLRDHUP has the value of EPOLLRDHUP, and POLLHUP and POLLERR are always reported.
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.EPOLLRDHUP}}, 0)
 		gone = err == nil && n > 0
 	})
@@ -32,7 +32,7 @@ func hungUp(socket net.Conn) (gone bool) {
 
 // hangUp ends both directions of a socket. The bytes that have arrived can still be read.
 func hangUp(socket net.Conn) {
-	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // It fails if they have ended.
+	control(socket, func(fd int) { _ = unix.Shutdown(fd, unix.SHUT_RDWR) }) // It fails if already shut down.
 }
 
 // inspect asks the kernel about a TCP socket.
@@ -46,8 +46,9 @@ func inspect(socket net.Conn) (s socketState) {
 		if err != nil {
 			return
 		}
-		// A host whose client doesn't read gets window probes instead of data. They can be minutes
-		// apart, so one lost probe doesn't count. The two times are ages.
+		// If the client doesn't read, its host gets window probes instead of data. Probes can be
+		// minutes apart, so one lost probe doesn't count. Last_ack_recv and Last_data_sent are ages,
+		// not timestamps.
 		unanswered := info.Probes > 1 || info.Retransmits > 0 && info.Last_ack_recv > info.Last_data_sent
 		s = socketState{known: true, unread: uint64(unread), unanswered: unanswered}
 	})

@@ -104,7 +104,7 @@ func TestLapinMayBeSilentWhileItIsBlocked(t *testing.T) {
 	address := serveBlocked(t, s)
 	opening := openingFramesOf(amqp.Table{"product": "lapin"}, 1)
 	_, living := blockedPublisher(t, s, address, opening)
-	for range 2 { // The second round outlasts the living client's two intervals for certain.
+	for range 2 { // Two rounds surely last longer than the live client's heartbeat timeout.
 		_, lost := blockedPublisher(t, s, address, opening)
 		loseHost(t, lost)
 		expectSoon(t, "the client of a lost host to be dropped", lost.outbox.hasLeft)

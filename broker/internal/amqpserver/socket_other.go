@@ -4,11 +4,10 @@ package amqpserver
 
 import "net"
 
-// hungUp is known on Linux only. Elsewhere a connection that isn't read ends when something
-// is written to it.
+// hungUp works only on Linux. Elsewhere a stalled connection notices a hangup when a write fails.
 func hungUp(net.Conn) bool { return false }
 
-// inspect knows nothing here, so a client that isn't read counts as alive.
+// inspect works only on Linux. Elsewhere the client of a stalled connection counts as alive.
 func inspect(net.Conn) socketState { return socketState{} }
 
 func hangUp(socket net.Conn) { socket.Close() }

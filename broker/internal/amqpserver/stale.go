@@ -6,23 +6,23 @@ import (
 )
 
 // A delivery is stale if it arrived before a pause of this process (SIGSTOP, a
-// hypervisor's pause): the group's leader may have taken this broker for lost and given
+// hypervisor's pause): the group's leader may have declared this broker lost and given
 // the message to another consumer since. The pause detector counts pauses in epochs.
 //
 //  1. Before each write to the socket the writer reads the epoch. If it has changed, the
 //     deliveries in the buffer are taken out again (removeStale).
-//  2. For each delivery of an earlier epoch it asks the group's gateway whose the message
-//     is (stillOwned). Owned: it is written. Reassigned: it is skipped. Unknown: it is
-//     held back, with all that follows for the same consumer. Other frames go on.
-//  3. When the leader has told the gateway, Server.RecheckStale wakes the writers, and
-//     they look at all that they hold back (writeStale).
+//  2. For each delivery of an earlier epoch it asks the group's gateway who owns the
+//     message (stillOwned). Owned: it is written. Reassigned: it is skipped. Unknown: it is
+//     held back, as are later deliveries to that consumer. Other frames are sent.
+//  3. When the leader has answered the gateway, Server.RecheckStale wakes the writers, and
+//     they recheck the held-back deliveries (writeStale).
 //
-// What the socket had taken before the pause can't be held back. Nor can the rest of a
-// write that had begun: of one buffer (64 KiB and the delivery that filled it), or of one
-// large body.
+// Data that the socket accepted before the pause can't be held back. Nor can the rest of a write in
+// progress, which is at most one buffer (64 KiB plus the delivery that filled it) or one large
+// body.
 
-// stillOwned reports whether a delivery that may be stale is to be written now. If not,
-// it was held back or skipped.
+// stillOwned reports whether a possibly stale delivery can be written now. If not, it holds the
+// delivery back or skips it.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
 	if to.stale > 0 {
@@ -46,7 +46,7 @@ func (w *writer) holdBack(d *delivery) {
 	d.to.stale++
 }
 
-// skipReassigned skips a delivery whose message another consumer has.
+// skipReassigned skips a delivery whose message was given to another consumer.
 func (w *writer) skipReassigned(d *delivery) {
 	to := d.to
 	w.conn.log.Debug("a delivery from before a pause was reassigned", "queue", to.queue.Name, "message", uint64(d.message))
@@ -124,9 +124,8 @@ func (w *writer) removeStale() {
 	}
 }
 
-// skipAcked skips a delivery in the buffer that the client has acked before it got it,
-// with "all there are". It appends to kept what the client gets instead, which is shorter
-// than the delivery.
+// skipAcked skips a buffered delivery that the client has already acked with tag 0 ("all"). For a
+// basic.get it appends get-empty to kept, which fits because it is shorter than the delivery.
 func (w *writer) skipAcked(kept []byte, to *consumer) []byte {
 	if to.get {
 		return amqp.AppendMethod(kept, to.channel.number, &amqp.BasicGetEmpty{})

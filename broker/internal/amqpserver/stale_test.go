@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// writerUnderTest is a connection's writer whose process is paused when the test says. It
-// has one consumer and one basic.get.
+// writerUnderTest is a connection's writer for which the test can simulate a process pause. It has
+// one consumer and one basic.get.
 type writerUnderTest struct {
 	*writer
 	t       *testing.T
@@ -38,7 +38,7 @@ type recorder struct {
 
 func (r recorder) Write(b []byte) (int, error) { return r.u.socket.Write(b) }
 
-// owningGroup answers whose a message is as the test says.
+// owningGroup answers OwnershipOf with the value that the test sets.
 type owningGroup struct {
 	Group
 	u *writerUnderTest
@@ -51,7 +51,7 @@ func (g owningGroup) OwnershipOf(gateway.OwnershipKey, entry.MessageID, uint32, 
 
 func (g owningGroup) Credit(_ queue.ConsumerID, n int, _ []entry.Range) { g.u.credits += n }
 
-// namedBodies are bodies that say at which index their message is.
+// namedBodies returns bodies that contain their message's index.
 type namedBodies struct{}
 
 func (namedBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content, error) {
@@ -91,10 +91,10 @@ func (u *writerUnderTest) cancel(s *consumer) {
 	o.mu.Unlock()
 }
 
-// pause stops the process for longer than others wait for it.
+// pause simulates a pause longer than pause.Threshold.
 func (u *writerUnderTest) pause() { u.now = u.now.Add(pause.Threshold + 1) }
 
-// take is what the writer has to write.
+// take returns the writer's next batch.
 func (u *writerUnderTest) take() *outgoing {
 	b, ok := u.conn.outbox.take(outgoing{})
 	if !ok {
@@ -103,7 +103,7 @@ func (u *writerUnderTest) take() *outgoing {
 	return &b
 }
 
-// expect writes what there is, and expects what reaches the socket.
+// expect writes the pending output and checks what reaches the socket.
 func (u *writerUnderTest) expect(want string) {
 	u.t.Helper()
 	if err := u.write(u.take()); err != nil {
@@ -135,11 +135,11 @@ func (u *writerUnderTest) expectWritten(want string) {
 		}
 	}
 	if got := strings.Join(got, " "); got != want {
-		u.t.Errorf("written is %q, want %q", got, want)
+		u.t.Errorf("the writer wrote %q, want %q", got, want)
 	}
 }
 
-// Once, cancel-ok was sent while deliveries were held back, though none may follow it.
+// Regression test: cancel-ok overtook held-back deliveries, although no delivery may follow it.
 func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
@@ -152,7 +152,7 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	u.conn.outbox.recheckStale()
 	u.expect("1 basic.cancel-ok")
 
-	// The same if the pause comes after they were encoded.
+	// The same must hold if the pause comes after the frames were encoded.
 	u.put(u.a, 2)
 	u.cancel(u.a)
 	b := u.take()
@@ -167,16 +167,16 @@ func TestCancelOkFollowsDeliveriesThatAreHeldBack(t *testing.T) {
 	}
 	u.expectWritten("")
 	u.owner = gateway.Owned
-	u.expect("2 basic.cancel-ok") // The writer looks again by itself.
+	u.expect("2 basic.cancel-ok") // The writer rechecks without being asked.
 
 	// Without stale deliveries cancel-ok is sent at once.
 	u.cancel(u.a)
 	u.expect("basic.cancel-ok")
 }
 
-// A client may ack "all there are" while some are still in the writer's buffer. Once, when
-// a pause took these out of the buffer, no credit was given for them, and the basic.get was
-// not answered.
+// A client may ack all deliveries (tag 0) while some are still in the writer's buffer. Regression
+// test: when a pause removed those from the buffer, their credit was lost and the basic.get was not
+// answered.
 func TestDeliveriesAckedBeforeTheyAreWrittenAreCredited(t *testing.T) {
 	u := newWriterUnderTest(t)
 	u.put(u.a, 1)
@@ -194,12 +194,12 @@ func TestDeliveriesAckedBeforeTheyAreWrittenAreCredited(t *testing.T) {
 	u.writer.credit()
 	u.expectWritten("basic.get-empty")
 	if u.credits != 1 || len(u.stale) != 1 {
-		t.Errorf("credit for %d, %d held back", u.credits, len(u.stale))
+		t.Errorf("%d deliveries were credited and %d held back, want 1 and 1", u.credits, len(u.stale))
 	}
 	u.expect("3")
 }
 
-// Once, each write looked through all deliveries that were held back.
+// Regression test: every write scanned all held-back deliveries.
 func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 	u := newWriterUnderTest(t)
 	const n = 1000
@@ -214,12 +214,12 @@ func TestStaleDeliveriesAreCheckedOnlyWhenALeaderHasAnswered(t *testing.T) {
 		u.expect("basic.qos-ok")
 	}
 	if u.asked > 10 {
-		t.Errorf("the group was asked %d times", u.asked)
+		t.Errorf("the group was asked %d times, want at most 10", u.asked)
 	}
 	u.owner = gateway.Reassigned
 	u.conn.outbox.recheckStale()
 	u.expect("")
 	if u.credits != n || len(u.stale) > 0 {
-		t.Errorf("credit for %d of %d, %d held back", u.credits, n, len(u.stale))
+		t.Errorf("%d of %d deliveries were credited and %d held back, want all credited", u.credits, n, len(u.stale))
 	}
 }

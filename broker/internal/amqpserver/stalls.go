@@ -6,21 +6,20 @@ import (
 )
 
 const (
-	// watchInterval is how often a connection that is not read is looked at.
+	// watchInterval is how often a stalled connection is checked.
 	watchInterval = time.Second
-	// heartbeatLooks is how many looks there are to one heartbeat, also for a client that
-	// wants none.
+	// One in every heartbeatLooks checks sends a heartbeat, even if the client disabled heartbeats.
 	heartbeatLooks = 5
 )
 
-// stalls watches a connection while it waits for this broker: for a group, the end of an
-// alarm, or memory. Its client isn't read then, so its end would go unnoticed. There is no
-// timer for others. Safe from any goroutine.
+// stalls watches a connection while it waits for this broker: for a group, the end of an alarm, or
+// memory. The socket isn't read then, so a disconnect would otherwise go unnoticed. The timer runs
+// only during a stall. Safe from any goroutine.
 type stalls struct {
 	mu struct {
 		sync.Mutex
-		waits int // the reader's, and those of a transaction's commit
-		looks int // since the first of them
+		waits int // waits in progress, such as the reader's or a tx.commit's
+		looks int // checks since the stall began
 		timer *time.Timer
 	}
 }
@@ -32,8 +31,8 @@ func (s *stalls) now() bool {
 	return s.mu.waits > 0
 }
 
-// begin has c.look called every watchInterval until end is called as often as begin. c is the
-// connection that s belongs to.
+// begin starts calling c.look every watchInterval, until every begin is matched by an end. s must
+// belong to c.
 func (s *stalls) begin(c *connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -51,8 +51,8 @@ func hostPort(address net.Addr) (string, int) {
 	return address.String(), 0
 }
 
-// ConnectionNames returns the names of the open connections by their ids, by which exclusive
-// queues know their owners.
+// ConnectionNames maps the ids of the open connections to their names. Exclusive queues record
+// their owners by id.
 func (s *Server) ConnectionNames() map[string]string {
 	names := make(map[string]string)
 	for _, c := range s.connections.unsorted() {
@@ -133,8 +133,7 @@ func (s *Server) HoldersOf(q entry.QueueID) (list []admin.Holder) {
 	return list
 }
 
-// ListConsumers returns all consumers that are connected to this broker, but for those of
-// direct replies.
+// ListConsumers returns all consumers connected to this broker, except direct reply-to consumers.
 func (s *Server) ListConsumers() []admin.Consumer {
 	return s.listConsumers(func(s *consumer) bool { return !isReplyQueue(s.queue.Name) })
 }
@@ -163,13 +162,13 @@ func (s *consumer) describe() admin.Consumer {
 	return d
 }
 
-// Count sets what the connections count in a broker's totals.
+// Count fills in the totals that come from the broker's connections.
 func (s *Server) Count(t *admin.Totals) {
 	n := &s.counts
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()
 	t.QueuesDeclared = n.queuesDeclared.Load()
-	// One that ends meanwhile is counted here, and not among those that had ended.
+	// A connection that ends after this call is counted once: in open, not in ended.
 	open, ended := s.connections.counted()
 	t.Connections, t.Counters, t.Published = len(open), ended.Counters, ended.Published
 	t.BytesIn, t.BytesOut = ended.received, ended.sent

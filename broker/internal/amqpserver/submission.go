@@ -18,23 +18,23 @@ type submission struct {
 }
 
 // submit waits until the windows have room for a submission and hands it to the group.
-// slot and counted are those of the calling goroutine.
+// slot and counted belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	s.buffer, s.size, s.Done = b, len(s.Ops), s.complete
 	b.conn.server.held.addHuge(s.size)
-	// A connection that has died still submits: acks and publishes that were read count.
+	// A dead connection still submits the acks and publishes that it has read.
 	if out := &b.conn.outbox; !out.tryReserve(&b.window, s.size, counted) {
 		b.conn.wait(slot, func() { out.reserveFor(&b.window, s.size) })
 	}
 	b.group.Submit(&s.Submission)
 }
 
-// submit submits what a transaction has for one group. It runs on a goroutine of tx.commit.
+// submit submits a transaction's part for one group. It runs on a goroutine of tx.commit.
 //
-// result is called for each submission, with an error when no leader takes it in time. If
-// there are acks in the transaction, the group keeps all of it nevertheless and submits it to
-// the next leader: the channel no longer has the messages, so they would be delivered again as
-// new ones. The acks come last, so that they never count without the publishes.
+// result is called for each submission, with an error if no leader accepts it in time. A part with
+// acks is kept even then, and is retried in full with the next leader. The channel has already
+// forgotten the acked messages, so they would otherwise be delivered again as new ones. The acks
+// come last, so that they never apply without the publishes.
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
 		s := &submission{result: result, Submission: raftgroup.Submission{
@@ -83,12 +83,12 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 }
 
-// deadLetterBytes is what a rejected message counts for in the window of dead letters.
+// deadLetterBytes is the nominal size of a rejected message in the dead-letter window.
 const deadLetterBytes = 1 << 10
 
-// deadLetter hands rejected messages to the group's dead-letter worker. It waits while
-// too many of the connection's are with the worker, so a client that rejects faster
-// than the worker publishes is not read.
+// deadLetter hands rejected messages to the group's dead-letter worker. It blocks while the
+// connection has too many pending there. This throttles a client that rejects faster than the
+// worker publishes.
 func (b *groupBuffer) deadLetter(channel queue.ChannelID, q *topology.Queue, messages []entry.Range) {
 	size := 0
 	for _, r := range messages {

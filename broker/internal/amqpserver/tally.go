@@ -6,40 +6,41 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// Messages are counted by the goroutine that handles them, in a tally of its own. It shows the
-// tally when it has the outbox's mutex anyway: the reader when it submits, the writer when it
-// takes what comes next. So counting costs a message neither a lock nor an atomic operation.
+// Each goroutine counts the messages that it handles in a private tally. It adds the tally to the
+// shared counters (show) when it holds the outbox's mutex anyway: the reader when it submits, the
+// writer when it takes the next batch. So counting needs no lock or atomic operation per message.
+// The shared counters are:
 //
 //	channel.counts          of a channel
 //	connection.counts       of all its channels
-//	connection.published    what they have published
+//	connection.published    publishes on those channels
 //	connections.mu.ended    of the connections that have ended
 //	Server.exchanges        by exchange
 //
 // The outbox's mutex guards the first three. The last has atomic counters, which all connections
-// share: they are added to once for a batch.
+// share: they are updated once per batch.
 
-// maxTallied bounds the entries of a tally: with so many it is shown early.
+// maxTallied bounds the entries of a tally. A full tally is added to the shared counters early.
 const maxTallied = 16
 
-// tally is what a goroutine has counted and not shown yet.
+// tally holds one goroutine's counts that are not in the shared counters yet.
 type tally struct {
 	entries []tallied
-	sizes   admin.Published // of what was published: Bytes and Sizes
+	sizes   admin.Published // only Bytes and Sizes are used
 }
 
 type tallied struct {
 	admin.Counters
 	channel  *channel
-	exchange *exchangeCounts // of what was published, nil for nothing
-	queued   uint64          // how many queues got that
+	exchange *exchangeCounts // the exchange of the publishes; nil if there were none
+	queued   uint64          // destination queues, summed over the publishes
 }
 
 // of returns the counters of a channel. They are valid until the next call. REQUIRES: the
 // outbox's mutex is not held.
 func (t *tally) of(ch *channel) *admin.Counters { return &t.entry(ch, nil).Counters }
 
-// published counts a message that came for a route, with a body of so many bytes.
+// published counts a publish on route r with a body of size bytes.
 func (t *tally) published(ch *channel, r *route, size uint64) {
 	e := t.entry(ch, r.counts)
 	e.Publish++
@@ -48,7 +49,7 @@ func (t *tally) published(ch *channel, r *route, size uint64) {
 	t.sizes.Sizes[sizeClass(size)]++
 }
 
-// entry returns the last entry, if it can count for the channel and the exchange, or a new one.
+// entry returns the last entry if it matches the channel and exchange, or else appends a new one.
 func (t *tally) entry(ch *channel, exchange *exchangeCounts) *tallied {
 	if n := len(t.entries); n > 0 {
 		last := &t.entries[n-1]
@@ -64,7 +65,7 @@ func (t *tally) entry(ch *channel, exchange *exchangeCounts) *tallied {
 	return &t.entries[len(t.entries)-1]
 }
 
-// show adds the tally to what others see, and empties it. REQUIRES: the outbox's mutex is held.
+// show adds the tally to the shared counters and empties it. REQUIRES: the outbox's mutex is held.
 func (t *tally) show() {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		t.entries[0].channel.conn.published.Add(&t.sizes)
@@ -87,7 +88,7 @@ func (t *tally) show() {
 	t.entries = t.entries[:0]
 }
 
-// showNow is show for who doesn't have the mutex.
+// showNow is like show, but locks the outbox's mutex itself.
 func (t *tally) showNow(c *connection) {
 	if len(t.entries) > 0 {
 		c.outbox.mu.Lock()
@@ -96,7 +97,7 @@ func (t *tally) showNow(c *connection) {
 	}
 }
 
-// sizeClass is where a body of so many bytes is counted in admin.Published.Sizes.
+// sizeClass returns the index in admin.Published.Sizes for a body of size bytes.
 func sizeClass(size uint64) int {
 	for i, most := range admin.MessageSizes {
 		if size <= uint64(most) {

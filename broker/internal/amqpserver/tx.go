@@ -16,25 +16,25 @@ import (
 const (
 	// maxTxBytes bounds what one transaction may hold until its commit.
 	maxTxBytes = 128 << 20
-	// txEntryBytes is the size from which a transaction is committed in several entries: one
-	// alone would keep its group, and the links to its mirrors, from all else for too long.
+	// A transaction larger than txEntryBytes is committed in several entries. One huge entry would
+	// block its group and the links to the mirrors for too long.
 	txEntryBytes = 4 << 20
-	// referenceBytes is what a queue takes for a message, besides the message itself.
+	// referenceBytes is a queue's memory overhead per message.
 	referenceBytes = 40
 )
 
-// transaction buffers a channel's publishes and settlements until tx.commit. Each group
-// then gets its part as one submission, which is applied as a whole, or as several if it is
-// very large. Owned like the channel.
+// transaction buffers a channel's publishes and settlements until tx.commit. Each group then gets
+// its part as one submission, which is applied atomically. A very large part is split into several
+// submissions. Owned by the channel's owner.
 type transaction struct {
 	parts   []txPart
 	settled []txSettlement
 	returns []byte // encoded basic.return of mandatory publishes without a queue
-	bytes   int    // of publishes, as their groups will have them; counted as held
-	moves   uint64 // Metadata.Moves of before the first publish
+	bytes   int    // memory that the publishes will need in their groups; counted as held
+	moves   uint64 // Metadata.Moves before the first publish
 }
 
-// txPart is what a transaction submits to one group.
+// txPart holds a transaction's ops for one group.
 type txPart struct {
 	buffer *groupBuffer
 	full   [][]byte // earlier ops, each txEntryBytes or a little more
@@ -64,7 +64,7 @@ func (ch *channel) txSelect() error {
 	return nil
 }
 
-// publish buffers a publish, or returns an error if the transaction is too large with it.
+// publish buffers a publish. It returns an error if that makes the transaction too large.
 func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queueargs.PublishOptions, properties, body []byte) error {
 	if len(tx.parts) == 0 {
 		tx.moves = r.moves
@@ -181,7 +181,7 @@ func (tx *transaction) appendSettled() {
 	}
 }
 
-// entries is how many submissions the transaction needs.
+// entries returns how many submissions the transaction needs.
 func (tx *transaction) entries() (n int) {
 	for i := range tx.parts {
 		n += len(tx.parts[i].full) + 1
@@ -203,7 +203,7 @@ func (tx *transaction) commit(ctx context.Context, c *connection) error {
 		}
 		wait.Done()
 	}
-	// All of it is submitted, even if that takes longer than the client waits: see txPart.submit.
+	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
 			tx.parts[i].submit(result)

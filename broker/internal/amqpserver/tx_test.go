@@ -19,8 +19,8 @@ type recordingGroup struct {
 
 func (g *recordingGroup) Submit(s *raftgroup.Submission) { g.taken = append(g.taken, s) }
 
-// A transaction is awaited. One with acks is submitted until a leader takes it: else
-// what the client acked would be delivered again.
+// Every transaction asks for a confirm. A transaction with acks is retried until a leader accepts
+// it, or the acked messages would be delivered again.
 func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	g := &recordingGroup{}
 	c := &connection{server: newTestServer(nil, g)}
@@ -32,7 +32,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 		p.submit(func(error) {})
 	}
 	if len(g.taken) != 2 || g.taken[0].NoTimeout || !g.taken[1].NoTimeout || !g.taken[0].WantsConfirm || !g.taken[1].WantsConfirm {
-		t.Errorf("submitted: %+v", g.taken)
+		t.Errorf("submitted %+v, want two with WantsConfirm and only the second with NoTimeout", g.taken)
 	}
 }
 
@@ -57,18 +57,19 @@ func TestLargeTransactionIsCommittedInParts(t *testing.T) {
 			}
 		}
 		if len(g.ops) != 3 {
-			t.Errorf("%d submissions", len(g.ops))
+			t.Errorf("got %d submissions, want 3", len(g.ops))
 		}
 		for _, ops := range g.ops {
 			if len(ops) > txEntryBytes+2*size {
-				t.Errorf("one of %d bytes", len(ops))
+				t.Errorf("a submission has %d bytes, want at most %d", len(ops), txEntryBytes+2*size)
 			}
 		}
 		expectNothingHeld(t, s, c)
 	})
 }
 
-// Once, only bodies counted: 60,000 empty messages for 3,000 queues took a broker to its end.
+// Regression test: only bodies were counted, so 60,000 empty messages for 3,000 queues exhausted a
+// broker's memory.
 func TestTransactionCountsTheQueuesOfItsMessages(t *testing.T) {
 	s, _ := newHoldingServer(t, 1<<40)
 	c := &connection{server: s}
@@ -77,10 +78,10 @@ func TestTransactionCountsTheQueuesOfItsMessages(t *testing.T) {
 	for n := range 60_000 {
 		if err := tx.publish(ch, r, false, &queueargs.PublishOptions{}, []byte{0, 0}, nil); err != nil {
 			if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || n < 1000 {
-				t.Errorf("after %d messages: %v", n, err)
+				t.Errorf("after %d messages got %v, want error 406 after at least 1000", n, err)
 			}
 			return
 		}
 	}
-	t.Error("there is no limit")
+	t.Error("the transaction never reached its size limit")
 }

@@ -20,7 +20,7 @@ type unackedDelivery struct {
 // chunk holds the deliveries with 64 consecutive tags.
 type chunk struct {
 	live    uint64 // bit i: entries[i] is unacked
-	since   int64  // when the first of them was delivered, in nanoseconds of the Unix epoch
+	since   int64  // when the first entry was delivered, in Unix nanoseconds
 	entries [unackedChunk]unackedDelivery
 }
 
@@ -36,12 +36,12 @@ type unacked struct {
 		last   uint64 // the highest tag given out
 		base   uint64 // chunks[0] is for tags base*64 to base*64+63
 		chunks []*chunk
-		spare  *chunk // freed last, for reuse: deliveries that are acked one by one allocate nothing
+		spare  *chunk // the last freed chunk, reused so that acking one by one allocates nothing
 		count  int
 	}
 }
 
-// add gives a delivery of now the next tag and remembers it until it is settled.
+// add assigns the next tag to a delivery made at time now, and keeps it until it is settled.
 func (u *unacked) add(from *channelQueue, message entry.MessageID, now int64) (tag uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -58,7 +58,7 @@ func (u *unacked) skip() (tag uint64) {
 	return u.mu.last
 }
 
-// restore puts back what a transaction took that is rolled back.
+// restore puts a delivery back when the transaction that settled it is rolled back.
 func (u *unacked) restore(tag uint64, e unackedDelivery) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -107,7 +107,7 @@ func (u *unacked) take(tag uint64) (unackedDelivery, bool) {
 	return e, true
 }
 
-// chunk is the chunk in which tag is live, or nil. REQUIRES: mu held.
+// chunk returns the chunk in which tag is live, or nil. REQUIRES: mu held.
 func (u *unacked) chunk(tag uint64) *chunk {
 	word := tag/unackedChunk - u.mu.base
 	if tag/unackedChunk < u.mu.base || word >= uint64(len(u.mu.chunks)) {
@@ -183,8 +183,8 @@ func (u *unacked) drop() {
 	u.mu.chunks, u.mu.spare, u.mu.count = nil, nil, 0
 }
 
-// of is how many unacked deliveries are of a queue, and since about when the oldest of them is there: at most as many
-// deliveries as a chunk has were between the two. O(unacked deliveries).
+// of returns the number of unacked deliveries from q, and roughly when the oldest was delivered.
+// The time comes from the first delivery in the same chunk. O(unacked deliveries).
 func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -204,7 +204,7 @@ func (u *unacked) of(q entry.QueueID) (n uint64, since int64) {
 	return n, since
 }
 
-// len is the number of unacked deliveries.
+// len returns the number of unacked deliveries.
 func (u *unacked) len() int {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -34,7 +34,7 @@ func TestUnackedAgainstAModel(t *testing.T) {
 				e, ok := u.take(tag)
 				message, want := model[tag]
 				if ok != want || ok && e.message != message {
-					t.Fatalf("seed %d: take %d is %v, %v", seed, tag, e, ok)
+					t.Fatalf("seed %d: take(%d) = %v, %v; want message %d, %v", seed, tag, e, ok, message, want)
 				}
 				if ok {
 					delete(model, tag)
@@ -75,12 +75,12 @@ func takeUpTo(t *testing.T, seed uint64, u *unacked, model map[uint64]entry.Mess
 	ok := u.takeUpTo(tag, func(each uint64, e unackedDelivery) {
 		got = append(got, each)
 		if e.message != model[each] {
-			t.Fatalf("seed %d: tag %d is message %d", seed, each, e.message)
+			t.Fatalf("seed %d: tag %d is message %d, want %d", seed, each, e.message, model[each])
 		}
 		delete(model, each)
 	})
 	if ok != (there || tag == 0) || !slices.Equal(got, want) {
-		t.Fatalf("seed %d: up to %d: %v, %v, want %v", seed, tag, ok, got, want)
+		t.Fatalf("seed %d: takeUpTo(%d) returned %v and took %v, want %v", seed, tag, ok, got, want)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestOneUnackedDeliveryPinsLittle(t *testing.T) {
 		}
 	}
 	if u.len() != 1 || chunks > 1 || len(u.mu.chunks) > 1_000_000/unackedChunk+2 {
-		t.Errorf("%d entries, %d chunks in %d places", u.len(), chunks, len(u.mu.chunks))
+		t.Errorf("%d entries and %d chunks in %d slots, want 1 entry, 1 chunk and a slot per 64 tags", u.len(), chunks, len(u.mu.chunks))
 	}
 }
 

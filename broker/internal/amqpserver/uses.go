@@ -8,13 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// uses count what vhosts and users have at this broker of what there are limits for.
+// uses counts this broker's connections and channels per vhost and per user, to enforce limits.
 type uses struct {
 	mu sync.Mutex
 	of map[topology.LimitOf]topology.Use
 }
 
-// add counts more or less of something. REQUIRES: mu is held.
+// add adjusts the counts of a vhost or user. REQUIRES: mu is held.
 func (u *uses) add(of topology.LimitOf, connections, channels int) {
 	now := u.of[of]
 	now.Connections += connections
@@ -39,14 +39,14 @@ func (c *connection) limited() (l limited) {
 	return l
 }
 
-// tellUse has the other brokers know what has changed, if they have to.
+// tellUse notifies the other brokers of changed counts, if the vhost or user has limits.
 func (s *Server) tellUse(l limited) {
 	if (l.ofVhost.OfClients() || l.ofUser.OfClients()) && s.config.OnUse != nil {
 		s.config.OnUse()
 	}
 }
 
-// use is what a vhost or a user has at all brokers. REQUIRES: s.uses.mu is held.
+// use returns the cluster-wide counts of a vhost or user. REQUIRES: s.uses.mu is held.
 func (s *Server) use(of topology.LimitOf) topology.Use {
 	use := s.uses.of[of]
 	if s.config.UseElsewhere != nil {
@@ -57,7 +57,7 @@ func (s *Server) use(of topology.LimitOf) topology.Use {
 	return use
 }
 
-// changeUse counts connections and channels more or less, unless check refuses it.
+// changeUse adjusts the counts of the connection's vhost and user, unless check returns an error.
 func (c *connection) changeUse(connections, channels int, check func(limited) *amqp.Error) *amqp.Error {
 	if c.isInside() {
 		return nil
@@ -76,7 +76,7 @@ func (c *connection) changeUse(connections, channels int, check func(limited) *a
 
 func unchecked(limited) *amqp.Error { return nil }
 
-// countConnection counts a connection, or returns why there can't be another one.
+// countConnection counts a new connection, or returns an error if a limit is reached.
 func (c *connection) countConnection() *amqp.Error {
 	return c.changeUse(1, 0, func(l limited) *amqp.Error {
 		if most, is := l.ofVhost.Of(topology.MaxConnections); is && c.server.use(l.vhost).Connections >= most {
@@ -92,7 +92,7 @@ func (c *connection) countConnection() *amqp.Error {
 // discountConnection undoes countConnection.
 func (c *connection) discountConnection() { c.changeUse(-1, 0, unchecked) }
 
-// discount frees an open connection's place within the limits of the broker, its vhost and its
+// discount stops counting an open connection toward the limits of the broker, its vhost and its
 // user. Later calls do nothing.
 func (c *connection) discount() {
 	if !c.discounted {
@@ -102,13 +102,13 @@ func (c *connection) discount() {
 	}
 }
 
-// unlist takes a connection out of the list of those that are open.
+// unlist removes a connection from the list of open connections.
 func (c *connection) unlist() {
 	c.discount()
 	c.server.connections.remove(c)
 }
 
-// countChannel counts a channel, or returns why there can't be another one.
+// countChannel counts a new channel, or returns an error if the user's limit is reached.
 func (c *connection) countChannel() *amqp.Error {
 	return c.changeUse(0, 1, func(l limited) *amqp.Error {
 		if most, is := l.ofUser.Of(topology.MaxChannels); is && c.server.use(l.user).Channels >= most {
@@ -121,7 +121,8 @@ func (c *connection) countChannel() *amqp.Error {
 // discountChannel is called when a channel that was counted has closed.
 func (c *connection) discountChannel() { c.changeUse(0, -1, unchecked) }
 
-// LimitedUses are what those have at this broker whose connections or channels are limited.
+// LimitedUses returns this broker's counts for the vhosts and users that have connection or channel
+// limits.
 func (s *Server) LimitedUses() map[topology.LimitOf]topology.Use {
 	s.uses.mu.Lock()
 	uses := maps.Clone(s.uses.of)

@@ -17,7 +17,7 @@ import (
 const (
 	// writeBytes is how much is gathered for one write to the socket.
 	writeBytes = 64 << 10
-	// maxPooledWrite bounds what a pooled buffer keeps.
+	// maxPooledWrite is the largest capacity of a buffer that goes back to the pool.
 	maxPooledWrite = 256 << 10
 )
 
@@ -36,20 +36,20 @@ type writer struct {
 	sink    *amqp.Sink
 	buffer  []byte      // frames that are not written yet
 	encoded []encoded   // the deliveries in buffer
-	large   net.Buffers // of largeContent
+	large   net.Buffers // scratch space for largeContent
 
 	credited []*consumer // with deliveries that are written and not credited yet
 
-	// epoch is the pause detector's, as the writer knows it. Deliveries of an earlier
-	// epoch may be stale; those that the writer holds back are in stale (see stale.go).
+	// epoch is the pause detector's epoch when the writer last checked. Deliveries of an earlier
+	// epoch may be stale. stale lists the deliveries that are held back (see stale.go).
 	epoch uint32
 	stale []delivery
 
-	tally *tally // of what was taken from the outbox
-	now   int64  // when that was, in nanoseconds of the Unix epoch
+	tally *tally // counts for the current batch
+	now   int64  // when the current batch was taken, in Unix nanoseconds
 }
 
-// encoded is a delivery whose frames are buffer[from:to]. That is empty for a large one,
+// encoded is a delivery whose frames are buffer[from:to]. The range is empty for a large delivery,
 // whose frames are partly written already.
 type encoded struct {
 	delivery *delivery
@@ -84,7 +84,7 @@ func (w *writer) run() {
 	}
 }
 
-// write writes what was taken from the outbox and gives credit for its deliveries.
+// write writes one batch from the outbox and gives credit for its deliveries.
 func (w *writer) write(out *outgoing) error {
 	pooled := writeBuffers.Get().(*[]byte)
 	w.buffer, w.tally = (*pooled)[:0], &out.tally
@@ -161,7 +161,7 @@ func (w *writer) encode(d *delivery) error {
 		return nil
 	}
 	if d.ref.Size >= largeBody {
-		if err := w.flush(); err != nil { // It may take long.
+		if err := w.flush(); err != nil { // Flush first: awaitBodies may block for long.
 			return err
 		}
 		if err := w.awaitBodies(int(d.ref.Size)); err != nil {
@@ -174,12 +174,12 @@ func (w *writer) encode(d *delivery) error {
 	content, err := w.bodies.Content(to.channelQueue.buffer.id, d.ref)
 	switch {
 	case err != nil && !channel.isOpen():
-		return nil // It was closed while another broker was asked for the body.
+		return nil // The channel closed while the body was fetched from another broker.
 	case err != nil:
 		return w.unreadable(d, err)
 	}
 	if len(content.Body) >= largeBody {
-		// It is written at once and can't be held back afterwards: check for the last time.
+		// A large body is written at once and can't be held back later, so check one last time.
 		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
 			return err
 		}
@@ -237,8 +237,8 @@ func (w *writer) answerGetEmpty(to *consumer) {
 	w.buffer = amqp.AppendMethod(w.buffer, to.channel.number, &amqp.BasicGetEmpty{})
 }
 
-// skip lets the consumer's group deliver another message in the place of one that is not
-// written.
+// skip returns the credit for a delivery that is not written, so that the group can deliver another
+// message.
 func (w *writer) skip(to *consumer) {
 	w.addCredit(to)
 	if channel := to.channel; !to.noAck && channel.globalPrefetch.Load() > 0 {
@@ -312,8 +312,9 @@ func (w *writer) addCredit(to *consumer) {
 	}
 }
 
-// credit tells the groups what was written: for a consumer with acks after a quarter of
-// maxUnwritten, for one without acks at once, since that settles its messages.
+// credit reports written deliveries to the groups. For a consumer with acks it waits until a
+// quarter of maxUnwritten has accumulated. For a no-ack consumer it reports at once, since that
+// settles the messages.
 func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil

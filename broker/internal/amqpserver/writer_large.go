@@ -8,18 +8,18 @@ import (
 )
 
 const (
-	// largeBody is the size from which a body is written without being copied.
+	// Bodies of at least largeBody bytes are written without being copied.
 	largeBody = 64 << 10
 	// bodyFrames is how many frames of a large body are written at a time.
 	bodyFrames = 8
-	// leastTaken is what a client has to take of a large message until it is interrupted, to go on.
+	// An interrupted write continues if the client accepted at least leastTaken bytes of it.
 	leastTaken = 64 << 10
-	// frameHead is the size of what precedes a frame's payload; one byte follows it.
+	// frameHead is the size of a frame's header. One end byte follows the payload.
 	frameHead = 7
 )
 
-// largeContent writes the buffer and a large content. The body isn't copied where the
-// socket takes several slices at once.
+// largeContent writes the buffer and a large content. The body isn't copied if the socket supports
+// vectored writes.
 func (w *writer) largeContent(d *delivery, properties, body []byte) error {
 	channel, size := d.to.channel.number, len(body)
 	w.buffer = amqp.AppendHeader(w.buffer, channel, uint64(size), properties)
@@ -53,7 +53,7 @@ func (w *writer) copyFrames(channel uint16, limit int, body *[]byte) (interrupte
 		return false, nil
 	}
 	if _, plain := w.conn.socket.(*net.TCPConn); !plain {
-		return false, w.flush() // TLS can't go on after a part of a write.
+		return false, w.flush() // TLS can't resume after a partial write.
 	}
 	w.large = append(w.large[:0], w.buffer)
 	rest, err := w.writeLarge()
@@ -64,10 +64,10 @@ func (w *writer) copyFrames(channel uint16, limit int, body *[]byte) (interrupte
 	return interrupted, err
 }
 
-// gather writes the buffer and up to bodyFrames frames of a body with one call. If that was
-// interrupted the buffer has the rest of the frame that it was in, and body goes on behind it.
+// gather writes the buffer and up to bodyFrames frames of a body in one call. If the write is
+// interrupted, the buffer holds the rest of the current frame, and body starts after that frame.
 func (w *writer) gather(channel uint16, limit int, body *[]byte) (interrupted bool, err error) {
-	// What is appended below must not move the buffer: slices of it are kept.
+	// The appends below must not reallocate the buffer, because w.large holds slices of it.
 	if need := len(w.buffer) + bodyFrames*(frameHead+1); cap(w.buffer) < need {
 		w.buffer = append(make([]byte, 0, need), w.buffer...)
 	}
@@ -93,9 +93,10 @@ func (w *writer) gather(channel uint16, limit int, body *[]byte) (interrupted bo
 	return interrupted, err
 }
 
-// keepFrame copies the rest of a frame to the buffer. rest is what gather has not written, of which
-// at slices were written before: heads, which are in the buffer, and bodies in turns. It returns
-// how many frames there are up to the end of the copy.
+// keepFrame copies the unwritten part of the current frame to the buffer. gather's slices alternate
+// between frame headers, which are in the buffer, and payloads. rest holds the unwritten slices,
+// and at is the number of fully written ones. keepFrame returns the number of frames that are now
+// written or copied.
 func (w *writer) keepFrame(rest net.Buffers, at int) (frames int) {
 	if at%2 == 0 {
 		w.buffer = append(w.buffer, rest[0]...) // The end of a frame, and the next one's head, if there is one.
@@ -108,8 +109,8 @@ func (w *writer) keepFrame(rest net.Buffers, at int) (frames int) {
 	return at / 2
 }
 
-// writeLarge writes w.large, and returns what is left of it if it was interrupted. A client that
-// has taken leastTaken bytes since keeps its turn.
+// writeLarge writes w.large, and returns the unwritten rest if it is interrupted. It ignores an
+// interruption if the client accepted at least leastTaken bytes in that write.
 func (w *writer) writeLarge() (left net.Buffers, err error) {
 	left = w.large // WriteTo consumes its receiver.
 	w.slot.End()
@@ -128,9 +129,9 @@ func (w *writer) writeLarge() (left net.Buffers, err error) {
 	}
 }
 
-// resumeBody is called when a client took so little of a body that others were given its memory.
-// It writes the rest of a frame, for however long that takes, and returns the last bytes of the
-// body, as many as rest, once there is room for it again.
+// resumeBody handles an interrupted write to a slow client. It frees the body's memory and finishes
+// the current frame, however long that takes. It then waits for memory, loads the body again, and
+// returns its last rest bytes.
 func (w *writer) resumeBody(d *delivery, size, rest int) (body []byte, err error) {
 	w.conn.interruption.gaveWay.Add(1)
 	w.bodies.Rest()
@@ -143,7 +144,7 @@ func (w *writer) resumeBody(d *delivery, size, rest int) (body []byte, err error
 	}
 	content, err := w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
 	if err != nil {
-		return nil, err // The client has a part of it, so that the connection can't go on.
+		return nil, err // The client has part of the message, so the connection can't continue.
 	}
 	return content.Body[size-rest:], nil
 }
