@@ -17,37 +17,37 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Config is what a Client needs of its broker.
+// Config configures a Client.
 type Config struct {
 	Group entry.GroupID
 	// Session identifies this run of the broker's process.
 	Session entry.SessionID
-	// Voters is how many copies the group has: it says which quorums are weak.
+	// Voters is the number of copies of the group. It determines which quorums are weak.
 	Voters int
-	// Connect returns the way to a broker's Server; nil if there is none. The function that
-	// it returns must not block, and returns false if the message is lost.
+	// Connect returns a function that sends to a broker's Server, or nil if the broker is
+	// unreachable. That function must not block, and returns false if the message is lost.
 	Connect func(broker string) func(*Message) bool
-	// HasRoom reports whether the link to a broker takes so many bytes now. If not, Writable is
-	// called when it may. nil for always.
+	// HasRoom reports whether the link to a broker can take size bytes now. If not, Writable is
+	// called when there may be room. A nil HasRoom means there is always room.
 	HasRoom func(broker string, size int) bool
-	// WantsBodies reports whether a leader is to send bodies with deliveries even if this broker has a copy
-	// of the group: any but this broker itself. nil for none.
+	// WantsBodies reports whether a leader should send bodies with deliveries even if this broker has
+	// a copy of the group. That applies to every leader except this broker. Nil means never.
 	WantsBodies func(leader string) bool
 	// Timeout is how long a publish waits while the leader sends no result; 0 for no limit.
 	Timeout time.Duration
 	// Now is time.Now by default.
 	Now func() time.Time
-	// Pause notices when this broker was paused; nil for a broker alone.
+	// Pause notices when this broker was paused; nil for a single broker.
 	Pause *pause.Detector
-	// Hurry asks for a call of Tick soon, though the last one has reported that there is no need. It must not
-	// block; nil where Tick is called often anyway.
+	// Hurry requests an early Tick after the last one reported that the Client was idle. It must not
+	// block. It may be nil if Tick is called often anyway.
 	Hurry func()
-	// OnOwnership is called when OwnershipOf knows more after a pause.
+	// OnOwnership is called after a pause, once OwnershipOf has the leader's answer.
 	OnOwnership func()
 }
 
-// Client is how this broker's connections reach one group, wherever its leader is. All
-// methods may be called from any goroutine.
+// Client connects this broker's connections to one group, whichever broker leads it. All methods
+// may be called from any goroutine.
 type Client struct {
 	Config
 
@@ -58,10 +58,10 @@ type Client struct {
 		leader     string
 		term       uint64
 		state      clientState
-		gone       bool                // since GiveUp; Invariant: only while disconnected
+		gone       bool                // set by GiveUp; Invariant: only while disconnected
 		send       func(*Message) bool // to the leader, unless disconnected
-		waiting    []*Message          // for room on the link, in order; behind a submission
-		greetings  uint64              // numbers MsgHello
+		waiting    []*Message          // queued until the link has room for a submission
+		greetings  uint64              // sequence number of the last MsgHello
 		resumed    bool                // the leader has answered the last MsgResumed
 		greetedAt  time.Time
 		timeout    time.Duration // for the answer to MsgHello
@@ -69,13 +69,13 @@ type Client struct {
 		ownerships ownerships
 
 		lastSeq uint64
-		// unconfirmed are the submissions from firstSeq on, nil where one has its result.
+		// unconfirmed holds the submissions from firstSeq on. Completed ones are nil.
 		unconfirmed []*submission
 		firstSeq    uint64
-		progress    time.Time // when a result came last
+		progress    time.Time // when the last result arrived
 
 		calls     callTable
-		callOrder []uint64 // by number, with those that are answered
+		callOrder []uint64 // call numbers in order; may include answered calls
 		lastCall  uint64
 
 		consumers    consumerTable
@@ -86,15 +86,15 @@ type Client struct {
 	accepted  sync.Cond   // signalled when a leader answers MsgHello
 }
 
-// clientState is how far a Client has come with its leader.
+// clientState is the state of a Client's session with the leader.
 type clientState uint8
 
 const (
-	// disconnected: there is no leader, no way to it, or a message to it was lost.
+	// disconnected: there is no leader, it is unreachable, or a message to it was lost.
 	disconnected clientState = iota
-	// greeting: MsgHello was sent, and all that is resumed behind it.
+	// greeting: MsgHello was sent, followed by the Client's state.
 	greeting
-	// accepted: it was answered.
+	// accepted: the leader has answered MsgHello.
 	accepted
 )
 
@@ -106,21 +106,22 @@ func (s clientState) String() string {
 type consumer struct {
 	queue.Consumer
 	to *Receiver
-	// uncredited counts the deliveries to it without Credit.
+	// uncredited counts the deliveries for which Credit has not been called yet.
 	uncredited int
-	// unwritten are, without acks, the messages that are not written to its socket yet.
+	// unwritten holds a no-ack consumer's messages that are not written to the socket yet.
 	unwritten idset.Set
-	// detached is set if some are still unwritten when it is detached.
+	// detached is set if the consumer was detached while it still had unwritten messages.
 	detached bool
 }
 
-// channel is what an AMQP channel has of the group.
+// channel is an AMQP channel's state in this group.
 type channel struct {
 	prefetch uint32
-	// closed is set while messages that it has rejected are not dead-lettered yet.
+	// closed marks a closed channel, which is kept until its rejected messages are dead-lettered.
 	closed  bool
 	unacked map[entry.QueueID]*idset.Set
-	// by is which consumer has all of unacked; 0 if some were got, or delivered to others.
+	// by names, per queue, the consumer that received all of the unacked messages. It is 0 if there
+	// were several consumers or a basic.get.
 	by map[entry.QueueID]queue.ConsumerID
 }
 
@@ -135,7 +136,7 @@ func NewClient(config Config) *Client {
 	return c
 }
 
-// SetVoters is told how many copies the group has by now.
+// SetVoters updates the number of copies of the group.
 func (c *Client) SetVoters(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,7 +151,7 @@ func (c *Client) Configure(change func(*Config)) {
 	change(&c.Config)
 }
 
-// Stop ends all submissions and calls with an error, and those that come later.
+// Stop fails all pending and future submissions and calls.
 func (c *Client) Stop(err error) {
 	c.mu.Lock()
 	if c.mu.err != nil {
@@ -173,14 +174,14 @@ func (c *Client) Stop(err error) {
 	}
 }
 
-// Leader is who led last; "" if nobody did since this broker started.
+// Leader returns the last known leader, or "" if there was none since this broker started.
 func (c *Client) Leader() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.leader
 }
 
-// Known is the leader that has accepted the Client, "" if none has, and the last term that
+// Known returns the leader that has accepted the Client, "" if none has, and the last term that
 // had a leader.
 func (c *Client) Known() (leader string, term uint64) {
 	c.mu.Lock()
@@ -191,7 +192,7 @@ func (c *Client) Known() (leader string, term uint64) {
 	return leader, c.mu.term
 }
 
-// IsNewTerm reports whether a term is later than that of the last leader.
+// IsNewTerm reports whether term is later than the last known leader's term.
 func (c *Client) IsNewTerm(term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +202,7 @@ func (c *Client) IsNewTerm(term uint64) bool {
 // AwaitLeader waits until a leader has accepted the Client.
 func (c *Client) AwaitLeader(ctx context.Context) error { return c.awaitLeader(ctx, "") }
 
-// awaitLeader waits until that broker, any if it is "", has accepted the Client.
+// awaitLeader waits until broker has accepted the Client. "" matches any broker.
 func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()
@@ -231,7 +232,7 @@ func (c *Client) Pending() (submissions, calls int) {
 	return submissions, len(c.mu.calls.all)
 }
 
-// Unacked is what a channel has unacked of a queue.
+// Unacked returns a copy of a channel's unacked messages from a queue.
 func (c *Client) Unacked(id queue.ChannelID, q entry.QueueID) *idset.Set {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -242,7 +243,7 @@ func (c *Client) Unacked(id queue.ChannelID, q entry.QueueID) *idset.Set {
 	return unacked
 }
 
-// String tells what the Client waits for.
+// String describes the Client's state and pending requests.
 func (c *Client) String() string {
 	submissions, _ := c.Pending()
 	c.mu.Lock()

@@ -17,7 +17,7 @@ import (
 const CallTimeout = 30 * time.Second
 
 var (
-	// ErrNotEmpty and ErrInUse refuse to delete a queue.
+	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
 	ErrNotEmpty = errors.New("broker: the queue is not empty")
 	ErrInUse    = errors.New("broker: the queue is in use")
 )
@@ -27,17 +27,17 @@ type RemoteError string
 
 func (e RemoteError) Error() string { return string(e) }
 
-// call waits for its answer, whoever leads by then.
+// call is a pending request to the leader. It survives changes of leader.
 type call struct {
 	message Message
-	answer  func(*Message) // nil: the broker stops
+	answer  func(*Message) // called with nil if the broker stops
 }
 
 // Call sends a call to the leader, and to the next one if this one does not answer. answer
 // is called once, with nil if the broker stops.
 func (c *Client) Call(m Message, answer func(*Message)) { c.call(m, answer) }
 
-// call returns the call's number, 0 if the broker stops.
+// call is like Call, but returns the call's number, or 0 if the broker stops.
 func (c *Client) call(m Message, answer func(*Message)) uint64 {
 	c.mu.Lock()
 	if c.mu.err != nil {
@@ -49,7 +49,7 @@ func (c *Client) call(m Message, answer func(*Message)) uint64 {
 	return c.callLocked(m, answer)
 }
 
-// callLocked REQUIRES: mu held, not stopped.
+// callLocked registers and sends a call. REQUIRES: mu held, not stopped.
 func (c *Client) callLocked(m Message, answer func(*Message)) uint64 {
 	c.mu.lastCall++
 	m.Call = c.mu.lastCall
@@ -62,8 +62,9 @@ func (c *Client) callLocked(m Message, answer func(*Message)) uint64 {
 	return m.Call
 }
 
-// takeEnds returns the calls that end consumers and channels, if there is no way to the leader.
-// It finds out when the Client resumes without them, and another never hears of them.
+// takeEnds removes and returns the pending MsgDetach and MsgClose calls if the leader is
+// unreachable. They needn't be sent, because the Client resumes without those consumers and
+// channels. The same leader then drops them, and a new leader never learns of them.
 // REQUIRES: mu held.
 func (c *Client) takeEnds() (ends []*call) {
 	if c.mu.state != disconnected {
@@ -74,15 +75,15 @@ func (c *Client) takeEnds() (ends []*call) {
 			c.mu.calls.remove(n)
 			ends = append(ends, w)
 			if w.message.Kind == MsgDetach {
-				c.forget(w.message.Consumer.ID) // Or it might be attached to the next leader.
+				c.forget(w.message.Consumer.ID) // Otherwise resume would attach it again.
 			}
 		}
 	}
 	return ends
 }
 
-// callAndWait waits for the answer of a call. When ctx ends before, the call is taken back:
-// no later leader gets it.
+// callAndWait sends a call and waits for its answer. If ctx ends first, the call is withdrawn and
+// not sent to any later leader.
 func (c *Client) callAndWait(ctx context.Context, m Message) (*Message, error) {
 	answered := make(chan *Message, 1)
 	number := c.call(m, func(m *Message) { answered <- m })
@@ -101,9 +102,8 @@ func (c *Client) callAndWait(ctx context.Context, m Message) (*Message, error) {
 	}
 }
 
-// SubmitAndWait submits ops and waits for the result, which is the caller's. When ctx ends
-// before, they are taken back: no later leader gets them. The leader of now may still apply
-// them.
+// SubmitAndWait submits ops and waits for the result, which the caller may keep. If ctx ends first,
+// the ops are withdrawn and not sent to any later leader. The current leader may still apply them.
 func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
 	answered := make(chan raftgroup.Outcome, 1)
 	s := &raftgroup.Submission{Ops: ops, Done: func(o raftgroup.Outcome) { answered <- o.Clone() }}
@@ -117,7 +117,7 @@ func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outco
 	}
 }
 
-// AwaitAll waits until all that was submitted before is applied, and each copy of the group has it.
+// AwaitAll waits until all earlier submissions are applied and stored on every copy of the group.
 func (c *Client) AwaitAll(ctx context.Context) error {
 	answered := make(chan error, 1)
 	s := &raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true, Done: func(o raftgroup.Outcome) { answered <- o.Err }}
@@ -131,9 +131,9 @@ func (c *Client) AwaitAll(ctx context.Context) error {
 	}
 }
 
-// Count returns the counts of a queue, with all that was submitted before.
+// Count returns the counts of a queue. They reflect all earlier submissions.
 //
-// Errors: queue.ErrNoQueue; that of ctx.
+// Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) Count(ctx context.Context, q entry.QueueID) (QueueCounts, error) {
 	counts, err := c.count(ctx, Message{Kind: MsgCount, N: CountAfterReadIndex, Queue: q, Numbers: []uint64{uint64(q)}})
 	if err != nil {
@@ -145,11 +145,11 @@ func (c *Client) Count(ctx context.Context, q entry.QueueID) (QueueCounts, error
 	return counts[0], err
 }
 
-// MaxCounted bounds the queues of one call.
+// MaxCounted is the maximum number of queues in one MsgCount.
 const MaxCounted = 4096
 
-// CountNow returns the counts of queues in their order, as the leader has them now, without
-// what is still on its way: for monitoring.
+// CountNow returns the leader's current counts, in the order of queues. It doesn't wait for
+// submissions in flight, and is meant for monitoring.
 func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueCounts, error) {
 	counts := make([]QueueCounts, 0, len(queues))
 	for part := range slices.Chunk(queues, MaxCounted) {
@@ -175,9 +175,9 @@ func (c *Client) count(ctx context.Context, ask Message) ([]QueueCounts, error) 
 	return parseCounts(m, len(ask.Numbers))
 }
 
-// Transfer asks the leader to have another broker lead, and waits until it does.
+// Transfer asks the leader to hand leadership to another broker, and waits until that broker leads.
 //
-// Errors: RemoteError if the leader refuses; that of ctx.
+// Errors: RemoteError if the leader refuses; ctx.Err().
 func (c *Client) Transfer(ctx context.Context, to string) error {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgTransfer, Text: to})
 	switch {
@@ -189,14 +189,15 @@ func (c *Client) Transfer(ctx context.Context, to string) error {
 	return c.awaitLeader(ctx, to)
 }
 
-// HasMember reports whether the group has a raft id among its members, as its leader knows after this
-// call.
+// HasMember reports whether a raft id is a member of the group. The leader answers after a
+// ReadIndex, so the answer is current.
 func (c *Client) HasMember(ctx context.Context, id uint64) (bool, error) {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgHasMember, N: id})
 	return err == nil && m.N == 1, err
 }
 
-// Needed are the raft ids of the members that the group can't do without at present, by Peers.Needed.
+// Needed returns the raft ids of the members that the group currently can't do without: see
+// Peers.Needed.
 func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgNeeded})
 	if err != nil {
@@ -207,7 +208,7 @@ func (c *Client) Needed(ctx context.Context) ([]uint64, error) {
 
 // Purge removes the ready messages of a queue and returns their number.
 //
-// Errors: queue.ErrNoQueue if the group was given up; RemoteError; that of ctx.
+// Errors: queue.ErrNoQueue if the group was given up; RemoteError; ctx.Err().
 func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgPurge, Queue: q})
 	switch {
@@ -224,13 +225,12 @@ func (c *Client) Purge(ctx context.Context, q entry.QueueID) (uint64, error) {
 // Delete removes a queue from its group and returns how many of its messages were ready. If
 // the group does not have it, there is no error.
 //
-// Errors: ErrInUse and ErrNotEmpty, if it is to be deleted only if unused or empty;
-// RemoteError; that of ctx.
+// Errors: ErrInUse with ifUnused; ErrNotEmpty with ifEmpty; RemoteError; ctx.Err().
 func (c *Client) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty bool) (uint64, error) {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgDelete, Queue: q, N: flagBits(ifUnused, ifEmpty)})
 	if err == nil && m.Code == ReplyDeadLettering {
-		// That may take long. So the wait is a call of its own: once ctx has ended nothing is
-		// deleted any more.
+		// Dead-lettering may take long. Wait in a separate call, so that the queue is not deleted after
+		// ctx has ended.
 		if err = c.AwaitDeadLetters(ctx, q); err == nil {
 			m, err = c.callAndWait(ctx, Message{Kind: MsgDelete, Queue: q, N: flagBits(ifUnused, ifEmpty, true)})
 		}

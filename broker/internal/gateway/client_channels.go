@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// channel returns a channel, and notes it if it is new. REQUIRES: mu held.
+// channel returns a channel's state, creating it if needed. REQUIRES: mu held.
 func (c *Client) channel(id queue.ChannelID) *channel {
 	ch := c.mu.channels[id]
 	if ch == nil {
@@ -37,7 +37,7 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 	s.Add(d.Message)
 }
 
-// settled notes what a submission settles. It is called before the submission is sent.
+// settled removes settled messages from unacked. It runs before the submission is sent.
 // REQUIRES: mu held.
 func (c *Client) settled(n raftgroup.Settlement) {
 	if ch := c.mu.channels[n.Channel]; ch != nil {
@@ -47,8 +47,8 @@ func (c *Client) settled(n raftgroup.Settlement) {
 	}
 }
 
-// keptQueues is of how many queues a channel keeps the empty set of unacked messages, so
-// that the next delivery allocates none.
+// keptQueues bounds how many empty unacked sets a channel keeps. Keeping a set saves an allocation
+// on the queue's next delivery.
 const keptQueues = 16
 
 func (ch *channel) remove(q entry.QueueID, r entry.Range) {

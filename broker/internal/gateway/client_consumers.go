@@ -10,10 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Receiver is a connection as a group sees it. Its functions are called on the
+// Receiver holds the callbacks through which a group reaches a connection. They run on the
 // goroutine that receives from the leader, must not block, and must not keep the slice.
 type Receiver struct {
-	// Deliver gets the epoch of Config.Pause in which the deliveries came.
+	// Deliver receives deliveries, and the epoch of Config.Pause in which they arrived.
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
 	// Cancelled is called when the consumer's queue is deleted (basic.cancel).
 	Cancelled func(queue.ConsumerID)
@@ -25,11 +25,11 @@ type Receiver struct {
 type GetReply struct {
 	Found     bool
 	Delivery  queue.Delivery
-	Epoch     uint32 // of Config.Pause, when it came
+	Epoch     uint32 // of Config.Pause, when the reply arrived
 	Remaining uint64
 	Err       error
-	// Written, set if there are no acks, settles the message. Call it once get-ok is
-	// written to the socket. Until then the channel has the message unacked.
+	// Written is set for a no-ack get, and settles the message. Call it once get-ok is written to the
+	// socket. Until then the message counts as unacked.
 	Written func()
 }
 
@@ -68,8 +68,8 @@ func attachError(m *Message) error {
 	return nil
 }
 
-// Detach removes a consumer. After done it gets no delivery. Its channel keeps what it was
-// delivered.
+// Detach removes a consumer. No delivery follows done. The channel keeps the consumer's unacked
+// messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, 0, done) }
 
 func (c *Client) detach(id queue.ConsumerID, how uint64, done func()) {
@@ -81,8 +81,8 @@ func (c *Client) detach(id queue.ConsumerID, how uint64, done func()) {
 	})
 }
 
-// forget removes a detached consumer, once all that it was delivered is written. REQUIRES: mu
-// held.
+// forget removes a detached consumer, or marks it for removal once its deliveries are written.
+// REQUIRES: mu held.
 func (c *Client) forget(id queue.ConsumerID) {
 	if f := c.mu.consumers.all[id]; f != nil && !f.unwritten.Empty() {
 		f.detached = true
@@ -91,9 +91,9 @@ func (c *Client) forget(id queue.ConsumerID) {
 	}
 }
 
-// Credit is called when n deliveries of a consumer are written to the socket. written are
-// their messages if the consumer has no acks: these are settled. Whichever link breaks, the
-// leader learns of each message that it is unwritten or that it is settled.
+// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer,
+// written lists their messages, and Credit settles them. Even if a link breaks, the leader learns
+// for each message that it is either unwritten or settled.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +108,7 @@ func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.toLeader(&Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, N: uint64(n), Ranges: written})
 }
 
-// settleWritten REQUIRES: mu held.
+// settleWritten settles a no-ack consumer's written messages. REQUIRES: mu held.
 func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 	f.unwritten.RemoveAll(written)
 	if f.detached && f.unwritten.Empty() {
@@ -117,7 +117,7 @@ func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 	c.submitLocked(settlement(f.Channel, f.Queue, written))
 }
 
-// settlement acks messages for a channel that does not ack them itself.
+// settlement returns a submission that settles messages delivered with no-ack.
 func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *raftgroup.Submission {
 	return &raftgroup.Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true,
@@ -178,7 +178,7 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
-			if c.forgetClosed(id) { // A leader that was told of the channel since forgets it too.
+			if c.forgetClosed(id) { // A resume may have reopened the channel on the leader.
 				c.toLeader(&Message{Kind: MsgClose, Channel: id})
 			}
 		}
@@ -187,7 +187,7 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 	})
 }
 
-// CloseChannel detaches the consumers of a channel and requeues what it has unacked.
+// CloseChannel detaches the consumers of a channel and requeues its unacked messages.
 func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 	c.mu.Lock()
 	if c.mu.err != nil {
@@ -197,7 +197,7 @@ func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 	}
 	c.requeueUnacked(id)
 	if len(c.mu.channels) == 0 {
-		c.mu.inlineBodies.clear() // Nobody will write these deliveries.
+		c.mu.inlineBodies.clear() // No channel is left to write these bodies.
 	}
 	for _, n := range c.mu.consumers.keysOf(id) {
 		c.mu.consumers.remove(n)
@@ -216,8 +216,8 @@ func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 	}
 }
 
-// withdrawCalls takes back a closed channel's calls of basic.get and basic.consume. Else
-// a later leader would deliver to a channel that nobody has. REQUIRES: mu held.
+// withdrawCalls removes a closed channel's pending basic.get and basic.consume calls. Otherwise a
+// later leader would deliver to a channel that no longer exists. REQUIRES: mu held.
 func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
 	for _, n := range c.mu.calls.keysOf(id) {
 		w := c.mu.calls.all[n]
@@ -229,9 +229,9 @@ func (c *Client) withdrawCalls(id queue.ChannelID) (calls []*call) {
 	return calls
 }
 
-// requeueUnacked returns what a closed channel has unacked to the queues, except what it
-// has rejected: that stays its own until it is dead-lettered. This leader would requeue it
-// when it gets MsgClose. The next one would not know that a client has had it.
+// requeueUnacked requeues a closed channel's unacked messages. Rejected messages stay with the
+// channel until they are dead-lettered. MsgClose alone is not enough: the current leader would
+// requeue the messages, but a new leader would not know that they had been delivered.
 // REQUIRES: mu held.
 func (c *Client) requeueUnacked(id queue.ChannelID) {
 	ch := c.mu.channels[id]
@@ -257,7 +257,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID) {
 	c.forgetClosed(id)
 }
 
-// rejected is what a channel has rejected that is not dead-lettered yet. REQUIRES: mu held.
+// rejected returns a channel's rejected messages that are not dead-lettered yet. REQUIRES: mu held.
 func (c *Client) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
 	var rejected map[entry.QueueID][]entry.Range
 	for _, n := range c.mu.calls.keysOf(id) {

@@ -10,12 +10,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// GiveUp is told that the group's only copy went with its broker, and that the group's
-// queues are unregistered. All that waits for the group ends as if its queues were deleted,
-// and so does what comes until a broker of that name can be reached again.
+// GiveUp is called when the group's only copy was lost with its broker, and the group's queues are
+// unregistered. Pending requests complete as if the queues were deleted. So do new requests, until
+// a broker of that name is reachable again.
 func (c *Client) GiveUp() {
 	c.mu.Lock()
-	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // Else it is back.
+	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If connected, the broker is back.
 	c.mu.Unlock()
 	c.endGone()
 }
@@ -27,8 +27,8 @@ func (c *Client) IsGone() bool {
 	return c.mu.gone
 }
 
-// endGone ends what waits for a group that was given up. Its submissions succeed, as do
-// publishes and acks of messages whose queue was deleted.
+// endGone completes the pending requests to a group that was given up. Submissions succeed, just
+// like publishes and acks for a deleted queue.
 func (c *Client) endGone() {
 	c.mu.Lock()
 	if !c.mu.gone {
@@ -52,7 +52,7 @@ func (c *Client) endGone() {
 	}
 	for _, n := range slices.Sorted(maps.Keys(calls)) {
 		w := calls[n]
-		delete(cancelled, w.message.Consumer.ID) // It is being attached or detached.
+		delete(cancelled, w.message.Consumer.ID) // Its pending attach or detach gets an answer instead.
 		w.answer(w.message.noQueue())
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
@@ -62,7 +62,7 @@ func (c *Client) endGone() {
 	}
 }
 
-// noQueue is the answer to a call about queues that are not there.
+// noQueue returns the answer to a call about queues that don't exist.
 func (m *Message) noQueue() *Message {
 	reply := &Message{Kind: MsgReply, Call: m.Call, Code: ReplyNoQueue}
 	if m.Kind == MsgCount {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// What waited for a group whose only copy was gone waited until the broker was back.
+// Regression test: requests to a group whose only copy was lost blocked until its broker came back.
 func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	there := u.Connect
@@ -19,9 +19,9 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 	to := &Receiver{Cancelled: func(id queue.ConsumerID) { u.told = append(u.told, "cancelled") }}
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, to, func(error) {})
 	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: 1})
-	u.GiveUp() // Too early: the broker is there.
+	u.GiveUp() // This has no effect: the broker is still connected.
 	if u.IsGone() {
-		t.Error("a group that is led is gone")
+		t.Error("IsGone is true for a group that has a leader")
 	}
 	u.Connect = away
 	u.LinkBroken("b2")
@@ -44,7 +44,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 		u.expect(nil)
 	}
 	ask("before")
-	u.Tick() // Who leaves waits for nobody who is away.
+	u.Tick() // A detach doesn't wait for an unreachable leader.
 	u.expect(nil, "cancel")
 	u.GiveUp()
 	u.expect(nil, "publish", "consume", "get", "dead letters", "cancelled")
@@ -66,7 +66,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 			u.Tick()
 		}
 		if err := <-answered; !errors.Is(err, want) {
-			t.Errorf("%v, want %v", err, want)
+			t.Errorf("the call returned %v, want %v", err, want)
 		}
 	}
 
@@ -74,11 +74,11 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 	u.LinkRestored("b2")
 	u.hand("again", replicate.QuorumMajority)
 	if u.IsGone() || len(u.sent) != 1 {
-		t.Errorf("the broker is back: gone %v, sent %v", u.IsGone(), u.sent)
+		t.Errorf("with the broker back, IsGone is %v and %v was sent; want false and one submission", u.IsGone(), u.sent)
 	}
 }
 
-// A change that nobody waited for any more was made when a leader was there again.
+// Regression test: a change whose caller had given up was still applied by the next leader.
 func TestWhatWasWithdrawnIsNotSentToTheNextLeader(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	ended, end := context.WithCancel(t.Context())

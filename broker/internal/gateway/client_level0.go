@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// DeleteInSteps is Delete while the cluster's format level is 0: the leader may be of release
-// 0.1.0, which does not know MsgDelete. What is published between the steps goes with the
-// queue, also if that was to be deleted only if empty.
+// DeleteInSteps replaces Delete at format level 0, where the leader may run release 0.1.0 and not
+// know MsgDelete. Messages published between the steps are deleted with the queue, even with
+// ifEmpty.
 func (c *Client) DeleteInSteps(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty bool) (uint64, error) {
 	counts, err := c.Count(ctx, q)
 	switch {

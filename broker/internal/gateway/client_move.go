@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Adopt returns the ops by which another group takes over queues, and which of them the group doesn't have.
-// number is theirs there: see queue.AppendAdopt.
+// Adopt returns the ops that make another group take over queues. missing lists the queues that
+// this group doesn't have. number is the queues' number in the other group: see queue.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
 	ask := Message{Kind: MsgAdopt, M: number}
 	for _, q := range queues {
@@ -24,8 +24,8 @@ func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint6
 	return m.Ops, missing, nil
 }
 
-// Expiries are for how long messages of a queue have yet to live: 0 for those that don't expire, else the
-// milliseconds that are left, plus 1.
+// Expiries returns the remaining lifetime of each message: 0 if it doesn't expire, otherwise the
+// milliseconds left plus 1.
 func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, error) {
 	m, err := c.callAndWait(ctx, Message{Kind: MsgExpiries, Queue: q, Ranges: ranges})
 	if err != nil {
@@ -34,32 +34,35 @@ func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.R
 	return m.Numbers, nil
 }
 
-// What N of MsgDetach asks for beside, of a queue that goes to another group.
+// Values of N in MsgDetach, for a queue that moves to another group.
 const (
-	DetachLeaves = 1 + iota // the consumer goes after it
-	DetachOthers            // all consumers but the mover's get nothing more
+	DetachLeaves = 1 + iota // the consumer follows the queue
+	DetachOthers            // stop delivering to all consumers except the mover
 )
 
-// MoverPriority is that of the consumer that brings a queue's messages to its next group. The clients' go first.
+// MoverPriority is the priority of the consumer that moves a queue's messages to its new group.
+// Client consumers rank higher.
 const MoverPriority = queue.MoverPriority
 
-// Expel has the clients' consumers of a queue that is in another group get nothing more here: their connections may take
-// long to attach them there.
+// Expel stops this group's deliveries to the client consumers of a queue that has moved away. It is
+// needed because their connections may be slow to reattach them to the new group.
 func (c *Client) Expel(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, N: DetachOthers})
 	return err
 }
 
-// AwaitDeadLetters waits until the messages of a queue that are dead by now are dead-lettered.
+// AwaitDeadLetters waits until a queue's currently pending dead letters are published.
 func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, Message{Kind: MsgAwaitDeadLetters, Queue: q})
 	return err
 }
 
-// Leave is Detach for a consumer that goes after its queue: nobody else becomes the active one here.
+// Leave is like Detach, for a consumer that follows its queue to another group. No other consumer
+// becomes the active one in this group.
 func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, DetachLeaves, done) }
 
-// Precedence is that of a consumer, to be attached with to the next group of its queue: see queue.Consumer.
+// Precedence returns a consumer's rank, so that it can keep that rank in its queue's new group: see
+// queue.Consumer.
 func (c *Client) Precedence(id queue.ConsumerID) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

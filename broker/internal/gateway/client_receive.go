@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Receive takes a message from a broker. Only the leader's of the last term count.
+// Receive handles a message from a broker. It ignores all but the current term's leader.
 func (c *Client) Receive(from string, m *Message) {
 	c.mu.Lock()
 	if m.Term != c.mu.term || from != c.mu.leader || c.mu.err != nil {
@@ -15,12 +15,12 @@ func (c *Client) Receive(from string, m *Message) {
 		return
 	}
 	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
-		// The leader sent it before it got the last MsgHello, and takes back what it delivered
-		// by it. Example: a MsgGet is answered while the Client greets again and repeats the
-		// call, and the leader answers it once more. If both answers counted, the first
-		// would end the call, and nobody would have the message of the second.
+		// The leader sent this message before it got the latest MsgHello, and will take back any
+		// deliveries in it. Example: the answer to a MsgGet is in flight while the Client greets again
+		// and repeats the call, so the leader answers twice. If the first answer ended the call, the
+		// message in the second would reach no client.
 		//
-		// Results stay true. A starved broker greets after each of its pauses, and would
+		// Results remain valid. A broker that is starved of CPU greets after each pause, and would
 		// confirm nothing for seconds if it dropped them.
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)
@@ -28,7 +28,7 @@ func (c *Client) Receive(from string, m *Message) {
 	}
 	switch m.Kind {
 	case MsgHello:
-		if c.mu.state != disconnected { // Else the link broke since, and the leader is greeted again.
+		if c.mu.state != disconnected { // Otherwise the link has broken, and a new greeting follows.
 			c.mu.state = greeting
 			if m.Seq == c.mu.greetings {
 				// The next answer may take as long as this one.
@@ -106,12 +106,13 @@ func (c *Client) outcome(r Result) (o raftgroup.Outcome) {
 	return o
 }
 
-// answered returns the call that is answered, nil if it was taken back. REQUIRES: mu held.
+// answered removes and returns the call that m answers, or nil if it was withdrawn. REQUIRES: mu
+// held.
 func (c *Client) answered(m *Message) *call {
 	w := c.mu.calls.all[m.Call]
 	c.mu.calls.remove(m.Call)
 	if w != nil && w.message.Kind == MsgGet {
-		// Under the same lock, so that no resume happens between the answer and this.
+		// Record the delivery under the same lock, so that a resume can't miss it.
 		m.epoch = c.mu.epoch
 		for i := range m.Deliveries {
 			c.delivered(&m.Deliveries[i], true)
@@ -120,7 +121,7 @@ func (c *Client) answered(m *Message) *call {
 	return w
 }
 
-// deliver passes deliveries on to their connections, adjoining ones of a connection together.
+// deliver passes deliveries to their connections, batching adjacent ones for the same connection.
 // REQUIRES: mu held. deliver unlocks it.
 func (c *Client) deliver(m *Message) {
 	type part struct {
@@ -156,7 +157,7 @@ func (c *Client) deliver(m *Message) {
 	}
 }
 
-// keepBodies keeps those that came with deliveries. REQUIRES: mu held.
+// keepBodies keeps the bodies that came with deliveries. REQUIRES: mu held.
 func (c *Client) keepBodies(m *Message) {
 	if len(m.Bodies) > 0 && m.Term == c.mu.term {
 		c.mu.inlineBodies.put(m)

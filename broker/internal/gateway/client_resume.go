@@ -10,15 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// helloTimeout is how long a leader has to answer MsgHello before it gets another. The time
-// doubles with each: only the last one's answer counts, and a leader that always takes
-// longer would never be heard.
+// helloTimeout is how long the Client waits for an answer to MsgHello before it retries. The
+// timeout doubles with each retry. Only the answer to the latest MsgHello counts, so with a fixed
+// timeout a slow leader could never accept the Client.
 const (
 	helloTimeout    = 100 * time.Millisecond
 	maxHelloTimeout = 5 * time.Second
 )
 
-// SetLeader is told who leads the group in a term. Earlier terms are ignored.
+// SetLeader sets the group's leader for a term. Earlier terms are ignored.
 func (c *Client) SetLeader(leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -27,14 +27,14 @@ func (c *Client) SetLeader(leader string, term uint64) {
 		return
 	}
 	if !same {
-		c.mu.inlineBodies.clear() // An entry that was lost with the disks of most brokers may have another in its place.
+		c.mu.inlineBodies.clear() // If most brokers lost their disks, an index may now hold a different entry.
 		c.mu.leader, c.mu.term, c.mu.timeout = leader, term, helloTimeout
 	}
 	c.resume()
 }
 
 // LinkBroken is called when messages to a broker may be lost, though it may still lead.
-// Until LinkRestored or Tick it is sent no more.
+// The Client sends it nothing more until LinkRestored or Tick.
 func (c *Client) LinkBroken(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,10 +52,10 @@ func (c *Client) LinkRestored(broker string) {
 	}
 }
 
-// Tick is to be called regularly. It resumes with a leader that has not answered MsgHello
-// in time, or after a pause of this process, ends publishes with ErrPublishTimeout, and all
-// that waits for a group that was given up. It reports whether there is nothing of all that for now:
-// then once a second will do, until Config.Hurry is called.
+// Tick must be called regularly. It resumes if the leader has not answered MsgHello in time, or if
+// this process was paused. It fails overdue publishes with ErrPublishTimeout, and completes
+// requests to a group that was given up. It reports whether the Client is idle. An idle Client
+// needs only one Tick per second, until it calls Config.Hurry.
 func (c *Client) Tick() (calm bool) {
 	c.mu.Lock()
 	now := c.Now()
@@ -85,21 +85,21 @@ func (c *Client) Tick() (calm bool) {
 	return calm
 }
 
-// disconnect has the next Tick resume. REQUIRES: mu held.
+// disconnect marks the Client as disconnected, so that Tick resumes. REQUIRES: mu held.
 func (c *Client) disconnect() {
 	c.mu.state = disconnected
 	c.hurry()
 }
 
-// hurry has Tick called soon. REQUIRES: mu held.
+// hurry requests an early Tick. REQUIRES: mu held.
 func (c *Client) hurry() {
 	if c.Hurry != nil {
 		c.Hurry()
 	}
 }
 
-// resume greets the leader and sends it all that it has to know: the consumers and what is
-// unacked, the submissions without a result, and the calls without an answer.
+// resume greets the leader and sends it the Client's state: consumers, unacked messages, and
+// pending submissions and calls.
 // REQUIRES: mu held throughout, so that nothing is sent in between.
 func (c *Client) resume() {
 	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
@@ -110,7 +110,7 @@ func (c *Client) resume() {
 	c.mu.state, c.mu.resumed = greeting, false
 	c.hurry()
 	c.mu.greetings++
-	c.mu.epoch = c.Pause.Epoch() // Before what is unacked is sent.
+	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
 	c.toLeader(&Message{Kind: MsgHello, Session: c.Session, Seq: c.mu.greetings, N: flagBits(c.WantsBodies != nil && c.WantsBodies(c.mu.leader))})
 	c.mu.gone = c.mu.gone && c.mu.state == disconnected
 	c.sendConsumers()
@@ -136,8 +136,8 @@ func (c *Client) resume() {
 	}
 }
 
-// sendConsumers sends the consumers with what they have unacked, and then what else the
-// channels have. REQUIRES: mu held.
+// sendConsumers sends the consumers with their unacked messages, and then each channel's prefetch
+// and remaining unacked messages. REQUIRES: mu held.
 func (c *Client) sendConsumers() {
 	attaching := make(map[queue.ConsumerID]uint64)
 	for n, w := range c.mu.calls.all {
@@ -149,7 +149,7 @@ func (c *Client) sendConsumers() {
 	for _, id := range slices.Sorted(maps.Keys(c.mu.consumers.all)) {
 		f := c.mu.consumers.all[id]
 		if f.detached {
-			continue // What it has to write yet is sent with its channel.
+			continue // Its unwritten messages are reported with its channel.
 		}
 		m := &Message{Kind: MsgAttach, Call: attaching[id], Consumer: f.Consumer, N: uint64(f.uncredited)}
 		switch ch := c.mu.channels[f.Channel]; {

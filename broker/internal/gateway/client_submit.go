@@ -8,20 +8,20 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// submission is one whose result is not known.
+// submission is a pending submission: its result is not known yet.
 type submission struct {
 	*raftgroup.Submission
 	since time.Time
-	// finished is set if its submitter was told already, because its weak quorum holds or it
-	// took too long. It stays until it is applied, so that the next leader gets it too.
+	// finished is set if Done was already called, because the weak quorum holds or because of a
+	// timeout. The submission is kept until it is applied, so that a new leader gets it too.
 	finished bool
-	// resubmitted is set when it was sent to a second leader. The first, if it is on this
-	// broker, may still read its ops.
+	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
+	// this broker, it may still be reading the ops.
 	resubmitted bool
 }
 
-// Submit hands a submission to the group, in the order of the calls. Its Done is called
-// with the result, whoever leads by then.
+// Submit sends a submission to the group; submissions keep the order of the calls. Done is called
+// with the result, even if the leader changes meanwhile.
 func (c *Client) Submit(s *raftgroup.Submission) {
 	c.mu.Lock()
 	err := c.mu.err
@@ -34,7 +34,7 @@ func (c *Client) Submit(s *raftgroup.Submission) {
 	}
 }
 
-// submitLocked REQUIRES: mu held, not stopped.
+// submitLocked numbers, records and sends a submission. REQUIRES: mu held, not stopped.
 func (c *Client) submitLocked(s *raftgroup.Submission) {
 	c.mu.lastSeq++
 	s.Session, s.Seq = c.Session, c.mu.lastSeq
@@ -48,9 +48,9 @@ func (c *Client) submitLocked(s *raftgroup.Submission) {
 	}
 }
 
-// sendSubmission sends a submission and, in the same message, which channels settle
-// messages by it. In two messages the second could be lost with this broker, and the
-// message would stay unacked by nobody. REQUIRES: mu held.
+// sendSubmission sends a submission and its settlements together. If they were sent separately and
+// this broker died in between, a message could stay unacked with no channel holding it. REQUIRES:
+// mu held.
 func (c *Client) sendSubmission(s *raftgroup.Submission) {
 	term, seq := c.mu.term, s.Seq
 	m := &Message{Kind: MsgSubmit, Seq: seq, quorum: int64(s.Quorum), Ops: s.Ops, Settlements: s.Settlements, N: flagBits(s.Weak, s.MayLinger, s.MayWait)}
@@ -61,8 +61,8 @@ func (c *Client) sendSubmission(s *raftgroup.Submission) {
 	c.toLeader(m)
 }
 
-// toLeader sends a message unless the Client is disconnected, which it is once a message is
-// lost. REQUIRES: mu held.
+// toLeader sends a message unless the Client is disconnected. A failed send disconnects the Client.
+// REQUIRES: mu held.
 func (c *Client) toLeader(m *Message) {
 	if c.mu.state == disconnected {
 		return
@@ -77,8 +77,8 @@ func (c *Client) toLeader(m *Message) {
 	}
 }
 
-// fits reports whether a message may be sent now. Only submissions wait for room: they
-// are what fills a link. REQUIRES: mu held.
+// fits reports whether a message may be sent now. Only submissions wait for room, because only they
+// can fill a link. REQUIRES: mu held.
 func (c *Client) fits(m *Message) bool {
 	return m.Kind != MsgSubmit || c.HasRoom == nil || c.HasRoom(c.mu.leader, len(m.Ops))
 }
@@ -100,10 +100,10 @@ func (c *Client) Writable(broker string) {
 	}
 }
 
-// completed takes the result of a submission from the leader of a term.
+// completed handles the result of a submission from the leader of a term.
 func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	if o.Err == raftgroup.ErrNotLeader {
-		return // The next leader gets it.
+		return // The submission is retried with the next leader.
 	}
 	c.mu.Lock()
 	s := c.submission(term, seq)
@@ -118,8 +118,8 @@ func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	}
 }
 
-// weaklyConfirmed is called when the leader of a term has a submission's weak quorum. Of an
-// earlier leader it does not count.
+// weaklyConfirmed handles a leader's report that a submission's weak quorum holds. Reports from
+// earlier terms are ignored.
 func (c *Client) weaklyConfirmed(term, seq uint64) {
 	c.mu.Lock()
 	s := c.submission(term, seq)
@@ -135,8 +135,8 @@ func (c *Client) weaklyConfirmed(term, seq uint64) {
 	}
 }
 
-// submission returns one without a result; nil if there is none, or if another leads than
-// in that term. REQUIRES: mu held.
+// submission returns the pending submission seq. It returns nil if there is none, or if term is not
+// the current term. REQUIRES: mu held.
 func (c *Client) submission(term, seq uint64) *submission {
 	if term != c.mu.term || seq < c.mu.firstSeq || seq-c.mu.firstSeq >= uint64(len(c.mu.unconfirmed)) {
 		return nil
@@ -144,11 +144,11 @@ func (c *Client) submission(term, seq uint64) *submission {
 	return c.mu.unconfirmed[seq-c.mu.firstSeq]
 }
 
-// withdraw takes back a submission without a result: its submitter waits no longer.
+// withdraw drops a pending submission whose caller has stopped waiting.
 func (c *Client) withdraw(s *raftgroup.Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// It has no number if the Client was stopped.
+	// s.Seq is unset if the Client was stopped.
 	if at := s.Seq - c.mu.firstSeq; s.Seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
 		c.mu.unconfirmed[at] = nil
 		c.trimUnconfirmed()
@@ -161,7 +161,8 @@ func (c *Client) unsend(drop func(*Message) bool) {
 	c.mu.waiting = slices.DeleteFunc(c.mu.waiting, drop)
 }
 
-// end tells the submitter, unless it was told. REQUIRES: s is no longer in unconfirmed.
+// end completes the submission unless it is already finished, and releases its ops. REQUIRES: s is
+// no longer in unconfirmed.
 func (s *submission) end(o raftgroup.Outcome) {
 	if !s.finished {
 		s.Complete(o)
@@ -172,7 +173,7 @@ func (s *submission) end(o raftgroup.Outcome) {
 	s.Ops = nil
 }
 
-// trimUnconfirmed drops the first ones, as far as they have results. REQUIRES: mu held.
+// trimUnconfirmed drops completed submissions from the front of unconfirmed. REQUIRES: mu held.
 func (c *Client) trimUnconfirmed() {
 	n := 0
 	for n < len(c.mu.unconfirmed) && c.mu.unconfirmed[n] == nil {
@@ -185,10 +186,9 @@ func (c *Client) trimUnconfirmed() {
 	}
 }
 
-// takeTimedOut returns the submissions that have waited for Timeout, if no result came for
-// as long: behind others of a leader that is slow they go on waiting. Acks have no
-// timeout. Those among them stay until they are applied, even if publishes of the same
-// submission are nacked. REQUIRES: mu held.
+// takeTimedOut returns the submissions that have waited for Timeout. Nothing times out while
+// results keep arriving, since the leader is then only slow. Acks never time out: a submission with
+// acks stays pending until it is applied, even if its publishes are nacked. REQUIRES: mu held.
 func (c *Client) takeTimedOut(now time.Time) (timedOut []*submission) {
 	if c.Timeout <= 0 {
 		return nil

@@ -12,12 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// clientUnderTest is a Client whose leaders are a test.
+// clientUnderTest is a Client for which the test plays the leaders.
 type clientUnderTest struct {
 	*Client
 	t     *testing.T
 	clock time.Time
-	sent  []uint64 // sequences of submissions, since last looked
+	sent  []uint64 // sequence numbers sent since the last expect
 	told  []string
 }
 
@@ -37,7 +37,7 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 	return u
 }
 
-// ledBy tells the Client who leads, and accepts it there.
+// ledBy sets the Client's leader and answers its greeting.
 func (u *clientUnderTest) ledBy(name string, term uint64) {
 	u.SetLeader(name, term)
 	u.Receive(name, &Message{Kind: MsgHello, Group: u.Group, Term: term, Seq: u.mu.greetings})
@@ -61,7 +61,7 @@ func (u *clientUnderTest) done(from string, term uint64, ends ...Result) {
 func (u *clientUnderTest) expect(sent []uint64, told ...string) {
 	u.t.Helper()
 	if !slices.Equal(u.sent, sent) || !slices.Equal(u.told, told) {
-		u.t.Errorf("sent %v and told %q, want %v and %q", u.sent, u.told, sent, told)
+		u.t.Errorf("sent %v and completed %q, want %v and %q", u.sent, u.told, sent, told)
 	}
 	u.sent, u.told = nil, nil
 }
@@ -80,12 +80,12 @@ func TestAWeaklyConfirmedSubmissionIsResubmitted(t *testing.T) {
 
 	u.ledBy("b3", 2)
 	u.expect([]uint64{2, 3})
-	u.done("b2", 1, Result{Seq: 3, Index: 9}) // From the one before: too late.
+	u.done("b2", 1, Result{Seq: 3, Index: 9}) // The previous leader's result is ignored.
 	u.expect(nil)
 	u.done("b3", 2, Result{Seq: 2}, Result{Seq: 2, Index: 10}, Result{Seq: 3, Index: 10})
 	u.expect(nil, "c")
 	if u.mu.unconfirmed != nil {
-		t.Errorf("%d are left", len(u.mu.unconfirmed))
+		t.Errorf("%d submissions are pending, want none", len(u.mu.unconfirmed))
 	}
 }
 
@@ -121,14 +121,14 @@ func TestOnlyQuorumsBelowTheMajorityAreWeak(t *testing.T) {
 		u := newClientUnderTest(t, voters)
 		for _, q := range []replicate.Quorum{replicate.QuorumLeader, replicate.QuorumMajority, replicate.QuorumAll, 2, 3, 4, 5} {
 			if s := u.hand("", q); s.Weak != slices.Contains(weak, q) {
-				t.Errorf("%d of %d: weak is %v", q, voters, s.Weak)
+				t.Errorf("quorum %d with %d voters: Weak is %v, want %v", q, voters, s.Weak, !s.Weak)
 			}
 		}
 	}
 }
 
-// A leader that is slow to answer is greeted again, and then answers a call twice. What it
-// delivered by the first answer it has taken back.
+// A slow leader is greeted again, and so answers a call twice. It takes back the delivery in its
+// first answer.
 func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.SetLeader("b2", 1)
@@ -148,10 +148,10 @@ func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	say(Message{Kind: MsgHello, Seq: 1})
 	u.clock = u.clock.Add(helloTimeout)
 	u.Tick()
-	u.expect(nil) // It has more time now.
+	u.expect(nil) // The timeout has doubled.
 	say(reply(10))
 	if got != nil || u.mu.state == accepted {
-		t.Errorf("got %v, state %v", got, u.mu.state)
+		t.Errorf("got messages %v in state %v, want none and not accepted", got, u.mu.state)
 	}
 	u.expect(nil)
 	say(Message{Kind: MsgHello, Seq: 2})
@@ -159,7 +159,7 @@ func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	say(Message{Kind: MsgResults, Results: []Result{{Seq: 1}}})
 	u.expect(nil, "a")
 	if !slices.Equal(got, []entry.MessageID{11}) {
-		t.Errorf("got %v", got)
+		t.Errorf("got messages %v, want [11]", got)
 	}
 }
 

@@ -20,7 +20,7 @@ type table[K cmp.Ordered, V interface{ channelID() queue.ChannelID }] struct {
 	byChannel map[queue.ChannelID]map[K]struct{} // Invariant: no set is empty.
 }
 
-// put adds a value, or replaces one of the same channel.
+// put adds or replaces a value. A replacement must belong to the same channel.
 func (t *table[K, V]) put(key K, value V) {
 	if t.all == nil {
 		t.all, t.byChannel = make(map[K]V), make(map[queue.ChannelID]map[K]struct{})

@@ -6,7 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Allocations stand for the work here: a list of all open calls needs more as it grows.
+// Allocations are a proxy for work here: listing all pending calls would allocate more as their
+// number grows.
 func TestClosingAChannelCostsTheSameAmongMany(t *testing.T) {
 	allocations := func(channels int) float64 {
 		u := newClientUnderTest(t, 1)

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// On a machine that had too much to do publishes waited for longer than
-// --publish-timeout behind others, and were nacked though they got there.
+// Regression test: on an overloaded machine, publishes queued for longer than --publish-timeout and
+// were nacked, although they were applied later.
 func TestAPublishBehindOthersOfALivingLeaderIsNotNacked(t *testing.T) {
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
@@ -31,17 +31,17 @@ func TestAPublishBehindOthersOfALivingLeaderIsNotNacked(t *testing.T) {
 		w.Tick()
 	}
 	if len(told) != 2 || told[0] != nil || told[1] != nil {
-		t.Fatalf("ended: %v", told)
+		t.Fatalf("the outcomes are %v, want two successes", told)
 	}
 	now = now.Add(time.Minute)
 	w.Tick()
 	if !errors.Is(told[2], raftgroup.ErrPublishTimeout) {
-		t.Errorf("ended: %v", told)
+		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the third", told)
 	}
 }
 
-// A publish that no leader takes is nacked in time. What is acked stays acked
-// however long it takes, even beside such a publish: else it would come back.
+// Without a leader, a publish is nacked at its timeout. Acks never time out, even in the same
+// submission as such a publish. Otherwise the acked messages would be redelivered.
 func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
@@ -56,13 +56,13 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	hand("both", true, true)
 	w.Tick()
 	if len(told) != 0 {
-		t.Fatalf("ended early: %v", told)
+		t.Fatalf("the outcomes before the timeout are %v, want none", told)
 	}
 	now = now.Add(2 * time.Minute)
 	w.Tick()
 	w.Tick()
 	if len(told) != 2 || !errors.Is(told["publish"], raftgroup.ErrPublishTimeout) || !errors.Is(told["both"], raftgroup.ErrPublishTimeout) {
-		t.Errorf("ended: %v", told)
+		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the two with publishes", told)
 	}
 	var sent []string
 	w.Connect = func(string) func(*Message) bool {
@@ -75,17 +75,17 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	}
 	w.SetLeader("b2", 3)
 	if len(sent) != 2 || sent[0] != "acks" || sent[1] != "both" {
-		t.Errorf("the leader got %q", sent)
+		t.Errorf("the leader got %q, want the two submissions with acks", sent)
 	}
 	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
 	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: 2, Index: 9}, {Seq: 3, Index: 9}}})
 	if told["acks"] != nil || len(told) != 3 {
-		t.Errorf("at the end: %v", told)
+		t.Errorf("the final outcomes are %v, want three, with success for the acks", told)
 	}
 }
 
-// A transaction that no leader takes fails in time. Its acks stay acked, as those
-// outside of one do: its messages would come back as new ones.
+// Without a leader, a transaction fails at its timeout. Its acks are still retried, like any other
+// acks. Otherwise the acked messages would be delivered again as new ones.
 func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 	const q, channel = entry.QueueID(1), queue.ChannelID(1)
 	now := time.Now()
@@ -99,7 +99,7 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 			Ops: []byte(name), Quorum: replicate.QuorumMajority, Settlements: settled, NoTimeout: len(settled) > 0, WantsConfirm: true,
 			Done: func(o raftgroup.Outcome) {
 				if !errors.Is(o.Err, raftgroup.ErrPublishTimeout) {
-					t.Errorf("%s ended with %v", name, o.Err)
+					t.Errorf("%s ended with %v, want ErrPublishTimeout", name, o.Err)
 				}
 				told[name]++
 			},
@@ -111,9 +111,9 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 	w.Tick()
 	w.Tick()
 	if len(told) != 2 {
-		t.Errorf("told: %v", told)
+		t.Errorf("the completed submissions are %v, want two", told)
 	}
-	w.CloseChannel(channel, func() {}) // The connection ends by it.
+	w.CloseChannel(channel, func() {}) // The failed commit closes the connection.
 	var sent []*Message
 	w.Connect = func(string) func(*Message) bool {
 		return func(m *Message) bool {
@@ -125,11 +125,11 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 	}
 	w.SetLeader("b2", 3)
 	if len(sent) != 1 || string(sent[0].Ops) != "acks and publishes" || len(sent[0].Settlements) != 1 {
-		t.Fatalf("the leader got %v", sent)
+		t.Fatalf("the leader got %v, want only the transaction with acks, and its settlement", sent)
 	}
 	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
 	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: sent[0].Seq, Index: 9}}})
 	if told["publishes"] != 1 || told["acks and publishes"] != 1 {
-		t.Errorf("at the end: %v", told)
+		t.Errorf("the completion counts are %v, want 1 each", told)
 	}
 }

@@ -16,18 +16,20 @@ type QueueCounts struct {
 	Consumers      int
 	Bytes          uint64
 	Published      uint64
-	// Number tells the queue from others of the same id that the group had, from format level 1 on.
+	// Number distinguishes the queue from earlier queues with the same id in this group. It is set
+	// from format level 1 on.
 	Number uint64
 	// Oldest is when the oldest message came, in nanoseconds of the Unix epoch; 0 if that is not known.
 	Oldest int64
 	QueueTraffic
 }
 
-// countFields is how many Numbers of a Message are the counts of one queue. Release 0.1.0 reads
-// firstFields: who asks says in M how many it reads, and 0.1.0 leaves that 0.
+// countFields is how many of a Message's Numbers hold the counts of one queue. Release 0.1.0 reads
+// only firstFields. A request gives in M how many fields its sender reads; 0.1.0 sends 0.
 const countFields, firstFields = 13, 10
 
-// Append appends the counts to the Numbers of a MsgReply to who reads so many of each queue.
+// Append appends the counts to the Numbers of a MsgReply. reads is how many fields per queue the
+// receiver understands.
 func (c *QueueCounts) Append(numbers []uint64, reads uint64) []uint64 {
 	all := [countFields]uint64{
 		c.Ready, c.Unacked, uint64(c.Consumers), c.Bytes, c.Published,
@@ -37,11 +39,11 @@ func (c *QueueCounts) Append(numbers []uint64, reads uint64) []uint64 {
 	return append(numbers, all[:min(max(reads, firstFields), countFields)]...)
 }
 
-// parseCounts reads the counts of so many queues from an answer.
+// parseCounts decodes the counts for the given number of queues from an answer.
 func parseCounts(m *Message, queues int) ([]QueueCounts, error) {
 	fields := len(m.Numbers) / max(queues, 1)
 	if len(m.Numbers) != fields*queues || queues > 0 && fields < firstFields {
-		return nil, fmt.Errorf("%w: %d numbers count %d queues", ErrMalformed, len(m.Numbers), queues)
+		return nil, fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.Numbers), queues)
 	}
 	counts := make([]QueueCounts, 0, queues)
 	for i := range queues {

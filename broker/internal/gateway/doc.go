@@ -1,27 +1,24 @@
-// Package gateway carries what a broker's clients want of a replicated group to the
-// broker that leads the group, and the answers back. It has both ends:
+// Package gateway carries requests from a broker's connections to the leader of a replicated group,
+// and carries the answers back. It implements both ends:
 //
 //	connections ─→ Client ──── Messages ────→ Server ─→ raft log, Handler
-//	 (amqpserver)  one a broker    over the       one a group,   (queuegroup)
-//	               and group       backbone       with its leader
+//	 (amqpserver)  one per broker  over the       one per group, (queuegroup)
+//	               and group       backbone       on its leader
 //
-// A Client remembers what the leader has in memory only: submissions whose result is
-// not known, consumers, and which messages each channel has unacked. So it can tell the
-// next leader. For clients the loss of a leader or of a link is therefore a delay: no
-// publish is lost or enqueued twice, and no consumer gets a message twice. Submissions
-// carry (session, sequence), and the state machine ignores those that it has applied. A
-// session is one run of a broker's process.
+// A Client keeps a copy of the state that the leader holds only in memory: submissions without a
+// result, consumers, and each channel's unacked messages. It sends that state to each new leader.
+// AMQP clients therefore see the loss of a leader or a link only as a delay: no publish is lost or
+// enqueued twice, and no consumer gets a message twice. Submissions carry (session, sequence), so
+// the state machine can ignore duplicates. A session is one run of a broker's process.
 //
-// The Server has a Session for each broker's Client, the leader's own broker included.
-// It hands submissions to the group's raftgroup.Loop, and all that is about consumers to
-// its Handler: queuegroup.Group. The group of the topology has no consumers and uses
-// NoHandler.
+// The Server has a Session for each broker's Client, including the leader's own broker. It passes
+// submissions to the group's raftgroup.Loop, and requests about consumers to its Handler,
+// queuegroup.Group. The topology group has no consumers and uses NoHandler.
 //
-// Within a broker a Message is passed as it is, to another one it is encoded: see
-// Message.Append. The cluster's brokers use the same struct among themselves for what
-// concerns no group.
+// A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
+// Brokers use the same struct for cluster messages that concern no group.
 //
-// # Where things happen
+// # Guide to the files
 //
 // On the broker of the client:
 //
@@ -29,11 +26,11 @@
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a consumer is attached, credited or detached    client_consumers.go: Client.Attach, Credit, Detach
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
-//	what a channel has unacked is recorded          client_channels.go: Client.delivered, settled
+//	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
 //	deliveries, results and answers come            client_receive.go: Client.Receive
 //	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
-//	an in-memory group went with its broker         client_gone.go: Client.GiveUp
-//	this broker was paused: whose is a delivery?    ownership.go: Client.OwnershipOf
+//	an in-memory group is lost with its broker      client_gone.go: Client.GiveUp
+//	this broker was paused: who owns a delivery?    ownership.go: Client.OwnershipOf
 //
 // On the leader:
 //
@@ -42,14 +39,14 @@
 //	a link breaks, or a broker is lost              server.go: Server.LinkBroken, BrokerLost
 //	a session has not resumed in time               server.go: Server.AfterRound
 //	a new leader waits before it delivers           recovery.go: Server.Recovering
-//	a session claims what others may have           session.go: Session.isClaim, finishResume
+//	a session claims reassigned messages            session.go: Session.isClaim, finishResume
 //
 // # Messages
 //
-// All messages about a group have Group and Term; those of another term than the
-// receiver's are ignored. A call has a number, Call, which its one answer of the kind
-// MsgReply repeats with a Code, and with Text where that is ReplyFailed. The fields Seq,
-// N, M, Text, Ops and Numbers depend on the kind:
+// All messages about a group carry Group and Term. The receiver ignores messages from other terms.
+// A call carries a number in Call. Its single answer is a MsgReply with the same number and a Code,
+// plus Text if the code is ReplyFailed. The fields Seq, N, M, Text, Ops and Numbers depend on the
+// kind:
 //
 //	from Client to Server
 //	  kind           fields                                       answer
@@ -57,17 +54,17 @@
 //	                 N: 1 if it wants bodies though its broker
 //	                 has a copy of the group
 //	  MsgAttach      Consumer; N: deliveries not yet credited;    MsgReply: Consumer.Precedence
-//	                 Ranges: what it has unacked (without acks:   (Call 0: it was attached before;
-//	                 unwritten)                                   MsgCancelled if it can't be again)
+//	                 Ranges: its unacked messages (if no-ack:     (Call 0: it was attached before;
+//	                 unwritten)                                   MsgCancelled if reattaching fails)
 //	  MsgUnacked     Channel, Queue, Ranges: unacked, by get or   –
 //	                 of several consumers
-//	  MsgResumed     Seq: number of the greeting, after all that  MsgReassigned for each refusal,
-//	                 is resumed; N: 1 if this broker was paused   then MsgResumed with Seq
+//	  MsgResumed     Seq: number of the greeting; sent after the  MsgReassigned for each refusal,
+//	                 state; N: 1 if this broker was paused        then MsgResumed with Seq
 //	  MsgSubmit      Seq: of the submission; quorum, Ops,         a Result in MsgResults or MsgDeliver
 //	                 Settlements; N: bit 0 weak, bit 1 may linger,
 //	                 bit 2 may wait
 //	  MsgCredit      Consumer.ID; N: deliveries written to the    –
-//	                 socket; Ranges: these, without acks
+//	                 socket; Ranges: their ids, if no-ack
 //	  MsgLimit       Channel; N: prefetch of the whole channel    –
 //	  MsgDetach      Consumer.ID; N: DetachLeaves or 0            MsgReply
 //	                 or Consumer.Queue; N: DetachOthers
@@ -76,17 +73,17 @@
 //	  MsgClose       Channel                                      MsgReply
 //	  MsgCount       Numbers: queues; N: CountNow or              MsgReply: Numbers: see QueueCounts
 //	                 CountAfterReadIndex, then with Queue;
-//	                 M: numbers of a queue that it reads
+//	                 M: how many counts per queue the sender reads
 //	  MsgPurge       Queue                                        MsgReply: N: messages removed
 //	  MsgDelete      Queue; N: IfUnused, IfEmpty, DeadLettered    MsgReply: N: messages that were ready
-//	  MsgAwaitDeadLetters  Queue                                  MsgReply once what it dead-lettered before
-//	                                                              is where it goes
+//	  MsgAwaitDeadLetters  Queue                                  MsgReply once the queue's pending dead
+//	                                                              letters are in their target queues
 //	  MsgDeadLetter  Channel, Queue, Ranges: rejected             MsgReply once their dead letters are
-//	                                                              where they go
-//	  MsgTransfer    Text: the broker that is to lead             MsgReply
+//	                                                              in their target queues
+//	  MsgTransfer    Text: the broker to make leader              MsgReply
 //	  MsgHasMember   N: a raft id                                 MsgReply: N: 1 if the group has it
-//	  MsgAdopt       Numbers: queues; M: number of each there     MsgReply: Ops: those by which another group adopts
-//	                                                              them; Numbers: which it can't, being gone
+//	  MsgAdopt       Numbers: queues; M: their new number         MsgReply: Ops: ops that make another group adopt
+//	                                                              them; Numbers: the queues that are gone
 //	  MsgExpiries    Queue, Ranges                                MsgReply: Numbers: for each message 0 if it
 //	                                                              doesn't expire, else the ms left, plus 1
 //	  MsgNeeded                                                   MsgReply: Numbers: raft ids of the members
@@ -95,7 +92,7 @@
 //	from Server to Client
 //	  MsgDeliver     Deliveries, Bodies, Results
 //	  MsgResults     Results of submissions
-//	  MsgReassigned  Channel, Queue, Ranges: not the channel's any more
+//	  MsgReassigned  Channel, Queue, Ranges: messages that the channel no longer owns
 //	  MsgCancelled   Consumer.ID: its queue is gone
 //	  MsgReply       Call; with Call 0 Consumer.Precedence, which has changed
 //	  MsgNotLeader   the Client has to wait for a leader, or greet this one again
@@ -103,22 +100,22 @@
 //	between any two brokers
 //	  MsgFetch       Call; Numbers: index, offset and size of     MsgFetched in pieces
 //	                 each body
-//	  MsgFetched     Call; N: bytes sent before; Ops: the next ones; or Code, Text
+//	  MsgFetched     Call; N: bytes sent before; Ops: the next bytes; or Code, Text
 //	  MsgCopy        Call; Seq: number of the request. The first has M: an index that has to be applied;  MsgCopied in pieces
 //	                 Text, Ops: vhost and queue, empty for all; N: CopyEnds or CopyStays, without an answer
-//	  MsgCopied      Call, Seq; N: bytes sent before; M: of all; Ops: the next messages of the group, none at their end, as
-//	                 package backup encodes them; Numbers, of the first: messages and bytes to come; or Code, Text
+//	  MsgCopied      Call, Seq; N: bytes sent before; M: total bytes; Ops: the group's next messages (empty at the end), as
+//	                 package backup encodes them; Numbers, in the first answer: messages and bytes to come; or Code, Text
 //	  MsgApplied     Seq: index up to which the topology is applied; N: copies of a group; M: groups;
 //	                 Code: the highest format level that the sender reads; Call: its cluster.Phase;
-//	                 Numbers: index up to which it has settled where queues are
+//	                 Numbers: index up to which the sender has settled queue moves
 //	  MsgWiped       Seq: incarnation of the receiver, which has lost its data; N, M as above;
 //	                 Ops: the members, from format level 1 on
 //	  MsgReplace     Text: a broker that an operator has replaced; Seq: incarnation of its replacement
-//	  MsgIncarnation Text: a broker; Seq: the incarnation that it is known with
-//	  MsgStatus      Text: URLs for clients, with spaces between; Ops: why publishers have to wait;
+//	  MsgIncarnation Text: a broker; Seq: its known incarnation
+//	  MsgStatus      Text: URLs for clients, separated by spaces; Ops: why publishers have to wait;
 //	                 Seq: when it was sent, in ms of the Unix epoch; Numbers: see cluster.UseElsewhere
-//	  MsgAsk         Call; Ops: a question of the HTTP side, see admin.Server.Answer         MsgAnswer
-//	  MsgAnswer      Call; Ops: the answer, none where there are too many questions
+//	  MsgAsk         Call; Ops: a request from the HTTP API, see admin.Server.Answer         MsgAnswer
+//	  MsgAnswer      Call; Ops: the answer, empty if there are too many requests
 //
 // # The leader is lost
 //
@@ -127,43 +124,44 @@
 //     MsgSubmit for each submission without a result, in their order, MsgResumed, and
 //     the calls without an answer.
 //  3. The Server delivers nothing yet: it is recovering. It waits until the Client of
-//     every living broker has sent MsgResumed and what these submitted again is applied.
-//     A silent broker is waited for up to RecoveryTimeout, one that is heard
-//     up to MaxRecoveryTimeout, the leader before, if it fell silent, SuspectTimeout. A broker that this
-//     one has not reached since it started is waited for too, while the log names a
+//     every living broker has sent MsgResumed and their resubmissions are applied.
+//     It waits up to RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live one,
+//     and SuspectTimeout for a previous leader that fell silent. It also waits for brokers
+//     that it has not reached since it started, as long as the log names a
 //     session that has not resumed.
 //  4. The Handler marks the messages of the sessions that are missing as redelivered.
 //     Delivery begins.
 //
-// A session that earlier leaders had given up may still claim messages that others got
-// since. Its claims are examined last, when what all others submitted again is applied.
+// A session that an earlier leader dismissed may still claim messages that other consumers have
+// received since. The Server examines its claims last, after the resubmissions of all other
+// sessions are applied.
 //
 // # A link is broken
 //
-//  1. Both brokers live. The Server suspends the session: its consumers get nothing and
-//     keep what they have, those of other sessions go on.
+//  1. Both brokers are alive. The Server suspends the session: its consumers get nothing and
+//     keep their unacked messages. Other sessions are not affected.
 //  2. When the link is restored, the Client sends MsgHello and resumes as above.
-//  3. What the Server had delivered, and the Client neither reports as unacked nor has
-//     settled, was lost on the way. It is delivered again to the same consumer, in order and
+//  3. A delivery that the Client has neither reported as unacked nor settled was lost in
+//     transit. It is delivered again to the same consumer, in order and
 //     not marked as redelivered.
 //  4. A session that does not resume within SuspendTimeout is dismissed: its messages are
-//     requeued. So is one whose broker is lost, once the leader has committed an entry since,
-//     and one whose broker comes with another session.
+//     requeued. A session is also dismissed if its broker opens a different session, or if
+//     its broker is lost and the leader has committed an entry since.
 //
 // # The process was paused
 //
-// A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than
-// pause.Threshold may have deliveries that others have got since. Its clock may not show the
-// pause, so it also assumes one when its links to all other brokers break at once.
+// A broker that was stopped (SIGSTOP, a hypervisor's pause) for longer than pause.Threshold may
+// hold deliveries that have since gone to other consumers. Its clock may not show the pause, so it
+// also assumes a pause when its links to all other brokers break at once.
 //
-//  1. pause.Detector counts the pause: its Epoch rises. Connections hold back what they
+//  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
 //     received in an earlier epoch and have not written.
 //  2. The Client sends MsgHello at once and resumes, with N = 1 in MsgResumed.
 //  3. The Server proposes an entry. Its commit shows that this broker still leads. Then it
-//     sends MsgReassigned for what the channels no longer have, and MsgResumed.
-//  4. OwnershipOf now tells Owned or Reassigned instead of Unknown: connections write the one
-//     and drop the other.
+//     sends MsgReassigned for messages that the channels no longer own, and MsgResumed.
+//  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
+//     owned deliveries and drop the rest.
 //
-// A leader that was paused itself proposes an entry too, and delivers nothing before its
-// commit (raftgroup.Loop). What the kernel had taken by then can't be called back.
+// A leader that was paused also proposes an entry, and delivers nothing until it is committed
+// (raftgroup.Loop). Data already written to a socket can't be recalled.
 package gateway

@@ -2,37 +2,38 @@ package gateway
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// Handler does for a Server what concerns consumers: what sessions were delivered and
-// have not settled. All methods are called on the group's loop.
+// Handler manages consumers and their unsettled deliveries for a Server. All methods are called on
+// the group's loop.
 type Handler interface {
 	// Serve handles a message of a session.
 	Serve(*Session, *Message)
-	// NoteSettled takes from channels what they settle by a submission, before the loop
-	// gets it.
+	// NoteSettled removes the messages that a submission settles from their channels. It is called
+	// before the loop gets the submission.
 	NoteSettled(*Session, *Message)
-	// AwaitRequeued has the consumers that requeued messages by a submission wait for these.
+	// AwaitRequeued makes the consumers that requeue messages in a submission wait for those
+	// messages.
 	// It is called once the loop has the submission.
 	AwaitRequeued(*Message)
 
-	// Suspend delivers nothing more to a session, which keeps what it has.
+	// Suspend stops deliveries to a session. The session keeps its unacked messages.
 	Suspend(*Session)
-	// BeginResume lets a session take over what an earlier one of the same Client had. Until
-	// FinishResume the session stays suspended and tells what it has.
+	// BeginResume transfers the state of the same Client's earlier session to s. Until FinishResume,
+	// s stays suspended and reports its consumers and unacked messages.
 	BeginResume(s, earlier *Session)
-	// FinishResume is called when the session has told everything and what it submitted
-	// again is applied. What it was delivered and does not have was lost on the way.
+	// FinishResume is called when the session has reported its state and its resubmissions are
+	// applied. Any unsettled delivery that it did not report was lost in transit.
 	FinishResume(*Session)
-	// Release requeues what a dismissed session had and detaches its consumers.
+	// Release requeues a dismissed session's messages and detaches its consumers.
 	Release(*Session)
 
 	// AllSessionsKnown reports whether all sessions that earlier leaders delivered to have
 	// resumed.
 	AllSessionsKnown() bool
-	// MayBeReassigned reports whether an earlier leader may have given a session up and
-	// delivered to others what it has.
+	// MayBeReassigned reports whether an earlier leader may have dismissed a session and delivered
+	// its messages to other consumers.
 	MayBeReassigned(entry.SessionID) bool
-	// PrepareDispatch is called when no session is waited for. It logs what has to be in the
-	// log before the first delivery, and reports whether that is committed.
+	// PrepareDispatch is called once the Server waits for no more sessions. It submits the ops that
+	// must precede the first delivery, and reports whether they are committed.
 	PrepareDispatch() bool
 }
 

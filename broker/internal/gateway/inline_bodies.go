@@ -7,27 +7,27 @@ import (
 )
 
 const (
-	// MaxInlineBytes bounds the bodies that come with one message of deliveries. They come
-	// along if the Client's broker has no copy of the group, the leader has them in memory,
-	// and the link has room. Others are fetched before they are written.
+	// MaxInlineBytes bounds the bodies in one MsgDeliver. Bodies are sent inline if the Client's
+	// broker has no copy of the group, the leader has them in memory, and the link has room. Other
+	// bodies are fetched before they are written.
 	MaxInlineBytes = 1 << 20
-	// maxKeptInline bounds the bodies that a Client keeps until they are written, so that
-	// consumers which stop reading cost no more. What is dropped is fetched.
+	// maxKeptInline bounds the unwritten bodies that a Client keeps, in case consumers stop reading.
+	// Dropped bodies are fetched when needed.
 	maxKeptInline = 16 << 20
-	// inlineOverhead is about what keeping a body takes beside it.
+	// inlineOverhead is the approximate memory overhead per kept body.
 	inlineOverhead = 256
 )
 
-// UpcomingBodies are the bodies that a connection writes next, roughly in order: who
-// fetches one of them from another broker fetches the next ones with it.
+// UpcomingBodies lists the bodies that a connection will write next, roughly in order. A fetch from
+// another broker uses it to read ahead.
 type UpcomingBodies interface {
 	Len() int
-	// At says where the i-th is: false if the delivery has none.
+	// At returns the location of the i-th body, or false if that delivery has none.
 	At(i int) (entry.GroupID, entry.Ref, bool)
 }
 
-// inlineBodies are the bodies that came with deliveries and are not written yet. Those of
-// one message share its memory, and are dropped together, the oldest first.
+// inlineBodies holds the bodies that came with deliveries and are not written yet. The bodies from
+// one Message share its memory, so they are dropped together, oldest Message first.
 type inlineBodies struct {
 	bodies   map[entry.Ref]*inlineBody
 	messages []*inlineMessage
@@ -37,11 +37,11 @@ type inlineBodies struct {
 type inlineBody struct {
 	from *inlineMessage
 	body []byte
-	// deliveries is how many it came with: a message may be in several queues.
+	// deliveries counts the pending deliveries of this body: a message may be in several queues.
 	deliveries int
 }
 
-// inlineMessage is a message with bodies.
+// inlineMessage tracks the bodies that came in one Message.
 type inlineMessage struct {
 	refs  []entry.Ref
 	bytes int
@@ -71,7 +71,7 @@ func (b *inlineBodies) put(m *Message) {
 	if from.kept == 0 {
 		return
 	}
-	if len(b.messages) > 2*len(b.bodies)+16 { // One body that is never taken must not keep the place of all after it.
+	if len(b.messages) > 2*len(b.bodies)+16 { // Otherwise one body that is never taken would pin all later entries.
 		b.messages = slices.DeleteFunc(b.messages, func(m *inlineMessage) bool { return m.kept == 0 })
 	}
 	b.messages = append(b.messages, from)
@@ -98,7 +98,7 @@ func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 	return known.body, true
 }
 
-// drop forgets the bodies of a message that are left.
+// drop forgets the remaining bodies of m.
 func (b *inlineBodies) drop(m *inlineMessage) {
 	for _, ref := range m.refs {
 		if known := b.bodies[ref]; known != nil && known.from == m {
@@ -112,7 +112,7 @@ func (b *inlineBodies) drop(m *inlineMessage) {
 	}
 }
 
-// trim drops the oldest messages, as far as nothing of them is kept.
+// trim removes leading messages that have no bodies left.
 func (b *inlineBodies) trim() {
 	for len(b.messages) > 0 && b.messages[0].kept == 0 {
 		b.messages[0] = nil

@@ -19,10 +19,10 @@ func TestABodyThatIsNeverTakenCostsNoMore(t *testing.T) {
 	for index := uint64(2); index < 10_000; index++ {
 		ref := put(index)
 		if body, ok := b.take(ref); !ok || string(body) != "x" {
-			t.Fatalf("body %d: %q, %v", index, body, ok)
+			t.Fatalf("take of body %d returned %q, %v; want x, true", index, body, ok)
 		}
 	}
 	if len(b.bodies) != 1 || len(b.messages) > 50 || b.bytes != 1+inlineOverhead {
-		t.Errorf("%d bodies, %d messages, %d bytes", len(b.bodies), len(b.messages), b.bytes)
+		t.Errorf("kept %d bodies, %d messages and %d bytes; want 1, at most 50 and %d", len(b.bodies), len(b.messages), b.bytes, 1+inlineOverhead)
 	}
 }

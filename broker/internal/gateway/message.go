@@ -67,7 +67,7 @@ const (
 	msgEnd
 )
 
-// Code is in every MsgReply, and in MsgFetched.
+// Values of Code in MsgReply and MsgFetched.
 const (
 	ReplyOK uint64 = iota
 	ReplyNoQueue
@@ -83,12 +83,12 @@ const (
 const (
 	submitWeak uint64 = 1 << iota
 	submitMayLinger
-	submitMayWait // Older releases pass over it.
+	submitMayWait // Older releases ignore it.
 )
 
 // N of MsgCount.
 const (
-	CountAfterReadIndex uint64 = iota // with all that was submitted before: see Session.AfterReadIndex
+	CountAfterReadIndex uint64 = iota // includes all earlier submissions: see Session.AfterReadIndex
 	CountNow
 )
 
@@ -99,15 +99,14 @@ const (
 	DeadLettered // MsgAwaitDeadLetters was answered
 )
 
-// N of a MsgCopy that asks for nothing.
+// N of a MsgCopy that requests no data.
 const (
 	CopyEnds  uint64 = iota + 1
 	CopyStays        // more will be asked for later
 )
 
-// Message is all that Clients, Servers and the cluster's brokers send one another. One
-// struct with one encoding serves all kinds, since a field that a kind does not use costs a
-// byte.
+// Message is the single message type that Clients, Servers and brokers exchange. All kinds share
+// one struct and one encoding, since an unused field costs only one byte.
 type Message struct {
 	Kind     Kind
 	Group    entry.GroupID
@@ -129,29 +128,29 @@ type Message struct {
 	Settlements []raftgroup.Settlement
 	Results     []Result
 	Deliveries  []queue.Delivery
-	Bodies      [][]byte // of Deliveries, if they come along; nil for those to fetch, or to read from the broker's copy
+	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
 
-	// epoch is that of Config.Pause in which a Client received it. It is not encoded.
+	// epoch is the epoch of Config.Pause in which the Client received the message. It is not encoded.
 	epoch uint32
-	// Submission is what MsgSubmit is about, from a Client on the leader's broker. It is not
-	// encoded.
+	// Submission carries the submission of a MsgSubmit directly, if the Client is on the leader's
+	// broker. It is not encoded.
 	Submission *raftgroup.Submission
 }
 
-// The byte before an encoded message says who is to receive it.
+// The byte before an encoded message selects its receiver.
 const (
 	ToLeader  = 'L'
 	ToGateway = 'G' // the Client, or the cluster
 )
 
-// ErrMalformed is that of a message which can't be decoded.
+// ErrMalformed is returned for a message that can't be decoded.
 var ErrMalformed = errors.New("broker: malformed message between brokers")
 
-// protocolVersion is that of the encoding. Brokers of other versions can't talk at all: a new
-// Kind needs a format level instead (topology.FormatLevel).
+// protocolVersion is the version of the encoding. Brokers with different versions can't communicate
+// at all, so a new Kind needs a format level instead (topology.FormatLevel).
 const protocolVersion = 5
 
-// Append encodes m after dst. All numbers are uvarints.
+// Append appends the encoding of m to dst. All numbers are uvarints.
 func (m *Message) Append(dst []byte) []byte {
 	dst = append(dst, protocolVersion, byte(m.Kind))
 	for _, n := range [...]uint64{
@@ -195,7 +194,7 @@ func (m *Message) Append(dst []byte) []byte {
 	return dst
 }
 
-// flagBits has bit i set if flag i is.
+// flagBits returns a mask with bit i set if flags[i] is true.
 func flagBits(flags ...bool) (bits uint64) {
 	for i, f := range flags {
 		if f {
@@ -223,7 +222,7 @@ func ParseMessage(b []byte) (*Message, error) {
 		return nil, fmt.Errorf("%w: %d bytes", ErrMalformed, len(b))
 	}
 	if b[0] != protocolVersion {
-		return nil, fmt.Errorf("%w: version %d of the protocol, this broker speaks %d: it can't be in one cluster with that", ErrMalformed, b[0], protocolVersion)
+		return nil, fmt.Errorf("%w: version %d of the protocol, this broker speaks %d: the two brokers can't be in the same cluster", ErrMalformed, b[0], protocolVersion)
 	}
 	m := &Message{Kind: Kind(b[1])}
 	if m.Kind == 0 || m.Kind >= msgEnd {
@@ -266,8 +265,7 @@ func ParseMessage(b []byte) (*Message, error) {
 	return m, nil
 }
 
-// wireReader reads the fields of a message. Once something is wrong it reads
-// zeros.
+// wireReader reads the fields of a message. After the first error it returns zeros.
 type wireReader struct {
 	b   []byte
 	bad bool

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Ownership is whether a channel still has a delivery that came before this broker was
+// Ownership says whether a channel still owns a delivery that arrived before this broker was
 // paused.
 type Ownership uint8
 
@@ -16,38 +16,38 @@ const (
 	Reassigned                  // another channel has it, or it is back in its queue
 )
 
-// OwnershipKey names what a channel has unacked of a queue.
+// OwnershipKey identifies a channel's unacked messages from one queue.
 type OwnershipKey struct {
 	Channel queue.ChannelID
 	Queue   entry.QueueID
 }
 
-// OwnershipOf returns who has a delivery that came in an earlier epoch of Config.Pause than
-// now, and is not written to its socket yet.
+// OwnershipOf reports whether a channel still owns an unwritten delivery. came is the epoch of
+// Config.Pause in which the delivery arrived, and now is the current, later epoch.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, came, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.ownerships.of(key, message, came, now)
 }
 
-// maxRefusals bounds the epochs of which refusals are kept, for deliveries to clients that
-// read nothing for so long.
+// maxRefusals is the number of epochs for which refusals are kept. A delivery can wait through
+// several pauses if its client doesn't read.
 const maxRefusals = 16
 
-// ownerships is what leaders answered after pauses to what the Client told them that its
-// channels have.
+// ownerships records which of the Client's claims to unacked messages the leaders refused after
+// pauses.
 type ownerships struct {
-	epoch uint32 // up to which a leader has answered everything
-	// partial are the refusals since. A greeting that is not answered to its end may have
-	// refusals already. Example: the Client claims 1 and 2 in epoch 1. The leader refuses 1,
-	// and then the broker is paused again. The greeting in epoch 2 claims only 2. Message 1 may
-	// have been delivered anew between the two, which the refusal of epoch 1 does not
-	// concern. So each refusal keeps its own epoch.
+	epoch uint32 // the latest epoch for which a leader has answered all claims
+	// partial holds the refusals received since epoch, including refusals from greetings that were
+	// never fully answered. Each refusal keeps its own epoch. Example: the Client claims messages 1
+	// and 2 in epoch 1. The leader refuses 1, and then the broker is paused again. The greeting in
+	// epoch 2 claims only 2. Message 1 may have been delivered again in between, and the refusal from
+	// epoch 1 must not apply to that delivery.
 	partial  []refusals
 	finished []refusals // ascending
 }
 
-// refusals is what a leader refused in an epoch.
+// refusals holds the claims that a leader refused in one epoch.
 type refusals struct {
 	epoch    uint32
 	messages map[OwnershipKey]*idset.Set
@@ -55,7 +55,7 @@ type refusals struct {
 
 func (o *ownerships) known(epoch uint32) bool { return o.epoch >= epoch }
 
-// refuse notes that a leader said, in an epoch, that a channel does not have messages.
+// refuse records that a leader refused a channel's claim to messages in an epoch.
 func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32) {
 	n := len(o.partial)
 	if n == 0 || o.partial[n-1].epoch != epoch {
@@ -73,18 +73,18 @@ func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32
 	}
 }
 
-// finish notes that a leader has answered everything that it was told in an epoch.
+// finish records that a leader has answered all claims of an epoch.
 func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
 	if o.partial = nil; o.known(epoch) {
-		return // Who has the deliveries of earlier epochs is known.
+		return // The ownership of earlier deliveries is already known.
 	}
 	o.epoch = epoch
 	o.finished = append(o.finished, partial...)
 	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
 }
 
-// of returns who has a delivery of an earlier epoch.
+// of returns the ownership of a delivery from an earlier epoch.
 func (o *ownerships) of(key OwnershipKey, message entry.MessageID, came, now uint32) Ownership {
 	if !o.known(now) {
 		return Unknown
@@ -97,7 +97,8 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, came, now uin
 	return Owned
 }
 
-// reassigned forgets what a channel no longer has, as the leader says. REQUIRES: mu held.
+// reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
+// REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
 	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, c.mu.epoch)
 	if ch := c.mu.channels[m.Channel]; ch != nil {

@@ -12,12 +12,12 @@ func TestARefusalConcernsDeliveriesOfEarlierEpochs(t *testing.T) {
 	expect := func(id entry.MessageID, came, now uint32, want Ownership) {
 		t.Helper()
 		if got := o.of(mine, id, came, now); got != want {
-			t.Errorf("message %d of epoch %d in %d: %d, want %d", id, came, now, got, want)
+			t.Errorf("message %d from epoch %d, checked in epoch %d: ownership is %d, want %d", id, came, now, got, want)
 		}
 	}
 	expect(1, 0, 1, Unknown)
 	o.refuse(mine, []entry.Range{{First: 2, Last: 3}}, 1)
-	expect(2, 0, 1, Unknown) // Not before everything is answered.
+	expect(2, 0, 1, Unknown) // Unknown until all claims are answered.
 	o.finish(1)
 	expect(1, 0, 1, Owned)
 	expect(2, 0, 1, Reassigned)
@@ -31,12 +31,13 @@ func TestARefusalConcernsDeliveriesOfEarlierEpochs(t *testing.T) {
 		o.finish(epoch)
 	}
 	if len(o.finished) > maxRefusals {
-		t.Errorf("the refusals of %d epochs are kept", len(o.finished))
+		t.Errorf("the refusals of %d epochs are kept, want at most %d", len(o.finished), maxRefusals)
 	}
 }
 
-// A message was refused in the answer to a greeting that had no end, and delivered to the
-// same consumer before the next pause. It was taken for another's: nobody ever got it.
+// Regression test: a message was refused during an unfinished greeting, and delivered to the same
+// consumer again before the next pause. The new delivery was treated as reassigned, so no consumer
+// ever got it.
 func TestARefusalOfAnUnfinishedGreetingConcernsWhatCameBeforeThat(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}
@@ -45,12 +46,12 @@ func TestARefusalOfAnUnfinishedGreetingConcernsWhatCameBeforeThat(t *testing.T) 
 	o.finish(2)
 	for id, want := range []Ownership{Owned, Reassigned, Reassigned, Reassigned} {
 		if got := o.of(mine, entry.MessageID(id), 0, 2); got != want {
-			t.Errorf("message %d of before both: %d, want %d", id, got, want)
+			t.Errorf("message %d from before both pauses: ownership is %d, want %d", id, got, want)
 		}
 	}
 	for id, want := range []Ownership{Owned, Owned, Owned, Reassigned} {
 		if got := o.of(mine, entry.MessageID(id), 1, 2); got != want {
-			t.Errorf("message %d of between: %d, want %d", id, got, want)
+			t.Errorf("message %d from between the pauses: ownership is %d, want %d", id, got, want)
 		}
 	}
 }

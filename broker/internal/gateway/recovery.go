@@ -7,34 +7,34 @@ import (
 
 const (
 	// RecoveryTimeout is how long a new leader waits for a silent broker's session to
-	// resume, before it delivers what that one may have.
+	// resume, before it delivers messages that the session may hold.
 	RecoveryTimeout = 700 * time.Millisecond
-	// SuspectTimeout is the same for the leader before, if it fell silent.
+	// SuspectTimeout replaces RecoveryTimeout for a previous leader that fell silent.
 	SuspectTimeout = 100 * time.Millisecond
-	// AliveTime is within what time a broker has to be heard to be alive, however slow it
-	// is. Its session is waited for up to MaxRecoveryTimeout. The leader's silence before an
-	// election is not shorter than AliveTime.
+	// A broker that was heard within AliveTime counts as alive, however slow it is. The leader waits
+	// up to MaxRecoveryTimeout for its session. An election starts only after the old leader was
+	// silent for at least AliveTime.
 	AliveTime          = 300 * time.Millisecond
 	MaxRecoveryTimeout = SuspendTimeout
 )
 
-// recovery is which sessions a new leader still waits for.
+// recovery tracks the sessions that a new leader still waits for.
 type recovery struct {
 	awaited map[string]bool // brokers
-	// unmet are those of awaited that had not been reached when this broker began to lead.
+	// unmet lists the awaited brokers that this broker had not yet reached when it became leader.
 	unmet []string
 	until time.Time // when silent brokers are no longer awaited
-	// suspect, if any, is the leader before, which fell silent.
+	// suspect is the previous leader, if it fell silent.
 	suspect      string
 	suspectUntil time.Time
 	// deferred runs when the recovery is over.
 	deferred []func()
 }
 
-// Suspect is told when this broker is elected because the leader before fell silent. That
-// one's session is waited for up to SuspectTimeout only: if its broker lives it resumes at
-// once, else all consumers would stand still until the broker is known to be lost.
-// This broker leads, and Lead is called, once it has applied what was committed before.
+// Suspect is called when this broker is elected because the previous leader fell silent. The Server
+// waits only SuspectTimeout for that broker's session. A live broker resumes at once, and waiting
+// longer for a dead one would stall all consumers. Lead is called later, once this broker has
+// applied the earlier commits.
 func (srv *Server) Suspect(broker string) {
 	srv.recovery.suspect, srv.recovery.suspectUntil = broker, srv.loop.Now().Add(SuspectTimeout)
 }
@@ -42,7 +42,7 @@ func (srv *Server) Suspect(broker string) {
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
-	r.unmet = srv.peers.Unmet() // Before living: a broker that is met between the two is in both.
+	r.unmet = srv.peers.Unmet() // Before Living, so that a broker reached in between is in both lists.
 	for _, broker := range slices.Concat(r.unmet, srv.peers.Living()) {
 		r.awaited[broker] = true
 	}
@@ -58,18 +58,17 @@ func (srv *Server) stopAwaiting(broker string) {
 	}
 }
 
-// Recovering reports whether nothing may be delivered yet, because
-//   - another broker may lead by now, until an entry proposed since is committed,
-//   - a session has not resumed. Once it has told what it has, it is waited for as long as
-//     what it submitted again is not applied: a message whose ack is among that would be
-//     delivered to another consumer, and an old requeue would then take it from that one,
-//   - or the Handler has something to log first.
+// Recovering reports whether deliveries must wait, for one of these reasons:
+//   - Another broker may have become leader, and the barrier is not committed yet.
+//   - A session has not resumed, or its resubmissions are not applied yet. Otherwise a message with
+//     a pending ack could go to another consumer, or an old requeue could take a message from its
+//     new consumer.
+//   - The Handler must commit ops first.
 func (srv *Server) Recovering() bool {
 	return srv.loop.BarrierPending() || srv.awaitingSessions() || !srv.handler.PrepareDispatch()
 }
 
-// awaitingSessions gives up those that have taken too long, and reports whether any are
-// left.
+// awaitingSessions stops waiting for overdue sessions, and reports whether any are still awaited.
 func (srv *Server) awaitingSessions() bool {
 	r, now := &srv.recovery, srv.loop.Now()
 	srv.giveUpUnmet()
@@ -84,16 +83,16 @@ func (srv *Server) awaitingSessions() bool {
 	}
 	for broker := range r.awaited {
 		if !srv.hasReportedAll(broker) && !srv.alive(broker, now) {
-			srv.loop.Logger().Warn("not waiting any longer for a broker to tell what it holds", "group", srv.loop.Name(), "broker", broker)
+			srv.loop.Logger().Warn("not waiting any longer for a broker to report its unacked messages", "group", srv.loop.Name(), "broker", broker)
 			delete(r.awaited, broker)
 		}
 	}
 	return len(r.awaited) > 0
 }
 
-// giveUpUnmet stops waiting for brokers that were never reached, once all sessions that
-// the log names have resumed. Before, one of them may be missing: a leader that was killed,
-// came back and leads again has not reached every broker that others never lost.
+// giveUpUnmet stops waiting for brokers that were never reached, once all sessions named in the log
+// have resumed. Until then a missing session may belong to such a broker: a leader that restarts
+// and is re-elected may not have reached every live broker yet.
 func (srv *Server) giveUpUnmet() {
 	r := &srv.recovery
 	if len(r.unmet) == 0 || !srv.handler.AllSessionsKnown() {
@@ -107,18 +106,18 @@ func (srv *Server) giveUpUnmet() {
 	r.unmet = nil
 }
 
-// alive reports whether a broker was heard so lately that its session is still waited for.
+// alive reports whether a broker was heard recently enough to keep waiting for its session.
 func (srv *Server) alive(broker string, now time.Time) bool {
 	return now.Sub(srv.peers.Heard(broker)) <= AliveTime && now.Before(srv.recovery.until.Add(MaxRecoveryTimeout-RecoveryTimeout))
 }
 
-// hasReportedAll reports whether only what a session submitted again is waited for.
+// hasReportedAll reports whether a broker's session has sent all its state but is not ready yet.
 func (srv *Server) hasReportedAll(broker string) bool {
 	s := srv.find(broker)
 	return s != nil && (s.state == applying || s.state == contesting) && !s.gone()
 }
 
-// AfterRecovery runs f when Recovering is false: at once if it is.
+// AfterRecovery runs f as soon as Recovering is false, which may be immediately.
 func (srv *Server) AfterRecovery(f func()) {
 	if srv.Recovering() {
 		srv.recovery.deferred = append(srv.recovery.deferred, f)
@@ -150,7 +149,7 @@ func (srv *Server) othersResumed() bool {
 	return true
 }
 
-// decideClaims goes on with the sessions whose claims waited for others.
+// decideClaims finishes resuming the sessions whose claims were deferred.
 func (srv *Server) decideClaims() {
 	for _, s := range slices.Clone(srv.sessions) {
 		if s.state == contesting {

@@ -41,29 +41,29 @@ func newTestLoop(now func() time.Time) *raftgroup.Loop {
 	return l
 }
 
-// expiredLease is a leader's that its mirrors have not answered for a while.
+// expiredLease is the Consensus of a leader whose mirrors have stopped answering.
 type expiredLease struct{ raftgroup.Consensus }
 
 func (expiredLease) HoldsLease() bool { return false }
 
-// Another broker may lead then.
+// While a barrier is pending, another broker may be the leader.
 func TestNothingIsDeliveredWhileABarrierIsPending(t *testing.T) {
 	l := newTestLoop(time.Now)
 	srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
 	l.Round()
 	srv.Lead()
 	if srv.Recovering() {
-		t.Error("it delivers nothing")
+		t.Error("Recovering is true without a pending barrier")
 	}
 	l.SetConsensus(expiredLease{raftgroup.NewMemoryLog()})
 	l.Round()
 	if !srv.Recovering() {
-		t.Error("it delivers")
+		t.Error("Recovering is false while a barrier is pending")
 	}
 }
 
-// Consumers of all brokers once stood still for a second because one was paused: its
-// session was awaited until the link to it was given up.
+// Regression test: one paused broker stalled the consumers of all brokers for a second, because the
+// leader waited for its session until the link timed out.
 func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
@@ -76,7 +76,7 @@ func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
 		}
 	}
 
-	srv.Suspect("b2") // Elected, and yet to apply what was committed before.
+	srv.Suspect("b2") // This broker is elected, but has not applied the earlier commits yet.
 	wait(time.Second, false)
 	srv.Lead()
 	srv.stopAwaiting("b1")
@@ -84,7 +84,7 @@ func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
 	wait(SuspectTimeout-1, true)
 	wait(1, false)
 
-	// Others are awaited as ever, and nobody is suspected in the next term.
+	// Other brokers get the usual timeout, and the suspicion doesn't carry into the next term.
 	srv.Follow()
 	srv.Suspect("b2")
 	srv.Lead()
@@ -101,8 +101,8 @@ func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
 	wait(0, false)
 }
 
-// On a busy machine living brokers were given up, and what their consumers had was
-// delivered to others too.
+// Regression test: on a busy machine the leader stopped waiting for live brokers, and delivered
+// their consumers' messages to other consumers too.
 func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
@@ -122,7 +122,7 @@ func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
 			t.Fatalf("recovering is %t, want %t", got, want)
 		}
 	}
-	srv.Suspect("b2") // It was silent, and is slow.
+	srv.Suspect("b2") // b2 fell silent, but is only slow.
 	srv.Lead()
 	srv.stopAwaiting("b1")
 	wait(SuspectTimeout, true)
@@ -141,9 +141,9 @@ func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
 	wait(1, false)
 }
 
-// Nothing could be committed for longer than sessions are awaited. What they submitted
-// again was ignored then: a message that had been requeued before was delivered, and when
-// that old requeue was applied, to another consumer too.
+// Regression test: commits stalled for longer than the recovery timeout, and the leader stopped
+// waiting for resubmissions. It delivered a message whose requeue was still pending. When that
+// requeue was applied, a second consumer got the message too.
 func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
@@ -156,16 +156,16 @@ func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
 	}
 	now = now.Add(2 * RecoveryTimeout)
 	if !srv.Recovering() {
-		t.Error("what was submitted again is not awaited")
+		t.Error("Recovering is false while a resubmission is pending")
 	}
-	l.Round() // It completes.
+	l.Round() // This applies the resubmission.
 	if srv.Recovering() {
-		t.Error("a session is awaited that has resumed, or a broker that is not alive")
+		t.Error("the leader still waits for a resumed session or a dead broker")
 	}
 }
 
-// A session whose backlog was full was dismissed after 5 s, unless it happened to send
-// something: its Client was not told that it has to resume.
+// Regression test: a Client was not told to resume when its session's backlog overflowed. Unless it
+// happened to send more, the session was dismissed after 5 s.
 func TestAClientWhoseBacklogIsFullIsTold(t *testing.T) {
 	l := newTestLoop(time.Now)
 	l.Round()
@@ -185,15 +185,15 @@ func TestAClientWhoseBacklogIsFullIsTold(t *testing.T) {
 		srv.Receive("b1", answer, &Message{Kind: MsgCredit, Term: 1})
 	}
 	if refused > 0 {
-		t.Error("it is refused early")
+		t.Error("the Client was refused before its backlog was full")
 	}
 	srv.Receive("b1", answer, &Message{Kind: MsgCredit, Term: 1})
 	if refused != 1 {
-		t.Errorf("it is refused %d times", refused)
+		t.Errorf("the Client was refused %d times, want once", refused)
 	}
 }
 
-// incompleteHandler is one of which a session may be missing.
+// incompleteHandler is a Handler that can report a missing session.
 type incompleteHandler struct {
 	NoHandler
 	missing bool
@@ -201,8 +201,8 @@ type incompleteHandler struct {
 
 func (h *incompleteHandler) AllSessionsKnown() bool { return !h.missing }
 
-// A leader that was killed, came back and led again before it had reached a broker
-// delivered what that one's clients had acked.
+// Regression test: a leader restarted and was re-elected before it had reached one of the brokers.
+// It redelivered messages that this broker's clients had acked.
 func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
@@ -222,10 +222,10 @@ func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 	wait(0, true)
 	srv.stopAwaiting("b3")
 	wait(0, true)
-	handler.missing = false // It was b3.
+	handler.missing = false // The missing session was b3's.
 	wait(0, false)
 
-	// Whoever is missing may be gone for good.
+	// The missing session's broker may never come back.
 	handler.missing = true
 	srv.Follow()
 	srv.Lead()
@@ -242,12 +242,12 @@ func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 	wait(0, false)
 }
 
-// A broker that was met just when this one began to lead was in neither list.
+// Regression test: a broker first reached just as recovery began was in neither Unmet nor Living.
 func TestABrokerThatIsMetWhileTheRecoveryBeginsIsAwaited(t *testing.T) {
 	met := false
 	of := func(when bool) []string {
 		was := met
-		met = true // Between the two questions.
+		met = true // The broker is reached between the two calls.
 		if was == when {
 			return []string{"b2"}
 		}
@@ -258,6 +258,6 @@ func TestABrokerThatIsMetWhileTheRecoveryBeginsIsAwaited(t *testing.T) {
 	srv.handler, srv.peers.Unmet = &incompleteHandler{missing: true}, func() []string { return of(false) }
 	srv.Lead()
 	if !srv.Recovering() {
-		t.Error("it is not awaited")
+		t.Error("the leader does not wait for b2")
 	}
 }

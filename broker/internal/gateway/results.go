@@ -8,13 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Result is that of a submission, or tells that its weak quorum holds: then another
-// follows when it is applied.
+// Result is the outcome of a submission. A weak Result only reports that the weak quorum holds; a
+// second Result follows when the submission is applied.
 type Result struct {
 	Seq    uint64
-	Index  uint64 // of the entry that it was applied with; 0 if it was not
+	Index  uint64 // the entry that applied the submission; 0 if not applied
 	failed string // why it was refused; "" if it was not
-	ops    []byte // encoded results of the ops, by the group's kind of state machine
+	ops    []byte // the ops' results; the encoding depends on the kind of group
 }
 
 // weak reports whether the submission is neither applied nor refused yet.
@@ -56,7 +56,8 @@ func appendTopologyResults(dst []byte, results []topology.OpResult) []byte {
 	return dst
 }
 
-// parseTopologyResults decodes them. Of a queue or exchange they have the name alone.
+// parseTopologyResults is the inverse of appendTopologyResults. The results carry only the name of
+// a queue or exchange, not its record.
 func parseTopologyResults(b []byte) (results []topology.OpResult, err error) {
 	r := wireReader{b: b}
 	for len(r.b) > 0 {

@@ -11,19 +11,18 @@ import (
 )
 
 const (
-	// maxBacklog bounds the messages that are kept until they can be served: those of a
-	// session that is resuming, and those for a leader that has yet to apply what was
-	// committed before its term.
+	// maxBacklog bounds the messages buffered for a resuming session. It also bounds the messages
+	// buffered while a new leader applies the commits of earlier terms.
 	maxBacklog = 1 << 14
-	// SuspendTimeout is how long a session may stay suspended before others get what it has.
+	// SuspendTimeout is how long a session may stay suspended before its messages are requeued.
 	SuspendTimeout = 5 * time.Second
 )
 
-// ErrOneCopy refuses to transfer a group that only one broker has.
-var ErrOneCopy = errors.New("only one broker has the group: there is nobody to take it over")
+// ErrOneCopy is returned for a leadership transfer in a group with only one copy.
+var ErrOneCopy = errors.New("only one broker has the group: no other broker can lead it")
 
 // Server serves the Clients of all living brokers, while this broker leads the group.
-// Its methods are called on the group's loop, but for OnLoop.
+// Its methods are called on the group's loop, except for OnLoop.
 type Server struct {
 	loop    *raftgroup.Loop
 	group   entry.GroupID
@@ -35,35 +34,34 @@ type Server struct {
 	early    []earlyMessage
 }
 
-// Peers is what a Server needs of a cluster. The functions are called on the group's
-// loop.
+// Peers is a Server's view of the cluster. The functions are called on the group's loop.
 type Peers struct {
-	// Living are the brokers that can be reached and have clients, this one among them: a new leader waits
+	// Living returns the reachable brokers that have clients, including this one. A new leader waits
 	// for their sessions.
 	Living func() []string
-	// Unmet are the brokers that were not reached since this one started.
+	// Unmet returns the brokers that this broker has not reached since it started.
 	Unmet func() []string
-	// Heard is when a broker was heard last.
+	// Heard returns when a broker was last heard from.
 	Heard func(broker string) time.Time
-	// Transfer has another broker lead the group.
+	// Transfer hands leadership of the group to another broker.
 	Transfer func(to string) error
-	// TellCommits tells a broker's copy of the group what is committed.
+	// TellCommits sends the commit index to a broker's copy of the group.
 	TellCommits func(to string)
-	// HasMember reports whether the group has a raft id among its members, or may need its vote yet.
+	// HasMember reports whether a raft id is a member of the group, or its vote may still be needed.
 	HasMember func(id uint64) bool
-	// Needed are the raft ids of this broker and of the other members that the group can't do without.
+	// Needed returns the raft ids of this broker and of the other members that the group can't do without.
 	Needed func() []uint64
 }
 
-// earlyMessage came when this broker was elected and did not lead yet.
+// earlyMessage is a message that arrived after this broker was elected but before Lead.
 type earlyMessage struct {
 	from string
 	send func(*Message) bool
 	m    *Message
 }
 
-// NewServer serves a group without consumers, on a broker alone: see Handle and
-// JoinCluster. living is Peers.Living.
+// NewServer returns a Server for a group without consumers on a single broker. Handle adds
+// consumers, and JoinCluster adds other brokers. living is Peers.Living.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
 	return &Server{loop: l, group: group, handler: NoHandler{}, peers: Peers{
 		Living:      living,
@@ -76,10 +74,10 @@ func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *
 	}}
 }
 
-// Handle sets what serves the sessions' consumers. Call it before the loop runs.
+// Handle sets the Handler. Call it before the loop runs.
 func (srv *Server) Handle(h Handler) { srv.handler = h }
 
-// JoinCluster replaces the functions that p has. Call it before the loop runs.
+// JoinCluster installs the non-nil functions of p. Call it before the loop runs.
 func (srv *Server) JoinCluster(p Peers) {
 	if p.Living != nil {
 		srv.peers.Living = p.Living
@@ -104,11 +102,12 @@ func (srv *Server) JoinCluster(p Peers) {
 	}
 }
 
-// OnLoop runs f on the group's loop, and reports whether it will. Any goroutine.
+// OnLoop schedules f on the group's loop. It returns false if the loop has ended. Safe from any
+// goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is OnLoop for what handles a message. One that only asks for counts leaves a quiescent
-// loop quiescent: they are asked for every few seconds.
+// OnLoopFor is like OnLoop, for an f that handles m. Monitoring requests counts every few seconds,
+// so those requests leave a quiescent loop quiescent.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.Kind == MsgCount && m.N == CountNow {
 		return srv.loop.CallToLook(f)
@@ -116,8 +115,8 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	return srv.loop.Call(f)
 }
 
-// Receive takes a message of a broker's Client. send sends one back, and returns false if
-// that is lost; it must not block.
+// Receive handles a message from a broker's Client. send sends a reply, and returns false if the
+// reply is lost. It must not block.
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
@@ -200,7 +199,7 @@ func (srv *Server) Lead() {
 	}
 }
 
-// Follow ends all sessions. Their Clients turn to the next leader.
+// Follow ends all sessions. Their Clients resume with the next leader.
 func (srv *Server) Follow() {
 	for _, s := range srv.sessions {
 		s.Send(&Message{Kind: MsgNotLeader})
@@ -224,11 +223,10 @@ func (srv *Server) suspend(s *Session) {
 	}
 }
 
-// BrokerLost dismisses the session of a broker that can't be reached, once an entry that
-// is proposed now is committed: a leader that has lost all others takes nothing from
-// anybody. A broker that can be reached again by then keeps what it has. If the commit
-// took longer than SuspectTimeout, the links were broken to more than one, and the broker
-// may be about to return: it gets AliveTime to resume.
+// BrokerLost dismisses the session of an unreachable broker. It first commits an entry, so that a
+// leader that is itself cut off dismisses no session. A broker that is reachable again by then
+// keeps its messages. If the commit took longer than SuspectTimeout, several links were broken and
+// the broker may be about to reconnect, so it gets AliveTime to resume.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)
@@ -265,7 +263,7 @@ func (srv *Server) close(s *Session) {
 }
 
 // AfterRound sends the results of the loop's round, dismisses sessions that were
-// suspended for too long, and goes on with what waited for sessions to resume.
+// suspended for too long, and runs the work that waited for sessions to resume.
 func (srv *Server) AfterRound() {
 	expired, undecided := false, false
 	for _, s := range srv.sessions {
@@ -285,7 +283,7 @@ func (srv *Server) AfterRound() {
 	srv.runDeferred()
 }
 
-// Idle reports whether no session is waited for, and AfterRound has nothing to do before something new comes.
+// Idle reports whether the Server waits for no session and AfterRound has no pending work.
 func (srv *Server) Idle() bool {
 	busy := func(s *Session) bool { return s.state != ready || !s.suspendedUntil.IsZero() || len(s.results) > 0 }
 	return len(srv.early)+len(srv.recovery.awaited)+len(srv.recovery.deferred) == 0 && !slices.ContainsFunc(srv.sessions, busy)

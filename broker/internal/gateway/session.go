@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Session is a broker's Client as the leader sees it. Each MsgHello opens one. If an
-// earlier one has the same ID, it resumes that. The methods are called on the group's loop.
+// Session is the leader's state for one broker's Client. Each MsgHello opens a session, which
+// resumes any earlier session with the same ID. The methods are called on the group's loop.
 type Session struct {
 	server *Server
 	broker string
@@ -26,44 +26,44 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // of the MsgResumed that is to be answered
+	greeting uint64     // Seq of the MsgResumed to answer
 	backlog  []*Message // received while applying or contesting
-	// claims are the messages, from the first one on, by which a resuming session claims what
-	// others may have got since.
+	// claims holds a resuming session's deferred Messages: its first claim to possibly reassigned
+	// deliveries, and the Messages for the Handler that follow.
 	claims []*Message
 	// refused are the answers to claims that were turned down, sent when the session is ready.
 	refused []*Message
 	results []Result // of this round
 	data    any
-	// wantsBodies says that bodies may be sent though its broker has a copy of the group.
+	// wantsBodies is set if the Client wants inline bodies even if it has a copy of the group.
 	wantsBodies bool
 }
 
-// sessionState is how far a session has come. Suspension does not change it.
+// sessionState is a session's progress in resuming. Suspension does not change it.
 type sessionState uint8
 
 const (
-	// resuming: the Client tells what it has, and submits again what has no result.
+	// resuming: the Client reports its state and resubmits its pending submissions.
 	resuming sessionState = iota
-	// applying: it has told everything. What it submitted again is not all applied.
+	// applying: the report is complete, but the resubmissions are not all applied.
 	applying
-	// contesting: that is applied. Its claims wait until all other sessions have resumed.
+	// contesting: the resubmissions are applied. The claims wait for all other sessions to resume.
 	contesting
-	// ready: it is served.
+	// ready: the session has resumed.
 	ready
 )
 
-// Broker is the name of the broker that the session belongs to.
+// Broker returns the name of the broker that the session belongs to.
 func (s *Session) Broker() string { return s.broker }
 
 // ID identifies the run of the broker's process.
 func (s *Session) ID() entry.SessionID { return s.id }
 
-// WantsBodies reports whether deliveries may have their bodies though the session's broker has a copy of the
-// group, which it then need not wait for.
+// WantsBodies reports whether deliveries may carry their bodies even if the session's broker has a
+// copy of the group. That broker then need not wait for its copy to catch up.
 func (s *Session) WantsBodies() bool { return s.wantsBodies }
 
-// Ready reports whether the session has resumed. It may be suspended since.
+// Ready reports whether the session has resumed. It may have been suspended since.
 func (s *Session) Ready() bool { return s.state == ready }
 
 // Served reports whether the session is still served: it is neither suspended nor
@@ -72,14 +72,14 @@ func (s *Session) Served() bool {
 	return !s.gone() && s.server.loop.Err() == nil && s.server.loop.Term() == s.term
 }
 
-// Data returns what SetData has set, for the Handler; nil before.
+// Data returns the value that the Handler stored with SetData, or nil.
 func (s *Session) Data() any        { return s.data }
 func (s *Session) SetData(data any) { s.data = data }
 
-// gone reports whether nothing is sent to the session or taken from it.
+// gone reports whether the session is closed or suspended, and so exchanges no messages.
 func (s *Session) gone() bool { return s.closed || !s.suspendedUntil.IsZero() }
 
-// expired reports whether it has been suspended for too long.
+// expired reports whether the session has been suspended for too long.
 func (s *Session) expired() bool {
 	return !s.suspendedUntil.IsZero() && !s.server.loop.Now().Before(s.suspendedUntil)
 }
@@ -95,13 +95,13 @@ func (s *Session) serve(m *Message) {
 	case MsgResumed:
 		s.state, s.greeting = applying, m.Seq
 		if m.N != 0 {
-			// The Client was paused and asks what its channels still have. Only who still
-			// leads knows, which the commit of an entry shows.
+			// The Client was paused and asks which messages its channels still own. Only the current
+			// leader can answer, so commit an entry to prove leadership.
 			srv.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 		}
 		srv.loop.After(s.finishResume)
 	case MsgTransfer:
-		srv.loop.Flush() // Else the Clients would have to submit what lingers to the next leader.
+		srv.loop.Flush() // Otherwise Clients would have to resend lingering submissions to the next leader.
 		r := Message{Kind: MsgReply, Call: m.Call}
 		if err := srv.peers.Transfer(m.Text); err != nil {
 			r.Code, r.Text = ReplyFailed, err.Error()
@@ -109,7 +109,7 @@ func (s *Session) serve(m *Message) {
 		s.Send(&r)
 	case MsgHasMember:
 		srv.loop.AfterReadIndex(func() {
-			if s.Served() { // Else the Client asks the next leader.
+			if s.Served() { // Otherwise the Client asks the next leader.
 				s.Send(&Message{Kind: MsgReply, Call: m.Call, N: flagBits(srv.peers.HasMember(m.N))})
 			}
 		})
@@ -128,8 +128,8 @@ func (s *Session) serve(m *Message) {
 	}
 }
 
-// finishResume makes a session ready when what it submitted again is applied, acks among
-// it. What it was delivered, and has neither settled by now nor reported, it never got.
+// finishResume makes a session ready once its resubmissions, including acks, are applied. A
+// delivery that is neither settled nor reported by then never reached the Client.
 func (s *Session) finishResume() {
 	if !s.Served() {
 		return
@@ -161,9 +161,9 @@ func (s *Session) finishResume() {
 	}
 }
 
-// isClaim reports whether a message has to wait until other sessions have resumed: an
-// earlier leader had given this session up, and may have delivered to others what it
-// still has. If they have acked that, their acks may be on their way.
+// isClaim reports whether m must wait until the other sessions have resumed. That is the case if an
+// earlier leader dismissed this session and may have delivered its messages to other consumers,
+// whose acks may still be in flight.
 func (s *Session) isClaim(m *Message) bool {
 	return s.state != ready && (len(s.claims) > 0 || len(m.Ranges) > 0 && s.server.handler.MayBeReassigned(s.id))
 }
@@ -174,9 +174,9 @@ func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges [
 	s.refused = append(s.refused, &Message{Kind: MsgReassigned, Channel: channel, Queue: q, Ranges: ranges})
 }
 
-// Send sends a message to the Client. If it is lost the session is suspended: nothing else
-// may be sent before the Client has resumed. It would, for example, take the credit for
-// deliveries that it has for credit for lost ones.
+// Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
+// more is sent until the Client has resumed. Otherwise credit for later deliveries could, for
+// example, be mistaken for credit for the lost ones.
 func (s *Session) Send(m *Message) {
 	if s.gone() {
 		return
@@ -190,16 +190,16 @@ func (s *Session) Send(m *Message) {
 	}
 }
 
-// Deliver sends a message with deliveries, and the results of this round so far in the
-// same: mostly of acks, which the next deliveries follow.
+// Deliver sends deliveries, and attaches this round's results so far. These are mostly the results
+// of the acks that made room for the deliveries.
 func (s *Session) Deliver(m *Message) {
 	m.Kind, m.Results = MsgDeliver, s.results
 	s.Send(m)
 	s.results = s.results[:0]
 }
 
-// submit hands a submission to the loop. One of this broker comes as it is, and tells its
-// Client of its result itself.
+// submit hands a submission to the loop. A local submission is passed on unchanged, and reports its
+// result directly to its Client.
 func (s *Session) submit(m *Message) {
 	if m.Submission != nil {
 		s.server.loop.Submit(m.Submission)
@@ -226,9 +226,9 @@ func (s *Session) submit(m *Message) {
 	})
 }
 
-// AfterReadIndex runs f once it is known that this broker led when AfterReadIndex was
-// called, and once all that was committed or handed in before is applied. If the session
-// is no longer served by then, f is not run: the Client asks again.
+// AfterReadIndex runs f once this broker's leadership at the time of the call is confirmed, and all
+// earlier commits and submissions are applied. If the session is no longer served by then, f is
+// dropped and the Client retries.
 func (s *Session) AfterReadIndex(f func()) {
 	s.server.loop.AfterReadIndex(func() {
 		if s.Served() {

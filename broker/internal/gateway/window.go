@@ -1,17 +1,17 @@
 package gateway
 
-// MaxInFlightBytes and MaxInFlightCount bound the submissions of a connection without a
-// result. A single larger one may go when there is no other.
+// MaxInFlightBytes and MaxInFlightCount bound a connection's pending submissions. An oversized
+// submission is admitted if no other is pending.
 const (
 	MaxInFlightBytes = 8 << 20
 	MaxInFlightCount = 256
 )
 
-// Window counts the submissions in flight of a connection, or of another submitter. Its
-// owner locks it.
+// Window counts the submissions that a connection or other submitter has in flight. The caller
+// provides locking.
 type Window struct{ Bytes, Count int }
 
-// Fits reports whether a submission of size bytes may go now. If not, ask again after
+// Fits reports whether a submission of size bytes may be sent now. If not, ask again after
 // Remove.
 func (w *Window) Fits(size int) bool {
 	return w.Count == 0 || w.Count < MaxInFlightCount && w.Bytes+size <= MaxInFlightBytes
@@ -20,5 +20,5 @@ func (w *Window) Fits(size int) bool {
 // Add counts a submission.
 func (w *Window) Add(size int) { w.Count++; w.Bytes += size }
 
-// Remove is called with its result.
+// Remove undoes Add when the submission's result arrives.
 func (w *Window) Remove(size int) { w.Count--; w.Bytes -= size }
