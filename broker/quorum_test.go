@@ -48,7 +48,7 @@ func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
 	c.publish("", "q", "b", atLeast("all"))
 	c.acks(1, 2)
 	c.publish("", "q", "c", atLeast("most"))
-	c.channelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it is leader, majority, all or a number of copies from 1 to 5")
+	c.channelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5")
 }
 
 // quorumRecorder notes the quorums of what a group is handed.

@@ -46,8 +46,8 @@ func (k AckQuorums) Disks(q replicate.Quorum) int {
 // beforeCommit reports whether a publish may be confirmed at q before it is committed.
 func (k AckQuorums) beforeCommit(q replicate.Quorum) bool { return k.Disks(q) < k.majority() }
 
-// ofCopies returns the quorum of n copies. A number that is the majority stays a number: while the
-// groups get more copies, or fewer, some have another majority.
+// ofCopies returns the quorum of n copies. It keeps the number even if it equals the majority,
+// because groups have different majorities while the number of copies changes.
 func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	if k.copies == 1 {
 		return replicate.QuorumMajority
@@ -55,7 +55,7 @@ func (k AckQuorums) ofCopies(n int) replicate.Quorum {
 	return replicate.Quorum(n)
 }
 
-// Copies is how many copies each group has.
+// Copies returns how many copies each group has.
 func (k AckQuorums) Copies() int { return k.copies }
 
 // parse returns the quorum that s means, or the default for "". REQUIRES: s was returned by
@@ -87,7 +87,7 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	}
 	quorum := k.parse(q.AckQuorum)
 	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
-		// Whether the queue rejects a publish is known when its entry is applied.
+		// Whether the queue rejects a publish is known only when its entry is applied.
 		return replicate.QuorumMajority
 	}
 	return quorum
@@ -101,11 +101,11 @@ func (k AckQuorums) Stronger(a, b replicate.Quorum) replicate.Quorum {
 	return a
 }
 
-// ForPublish returns the quorum at which a publish is confirmed: that of its queue, or that of
-// its header if it is stronger.
+// ForPublish returns the quorum at which a publish is confirmed: the stronger of the queue's quorum
+// and the header's.
 //
-// If the header's is stronger but below the majority, the majority takes its place. Elections
-// look for confirmed entries according to the quorums of queues (metadata.SmallestQuorum), and
+// A header quorum that is stronger but still below the majority is raised to the majority.
+// Elections search for confirmed entries based on queue quorums only (metadata.SmallestQuorum), and
 // know nothing of headers.
 func (k AckQuorums) ForPublish(queue, header replicate.Quorum) replicate.Quorum {
 	q := k.Stronger(queue, header)
@@ -133,12 +133,12 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	}
 	switch {
 	case !ok || n < 1:
-		return 0, amqp.PreconditionFailed("invalid %s header: it is leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.copies)
+		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of copies from 1 to %d", AckQuorumKey, k.copies)
 	case n > int64(k.copies):
 		return 0, amqp.PreconditionFailed("%s header %d is above the %d copies that there are", AckQuorumKey, n, k.copies)
 	case n == 1:
-		// Not ofCopies(1), which is QuorumMajority where there is one copy: callers take
-		// QuorumLeader for a header that raises nothing.
+		// With a single copy, ofCopies(1) would return QuorumMajority. Callers rely on QuorumLeader to
+		// mean that the header does not raise the quorum.
 		return replicate.QuorumLeader, nil
 	}
 	return k.ofCopies(int(n)), nil

@@ -31,15 +31,15 @@ func TestAckQuorumsMeanDisks(t *testing.T) {
 	} {
 		k := NewAckQuorums(r.copies, "majority")
 		if q := k.parse(r.name); q != r.want || k.Disks(q) != r.disks || k.beforeCommit(q) != r.beforeCommit {
-			t.Errorf("%q of %d is %d: %d disks, before the commit: %v", r.name, r.copies, q, k.Disks(q), k.beforeCommit(q))
+			t.Errorf("got quorum %d, %d disks, beforeCommit %v; want %+v", q, k.Disks(q), k.beforeCommit(q), r)
 		}
 	}
 	k := NewAckQuorums(3, "all")
 	if q := k.OfQueue(&topology.Queue{Group: 1}); q != atAll {
-		t.Errorf("the default is %d", q)
+		t.Errorf("the default quorum is %d, want all", q)
 	}
 	if q := k.OfQueue(&topology.Queue{Group: entry.Volatile + 2, AckQuorum: "all"}); q != atMajority {
-		t.Errorf("in memory: %d", q)
+		t.Errorf("an in-memory queue's quorum is %d, want the majority", q)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestAHeaderOnlyRaisesTheQuorum(t *testing.T) {
 		{4, atMajority, 4}, {4, atAll, atAll}, {atAll, 4, atAll}, {atAll, atLeader, atAll},
 	} {
 		if q := k.ForPublish(r.queue, r.header); q != r.want {
-			t.Errorf("a queue's %d and a header's %d make %d, want %d", r.queue, r.header, q, r.want)
+			t.Errorf("queue quorum %d and header quorum %d give %d, want %d", r.queue, r.header, q, r.want)
 		}
 	}
 }

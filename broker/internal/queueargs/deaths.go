@@ -2,12 +2,12 @@ package queueargs
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// republished is the field of a table of x-death with its count when a client published the
-// message.
+// republished is the field of an x-death entry that records the entry's count at the time a client
+// published the message.
 const republished = "count-at-publish"
 
-// MarkDeaths notes in the headers of a client's publish that the deaths in x-death are of
-// another message, which the client copied them from.
+// MarkDeaths marks the x-death entries in a client's publish as inherited: the client copied them
+// from another message.
 func MarkDeaths(headers amqp.Table) {
 	events, _ := headers["x-death"].([]any)
 	for _, event := range events {
@@ -17,8 +17,8 @@ func MarkDeaths(headers amqp.Table) {
 	}
 }
 
-// DiedSincePublish reports whether a message has died as a table of x-death says since a
-// client published it.
+// DiedSincePublish reports whether an x-death entry records a death that happened after a client
+// published the message.
 func DiedSincePublish(table amqp.Table) bool {
 	before, marked := amqp.Integer(table[republished])
 	return !marked || deaths(table) > before

@@ -1,9 +1,8 @@
-// Package queueargs translates what clients write in the x-arguments of a queue and in the
-// headers of a publish into what the state machine (package queue) and the quorum rules
-// (package replicate) work with. It has functions and values only: no state, no I/O.
+// Package queueargs translates queue x-arguments and publish headers into settings for the state
+// machine (package queue) and into quorums (package replicate). It has no state and does no I/O.
 //
-// The package validates the headers of publishes. Queue arguments are valid already:
-// topology.CheckNewQueue has refused others when the queue was declared.
+// The package validates the headers of publishes. It assumes that queue arguments are valid,
+// because topology.CheckNewQueue checked them when the queue was declared.
 //
 //	argument of a queue                   read by             used by
 //	x-message-ttl, x-expires,             Settings            metadata, which creates the queue
@@ -23,8 +22,8 @@
 //
 // # From a publish to an op
 //
-//  1. amqpserver has ParseHeaders read the headers. An invalid one closes the channel: 406.
-//  2. AckQuorums.ForPublish combines the quorum of the queues with that of the headers.
+//  1. amqpserver calls ParseHeaders. An invalid header closes the channel with 406.
+//  2. AckQuorums.ForPublish combines the queues' quorum with the header's quorum.
 //  3. PublishOptions.AppendProducerSequence and AppendPublish write the op that enqueues the
 //     message. Its body follows.
 //

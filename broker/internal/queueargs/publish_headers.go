@@ -16,7 +16,7 @@ const (
 // maxProducer is the maximum length of a producer's name in bytes.
 const maxProducer = 255
 
-// PublishOptions is what the headers of a publish ask the broker for.
+// PublishOptions holds the options that a publish sets through its headers.
 type PublishOptions struct {
 	// MinQuorum is the weakest quorum at which the publish may be confirmed. QuorumLeader
 	// leaves it to the queue.
@@ -25,8 +25,7 @@ type PublishOptions struct {
 	// for other publishes. Producer aliases the headers that were parsed.
 	Producer []byte
 	Sequence uint64
-	// Rewrites says that there is a header which names further routing keys, or tells of deaths:
-	// see MoreKeys and MarkDeaths.
+	// Rewrites is set if the publish has a CC, BCC or x-death header: see MoreKeys and MarkDeaths.
 	Rewrites bool
 }
 
@@ -72,8 +71,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	return o, err
 }
 
-// firstField returns found, or next if nothing was found yet: of headers with the same name the
-// first counts.
+// firstField returns found if it is set, otherwise next. If a header is repeated, the first one
+// wins.
 func firstField(found, next amqp.RawField) amqp.RawField {
 	if found.Type != 0 {
 		return found
@@ -81,7 +80,7 @@ func firstField(found, next amqp.RawField) amqp.RawField {
 	return next
 }
 
-// parseProducer reads the two headers of an idempotent producer, of which neither may be missing.
+// parseProducer reads the two headers of an idempotent producer. Both are required.
 func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 	switch {
 	case producer.Type == 0:
@@ -91,11 +90,11 @@ func parseProducer(producer, sequence amqp.RawField) ([]byte, uint64, error) {
 	}
 	name, ok := producer.Text()
 	if !ok || len(name) == 0 || len(name) > maxProducer {
-		return nil, 0, amqp.PreconditionFailed("invalid %s header: it is a string of 1 to %d bytes", producerKey, maxProducer)
+		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a string of 1 to %d bytes", producerKey, maxProducer)
 	}
 	n, ok := sequence.Integer()
 	if !ok || n < 1 {
-		return nil, 0, amqp.PreconditionFailed("invalid %s header: it is an integer from 1", sequenceKey)
+		return nil, 0, amqp.PreconditionFailed("invalid %s header: it must be a positive integer", sequenceKey)
 	}
 	return name, uint64(n), nil
 }

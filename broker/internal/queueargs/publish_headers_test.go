@@ -17,7 +17,7 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 	}{
 		{"leader", atLeader, ""}, {"majority", atMajority, ""}, {"all", atAll, ""}, {"4", 4, ""}, {[]byte("2"), 2, ""},
 		{int32(1), atLeader, ""}, {int64(3), 3, ""}, {uint8(5), 5, ""}, {int16(2), 2, ""},
-		{"most", 0, "invalid x-ack-quorum header: it is leader, majority, all or a number of copies from 1 to 5"},
+		{"most", 0, "invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5"},
 		{"", 0, "invalid"}, {int32(0), 0, "invalid"}, {int32(-1), 0, "invalid"}, {true, 0, "invalid"}, {nil, 0, "invalid"}, {2.5, 0, "invalid"},
 		{int64(6), 0, "x-ack-quorum header 6 is above the 5 copies that there are"}, {"6", 0, "x-ack-quorum header 6 is above"},
 	} {
@@ -26,20 +26,20 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 		o, err := k.ParseHeaders(raw)
 		if r.text != "" {
 			if err == nil || !strings.Contains(err.Error(), r.text) {
-				t.Errorf("%v: %v", r.value, err)
+				t.Errorf("header %v: got error %v, want %q", r.value, err, r.text)
 			}
 			continue
 		}
 		if q := o.MinQuorum; q != r.want || err != nil {
-			t.Errorf("%v is %d, %v", r.value, q, err)
+			t.Errorf("header %v: got quorum %d, error %v; want %d", r.value, q, err, r.want)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
-			t.Errorf("%v: %v allocations", r.value, n)
+			t.Errorf("%v: %v allocations, want none", r.value, n)
 		}
 	}
 	for _, p := range []amqp.Properties{{}, {Headers: amqp.Table{"other": "all"}}} {
 		if o, err := k.ParseHeaders(p.Append(nil)); o.MinQuorum != atLeader || o.Sequence != 0 || err != nil {
-			t.Errorf("%+v: %+v, %v", p, o, err)
+			t.Errorf("properties %+v: got %+v, %v; want the default options", p, o, err)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 		p := amqp.Properties{Headers: r.headers}
 		_, err := k.ParseHeaders(p.Append(nil))
 		if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || !strings.Contains(e.Text, r.text) {
-			t.Errorf("%v: %v", r.headers, err)
+			t.Errorf("headers %v: got error %v, want 406 with %q", r.headers, err, r.text)
 		}
 	}
 	name := strings.Repeat("p", 255)
@@ -73,10 +73,10 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 		p := amqp.Properties{Headers: amqp.Table{"a": "b", producerKey: name, sequenceKey: sequence}}
 		raw := p.Append(nil)
 		if o, err := k.ParseHeaders(raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atMajority || err != nil {
-			t.Errorf("%T: %+v, %v", sequence, o, err)
+			t.Errorf("sequence of type %T: got %+v, %v; want the producer, sequence 7 and the majority", sequence, o, err)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
-			t.Errorf("%T: %v allocations", sequence, n)
+			t.Errorf("%T: %v allocations, want none", sequence, n)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// AppendPublish appends the op that enqueues a message in queues of one group, without the
-// message's body: the caller appends that, body bytes long. properties may include BCC keys
+// AppendPublish appends the op that enqueues a message in queues of one group. body is the size of
+// the message's body, which the caller must append next. properties may include BCC keys
 // (entry.WithBCC).
 func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
@@ -18,8 +18,8 @@ func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties
 	return entry.AppendContentHead(appendEnqueue(ops, queues, visible, size), exchange, key, properties)
 }
 
-// appendEnqueue appends an enqueue op without its content of size bytes, and with the priority
-// and the expiration that the properties have.
+// appendEnqueue appends an enqueue op with the priority and expiration from properties. The caller
+// appends the content, which has size bytes.
 func appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
 	if priority := properties.Priority(); priority > 0 {
 		ops = queue.AppendPriority(ops, priority)

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Settings returns what the state machine of q's group has to know about q.
+// Settings returns q's settings for its group's state machine.
 func Settings(q *topology.Queue) queue.Settings {
 	s := queue.Settings{Vhost: q.Vhost, Name: q.Name, AckQuorum: q.AckQuorum}
 	if ttl, ok := amqp.Integer(q.Argument("x-message-ttl")); ok {
@@ -40,15 +40,16 @@ func Settings(q *topology.Queue) queue.Settings {
 	return s
 }
 
-// lifetime is so many milliseconds. A policy may have any number, as in RabbitMQ.
+// lifetime converts milliseconds to a duration of at most a century. As in RabbitMQ, a policy may
+// give any number.
 func lifetime(ms int64) time.Duration {
 	const century = 100 * 365 * 24 * time.Hour
 	return time.Duration(min(ms, century.Milliseconds())) * time.Millisecond
 }
 
-// LeaderLocator returns the locator that says which broker is to lead a new queue, or nil.
-// x-queue-leader-locator comes before x-queue-master-locator, which is older and has values
-// of its own.
+// LeaderLocator returns the locator that selects the leader for a new queue, or nil.
+// x-queue-leader-locator takes precedence over the older x-queue-master-locator, which has
+// different values.
 func LeaderLocator(q *topology.Queue) any {
 	if v := q.Argument("x-queue-leader-locator"); v != nil {
 		return v

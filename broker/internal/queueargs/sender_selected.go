@@ -6,14 +6,14 @@ import (
 )
 
 // The headers by which a publisher names further routing keys (sender-selected distribution).
-// Consumers don't see the second.
+// Consumers don't see BCC.
 const (
 	CC  = "CC"
 	BCC = "BCC"
 )
 
 // TakeKeys removes BCC from the headers of a publish. It returns the keys of CC and BCC
-// together, and those of BCC alone. The error is as for MoreKeys.
+// together, and the BCC keys separately. The error is as for MoreKeys.
 func TakeKeys(headers amqp.Table) (more, bcc []string, err error) {
 	if more, err = MoreKeys(headers, CC); err != nil {
 		return nil, nil, err
@@ -25,8 +25,8 @@ func TakeKeys(headers amqp.Table) (more, bcc []string, err error) {
 	return append(more, bcc...), bcc, nil
 }
 
-// MoreKeys returns the routing keys that a header names, CC or BCC. The error is a 406 for one
-// that is no array. What is no string in it is passed over.
+// MoreKeys returns the routing keys in the header name, which is CC or BCC. It returns a 406 error
+// if the header is not an array. Elements that are not strings are ignored.
 func MoreKeys(headers amqp.Table, name string) (keys []string, err error) {
 	value, found := headers[name]
 	if !found {
