@@ -7,10 +7,10 @@ import (
 
 // Ask runs f on a loop's goroutine and returns what f returned.
 //
-// Errors: ErrStopping when the loop ends or has ended; the cause of ctx's end.
+// Errors: ErrStopping when the loop ends or has ended; context.Cause(ctx).
 func Ask[T any](ctx context.Context, l *Loop, f func() T) (T, error) { return ask(ctx, l, l.Call, f) }
 
-// Look is Ask for an f that only reads: a quiescent loop stays so, however often somebody looks.
+// Look is like Ask, for an f that only reads. It leaves a quiescent loop quiescent.
 func Look[T any](ctx context.Context, l *Loop, f func() T) (T, error) {
 	return ask(ctx, l, l.CallToLook, f)
 }

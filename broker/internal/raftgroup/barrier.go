@@ -6,24 +6,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// A barrier is an empty submission that a leader proposes when another one may have been
+// A barrier is an empty submission that a leader proposes when another leader may have been
 // elected without its knowledge. Its commit proves that a majority still follows this
 // leader. Until then nothing is delivered, and no weak confirm is given.
 //
-// There are two reasons for one:
-//   - The loop stood still for pause.Threshold, as after a SIGSTOP. After raft's whole
+// There are two reasons for a barrier:
+//   - The loop was paused for pause.Threshold, as after a SIGSTOP. After raft's whole
 //     election timeout the leader steps down instead.
 //   - The lease has run out: most mirrors have not answered for a while.
 
-// electionTimeout is raft's.
+// electionTimeout is raft's election timeout.
 const electionTimeout = time.Second
 
-// checkPause looks for how long the loop has stood still, and reports whether that was
-// longer than an election timeout. Messages that waited meanwhile are older than they
-// look, so raft has to step down before it handles them.
+// checkPause measures how long the loop was paused, and reports whether that was longer than an
+// election timeout. Messages queued during the pause are older than they appear, so raft must step
+// down before it handles them.
 func (l *Loop) checkPause(now time.Time) bool {
 	var stood time.Duration
-	if !l.lastRound.IsZero() && !l.quiescence.quiescent { // Else Rouse has it prove that it leads.
+	if !l.lastRound.IsZero() && !l.quiescence.quiescent { // For a quiescent loop, Rouse verifies leadership.
 		stood = now.Sub(l.lastRound)
 	}
 	if stood > pause.Threshold && l.config.Clustered && l.term != 0 {
@@ -45,8 +45,8 @@ func (l *Loop) checkLease() {
 	}
 }
 
-// submitBarrier replaces the barrier that is pending, if any: what counts is an entry that
-// was proposed after the last reason for one.
+// submitBarrier submits a barrier. It replaces any pending barrier, because only an entry proposed
+// after the latest pause or lease expiry proves leadership.
 func (l *Loop) submitBarrier() {
 	barrier := &Submission{Ops: TakeOps()}
 	barrier.Done = func(o Outcome) {

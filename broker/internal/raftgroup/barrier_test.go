@@ -15,7 +15,7 @@ func TestALeaderStepsDownAfterALongPauseBeforeAnythingElse(t *testing.T) {
 	u.clock = u.clock.Add(electionTimeout)
 	u.expect()
 	if slices.Contains(u.consensus.calls, "paused") {
-		t.Fatal("it stepped down after less than an election timeout")
+		t.Fatal("the leader stepped down after less than an election timeout")
 	}
 	u.consensus.calls = nil
 	u.Notify(replicate.Completion{})
@@ -58,14 +58,14 @@ func TestALeaderSubmitsABarrierAfterAPause(t *testing.T) {
 	u.consensus.confirms[atLeader] = 1
 	u.expect()
 	if !u.BarrierPending() {
-		t.Error("there is no barrier")
+		t.Error("no barrier is pending after a pause")
 	}
 	if n := len(u.consensus.proposals); n != 2 {
-		t.Errorf("%d proposals", n)
+		t.Errorf("got %d proposals, want 2", n)
 	}
 }
 
-// Neither does a leader that most of the mirrors have not answered for a while.
+// A leader also needs a barrier when most mirrors have not answered for a while.
 func TestALeaderSubmitsABarrierWhenItsLeaseRunsOut(t *testing.T) {
 	u := newLoopUnderTest(t, Config{Clustered: true})
 	u.submit(1, atLeader, true)
@@ -73,16 +73,16 @@ func TestALeaderSubmitsABarrierWhenItsLeaseRunsOut(t *testing.T) {
 	u.consensus.confirms[atLeader] = 1
 	u.expect()
 	if !u.BarrierPending() {
-		t.Error("there is no barrier")
+		t.Error("no barrier is pending after the lease ran out")
 	}
 	u.expect()
 	if n := len(u.consensus.proposals); n != 2 {
-		t.Errorf("%d proposals", n)
+		t.Errorf("got %d proposals, want 2", n)
 	}
 	u.consensus.silent = false
 	u.consensus.commit = 2
 	u.expect("1 done")
 	if u.BarrierPending() {
-		t.Error("the barrier stays")
+		t.Error("the barrier is still pending after its commit")
 	}
 }

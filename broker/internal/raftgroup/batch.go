@@ -6,20 +6,20 @@ const (
 	// MaxBatchBytes bounds one entry, unless a single submission is larger. A
 	// cold read of one message reads its whole entry, so larger is not better.
 	MaxBatchBytes = 512 << 10
-	// maxInFlight is how many entries may wait for their fsync. What arrives meanwhile
-	// goes into the next batch: two keep the disk busy, more would only make the batches
-	// smaller.
+	// maxInFlight is how many entries may wait for their fsync. Submissions that arrive meanwhile go
+	// into the next batch. Two entries keep the disk busy; more would only make the batches smaller.
 	maxInFlight = 2
 	// AckLinger is the usual Config.AckLinger: acks that share an entry share its fsyncs
 	// on all mirrors. maxLingering is how many submissions linger at most.
 	AckLinger    = 5 * time.Millisecond
 	maxLingering = 64
-	// appendDelay is how long small entries wait for others on their way to the mirrors
-	// that a majority does not need.
+	// appendDelay is how long small entries are batched before they are sent to the mirrors that are
+	// not needed for a majority.
 	appendDelay = 5 * time.Millisecond
 )
 
-// Submit takes a submission.
+// Submit queues a submission for the next batch. It fails the submission if the loop has ended or
+// this broker does not lead.
 func (l *Loop) Submit(s *Submission) {
 	switch {
 	case l.err != nil:
@@ -33,7 +33,7 @@ func (l *Loop) Submit(s *Submission) {
 	}
 }
 
-// SubmitInternal takes a submission of the group itself, which belongs to no session.
+// SubmitInternal queues a submission from the group itself, which belongs to no session.
 func (l *Loop) SubmitInternal(s *Submission) {
 	l.internal++
 	s.Session, s.Seq = 0, l.internal
@@ -41,7 +41,7 @@ func (l *Loop) SubmitInternal(s *Submission) {
 	l.Wake()
 }
 
-// setLinger sets how long the pending submissions linger once s is one of them.
+// setLinger updates the linger deadline before s joins the pending submissions.
 func (l *Loop) setLinger(s *Submission) {
 	if l.flush || s.MayLinger && len(l.pending) > 0 {
 		return
@@ -65,15 +65,15 @@ func (l *Loop) setLinger(s *Submission) {
 	}
 }
 
-// lingers reports whether all that is pending can wait for more submissions. Acks can:
-// nobody waits for them, and their consumer's prefetch was freed when they arrived. With a
-// commit delay, publishes that came soon after others can too.
+// lingers reports whether the pending submissions can wait for more. Acks can, because no client
+// waits for them and their prefetch was freed on arrival. With a commit delay, so can publishes
+// that closely follow the last entry.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
 	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)
 }
 
-// Flush ends the lingering of what is pending.
+// Flush makes the loop propose the pending submissions without lingering.
 func (l *Loop) Flush() {
 	if len(l.pending) > 0 && !l.flush {
 		l.flush = true
@@ -81,8 +81,8 @@ func (l *Loop) Flush() {
 	}
 }
 
-// After runs f when all that was submitted before is applied or refused: at once when
-// there is nothing. So a client that publishes and then asks finds what it published.
+// After runs f once all earlier submissions are applied or refused, or immediately if there are
+// none. This lets a client read its own publishes.
 func (l *Loop) After(f func()) {
 	var last *Submission
 	switch {
@@ -98,8 +98,8 @@ func (l *Loop) After(f func()) {
 	last.OnApplied = append(last.OnApplied, f)
 }
 
-// propose makes batches of what is pending while the log keeps up, and reports whether it
-// made one.
+// propose proposes batches of pending submissions as long as the log keeps up. It reports whether
+// it proposed any.
 func (l *Loop) propose() bool {
 	if l.lingers() {
 		return false
@@ -115,8 +115,8 @@ func (l *Loop) propose() bool {
 		}
 		index, err := l.consensus.Propose(payload)
 		if err != nil {
-			// Not the leader any more, or too much is uncommitted: tried again at the
-			// next tick or completion.
+			// This broker no longer leads, or too much is uncommitted. Retry at the next tick or
+			// completed write.
 			return proposed
 		}
 		l.pace.proposed(index, count, l.proposedAt)
@@ -147,7 +147,8 @@ func (l *Loop) nextBatch() (count, size int) {
 	return count, size
 }
 
-// batchBuffer returns an empty buffer of a capacity, reused unless it is large.
+// batchBuffer returns an empty buffer with room for size bytes. Only oversized buffers are not
+// reused.
 func (l *Loop) batchBuffer(size int) []byte {
 	if size > MaxBatchBytes {
 		return make([]byte, 0, size)
@@ -158,7 +159,7 @@ func (l *Loop) batchBuffer(size int) []byte {
 	return l.spareBatch[:0]
 }
 
-// sendDelayed ends the delay of appends after appendDelay.
+// sendDelayed sends the delayed appends once they have waited for appendDelay.
 func (l *Loop) sendDelayed() {
 	switch {
 	case !l.consensus.AppendsDelayed():

@@ -17,8 +17,8 @@ func (c *countedLog) Propose(payload []byte) (uint64, error) {
 	return c.MemoryLog.Propose(payload)
 }
 
-// Acks alone wait for others, and no longer than AckLinger; whatever somebody waits for
-// takes them along at once.
+// A batch with only acks lingers for at most AckLinger. Any request that a caller waits for flushes
+// the acks at once.
 func TestAcksLinger(t *testing.T) {
 	ack := func() *Submission { return &Submission{Ops: append(TakeOps(), 1), MayLinger: true} }
 	for _, c := range []struct {
@@ -29,7 +29,7 @@ func TestAcksLinger(t *testing.T) {
 		{"nothing else comes", func(*Loop, *time.Time) {}, 0},
 		{"AckLinger is over", func(_ *Loop, now *time.Time) { *now = now.Add(AckLinger) }, 1},
 		{"a publish comes", func(l *Loop, _ *time.Time) { l.SubmitInternal(&Submission{Ops: TakeOps()}) }, 1},
-		{"somebody waits for all before", func(l *Loop, _ *time.Time) { l.After(func() {}) }, 1},
+		{"a caller waits for earlier submissions", func(l *Loop, _ *time.Time) { l.After(func() {}) }, 1},
 		{"leadership is handed over", func(l *Loop, _ *time.Time) { l.Flush() }, 1},
 		{"they are many", func(l *Loop, _ *time.Time) {
 			for range maxLingering {
@@ -52,7 +52,7 @@ func TestAcksLinger(t *testing.T) {
 			l.SubmitInternal(ack())
 			l.Round()
 			if log.proposed != 0 || len(wakes) != 1 || wakes[0] != AckLinger {
-				t.Fatalf("%d entries; woken in %v", log.proposed, wakes)
+				t.Fatalf("got %d entries and the timers %v, want no entry and one timer of AckLinger", log.proposed, wakes)
 			}
 			c.then(l, &now)
 			for l.Round() {
@@ -61,13 +61,14 @@ func TestAcksLinger(t *testing.T) {
 				t.Errorf("%d entries, want %d", log.proposed, c.want)
 			}
 			if waiting := len(l.pending) > 0; waiting != (c.want == 0) {
-				t.Errorf("%d submissions wait", len(l.pending))
+				t.Errorf("%d submissions are pending, want some exactly if no entry was proposed", len(l.pending))
 			}
 		})
 	}
 }
 
-// They wait for others that come within publishLinger of the last entry, but never for one that is alone.
+// Publishes with MayWait linger until publishLinger after the last entry. An isolated publish
+// never lingers.
 func TestPublishesWaitWhosePublishersGoOn(t *testing.T) {
 	now := time.Unix(0, 0)
 	l := New(Config{

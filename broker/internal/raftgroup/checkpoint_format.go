@@ -9,18 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// A group's checkpoint, as the log keeps it and as a mirror gets it, has the group's
-// members at its position, and then the state machine's own encoding:
+// A checkpoint has the same format in the log and when sent to a mirror. It holds the group's
+// members at the checkpoint's position, followed by the state machine's own encoding:
 //
 //	0 | length uvarint | members | state …
 //
-// One that begins with another byte is of an earlier version, and is all state.
+// A checkpoint with any other first byte is from an earlier version, and holds only the state.
 const membersMark = 0
 
-// maxMembersBytes is more than any number of members takes.
+// maxMembersBytes is a sanity limit on the size of the encoded members.
 const maxMembersBytes = 1 << 20
 
-// WithMembers returns a writer of a checkpoint with these members and state.
+// WithMembers returns a function that writes a checkpoint with these members and state.
 func WithMembers(members replicate.Members, state func(io.Writer) error) func(io.Writer) error {
 	encoded := replicate.AppendMembers(nil, members)
 	return func(w io.Writer) error {
@@ -33,13 +33,13 @@ func WithMembers(members replicate.Members, state func(io.Writer) error) func(io
 }
 
 // ReadMembers reads the beginning of a checkpoint, and returns a reader of its state. The
-// members are empty where the checkpoint has none.
+// members are empty if the checkpoint has none.
 func ReadMembers(r io.Reader) (replicate.Members, io.Reader, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	if first, err := in.Peek(1); err != nil || first[0] != membersMark {
-		return replicate.Members{}, in, nil // The state's reader tells what is wrong.
+		return replicate.Members{}, in, nil // The state's decoder reports any error.
 	}
-	_, _ = in.Discard(1) // It was peeked.
+	_, _ = in.Discard(1) // This can't fail after Peek.
 	size, err := binary.ReadUvarint(in)
 	if err != nil || size > maxMembersBytes {
 		return replicate.Members{}, nil, fmt.Errorf("%w: %d bytes: %v", replicate.ErrMembers, size, err)
@@ -50,7 +50,7 @@ func ReadMembers(r io.Reader) (replicate.Members, io.Reader, error) {
 	}
 	members, rest, err := replicate.ParseMembers(encoded)
 	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%w: %d bytes after them", replicate.ErrMembers, len(rest))
+		err = fmt.Errorf("%w: %d trailing bytes", replicate.ErrMembers, len(rest))
 	}
 	return members, in, err
 }

@@ -29,7 +29,7 @@ func TestACheckpointSaysWhoTheMembersAre(t *testing.T) {
 		}
 		rest, err := io.ReadAll(in)
 		if err != nil || string(rest) != "MMQC state" || !slices.Equal(got.Voters, x.want) {
-			t.Errorf("members %v, state %q, %v", got, rest, err)
+			t.Errorf("got members %v, state %q, error %v; want voters %v and the state unchanged", got, rest, err, x.want)
 		}
 	}
 }

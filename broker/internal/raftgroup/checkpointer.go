@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// minCheckpointBytes is how much a group's log grows at least between two
-	// checkpoints: what a restart replays.
+	// minCheckpointBytes is the minimum growth of a group's log between two checkpoints. A restart
+	// has to replay that part of the log.
 	minCheckpointBytes = 48 << 20
-	// checkpointRatio is how many times larger than the last checkpoint the log has grown
-	// before the next: those of a large backlog cost at most a quarter of the log's writes.
+	// Between checkpoints the log must also grow by checkpointRatio times the size of the last one.
+	// So even with a large backlog, checkpoints add at most a quarter to the log's writes.
 	checkpointRatio = 4
-	// entryOverhead is what an entry adds to the log beside its payload.
+	// entryOverhead is an entry's size in the log, not counting its payload.
 	entryOverhead = 64
 )
 
-// CheckpointLog is the part of the broker's log that checkpoints need, those written here
-// and those sent by another broker.
+// CheckpointLog is the part of the broker's log that is needed to write checkpoints and to exchange
+// them with other brokers.
 type CheckpointLog interface {
 	Checkpoint(g entry.GroupID, at entry.Position, write func(io.Writer) error) error
 	Refill(g entry.GroupID, entries []log.Entry, done func(error))
@@ -33,19 +33,19 @@ type CheckpointLog interface {
 	HardState(g entry.GroupID) (log.HardState, bool)
 }
 
-// Snapshotter is a state machine that checkpoints are made of.
+// Snapshotter is a state machine that can be checkpointed.
 type Snapshotter interface {
-	// Snapshot returns a writer of the state as it is now. Another goroutine uses it while
-	// entries are applied.
+	// Snapshot returns a function that writes the current state. Another goroutine calls that
+	// function while further entries are applied.
 	Snapshot() func(io.Writer) error
-	// Restore reads a state at a position, on another goroutine. adopt, called on the
-	// loop's, replaces the state machine's state by it.
+	// Restore reads the state at a position. It runs outside the loop. The loop then calls adopt to
+	// replace the state machine's state.
 	Restore(at entry.Position, r io.Reader) (adopt func(), err error)
-	// Installed is called when the log has the checkpoint whose state was adopted.
+	// Installed is called once the adopted checkpoint is stored in the log.
 	Installed()
 }
 
-// CheckpointConfig is what a Checkpointer is made with.
+// CheckpointConfig configures a Checkpointer.
 type CheckpointConfig struct {
 	Group  entry.GroupID
 	Node   *replicate.Node
@@ -55,14 +55,14 @@ type CheckpointConfig struct {
 	Last entry.Position
 }
 
-// Checkpointer writes a durable group's checkpoints, and installs those that another
+// Checkpointer writes a durable group's checkpoints, and installs checkpoints that another
 // broker sends (raft's InstallSnapshot). Its methods are called on the group's loop, unless
 // they say otherwise.
 type Checkpointer struct {
 	config   CheckpointConfig
 	state    Snapshotter
 	minBytes int64
-	// committed is nil for a broker alone.
+	// committed is set by OnCommitted. It is nil for a single broker.
 	committed func(size int)
 
 	applied   entry.Position
@@ -84,27 +84,27 @@ func NewCheckpointer(c CheckpointConfig) *Checkpointer {
 	return &Checkpointer{config: c, minBytes: minCheckpointBytes, applied: c.Last, last: c.Last}
 }
 
-// SetState sets what checkpoints are made of. It is separate from NewCheckpointer because a
-// state machine needs its checkpointer. Called before the loop runs.
+// SetState sets the state machine to checkpoint. It is separate from NewCheckpointer because a
+// state machine needs its checkpointer. Call it before the loop runs.
 func (k *Checkpointer) SetState(s Snapshotter) { k.state = s }
 
-// OnCommitted has f told the size of each entry that is applied while this broker leads.
-// Called before the loop runs.
+// OnCommitted registers f, which receives the size of each entry applied while this broker leads.
+// Call it before the loop runs.
 func (k *Checkpointer) OnCommitted(f func(size int)) { k.committed = f }
 
-// State is what SetState has set. Any goroutine.
+// State returns the value given to SetState. Safe from any goroutine.
 func (k *Checkpointer) State() Snapshotter { return k.state }
 
 // SetMinBytes replaces minCheckpointBytes, for tests.
 func (k *Checkpointer) SetMinBytes(n int64) { k.minBytes = n }
 
-// Group is the group's id. Any goroutine.
+// Group returns the group's id. Safe from any goroutine.
 func (k *Checkpointer) Group() entry.GroupID { return k.config.Group }
 
-// Node is the group's raft node, for the loop's goroutine.
+// Node returns the group's raft node. Only the loop's goroutine may use the node.
 func (k *Checkpointer) Node() *replicate.Node { return k.config.Node }
 
-// Log is where the checkpoints are. Any goroutine.
+// Log returns the log that stores the checkpoints. Safe from any goroutine.
 func (k *Checkpointer) Log() CheckpointLog { return k.config.Log }
 
 // EntryApplied counts an applied entry.
@@ -116,13 +116,13 @@ func (k *Checkpointer) EntryApplied(term, index uint64, size int) {
 	}
 }
 
-// Request has a checkpoint written soon if anything was applied since the last: the disk
-// is filling up, and a checkpoint lets the log free space.
+// Request schedules a checkpoint if anything was applied since the last one. It is called when the
+// disk is filling up, because a checkpoint lets the log free space.
 func (k *Checkpointer) Request() { k.requested = true }
 
-// AfterRound takes a checkpoint when one is due. It is written as soon as no mirror needs
-// the log below it any more, within the bounds of replicate.Node.RetainFrom, so that a
-// mirror that lags is served from the log. l is the group's loop.
+// AfterRound captures a checkpoint when one is due. It delays writing the checkpoint while a mirror
+// still needs earlier entries, so that the mirror can catch up from the log.
+// replicate.Node.RetainFrom bounds that delay. l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
 	if k.ready == nil && !k.writing() && k.due() {
 		k.requested = false
@@ -151,8 +151,8 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 	}()
 }
 
-// Capture returns a writer of a checkpoint of all that is applied, and its position. Another
-// goroutine may use the writer.
+// Capture returns the applied position and a function that writes a checkpoint at that position.
+// Another goroutine may call the function.
 func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error) {
 	return k.applied, WithMembers(k.config.Node.Members(), k.state.Snapshot())
 }
@@ -161,7 +161,8 @@ func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error
 // caller has to write the checkpoint to the log, close written, and call Installed. l is
 // the group's loop.
 //
-// Errors: replicate.ErrInstalling to try again soon; those of replicate.Node.Install.
+// Errors: replicate.ErrInstalling if the caller should retry soon; any error from
+// replicate.Node.Install.
 func (k *Checkpointer) Install(l *Loop, at entry.Position, members replicate.Members, adopt func(), written chan struct{}) (bool, error) {
 	if l.err != nil {
 		return false, l.err
@@ -178,8 +179,8 @@ func (k *Checkpointer) Install(l *Loop, at entry.Position, members replicate.Mem
 	return adopted, err
 }
 
-// Installed says that the log has the checkpoint that was installed, of a size in bytes, or
-// why it could not be written.
+// Installed reports the result of writing an installed checkpoint to the log: its size in bytes, or
+// an error.
 func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 	k.config.Node.Installed(err)
 	if err == nil {
@@ -203,8 +204,8 @@ func (k *Checkpointer) Wait() {
 	}
 }
 
-// WriteLast writes a checkpoint of all that is applied, if that is more than the last one
-// has. Called after the loop has ended.
+// WriteLast writes a final checkpoint if entries were applied since the last one. Called after the
+// loop has ended.
 func (k *Checkpointer) WriteLast() error {
 	k.Wait()
 	if k.grown == 0 || k.applied == k.last {

@@ -13,58 +13,55 @@ import (
 type Consensus interface {
 	// Propose copies the payload and returns the index that its entry will have.
 	Propose(payload []byte) (index uint64, err error)
-	// Advance applies what is committed. It returns more when it stopped early to let
-	// the loop do its other work.
+	// Advance applies committed entries. more is true if it stopped early to let the loop do its
+	// other work.
 	Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error)
-	// Completed takes a finished write to the log.
+	// Completed handles a finished write to the log.
 	Completed(replicate.Completion)
 	// Tick is called every TickInterval.
 	Tick()
-	// Paused says that the loop stood still for longer than raft's election timeout. It
+	// Paused reports that the loop was paused for longer than raft's election timeout. It
 	// is called before anything that arrived meanwhile is handled, and a leader steps
 	// down.
 	Paused()
-	// InFlight is how many entries this broker's log has not synced yet.
+	// InFlight returns how many entries this broker's log has not synced yet.
 	InFlight() int
 
 	// Elected reports whether this broker won the election of the current term.
 	Elected() bool
-	// LeaderTerm is the term in which this broker leads, from when it has applied all
-	// entries of earlier terms; 0 otherwise. So Elected is true before it is set.
+	// LeaderTerm returns the term in which this broker leads, or 0. It stays 0 after an election
+	// until all entries of earlier terms are applied, so Elected turns true first.
 	LeaderTerm() (term uint64)
-	// Idle reports whether there is nothing to write, send or apply until something new
-	// comes: all members have all there is.
+	// Idle reports whether all members are up to date and there is nothing to write, send or apply.
 	Idle() bool
 	// HoldsLease reports whether a majority answered so recently that no other leader
 	// can have been elected.
 	HoldsLease() bool
-	// DoubtLease has HoldsLease be false until a majority has answered again.
+	// DoubtLease makes HoldsLease return false until a majority has answered again.
 	DoubtLease()
-	// ReadIndex begins a round of heartbeats that confirms that this broker still leads.
-	// The caller numbers the rounds, ascending. ReadConfirmed is the highest number that
-	// a majority has answered, once all that was committed by then is applied.
+	// ReadIndex begins a round of heartbeats to confirm that this broker still leads. The caller
+	// numbers the rounds in ascending order. ReadConfirmed returns the highest round that a majority
+	// has answered and whose commit index is applied.
 	ReadIndex(number uint64)
 	ReadConfirmed() uint64
 
-	// ConfirmedIndex is the last index whose entries satisfy an ack quorum.
+	// ConfirmedIndex returns the index up to which entries satisfy an ack quorum.
 	ConfirmedIndex(replicate.Quorum) uint64
-	// AppendsDelayed reports whether small entries wait for others before they go to the
-	// mirrors that a majority does not need. SendDelayed sends them. ExpectQuorum says
-	// that the next entry has to satisfy a quorum: where that asks for more than a
-	// majority, nothing is delayed.
+	// AppendsDelayed reports whether small entries are being held back from the mirrors that are not
+	// needed for a majority. SendDelayed sends them. ExpectQuorum announces a quorum for the next
+	// entry. If it is more than a majority, nothing is delayed.
 	AppendsDelayed() bool
 	SendDelayed()
 	ExpectQuorum(replicate.Quorum)
 }
 
-// StateMachine is what a loop applies committed entries to. Every method is called on
-// the loop's goroutine.
+// StateMachine receives a loop's committed entries. Every method is called on the loop's goroutine.
 type StateMachine interface {
 	// AppendBatch begins an entry's payload, AppendSubmission adds a submission to it.
 	AppendBatch(dst []byte, now int64) []byte
 	AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops []byte) []byte
-	// Proposed is called when the entry is proposed. A payload whose proposal was
-	// refused is made again.
+	// Proposed is called when the entry is proposed. If the proposal is refused, the loop builds the
+	// payload again later.
 	Proposed()
 	// Apply applies a committed entry, and calls Loop.Complete for each submission in
 	// it. The payload of a new leader's first entry is empty.
@@ -73,24 +70,23 @@ type StateMachine interface {
 	// longer is.
 	Lead(term uint64)
 	Follow()
-	// AfterRound is called at the end of every round, when all that is committed is
-	// applied.
+	// AfterRound is called at the end of every round, after committed entries are applied.
 	AfterRound()
-	// NextDue reports whether the machine needs no round until something is applied or handed
-	// in. If it does at a time, that is due; zero for none.
+	// NextDue reports whether the machine is idle: it needs no round until an entry is applied or a
+	// call arrives. due is the time of its next timer, or zero if it has none.
 	NextDue() (due time.Time, idle bool)
 	// LoopEnded is called once, when the loop fails or stops.
 	LoopEnded(err error)
 }
 
-// Elections is what a cluster does beside a group's raft node: it drives the elector. Every
-// method is called on the loop's goroutine.
+// Elections lets the cluster drive a group's elector alongside the raft node. Every method is
+// called on the loop's goroutine.
 type Elections interface {
 	// AfterRound is called after every round and every tick, unless the loop is quiescent.
 	AfterRound(ticked bool)
-	// MayQuiesce reports whether elections need no ticks: the beats tell what there is to know.
+	// MayQuiesce reports whether the elector can do without ticks and rely on the brokers' beats.
 	MayQuiesce(now time.Time) bool
-	// Quiesced and Roused tell that the loop ticks no more, and that it does again.
+	// Quiesced is called when the loop stops ticking, and Roused when it starts again.
 	Quiesced(now time.Time)
 	Roused(now time.Time)
 }

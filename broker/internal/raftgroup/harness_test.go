@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// scriptedConsensus does as a test says. It notes in what order it is called.
+// scriptedConsensus is a Consensus that the test controls. It records the order of its calls.
 type scriptedConsensus struct {
 	calls         []string
 	term          uint64
@@ -57,7 +57,7 @@ func (o *scriptedConsensus) Elected() bool                  { return o.term != 0
 func (o *scriptedConsensus) Idle() bool                     { return int(o.applied) == len(o.proposals) }
 func (o *scriptedConsensus) DoubtLease()                    { o.silent = true }
 
-// Paused steps down, as raft does: confirmed says so from then on.
+// Paused steps down, as raft does. ConfirmedIndex reflects that from then on.
 func (o *scriptedConsensus) Paused() {
 	o.calls = append(o.calls, "paused")
 	o.term, o.confirms = 0, nil
@@ -144,12 +144,12 @@ func (u *loopUnderTest) submit(seq uint64, q replicate.Quorum, weak bool) {
 	u.Round()
 }
 
-// expect runs a round and compares what was told.
+// expect runs a round and checks the outcomes reported to the submitters.
 func (u *loopUnderTest) expect(want ...string) {
 	u.t.Helper()
 	u.Round()
 	if !slices.Equal(u.told, want) {
-		u.t.Errorf("told %q, want %q", u.told, want)
+		u.t.Errorf("the outcomes are %q, want %q", u.told, want)
 	}
 	u.told = nil
 }

@@ -11,26 +11,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// TickInterval is how often a loop ticks: raft, the elector and timeouts follow.
+// TickInterval is how often a loop ticks. Ticks drive raft, the elector and timeouts.
 const TickInterval = 50 * time.Millisecond
 
-// fewCompleted is up to how many submissions that a round completes have the loop yield:
-// their connections write the confirms while the round goes on.
+// The loop yields the processor if a round completes at most fewCompleted submissions. Their
+// connections can then write the confirms before the round ends.
 const fewCompleted = 2
 
 var (
-	// ErrStopping refuses what comes while the broker stops.
+	// ErrStopping is returned for requests while the broker stops.
 	ErrStopping = errors.New("broker: stopping")
-	// ErrNotLeader refuses what was handed to a group that this broker no
-	// longer leads. A gateway hands it to the next leader.
+	// ErrNotLeader is returned for submissions to a group that this broker no longer leads. The
+	// gateway retries them with the next leader.
 	ErrNotLeader = errors.New("broker: not the leader of the group")
-	// ErrPublishTimeout refuses what was not confirmed in time.
+	// ErrPublishTimeout is returned for a submission that was not confirmed in time.
 	ErrPublishTimeout = errors.New("broker: not confirmed in time")
 )
 
-// Config is what a loop is made with.
+// Config configures a Loop.
 type Config struct {
-	// Name is the group's in logs and errors.
+	// Name identifies the group in logs and errors.
 	Name   string
 	Logger *slog.Logger
 	// OnFailure is called once with the error that ended the group. It is not called
@@ -39,25 +39,25 @@ type Config struct {
 
 	// Clustered says that another broker can be elected without this one's knowledge.
 	Clustered bool
-	// AckLinger is how long a batch of nothing but acks waits for more submissions; 0
-	// where an entry costs no fsync.
+	// AckLinger is how long a batch with only acks waits for more submissions. It is 0 if entries
+	// need no fsync.
 	AckLinger time.Duration
-	// CommitDelay is the least time between two entries, unless much is waiting.
+	// CommitDelay is the minimum time between two entries, unless many submissions are pending.
 	CommitDelay time.Duration
 	// ConfirmTimeout is how long a committed submission may wait for its ack quorum; 0
 	// for no limit.
 	ConfirmTimeout time.Duration
 
-	// Now, AfterFunc and Yield are time.Now, time.AfterFunc and runtime.Gosched where
-	// they are nil. A simulation has its own.
+	// Now, AfterFunc and Yield default to time.Now, time.AfterFunc and runtime.Gosched. A simulation
+	// supplies its own.
 	Now       func() time.Time
 	AfterFunc func(time.Duration, func())
 	Yield     func()
 }
 
-// Loop is the goroutine that owns a group: its consensus, its state machine and what only
-// the leader has in memory. No other goroutine touches them: it hands in functions with
-// Call. Methods are to be called on the loop's goroutine, unless they say otherwise.
+// Loop is the goroutine that owns a group: its consensus, its state machine and the leader's
+// in-memory state. Other goroutines reach them only through Call. Methods must be called on the
+// loop's goroutine, unless noted otherwise.
 type Loop struct {
 	config    Config
 	consensus Consensus
@@ -77,18 +77,18 @@ type Loop struct {
 	quiescence quiescence
 
 	pending    []*Submission // for the next batches
-	flush      bool          // pending does not linger
-	lingerEnd  time.Time     // until when pending lingers, unless flush
+	flush      bool          // propose pending without lingering
+	lingerEnd  time.Time     // linger deadline, unless flush is set
 	proposedAt time.Time     // when the last entry was proposed
 	pace       pace
 	spareBatch []byte
 	applyEntry func(term, index uint64, payload []byte) error // apply, allocated once
-	internal   uint64                                         // sequence of the last submission of the group itself
+	internal   uint64                                         // sequence number of the last internal submission
 
 	proposals    proposals
 	quorumWaits  quorumWaits
 	completed    int       // submissions in this round
-	delayedSince time.Time // since when the consensus delays appends; zero when it does not
+	delayedSince time.Time // when the consensus began to delay appends; zero if it doesn't
 }
 
 // New makes a loop. Before Run or Round it needs SetConsensus and SetMachine.
@@ -113,32 +113,32 @@ func (l *Loop) SetConsensus(c Consensus) { l.consensus = c }
 // SetMachine is separate from New because state machines need their loop.
 func (l *Loop) SetMachine(m StateMachine) { l.machine = m }
 
-// SetElections adds what drives the group's elector.
+// SetElections sets the driver of the group's elector.
 func (l *Loop) SetElections(e Elections) { l.elections = e }
 
-// Name is the group's name in logs. Any goroutine.
+// Name returns the group's name in logs. Safe from any goroutine.
 func (l *Loop) Name() string { return l.config.Name }
 
-// Logger is the broker's. Any goroutine.
+// Logger returns the broker's logger. Safe from any goroutine.
 func (l *Loop) Logger() *slog.Logger { return l.config.Logger }
 
-// Now is the time by the loop's clock. Any goroutine.
+// Now returns the time on the loop's clock. Safe from any goroutine.
 func (l *Loop) Now() time.Time { return l.config.Now() }
 
-// Latency is how long entries that were proposed here took of late until they were applied.
+// Latency returns a moving average of the time from proposing an entry to applying it.
 func (l *Loop) Latency() time.Duration { return l.pace.latency }
 
-// Term is the term in which this broker leads the group, 0 when it does not.
+// Term returns the term in which this broker leads the group, 0 when it does not.
 func (l *Loop) Term() uint64 { return l.term }
 
 // Elected reports whether this broker won the current term's election. Its Term is set
-// once it has applied what earlier leaders committed.
+// once it has applied the entries that earlier leaders committed.
 func (l *Loop) Elected() bool { return l.consensus.Elected() }
 
-// Err is why the loop has ended, nil while it has not.
+// Err returns the error that ended the loop, or nil while it runs.
 func (l *Loop) Err() error { return l.err }
 
-// Done is closed when the loop's goroutine has ended. Any goroutine.
+// Done is closed when the loop's goroutine has ended. Safe from any goroutine.
 func (l *Loop) Done() <-chan struct{} { return l.done }
 
 // Run is the loop's goroutine. It returns after Stop.
@@ -152,7 +152,7 @@ func (l *Loop) Run() {
 		if interval = l.tickInterval(); interval == TickInterval || interval == quiescentTick {
 			ticker.Next(interval)
 		} else {
-			ticker.Reset(interval) // Something is due then.
+			ticker.Reset(interval) // The state machine has a timer due then.
 		}
 	}
 	tick := func() {
@@ -186,8 +186,7 @@ func (l *Loop) Run() {
 	}
 }
 
-// Stop ends the loop and waits for its goroutine. What is waiting is refused. Any
-// goroutine.
+// Stop ends the loop and waits for its goroutine. Pending submissions are refused. Safe from any goroutine.
 func (l *Loop) Stop() {
 	if !base.IsClosed(l.quit) {
 		close(l.quit)
@@ -195,15 +194,15 @@ func (l *Loop) Stop() {
 	<-l.done
 }
 
-// Abandon closes Done for a loop that never ran, or whose process is simulated to die.
+// Abandon closes Done for a loop that never ran, or for a simulated crash.
 func (l *Loop) Abandon() {
 	if !base.IsClosed(l.done) {
 		close(l.done)
 	}
 }
 
-// Woken reports whether there was a reason for a round since the last call. Whoever
-// simulates a loop calls it, Stopping, Round and Tick in the place of Run.
+// Woken reports whether Wake was called since the last call. A simulation drives the loop with
+// Woken, Stopping, Round and Tick instead of Run.
 func (l *Loop) Woken() bool {
 	select {
 	case <-l.wakeups:
@@ -216,7 +215,7 @@ func (l *Loop) Woken() bool {
 // Stopping reports whether Stop waits for the loop to end.
 func (l *Loop) Stopping() bool { return base.IsClosed(l.quit) && !base.IsClosed(l.done) }
 
-// Tick is called every TickInterval, and every now and then while the loop is quiescent.
+// Tick is called every TickInterval, or less often while the loop is quiescent.
 func (l *Loop) Tick() {
 	now := l.Now()
 	l.checkPause(now)
@@ -233,7 +232,7 @@ func (l *Loop) Tick() {
 	}
 }
 
-// Round handles all that is waiting once, and reports whether more may wait.
+// Round makes one pass over the pending work, and reports whether more may remain.
 func (l *Loop) Round() bool {
 	l.checkPause(l.Now())
 	busy := l.handleMail()
@@ -287,7 +286,7 @@ func (l *Loop) followLeadership() {
 	l.busy()
 	if l.term != 0 {
 		l.term, l.barrier, l.reads.waiting, l.quiescence.unproved = 0, nil, nil, 0
-		l.pace = pace{} // What is on its way may come in the next term, if at all.
+		l.pace = pace{} // Entries in flight are applied in a later term, if at all.
 		l.refuseProposed(ErrNotLeader)
 		l.refusePending(ErrNotLeader)
 		l.machine.Follow()
@@ -305,7 +304,7 @@ func (l *Loop) fail(err error) {
 	l.config.OnFailure(err)
 }
 
-// End refuses all that waits and all that will come.
+// End refuses all pending and future submissions with err.
 func (l *Loop) End(err error) {
 	if l.err != nil {
 		return

@@ -11,20 +11,20 @@ import (
 // and ticks wait for no more than that.
 const maxCalls = 256
 
-// mailbox is what other goroutines hand to a loop. Urgent calls and completed log writes
-// go before other calls.
+// mailbox holds the work that other goroutines pass to a loop. Urgent calls and completed log
+// writes are handled before other calls.
 type mailbox struct {
 	mu struct {
 		sync.Mutex
 		calls       []func()
-		busy        bool // one of calls has the group do something
+		busy        bool // at least one of calls is not read-only
 		urgent      []func()
 		completions []replicate.Completion
 		err         error // set when the loop takes no more calls
 	}
 
-	// Owned by the loop's goroutine. current are calls that were taken out together, of
-	// which current[:handled] are done. The spares are reused in mu.
+	// Owned by the loop's goroutine. current is the batch of calls in progress, and current[:handled]
+	// are done. The spare slices are swapped into mu for reuse.
 	current          []func()
 	busy             bool
 	handled          int
@@ -32,11 +32,12 @@ type mailbox struct {
 	spareCompletions []replicate.Completion
 }
 
-// Call runs f on the loop's goroutine, in the order of one caller's calls. It
-// reports false, without running f ever, when the loop has ended. Any goroutine.
+// Call runs f on the loop's goroutine. Calls from one goroutine run in order. If the loop has
+// ended, Call returns false and f never runs. Safe from any goroutine.
 func (l *Loop) Call(f func()) bool { return l.call(f, true) }
 
-// CallToLook is Call for an f that only reads: it leaves a quiescent loop quiescent. Any goroutine.
+// CallToLook is like Call, for an f that only reads. It leaves a quiescent loop quiescent. Safe
+// from any goroutine.
 func (l *Loop) CallToLook(f func()) bool { return l.call(f, false) }
 
 func (l *Loop) call(f func(), busy bool) bool {
@@ -55,10 +56,9 @@ func (l *Loop) call(f func(), busy bool) bool {
 	return true
 }
 
-// CallUrgent is Call for what the other brokers depend on, as messages of raft: f waits
-// for the round that has begun, but not for what was handed to Call before. Urgent calls
-// keep their order among themselves. f has to call Rouse if the group is to do something because
-// of it. Any goroutine.
+// CallUrgent is like Call, for work that other brokers depend on, such as raft messages. f waits
+// for the current round, but overtakes queued ordinary calls. Urgent calls run in order among
+// themselves. f must call Rouse if it creates work for the group. Safe from any goroutine.
 func (l *Loop) CallUrgent(f func()) bool {
 	mu := &l.mailbox.mu
 	mu.Lock()
@@ -72,7 +72,7 @@ func (l *Loop) CallUrgent(f func()) bool {
 	return true
 }
 
-// Notify takes a log write's completion. Any goroutine.
+// Notify queues a log write's completion. Safe from any goroutine.
 func (l *Loop) Notify(c replicate.Completion) {
 	mu := &l.mailbox.mu
 	mu.Lock()
@@ -81,7 +81,7 @@ func (l *Loop) Notify(c replicate.Completion) {
 	l.Wake()
 }
 
-// Wake has the loop do a round. Any goroutine.
+// Wake schedules a round. Safe from any goroutine.
 func (l *Loop) Wake() {
 	select {
 	case l.wakeups <- struct{}{}:
@@ -89,14 +89,14 @@ func (l *Loop) Wake() {
 	}
 }
 
-// EndCause is Err for any goroutine.
+// EndCause is like Err, but safe from any goroutine.
 func (l *Loop) EndCause() error {
 	l.mailbox.mu.Lock()
 	defer l.mailbox.mu.Unlock()
 	return l.mailbox.mu.err
 }
 
-// handleMail runs what was handed in, and reports whether there was anything.
+// handleMail handles queued calls and completions, and reports whether there were any.
 func (l *Loop) handleMail() bool {
 	m := &l.mailbox
 	m.mu.Lock()
@@ -131,7 +131,7 @@ func (l *Loop) handleMail() bool {
 	return busy
 }
 
-// close has the mailbox take no more calls, and returns those that are left.
+// close rejects further calls, and returns the calls that have not run.
 func (m *mailbox) close(err error) []func() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -141,7 +141,7 @@ func (m *mailbox) close(err error) []func() {
 	return left
 }
 
-// emptied returns calls without elements, for reuse. It drops the memory of a burst.
+// emptied truncates calls for reuse. It drops a slice that a burst has made very large.
 func emptied(calls []func()) []func() {
 	if cap(calls) > 1<<14 {
 		return nil

@@ -15,10 +15,10 @@ func TestAnUrgentCallWaitsForARoundOnly(t *testing.T) {
 	u.CallUrgent(func() { done = append(done, -1) })
 	u.consensus.calls = nil
 	if !u.Round() || len(done) != 1+maxCalls || done[0] != -1 {
-		t.Fatalf("%d done in the first round, first %v", len(done), done[0])
+		t.Fatalf("the first round ran %d calls, starting with %v; want %d, starting with the urgent call (-1)", len(done), done[0], 1+maxCalls)
 	}
 	if !slices.Equal(u.consensus.calls, []string{"advance"}) {
-		t.Fatalf("the order was called for %v", u.consensus.calls)
+		t.Fatalf("the consensus got the calls %v, want [advance]", u.consensus.calls)
 	}
 	u.Call(func() { done = append(done, maxCalls+2) })
 	u.CallUrgent(func() { done = append(done, -2) })
@@ -26,7 +26,7 @@ func TestAnUrgentCallWaitsForARoundOnly(t *testing.T) {
 	}
 	want := []int{-2, maxCalls, maxCalls + 1, maxCalls + 2}
 	if got := done[1+maxCalls:]; !slices.Equal(got, want) {
-		t.Fatalf("then %v, want %v", got, want)
+		t.Fatalf("the later calls are %v, want %v", got, want)
 	}
 }
 
@@ -41,9 +41,9 @@ func TestALoopThatEndsRunsAllCalls(t *testing.T) {
 	u.CallUrgent(func() { done++ })
 	u.End(errors.New("the disk is gone"))
 	if want := maxCalls + 4; done != want {
-		t.Fatalf("%d done, want %d", done, want)
+		t.Fatalf("%d calls ran, want %d", done, want)
 	}
 	if u.Call(func() {}) || u.CallUrgent(func() {}) {
-		t.Fatal("an ended loop takes a call")
+		t.Fatal("an ended loop accepted a call")
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// MemoryLog is the Consensus of a broker's in-memory queues. What is proposed is committed
-// in the same round, and its payload is kept until Release. Nothing of it outlives the
-// process, and no other broker has a copy.
+// MemoryLog is the Consensus of a broker's in-memory queues. A proposal is committed in the same
+// round, and its payload is kept until Release. Nothing outlives the process, and no other broker
+// has a copy.
 type MemoryLog struct {
 	// Owned by the loop's goroutine.
 	next      uint64 // index of the next entry to be applied
@@ -54,7 +54,7 @@ func (m *MemoryLog) Tick()                          {}
 func (m *MemoryLog) Paused()                        {}
 func (m *MemoryLog) InFlight() int                  { return len(m.proposed) }
 
-// Nobody else can lead.
+// No other broker can lead.
 
 func (m *MemoryLog) Elected() bool           { return true }
 func (m *MemoryLog) LeaderTerm() uint64      { return 1 }
@@ -64,14 +64,14 @@ func (m *MemoryLog) DoubtLease()             {}
 func (m *MemoryLog) ReadIndex(number uint64) { m.readIndex = number }
 func (m *MemoryLog) ReadConfirmed() uint64   { return m.readIndex }
 
-// The one copy there is satisfies every quorum.
+// The single copy satisfies every quorum.
 
 func (m *MemoryLog) ConfirmedIndex(replicate.Quorum) uint64 { return m.next - 1 }
 func (m *MemoryLog) AppendsDelayed() bool                   { return false }
 func (m *MemoryLog) SendDelayed()                           {}
 func (m *MemoryLog) ExpectQuorum(replicate.Quorum)          {}
 
-// Payload returns entry index's payload while it is not released. Any goroutine.
+// Payload returns an entry's payload, or false once it is released. Safe from any goroutine.
 func (m *MemoryLog) Payload(index uint64) ([]byte, bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -79,7 +79,7 @@ func (m *MemoryLog) Payload(index uint64) ([]byte, bool) {
 	return payload, ok
 }
 
-// Release frees the payloads of entries. Any goroutine.
+// Release frees the payloads of entries. Safe from any goroutine.
 func (m *MemoryLog) Release(indexes []uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

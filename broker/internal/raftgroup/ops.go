@@ -7,10 +7,10 @@ const MaxPooledOps = 1 << 20
 
 var opsPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// TakeOps returns an empty buffer for a submission's ops. Any goroutine.
+// TakeOps returns an empty buffer for a submission's ops. Safe from any goroutine.
 func TakeOps() []byte { return (*opsPool.Get().(*[]byte))[:0] }
 
-// GiveOps takes back a buffer whose bytes nobody reads any more. Any goroutine.
+// GiveOps puts a buffer that is no longer in use back into the pool. Safe from any goroutine.
 func GiveOps(b []byte) {
 	if cap(b) == 0 || cap(b) > MaxPooledOps {
 		return

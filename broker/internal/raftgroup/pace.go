@@ -3,26 +3,27 @@ package raftgroup
 import "time"
 
 const (
-	// publishLinger is how long after an entry publishes wait for others whose publishers get
-	// confirms, and go on without waiting for them: fewer entries cost all less, and so are
-	// confirmed sooner where there is much to do.
+	// publishLinger is how long after the last entry a publish may linger, if its publisher uses
+	// confirms but doesn't wait for them. Fewer entries mean less work for all brokers, so under load
+	// the confirms arrive sooner.
 	publishLinger = time.Millisecond
-	// maxPublishLinger bounds it where entries take long, as on a busy machine. There they wait
-	// for lingerEntries times as long as an entry takes, if entries have sharedBy submissions.
+	// If entries are slow, as on a busy machine, the linger grows to lingerEntries times an entry's
+	// latency, up to maxPublishLinger. It grows only if entries average at least sharedBy
+	// submissions.
 	maxPublishLinger = 5 * time.Millisecond
 	lingerEntries    = 2
 	sharedBy         = 2
-	// paceWeight is how many entries the averages are of, about.
+	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
 )
 
-// pace is how entries went of late.
+// pace keeps moving averages of the latency and size of recent entries.
 type pace struct {
-	index       uint64 // of the entry whose time is taken, 0 for none
+	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
-	took        time.Duration // until an entry was applied, at most maxPublishLinger
-	latency     time.Duration // the same without a bound
-	submissions float64       // that an entry had
+	took        time.Duration // from proposal to apply, capped at maxPublishLinger
+	latency     time.Duration // the same without the cap
+	submissions float64       // per entry
 }
 
 func (p *pace) proposed(index uint64, submissions int, now time.Time) {
@@ -42,7 +43,7 @@ func (p *pace) applied(index uint64, now time.Time) {
 	p.index = 0
 }
 
-// linger is how long after an entry publishes may wait.
+// linger returns how long after the last entry a publish may linger.
 func (p *pace) linger() time.Duration {
 	if p.submissions < sharedBy {
 		return publishLinger

@@ -8,7 +8,7 @@ type proposal struct {
 	submission *Submission
 }
 
-// proposals are those that are not applied yet, in the order of their entries.
+// proposals lists the proposed submissions that are not applied yet, in log order.
 type proposals struct {
 	list    []proposal
 	applied int // list[:applied] are applied
@@ -17,12 +17,12 @@ type proposals struct {
 
 func (p *proposals) len() int { return len(p.list) - p.applied }
 
-// next is the first one. REQUIRES: len > 0.
+// next returns the oldest proposal. REQUIRES: len > 0.
 func (p *proposals) next() proposal { return p.list[p.applied] }
 
 func (p *proposals) last() proposal { return p.list[len(p.list)-1] }
 
-// removeNext takes the first one out. O(1) amortised.
+// removeNext removes the oldest proposal. O(1) amortised.
 func (p *proposals) removeNext() {
 	p.list[p.applied] = proposal{}
 	p.applied++
@@ -36,9 +36,9 @@ func (p *proposals) removeNext() {
 	}
 }
 
-// Complete tells the outcome of an applied submission to whoever waits for it. It does
-// nothing unless that submission is the next of those that were proposed here. Entries
-// are applied in order, so any other is from an earlier leader, or was proposed twice.
+// Complete reports the outcome of an applied submission to its submitter. It does nothing unless
+// the submission is this loop's oldest proposal. Entries are applied in order, so any other
+// submission is from an earlier leader or is a duplicate.
 func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 	if l.proposals.len() == 0 {
 		return
@@ -78,11 +78,11 @@ func (l *Loop) confirm() {
 	l.quorumWaits.confirm(l.consensus.ConfirmedIndex)
 }
 
-// refuseProposed refuses all that was proposed and is not confirmed.
+// refuseProposed fails all submissions that are proposed but not confirmed.
 func (l *Loop) refuseProposed(err error) {
 	proposed, waits := l.proposals.list[l.proposals.applied:], l.quorumWaits
 	l.proposals, l.quorumWaits = proposals{}, nil
-	waits.refuse(err) // They came before.
+	waits.refuse(err) // These are older, so they fail first.
 	for _, p := range proposed {
 		p.submission.Complete(Outcome{Err: err})
 	}

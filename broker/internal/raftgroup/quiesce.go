@@ -2,35 +2,33 @@ package raftgroup
 
 import "time"
 
-// A group in which nothing happens is quiescent: its loop ticks no more, and the brokers' beats
-// (package elect) say that its leader lives. Most groups of most brokers are, and a tick costs as
+// An idle group becomes quiescent: its loop stops ticking, and the brokers' beats (package elect)
+// show that its leader is alive. This matters because most groups are idle, and a tick costs as
 // much as a message.
 //
-// Whatever is handed to the loop rouses it, but for urgent calls: who makes them knows whether
-// they are news. A leader that is roused may have been deposed without knowing. It gives out
-// nothing before a round of ReadIndex has confirmed it, which takes less time than the commit of
-// what roused it.
+// New work rouses the loop. Urgent calls are the exception: they decide themselves whether to call
+// Rouse. A roused leader may have been deposed without knowing, so it delivers nothing until a
+// ReadIndex round confirms it. That is faster than committing the submission that roused it.
 
 const (
-	// quietTicks is for how many ticks nothing has to happen before a loop is quiescent.
+	// quietTicks is the number of idle ticks after which a loop becomes quiescent.
 	quietTicks = 10
-	// quiescentTick is how often a quiescent loop looks whether it is to do something: for what
-	// nobody tells it.
+	// quiescentTick is how often a quiescent loop polls for work that causes no wakeup.
 	quiescentTick = time.Second
 )
 
-// quiescence is whether the loop ticks. Its zero value ticks.
+// quiescence tracks whether the loop is quiescent. The zero value is a ticking loop.
 type quiescence struct {
 	quiet     int // ticks in a row in which nothing happened
 	quiescent bool
 	interval  time.Duration // until the next tick, while quiescent
-	unproved  uint64        // the ReadIndex that has to confirm a leader that was roused; 0 for none
+	unproved  uint64        // the ReadIndex round that must confirm a roused leader; 0 for none
 }
 
-// Quiescent reports whether the loop has stopped ticking, since nothing happens.
+// Quiescent reports whether the loop is idle and has stopped ticking.
 func (l *Loop) Quiescent() bool { return l.quiescence.quiescent }
 
-// tickInterval is how long after the last tick the next is due.
+// tickInterval returns the time from the last tick to the next.
 func (l *Loop) tickInterval() time.Duration {
 	if l.quiescence.quiescent {
 		return l.quiescence.interval
@@ -38,13 +36,13 @@ func (l *Loop) tickInterval() time.Duration {
 	return TickInterval
 }
 
-// busy notes that something happens.
+// busy records activity: it resets the count of idle ticks and rouses the loop.
 func (l *Loop) busy() {
 	l.quiescence.quiet = 0
 	l.Rouse()
 }
 
-// Rouse has the loop tick again if it is quiescent: something may happen.
+// Rouse makes a quiescent loop tick again.
 func (l *Loop) Rouse() {
 	q := &l.quiescence
 	if !q.quiescent {
@@ -64,7 +62,7 @@ func (l *Loop) Rouse() {
 	}
 }
 
-// checkProof ends the doubt about a leader that was roused.
+// checkProof clears unproved once ReadIndex has confirmed a roused leader.
 func (l *Loop) checkProof() {
 	if q := &l.quiescence; q.unproved != 0 && l.consensus.ReadConfirmed() >= q.unproved {
 		q.unproved = 0
@@ -91,8 +89,8 @@ func (l *Loop) considerQuiescence(now time.Time) {
 	}
 }
 
-// isCalm reports whether nothing but what is yet to be handed in needs the loop, or a time that
-// comes later than the next tick; due is that time, zero for none.
+// isCalm reports whether the loop has no pending work and no timer due by the next tick. due is the
+// time of the state machine's next timer, or zero if it has none.
 func (l *Loop) isCalm(now time.Time) (due time.Time, calm bool) {
 	if l.err != nil || len(l.pending)+l.proposals.len()+l.quorumWaits.len()+len(l.reads.waiting) > 0 ||
 		l.barrier != nil || l.quiescence.unproved != 0 || !l.consensus.Idle() || l.elections != nil && !l.elections.MayQuiesce(now) {

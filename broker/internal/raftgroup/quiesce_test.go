@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// calmElections need nothing, unless a test says so.
+// calmElections allows quiescence unless the test sets busy.
 type calmElections struct {
 	busy bool
 	told []string
@@ -17,7 +17,7 @@ func (e *calmElections) MayQuiesce(time.Time) bool { return !e.busy }
 func (e *calmElections) Quiesced(time.Time)        { e.told = append(e.told, "quiesced") }
 func (e *calmElections) Roused(time.Time)          { e.told = append(e.told, "roused") }
 
-// quiescentLoop leads, and has had nothing to do for a while.
+// quiescentLoop returns a leader's loop that has become quiescent.
 func quiescentLoop(t *testing.T) (*loopUnderTest, *calmElections) {
 	t.Helper()
 	u := newLoopUnderTest(t, Config{Clustered: true})
@@ -25,13 +25,13 @@ func quiescentLoop(t *testing.T) (*loopUnderTest, *calmElections) {
 	u.SetElections(e)
 	u.pass(2 * quietTicks)
 	if !u.Quiescent() || !slices.Equal(e.told, []string{"quiesced"}) {
-		t.Fatalf("quiescent: %t, told %q", u.Quiescent(), e.told)
+		t.Fatalf("Quiescent is %t and the elector saw %q, want true and [quiesced]", u.Quiescent(), e.told)
 	}
 	e.told, u.consensus.calls = nil, nil
 	return u, e
 }
 
-// pass has so many times TickInterval pass.
+// pass runs the loop for the given number of TickIntervals.
 func (u *loopUnderTest) pass(ticks int) {
 	for range ticks {
 		u.clock = u.clock.Add(TickInterval)
@@ -47,10 +47,10 @@ func TestALoopWithNothingToDoTicksNoMore(t *testing.T) {
 	u, _ := quiescentLoop(t)
 	u.pass(100)
 	if slices.Contains(u.consensus.calls, "tick") || slices.Contains(u.consensus.calls, "paused") {
-		t.Errorf("called %q", u.consensus.calls)
+		t.Errorf("the consensus got the calls %q, want no tick and no pause", u.consensus.calls)
 	}
 	if !u.BarrierPending() {
-		t.Error("it may deliver, though nobody has confirmed it for 5 s")
+		t.Error("the leader may deliver, although no mirror has confirmed it for 5 s")
 	}
 }
 
@@ -66,14 +66,14 @@ func TestWhatKeepsALoopTicking(t *testing.T) {
 			u.SetElections(e)
 			begin(u, e)
 			if u.pass(2 * quietTicks); u.Quiescent() {
-				t.Error("it is quiescent")
+				t.Error("the loop is quiescent, want it to keep ticking")
 			}
 		})
 	}
 }
 
-// Another broker may have been elected meanwhile: nothing is delivered, and no weak confirm given, before
-// this one is confirmed. That takes no entry.
+// Another broker may have been elected meanwhile. A roused leader delivers nothing and gives no
+// weak confirm until a majority confirms it. That needs no log entry.
 func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 	u, e := quiescentLoop(t)
 	u.consensus.confirms[atLeader] = 1
@@ -81,12 +81,12 @@ func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 	u.submit(1, atLeader, true)
 	u.expect()
 	if !slices.Equal(e.told, []string{"roused"}) || !u.BarrierPending() {
-		t.Errorf("told %q, barrier %t", e.told, u.BarrierPending())
+		t.Errorf("the elector saw %q and BarrierPending is %t, want [roused] and true", e.told, u.BarrierPending())
 	}
 	u.consensus.readConfirmed, u.consensus.silent = 1, false
 	u.expect("1 early")
 	if u.BarrierPending() || len(u.consensus.proposals) != 1 {
-		t.Errorf("barrier %t, %d proposals", u.BarrierPending(), len(u.consensus.proposals))
+		t.Errorf("BarrierPending is %t with %d proposals, want false and 1", u.BarrierPending(), len(u.consensus.proposals))
 	}
 }
 
@@ -95,12 +95,12 @@ func TestALookLeavesALoopQuiescent(t *testing.T) {
 	looked := false
 	u.CallToLook(func() { looked = true })
 	if u.Round(); !looked || !u.Quiescent() {
-		t.Errorf("looked %t, quiescent %t", looked, u.Quiescent())
+		t.Errorf("the call ran: %t, the loop is quiescent: %t; want both", looked, u.Quiescent())
 	}
 	u.CallToLook(func() {})
 	u.Call(func() {})
 	if u.Round(); u.Quiescent() {
-		t.Error("a call did not rouse it")
+		t.Error("a call did not rouse the loop")
 	}
 }
 
@@ -110,6 +110,6 @@ func TestAQuiescentLoopDoesInTimeWhatIsDue(t *testing.T) {
 	for u.pass(30); u.Quiescent(); u.pass(1) {
 	}
 	if late := u.clock.Sub(u.machine.(*completingMachine).due); late > TickInterval {
-		t.Errorf("it goes on %v after something was due", late)
+		t.Errorf("the loop woke %v after its timer was due, want at most one tick", late)
 	}
 }

@@ -40,7 +40,7 @@ func (qs *quorumWaits) add(w quorumWait) {
 	*qs = append(*qs, quorumQueue{w.submission.Quorum, []quorumWait{w}})
 }
 
-// confirm completes those whose quorum holds; confirmed returns the last index that
+// confirm completes the submissions whose quorum holds. confirmed returns the last index that
 // satisfies a quorum. O(quorums in use + completed).
 func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 	for i := range qs {
@@ -55,8 +55,8 @@ func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 	}
 }
 
-// expire refuses those that began to wait before a time. Their clients were told by then
-// that it took too long.
+// expire fails the submissions that began to wait before the given time. Their clients have already
+// seen a timeout by then.
 func (qs quorumWaits) expire(before time.Time) {
 	for i := range qs {
 		for q := &qs[i]; len(q.waiting) > 0 && q.waiting[0].since.Before(before); {
@@ -73,7 +73,7 @@ func (qs quorumWaits) refuse(err error) {
 	}
 }
 
-// remove takes the first one out. REQUIRES: there is one.
+// remove removes and returns the oldest wait. REQUIRES: the queue is not empty.
 func (q *quorumQueue) remove() quorumWait {
 	w := q.waiting[0]
 	q.waiting[0] = quorumWait{}

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// While a copy is replaced a majority of those that are left may be less than was
-// promised.
+// While a copy is being replaced, a majority of the remaining copies may be fewer disks than the
+// ack quorum promises.
 func TestAMajorityMayAskForMoreThanTheCommit(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.submit(1, atMajority, false)
@@ -31,7 +31,7 @@ func TestWeakConfirmsGoOutBeforeTheCommitAndStrongOnesAfter(t *testing.T) {
 	u.consensus.confirms[atLeader] = 2
 	u.expect("2 early")
 	u.consensus.confirms[atLeader] = 6
-	u.expect() // What waits before them holds up later ones.
+	u.expect() // An earlier unconfirmed submission holds up the later ones.
 	u.consensus.confirms[2] = 3
 	u.expect("3 early", "6 early")
 	u.consensus.commit, u.consensus.confirms[4] = 4, 3
@@ -43,7 +43,7 @@ func TestWeakConfirmsGoOutBeforeTheCommitAndStrongOnesAfter(t *testing.T) {
 	u.expect("4 done")
 	u.submit(7, atAll, false)
 	u.consensus.commit, u.consensus.confirms[atAll] = 7, 7
-	u.expect("7 done") // At once, where all have it by the commit.
+	u.expect("7 done") // Confirmed at once, since all copies have the entry at the commit.
 }
 
 func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {
@@ -55,8 +55,7 @@ func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {
 	u.submit(4, atAll, false)
 	u.consensus.term, u.consensus.confirms = 0, map[replicate.Quorum]uint64{atLeader: 9, 2: 9, atAll: 9}
 	u.expect("1 not leader", "2 not leader", "3 not leader", "4 not leader")
-	// Nor does what it is handed again, as the next term's leader, count by
-	// what it had before.
+	// If it leads again in a later term, the earlier term's progress must not confirm a resubmission.
 	u.consensus.term = 3
 	u.consensus.confirms = map[replicate.Quorum]uint64{}
 	u.expect()

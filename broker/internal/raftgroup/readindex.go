@@ -2,27 +2,27 @@ package raftgroup
 
 import "github.com/mirrormq/mirrormq/internal/base"
 
-// reads are answers that wait until a majority confirms that this broker still leads:
-// raft's ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off does not know
-// yet that another took its place, and may lack what that one has. So whatever it says of
-// a queue, that it does not exist or how much is in it, has to wait for that.
+// reads holds the reads that wait until a majority confirms that this broker still leads: raft's
+// ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may have been replaced
+// without knowing, and may have stale state. So it must wait before it reports a queue's counts, or
+// that a queue does not exist.
 type reads struct {
 	round   uint64 // the number of the last ReadIndex
 	waiting []read
 }
 
 type read struct {
-	round uint64 // whose confirmation it waits for; 0 before that round begins
+	round uint64 // the round that must be confirmed; 0 until that round begins
 	f     func()
 }
 
-// AfterReadIndex runs f once two things are so: what was submitted before is applied or
-// refused, and this broker is known to have led after the call. f is dropped if this broker
-// ceases to lead before, but it has to check Term and Err itself.
+// AfterReadIndex runs f once all earlier submissions are applied or refused, and this broker is
+// known to have led after the call. If this broker loses leadership first, f may be dropped or may
+// still run, so f must check Term and Err.
 //
-// Where submissions are pending, the commit of their entry is the confirmation, and costs
-// nothing more. Otherwise the mirrors are asked, once for all reads of a round: one round
-// trip and no write. A broker alone need not ask.
+// If submissions are pending, their commit confirms leadership at no extra cost. Otherwise the loop
+// asks the mirrors, once for all reads of a round: one round trip and no write. A single broker
+// need not ask.
 func (l *Loop) AfterReadIndex(f func()) {
 	if l.term == 0 || l.err != nil || len(l.pending) > 0 {
 		l.After(f)
@@ -48,7 +48,7 @@ func (l *Loop) sendReadIndex() {
 	l.consensus.ReadIndex(r.round)
 }
 
-// runConfirmedReads runs those whose round is confirmed.
+// runConfirmedReads runs the reads whose round is confirmed.
 func (l *Loop) runConfirmedReads() {
 	confirmed := l.consensus.ReadConfirmed()
 	for len(l.reads.waiting) > 0 {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The mirrors are asked once a round, and reads are answered in their order.
+// The mirrors are asked once per round, and reads are answered in order.
 func TestReadsOfARoundShareAReadIndex(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	var told []int
@@ -16,11 +16,11 @@ func TestReadsOfARoundShareAReadIndex(t *testing.T) {
 	u.AfterReadIndex(func() { told = append(told, 3) })
 	u.Round()
 	if u.reads.round != 2 || len(told) > 0 {
-		t.Errorf("asked %d times, told %v", u.reads.round, told)
+		t.Errorf("got %d ReadIndex rounds and the answers %v, want 2 and none", u.reads.round, told)
 	}
 	u.consensus.readConfirmed = 2
 	u.Round()
 	if !slices.Equal(told, []int{0, 1, 2, 3}) || len(u.reads.waiting) > 0 {
-		t.Errorf("told %v, %d wait", told, len(u.reads.waiting))
+		t.Errorf("the answers are %v and %d reads wait, want [0 1 2 3] and none", told, len(u.reads.waiting))
 	}
 }

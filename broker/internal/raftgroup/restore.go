@@ -10,15 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// CheckpointInfo is what a checkpoint has beside the state. It is zero where there is no
-// checkpoint.
+// CheckpointInfo is a checkpoint's metadata. It is zero if there is no checkpoint.
 type CheckpointInfo struct {
 	At      entry.Position
 	Members replicate.Members // empty in a checkpoint of an earlier version
 }
 
-// Restore opens a group's newest checkpoint and returns its state as read reads it, or a
-// fresh one where there is no checkpoint.
+// Restore opens a group's newest checkpoint and decodes its state with read. If there is no
+// checkpoint, it returns fresh().
 func Restore[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error)) (T, CheckpointInfo, error) {
 	at, r, err := l.OpenCheckpoint(g)
 	if errors.Is(err, log.ErrNoCheckpoint) {

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Storage is the broker's log as raft needs it.
+// Storage adapts the broker's log for raft.
 type Storage struct{ Log *log.Log }
 
 func (s Storage) Append(group entry.GroupID, entries []replicate.Entry, state *replicate.HardState, done func(error)) {
@@ -36,7 +36,7 @@ func (s Storage) Term(group entry.GroupID, index uint64) (uint64, error) {
 	return s.Log.Term(group, index)
 }
 
-// errEnough ends a range read that has as many bytes as were asked for.
+// errEnough stops a range read that has reached maxBytes.
 var errEnough = errors.New("enough")
 
 func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]replicate.Entry, error) {

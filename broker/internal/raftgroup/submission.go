@@ -9,11 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Submission is what a connection, or the group itself, hands to a group at one time: ops
-// that were encoded with queue.Append…, in the order in which they must be applied.
+// Submission is a list of ops that a connection, or the group itself, submits as a unit. The ops
+// are encoded with queue.Append… and applied in order.
 type Submission struct {
 	// Ops belongs to the group once submitted. Take the buffer from TakeOps: the group
-	// gives it back.
+	// puts it back into the pool.
 	Ops []byte
 	// Quorum is how many copies a confirm needs. Weak says that these are fewer than a
 	// commit needs, so that the confirm comes before the commit.
@@ -23,42 +23,42 @@ type Submission struct {
 	// are applied and their quorum holds, when a weak quorum holds, or when they are
 	// refused. It must not block.
 	Done func(Outcome)
-	// OnWeakQuorum is called at most once, before Done, when a weak quorum holds. Only a
-	// gateway sets it: it tells the submitter then, and keeps the submission until Done.
+	// OnWeakQuorum is called at most once, before Done, when a weak quorum holds. Only a gateway sets
+	// it. The gateway then confirms to the submitter, but keeps the submission until Done.
 	OnWeakQuorum func()
 
-	// NoTimeout has it wait for a leader as long as it takes, because it holds acks or
-	// nobody is told its outcome. WantsConfirm says that it holds publishes whose
-	// publisher is told when they take too long, even then.
+	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
+	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
+	// must be nacked at the timeout, even with NoTimeout.
 	NoTimeout, WantsConfirm bool
 
-	// MayLinger says that nobody waits for its entry, since it holds nothing but acks: it
-	// may wait for others to share one.
+	// MayLinger is set if the submission holds only acks. No client waits for it, so it may linger to
+	// share an entry.
 	MayLinger bool
-	// MayWait says that its publisher does not wait for confirms before it goes on: it may wait
-	// for others for a moment.
+	// MayWait is set if the publisher keeps sending without waiting for confirms, so the submission
+	// may linger briefly.
 	MayWait bool
 
-	// Settlements are the messages that its ops settle or return. The gateway sends both in
-	// one message, so that a leader never knows of one without the other.
+	// Settlements lists the messages that the ops settle or requeue. The gateway sends ops and
+	// settlements together, so that a leader never gets one without the other.
 	Settlements []Settlement
 
-	// Session and Seq make it idempotent. The gateway sets them.
+	// Session and Seq make the submission idempotent. The gateway sets them.
 	Session entry.SessionID
 	Seq     uint64
 	// KeepOps says that the gateway keeps Ops, for the next leader.
 	KeepOps bool
-	// OnApplied are called when the ops are applied, though their quorum may not hold yet,
-	// or refused. A loop adds what waits for that.
+	// The OnApplied functions run when the ops are applied or refused, even if their quorum does not
+	// hold yet. Loop.After adds them.
 	OnApplied []func()
 }
 
-// Settlement says that a channel has acked, rejected or returned messages.
+// Settlement says that a channel has acked, rejected or requeued messages.
 type Settlement struct {
 	Channel  queue.ChannelID
 	Queue    entry.QueueID
 	Ranges   []entry.Range
-	Requeued bool // they were returned, to be delivered again
+	Requeued bool // the messages will be delivered again
 	// Unacked says that no client has acked them: they were delivered without acks, or rejected.
 	Unacked bool
 }
@@ -71,7 +71,7 @@ func (s *Submission) releaseOps() {
 	s.Ops = nil
 }
 
-// Complete tells the outcome to the submitter and to whoever waits for it.
+// Complete calls Done with the outcome, and then the OnApplied functions.
 func (s *Submission) Complete(o Outcome) {
 	if s.Done != nil {
 		s.Done(o)
@@ -87,21 +87,20 @@ func (s *Submission) runOnApplied() {
 	}
 }
 
-// Outcome is what became of a submission.
+// Outcome is the result of a submission.
 type Outcome struct {
 	// Err is set when the submission was refused as a whole: the broker stops, the log
-	// failed, or it took too long. Its publishes are to be nacked.
+	// failed, or it took too long. Its publishes must be nacked.
 	Err error
-	// Ops lists only those ops that have something to say. It is valid during
-	// the call.
+	// Ops lists only the ops that have a result to report. It is valid only during the call to Done.
 	Ops []queue.OpResult
 	// Topology is the same for a submission to the topology group.
 	Topology []topology.OpResult
-	// Index is the entry that it was applied with; 0 if it was not.
+	// Index is the entry that applied the submission; 0 if it was not applied.
 	Index uint64
 }
 
-// Clone returns an outcome that stays valid.
+// Clone returns a copy that stays valid after Done returns.
 func (o Outcome) Clone() Outcome {
 	o.Ops, o.Topology = slices.Clone(o.Ops), slices.Clone(o.Topology)
 	return o
