@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// hotTraffic is a publish, an ack, a nack and a reject as a client sends them.
+// hotTraffic returns a publish, an ack, a nack and a reject as a client sends them.
 func hotTraffic() []byte {
 	properties := Properties{DeliveryMode: 2, ContentType: "application/json", Headers: Table{"x-ack-quorum": "all", "n": int32(5)}}
 	stream := AppendPublish(nil, 1, []byte("exchange"), []byte("key"), true)
@@ -15,7 +15,7 @@ func hotTraffic() []byte {
 	return AppendMethod(stream, 1, &BasicReject{DeliveryTag: 9})
 }
 
-// endless gives its bytes again and again, as many as fit.
+// endless is a reader that repeats its bytes forever.
 type endless struct {
 	bytes []byte
 	at    int
@@ -50,10 +50,10 @@ func receive(t testing.TB, reader *Reader) (bytesSeen int) {
 			raw := RawProperties(properties)
 			headers, _ := raw.Headers()
 			if _, ok := headers.Lookup("x-ack-quorum"); !ok || raw.DeliveryMode() != 2 {
-				t.Fatal("properties misread")
+				t.Fatal("want the header x-ack-quorum and delivery mode 2 in the properties")
 			}
 			if _, ok := raw.Expiration(); ok {
-				t.Fatal("properties misread")
+				t.Fatal("found an expiration, want none")
 			}
 		}
 	}
@@ -85,10 +85,10 @@ func receiveMethod(payload []byte) error {
 func TestReceivingAllocatesNothing(t *testing.T) {
 	reader := NewReader(&endless{bytes: hotTraffic()}, 131072)
 	for range 1000 {
-		receive(t, reader) // grows the buffer to where it stays
+		receive(t, reader) // grows the buffer to its final size
 	}
 	if n := testing.AllocsPerRun(1000, func() { receive(t, reader) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want none", n)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestReceivingFromASocketAllocatesNothing(t *testing.T) {
 		}
 		receive(t, reader)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want none", n)
 	}
 }
 
@@ -121,6 +121,6 @@ func TestDeliveringAllocatesNothing(t *testing.T) {
 		out = AppendNack(out, 1, 8, true)
 		out = AppendHeartbeat(out)
 	}); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("%v allocations, want none", n)
 	}
 }

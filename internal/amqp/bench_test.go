@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// BenchmarkReceive is a publish of 1 KiB, an ack, a nack and a reject, read,
-// parsed and checked.
+// BenchmarkReceive reads, parses and checks a publish of 1 KiB, an ack, a nack and a reject.
 func BenchmarkReceive(b *testing.B) {
 	traffic := hotTraffic()
 	reader := NewReader(&endless{bytes: traffic}, 131072)
@@ -18,7 +17,7 @@ func BenchmarkReceive(b *testing.B) {
 	}
 }
 
-// BenchmarkReceiveTCP is the same through a loopback socket that a writer
+// BenchmarkReceiveTCP does the same through a loopback socket that a writer
 // keeps full.
 func BenchmarkReceiveTCP(b *testing.B) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -93,7 +92,7 @@ func BenchmarkProperties(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			if !raw.valid() {
-				b.Fatal("invalid")
+				b.Fatal("valid properties were rejected")
 			}
 		}
 	})
@@ -101,7 +100,7 @@ func BenchmarkProperties(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			if id, ok := raw.MessageID(); !ok || len(id) != 10 {
-				b.Fatal("misread")
+				b.Fatal("want a message id of 10 bytes")
 			}
 		}
 	})

@@ -2,17 +2,15 @@ package amqp
 
 import "sync"
 
-// bufferSizes are the sizes of the readers' buffers. The largest holds a frame
-// of the default frame_max (131072, and eight octets of grace) in the
-// allocator's size of 17 pages.
+// bufferSizes are the sizes of the readers' buffers. The largest holds a frame of the default
+// frame_max (131072, plus eight tolerated octets), rounded up to 17 allocator pages.
 var bufferSizes = [...]int{4 << 10, 32 << 10, 136 << 10}
 
 const largestTier = len(bufferSizes) - 1
 
 var bufferPools [len(bufferSizes)]sync.Pool
 
-// buffer is a pooled piece of memory; one that is larger than any pool's has
-// the tier after the last.
+// buffer is a pooled piece of memory. A buffer too large for any pool has tier largestTier+1.
 type buffer struct {
 	bytes []byte
 	tier  int
@@ -26,9 +24,8 @@ func takeBuffer(tier int) *buffer {
 	return &buffer{make([]byte, bufferSizes[tier]), tier}
 }
 
-// larger returns a buffer that holds more than b: of the next tier, or twice
-// as much where there is none, which only connections with a frame_max above
-// the default come to.
+// larger returns a buffer of the next tier, or of twice b's size if there is no next tier. Only
+// connections with a frame_max above the default need the latter.
 func (b *buffer) larger() *buffer {
 	if b.tier < largestTier {
 		return takeBuffer(b.tier + 1)

@@ -12,9 +12,9 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// The other implementation: an amqp091-go client talks over a pipe with a
-// peer that is made of this package. The client says and hears random things
-// of every kind, and both sides must have understood the same.
+// These tests check the codec against another implementation. An amqp091-go client talks over a
+// pipe to a server built from this package. They exchange random values of every kind, and each
+// side must decode what the other sent.
 
 func TestAMQP091AndThisCodecUnderstandEachOther(t *testing.T) {
 	seed := rand.Uint64()
@@ -54,15 +54,15 @@ func converse(t *testing.T, seed uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The client adds capabilities of its own to what it was given.
+	// The client adds its own capabilities to the given properties.
 	startOk := (<-p.heard).(*ConnectionStartOk)
 	for key, value := range clientProperties {
 		if !reflect.DeepEqual(startOk.ClientProperties[key], value) {
-			t.Errorf("client property %q: heard %v, said %v", key, startOk.ClientProperties[key], value)
+			t.Errorf("client property %q: received %v, sent %v", key, startOk.ClientProperties[key], value)
 		}
 	}
 	if got := fromAMQP091(conn.Properties); !reflect.DeepEqual(got, p.properties) {
-		t.Errorf("server properties: heard %v, said %v", got, p.properties)
+		t.Errorf("server properties: received %v, sent %v", got, p.properties)
 	}
 	channel, err := conn.Channel()
 	if err != nil {
@@ -78,7 +78,7 @@ func converse(t *testing.T, seed uint64) {
 	}
 }
 
-// declare sends random arguments with each method that has some.
+// declare sends random arguments with each method that takes arguments.
 func declare(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Channel) {
 	t.Helper()
 	arguments := smallTable(r)
@@ -91,7 +91,7 @@ func declare(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Channel) {
 	}
 	heard(t, p, &QueueDeclare{Queue: name, Durable: durable, AutoDelete: autoDelete, Exclusive: other, Arguments: arguments})
 	if queue.Name != name || queue.Messages != 7 || queue.Consumers != 8 {
-		t.Errorf("declare-ok: %+v", queue)
+		t.Errorf("declare-ok is %+v, want queue %q with 7 messages and 8 consumers", queue, name)
 	}
 	if err := channel.ExchangeDeclare(name, "topic", durable, autoDelete, other, false, theirs); err != nil {
 		t.Fatal(err)
@@ -109,14 +109,14 @@ func declare(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Channel) {
 		t.Fatal(err)
 	}
 	if qos := (<-p.heard).(*BasicQos); qos.Global != other {
-		t.Errorf("qos: %+v", qos)
+		t.Errorf("basic.qos is %+v, want Global %v", qos, other)
 	}
 }
 
 func heard(t *testing.T, p *peer, want Method) {
 	t.Helper()
 	if got := <-p.heard; !reflect.DeepEqual(got, want) {
-		t.Errorf("heard %+v, want %+v", got, want)
+		t.Errorf("the peer received %+v, want %+v", got, want)
 	}
 }
 
@@ -143,39 +143,39 @@ func exchangeMessages(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Chan
 		}
 		got := <-p.published
 		if want := asProperties(said); !reflect.DeepEqual(got.properties, want) || !bytes.Equal(got.body, said.Body) {
-			t.Errorf("published: heard %+v with %d bytes, said %+v with %d", got.properties, len(got.body), want, len(said.Body))
+			t.Errorf("publish: received %+v with %d bytes, sent %+v with %d", got.properties, len(got.body), want, len(said.Body))
 		}
 		if got.mandatory != (key == "return") || got.exchange != "exchange" || got.key != key {
-			t.Errorf("published: heard %+v", got)
+			t.Errorf("the peer received the publish %+v, want key %q with the exchange and mandatory flag as sent", got, key)
 		}
 		switch key {
 		case "deliver":
 			d := <-deliveries
 			compareMessage(t, said, d)
 			if d.ConsumerTag != "tag" || d.DeliveryTag != tag || d.Redelivered != (tag%2 == 0) || d.Exchange != "exchange" || d.RoutingKey != key {
-				t.Errorf("delivered: %+v", d)
+				t.Errorf("the delivery is %+v, want tag %d, key %q and the other fields as sent", d, tag, key)
 			}
 			settle(t, r, p, d)
 		case "return":
 			back := <-returns
 			if back.ReplyCode != 312 || back.ReplyText != "NO_ROUTE" || !bytes.Equal(back.Body, said.Body) || !reflect.DeepEqual(fromAMQP091(back.Headers), fromAMQP091(said.Headers)) {
-				t.Errorf("returned: %+v", back)
+				t.Errorf("the return is %+v, want 312 NO_ROUTE with the published body and headers", back)
 			}
 		case "get":
 			d, ok, err := channel.Get("q", true)
 			if err != nil || !ok || d.MessageCount != 9 || d.DeliveryTag != tag {
-				t.Fatalf("got: %+v, %t, %v", d, ok, err)
+				t.Fatalf("Get returned %+v, %t, %v; want tag %d and 9 messages left", d, ok, err, tag)
 			}
 			heard(t, p, &BasicGet{Queue: "q", NoAck: true})
 			compareMessage(t, said, d)
 		}
 		if c := <-confirms; c.DeliveryTag != tag || c.Ack != (tag%3 != 0) {
-			t.Errorf("confirmed: %+v", c)
+			t.Errorf("the confirm is %+v, want tag %d, nacked only if it is a multiple of 3", c, tag)
 		}
 	}
 }
 
-// settle answers a delivery in one of the three ways.
+// settle acks, nacks or rejects a delivery.
 func settle(t *testing.T, r *rand.Rand, p *peer, d amqp091.Delivery) {
 	t.Helper()
 	a, b := r.IntN(2) == 0, r.IntN(2) == 0
@@ -200,11 +200,11 @@ func compareMessage(t *testing.T, said amqp091.Publishing, got amqp091.Delivery)
 		MessageId: got.MessageId, Timestamp: got.Timestamp, Type: got.Type, UserId: got.UserId, AppId: got.AppId,
 	}
 	if a, b := asProperties(back), asProperties(said); !reflect.DeepEqual(a, b) || !bytes.Equal(got.Body, said.Body) {
-		t.Errorf("heard %+v with %d bytes, said %+v with %d", a, len(got.Body), b, len(said.Body))
+		t.Errorf("received %+v with %d bytes, sent %+v with %d", a, len(got.Body), b, len(said.Body))
 	}
 }
 
-// asProperties is what the client's message has for properties here.
+// asProperties converts the properties of an amqp091-go message.
 func asProperties(m amqp091.Publishing) Properties {
 	p := Properties{
 		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, DeliveryMode: m.DeliveryMode, Priority: m.Priority,
@@ -233,7 +233,7 @@ func randomPublishing(r *rand.Rand) amqp091.Publishing {
 	return m
 }
 
-// smallTable fits a frame of 4096 octets, which nothing can be split over.
+// smallTable returns a table that fits in one frame of 4096 octets: tables can't span frames.
 func smallTable(r *rand.Rand) Table {
 	for {
 		t := randomTable(r, 3)
@@ -245,8 +245,7 @@ func smallTable(r *rand.Rand) Table {
 
 func shortText(r *rand.Rand) string { return fmt.Sprintf("name-%d", r.Uint32()) }
 
-// toAMQP091 and fromAMQP091 change the types that the packages have of their
-// own.
+// toAMQP091 and fromAMQP091 convert field values between the two packages' types.
 func toAMQP091(v any) any {
 	switch v := v.(type) {
 	case Table:

@@ -1,10 +1,9 @@
-// Package amqp is the codec of AMQP 0-9-1 as RabbitMQ speaks it: frames,
-// methods, content headers, field tables and protocol errors. It owns bytes
-// and nothing else: no connection, no goroutine, no clock, no state of a
-// channel.
+// Package amqp is the codec of AMQP 0-9-1 as RabbitMQ speaks it: frames, methods, content headers,
+// field tables and protocol errors. It only encodes and decodes: it has no connection or channel
+// state, no goroutines and no clock.
 //
-// A connection opens with the eight bytes of ProtocolHeader; everything after
-// it is frames (AMQP 0-9-1, section 4.2.3), multi-octet integers big-endian:
+// A connection opens with the eight bytes of ProtocolHeader. The rest is frames (AMQP 0-9-1,
+// section 4.2.3). Integers are big-endian.
 //
 //	0      1         3         7                 7+size
 //	+------+---------+---------+-----------------+------+
@@ -17,14 +16,12 @@
 //	type 3, body:       bytes of the body
 //	type 8, heartbeat:  nothing, on channel 0
 //
-// Properties (section 4.2.6.1) are a short of flags, the first property in bit
-// 15, and the values of those that are there, in the order of their flags.
-// This package calls "properties" exactly those bytes, flags included: they go
-// from the publisher to the log and to the consumers as they came.
+// Properties (section 4.2.6.1) are 16 flag bits, with the first property in bit 15, followed by the
+// values of the present properties in flag order. In this package "properties" means exactly those
+// bytes, flags included. They pass unchanged from the publisher to the log and to the consumers.
 //
-// A field table is a long with the number of bytes that follow and, in them,
-// entries of a short string, an octet for the type, and the value. The types
-// are RabbitMQ's dialect, not the letters of the specification (see
+// A field table is a 32-bit length in bytes, followed by entries. Each entry is a short string, a
+// type octet and a value. The type letters follow RabbitMQ's dialect, not the specification (see
 // https://www.rabbitmq.com/amqp-0-9-1-errata#section_3):
 //
 //	t bool     b int8     B uint8    s int16    u uint16   I int32    i uint32
@@ -33,15 +30,13 @@
 //	A array: a long with the number of bytes, then type and value of each element
 //	F table    V nothing
 //
-// Slow-path methods are structs with Parse and Append (methods_gen.go, made
-// from the specification's XML). The methods of the publish and deliver paths
-// also have views, whose fields alias the frame, and writers that take bytes;
-// those allocate nothing.
+// Slow-path methods are structs with Parse and Append (methods_gen.go, generated from the
+// specification's XML). The methods on the publish and deliver paths also have views, whose fields
+// alias the frame, and Append functions that take bytes. Neither allocates.
 //
-// What can't be decoded is an *Error with the reply code to close with; input
-// never panics. Encoding has preconditions instead of errors, because all that
-// the broker sends was checked when it came in: a short string longer than 255
-// bytes panics.
+// Malformed input yields an *Error with the reply code to close with, and never a panic. Encoding
+// has preconditions instead of errors, because the broker checks all data when it arrives. For
+// example, encoding a short string longer than 255 bytes panics.
 package amqp
 
 //go:generate go run ./gen

@@ -5,27 +5,26 @@ import (
 	"unicode/utf8"
 )
 
-// maxReplyText is the length of a short string, which is what connection.close
-// and channel.close carry their text in.
+// maxReplyText is the maximum length of a short string, and so of the text in connection.close and
+// channel.close.
 const maxReplyText = 255
 
-// Error is a protocol error: what a connection.close or a channel.close says.
-// The constructors that carry the reply codes' names (NotFound,
-// PreconditionFailed, …) make them.
+// Error is a protocol error, as sent in connection.close or channel.close. Each reply code has a
+// constructor: NotFound, PreconditionFailed and so on.
 type Error struct {
 	Code uint16
 	// Text begins with the code's name, as RabbitMQ's do: "NOT_FOUND - no
 	// queue 'q' in vhost '/'". Invariant: at most 255 bytes.
 	Text string
-	// Class and Method name the method at fault, 0 where none is.
+	// Class and Method identify the method that caused the error. They are 0 if no method did.
 	Class, Method uint16
-	// Connection is true where the error closes the whole connection, false
-	// where it closes its channel. On channel 0 every error closes the
+	// Connection is true if the error closes the whole connection, false
+	// if it closes its channel. On channel 0 every error closes the
 	// connection: use OnConnection there.
 	Connection bool
 }
 
-// Error prints the code and the text.
+// Error returns the code and the text.
 func (e *Error) Error() string { return fmt.Sprintf("%d %s", e.Code, e.Text) }
 
 // At returns a copy of e that names the method at fault.
@@ -43,12 +42,12 @@ func (e *Error) OnConnection() *Error {
 	return &c
 }
 
-// ConnectionClose is the method that reports e on channel 0.
+// ConnectionClose returns the method that reports e on channel 0.
 func (e *Error) ConnectionClose() *ConnectionClose {
 	return &ConnectionClose{ReplyCode: e.Code, ReplyText: e.Text, ClassID: e.Class, MethodID: e.Method}
 }
 
-// ChannelClose is the method that reports e on its channel.
+// ChannelClose returns the method that reports e on its channel.
 func (e *Error) ChannelClose() *ChannelClose {
 	return &ChannelClose{ReplyCode: e.Code, ReplyText: e.Text, ClassID: e.Class, MethodID: e.Method}
 }
@@ -58,16 +57,15 @@ func newError(code uint16, hard bool, format string, args ...any) *Error {
 	return &Error{Code: code, Text: TruncateText(text), Connection: hard}
 }
 
-// TruncateText cuts s to what a short string holds. A text that is too long
-// ends in "..." after at most 252 bytes, as RabbitMQ's do
-// (rabbit_binary_generator:map_exception), but never in half a rune.
+// TruncateText shortens s to fit a short string. Like RabbitMQ
+// (rabbit_binary_generator:map_exception) it keeps at most 252 bytes and appends "...". It never
+// splits a rune.
 func TruncateText(s string) string {
 	if len(s) <= maxReplyText {
 		return s
 	}
 	cut := maxReplyText - len("...")
-	// Text that isn't UTF-8 has no rune to spare: the loop gives up after the
-	// longest that a rune can be.
+	// Invalid UTF-8 may have no rune boundary, so look back at most utf8.UTFMax bytes.
 	for back := 0; back < utf8.UTFMax && cut > 0; back++ {
 		if utf8.RuneStart(s[cut]) {
 			return s[:cut] + "..."

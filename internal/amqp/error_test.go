@@ -29,7 +29,7 @@ func TestErrorsCarryTheReplyNameAndWhatTheyClose(t *testing.T) {
 		}
 		var e *Error
 		if err := error(c.err); !errors.As(err, &e) || !strings.HasSuffix(err.Error(), c.text) {
-			t.Errorf("as an error: %v", err)
+			t.Errorf("got %v, want an *Error that ends in %q", err, c.text)
 		}
 	}
 }
@@ -44,7 +44,7 @@ func TestRabbitMQsFatalityOfEveryCode(t *testing.T) {
 		e := make("x")
 		soft := e.Code >= 311 && e.Code <= 313 || e.Code >= 403 && e.Code <= 406
 		if e.Connection == soft || ReplyName(e.Code) == "" {
-			t.Errorf("%d: connection %t, name %q", e.Code, e.Connection, ReplyName(e.Code))
+			t.Errorf("code %d: Connection is %t and the name %q, want %t and a name", e.Code, e.Connection, ReplyName(e.Code), !soft)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestReplyTextsFitAShortStringAndEndOnARune(t *testing.T) {
 		for _, rune := range []string{"a", "é", "本", "🐇", "\x80", "\xff"} {
 			e := NotFound("%s%s", strings.Repeat("x", n%7), strings.Repeat(rune, n))
 			if len(e.Text) > 255 {
-				t.Fatalf("%d bytes", len(e.Text))
+				t.Fatalf("the text has %d bytes, want at most 255", len(e.Text))
 			}
 			if rune != "\x80" && rune != "\xff" && !utf8.ValidString(e.Text) {
 				t.Fatalf("cut within a rune: %q", e.Text[240:])
@@ -65,7 +65,7 @@ func TestReplyTextsFitAShortStringAndEndOnARune(t *testing.T) {
 		}
 	}
 	if got := TruncateText(strings.Repeat("a", 256)); got != strings.Repeat("a", 252)+"..." {
-		t.Errorf("got %q", got)
+		t.Errorf("the truncated text is %q, want 252 bytes and three dots", got)
 	}
 	if got := TruncateText(strings.Repeat("a", 255)); len(got) != 255 || strings.HasSuffix(got, "...") {
 		t.Errorf("a text that fits was cut: %q", got)
@@ -79,12 +79,12 @@ func TestACopyNamesTheMethodOrTheConnection(t *testing.T) {
 		t.Errorf("the original changed: %+v", e)
 	}
 	if !closing.Connection || closing.Class != 10 || closing.Method != 11 {
-		t.Errorf("got %+v", closing)
+		t.Errorf("got %+v, want a connection error at class 10, method 11", closing)
 	}
 	if m := closing.ConnectionClose(); m.ReplyCode != 403 || m.ReplyText != e.Text || m.ClassID != 10 || m.MethodID != 11 {
-		t.Errorf("got %+v", m)
+		t.Errorf("connection.close is %+v, want 403 with the error's text at class 10, method 11", m)
 	}
 	if m := e.At(IDQueueBind).ChannelClose(); m.ReplyCode != 403 || m.ClassID != 50 || m.MethodID != 20 {
-		t.Errorf("got %+v", m)
+		t.Errorf("channel.close is %+v, want 403 at class 50, method 20", m)
 	}
 }

@@ -3,15 +3,14 @@ package amqp
 import "encoding/binary"
 
 const (
-	// frameOverhead is what a frame has besides its payload: seven octets
-	// before it and one after.
+	// frameOverhead is a frame's size without its payload: seven octets before it and one after.
 	frameOverhead  = frameHeadSize + 1
 	frameHeadSize  = 7
 	contentHeadLen = 12 // class, weight and body size
 )
 
-// ProtocolHeader is what a connection opens with, and what a server answers
-// to any other before it closes the socket.
+// ProtocolHeader opens a connection. A server that receives a different header replies with this
+// one and closes the socket.
 const ProtocolHeader = "AMQP\x00\x00\x09\x01"
 
 // Frame is a frame as Reader.Next returns it. Payload aliases the reader's
@@ -22,8 +21,8 @@ type Frame struct {
 	Payload []byte
 }
 
-// MaxBody is the longest payload that fits frames of frameMax octets. A
-// frameMax of 0 is no limit: then it is what the size field can say.
+// MaxBody returns the longest payload that fits in a frame of frameMax octets. If frameMax is 0,
+// only the 32-bit size field limits it.
 func MaxBody(frameMax uint32) int {
 	if frameMax == 0 {
 		return 1<<32 - 1
@@ -52,7 +51,7 @@ func AppendHeartbeat(dst []byte) []byte {
 
 // AppendHeader appends the content header of a basic method: properties are
 // flags and values, as ParseHeader returns them. A header can't be split, so
-// frameMax has no say in it.
+// frameMax doesn't apply.
 func AppendHeader(dst []byte, channel uint16, bodySize uint64, properties []byte) []byte {
 	dst = appendFrameHead(dst, FrameHeader, channel, contentHeadLen+len(properties))
 	dst = binary.BigEndian.AppendUint16(dst, ClassBasic)
@@ -62,8 +61,8 @@ func AppendHeader(dst []byte, channel uint16, bodySize uint64, properties []byte
 	return append(dst, FrameEnd)
 }
 
-// AppendBody appends the body in as many frames as frameMax asks for, none if
-// it is empty. A part of a body makes part of the frames.
+// AppendBody appends the body in frames of at most frameMax octets. An empty body gives no frame. A
+// body may be appended piece by piece.
 func AppendBody(dst []byte, channel uint16, frameMax uint32, body []byte) []byte {
 	for limit := MaxBody(frameMax); len(body) > 0; {
 		n := min(len(body), limit)
@@ -79,7 +78,7 @@ func AppendContent(dst []byte, channel uint16, frameMax uint32, properties, body
 	return AppendBody(dst, channel, frameMax, body)
 }
 
-// ContentSize is the number of bytes that AppendContent will add.
+// ContentSize returns the number of bytes that AppendContent will add.
 func ContentSize(frameMax uint32, properties, body int) int {
 	limit := MaxBody(frameMax)
 	return frameOverhead + contentHeadLen + properties + body + (body+limit-1)/limit*frameOverhead
@@ -90,8 +89,8 @@ func appendFrameHead(dst []byte, kind uint8, channel uint16, size int) []byte {
 		byte(size>>24), byte(size>>16), byte(size>>8), byte(size))
 }
 
-// beginMethod appends a method frame up to the arguments. endFrame then puts
-// the size in, and the end.
+// beginMethod appends a method frame up to the arguments. endFrame then fills in the size and
+// appends the end marker.
 func beginMethod(dst []byte, channel uint16, id MethodID) (out []byte, start int) {
 	start = len(dst)
 	dst = appendFrameHead(dst, FrameMethod, channel, 0)

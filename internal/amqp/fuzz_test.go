@@ -9,10 +9,9 @@ import (
 	"testing"
 )
 
-// What decodes must encode to the same bytes. Where bytes say the same in
-// more than one way (the order and repetition of a table's keys, types l and
-// L, truths other than 1, unused bits, reserved fields), what they encode to
-// must be a fixed point, and not another value.
+// Input that decodes must encode back to the same bytes. Some values have several encodings: the
+// order and repetition of table keys, types l and L, true values other than 1, unused bits and
+// reserved fields. For these, a second round trip must change neither the value nor the bytes.
 
 func FuzzTable(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 1))
@@ -24,7 +23,7 @@ func FuzzTable(f *testing.F) {
 		table, rest, err := ParseTable(b)
 		content, _, whole := cutLong(b)
 		if valid := whole && validTable(content, 0); valid != (err == nil) {
-			t.Fatalf("parsed with %v, valid: %t", err, valid)
+			t.Fatalf("ParseTable returned %v but validTable %t, want them to agree", err, valid)
 		}
 		RawTable(b).Lookup("k")
 		if err != nil {
@@ -38,34 +37,33 @@ func FuzzTable(f *testing.F) {
 			t.Fatal(err)
 		}
 		if canonical(content) && !bytes.Equal(encoded, b[:len(b)-len(rest)]) {
-			t.Fatalf("%x became %x", b[:len(b)-len(rest)], encoded)
+			t.Fatalf("a round trip changed %x to %x", b[:len(b)-len(rest)], encoded)
 		}
 		again, rest, err := ParseTable(encoded)
 		if err != nil || len(rest) > 0 {
-			t.Fatalf("%v, %x left", err, rest)
+			t.Fatalf("parsing the encoded table gave error %v and left %x, want neither", err, rest)
 		}
 		if twice, err := AppendTable(nil, again); err != nil || !bytes.Equal(twice, encoded) {
-			t.Fatalf("%x became %x, %v", encoded, twice, err)
+			t.Fatalf("a second round trip changed %x to %x, %v", encoded, twice, err)
 		}
 		for key, value := range table {
 			field, ok := RawTable(content).Lookup(key)
 			got, err := field.Value()
 			if !ok || err != nil || !sameEncoding(got, value) {
-				t.Fatalf("%q: found %v, %v, parsed %v", key, got, err, value)
+				t.Fatalf("Lookup(%q) gave %v, %v; want the parsed value %v", key, got, err, value)
 			}
 		}
 	})
 }
 
-// sameEncoding compares values; unlike DeepEqual it takes NaN for NaN.
+// sameEncoding compares values by their encoding. Unlike DeepEqual it treats NaN as equal to NaN.
 func sameEncoding(a, b any) bool {
 	x, err1 := appendField(nil, a, 0)
 	y, err2 := appendField(nil, b, 0)
 	return err1 == nil && err2 == nil && bytes.Equal(x, y)
 }
 
-// canonical reports whether a valid table's content is the one that
-// AppendTable makes.
+// canonical reports whether a valid table is encoded exactly as AppendTable would encode it.
 func canonical(b []byte) bool {
 	var last []byte
 	for first := true; len(b) > 0; first = false {
@@ -112,34 +110,34 @@ func FuzzMethod(f *testing.F) {
 		if err != nil {
 			var e *Error
 			if !errors.As(err, &e) || len(e.Text) > 255 || !e.Connection {
-				t.Fatalf("%v", err)
+				t.Fatalf("got %v, want a connection *Error with a text of at most 255 bytes", err)
 			}
 			return
 		}
 		encoded := append(append([]byte{}, b[:4]...), m.Append(nil)...)
 		again, err := ParseMethod(encoded)
 		if err != nil || again.ID() != m.ID() {
-			t.Fatalf("%+v became %v", m, err)
+			t.Fatalf("%+v did not survive a round trip: %v", m, err)
 		}
 		if twice := append(append([]byte{}, b[:4]...), again.Append(nil)...); !bytes.Equal(twice, encoded) {
-			t.Fatalf("%x became %x", encoded, twice)
+			t.Fatalf("a second round trip changed %x to %x", encoded, twice)
 		}
 		// Without reserved fields and tables, only unused bits can differ.
 		switch m.ID() {
 		case IDBasicDeliver, IDBasicAck, IDBasicNack, IDBasicReturn, IDConnectionClose, IDBasicCancel, IDQueueDeclareOk:
 			if len(encoded) != len(b) {
-				t.Fatalf("%x became %x", b, encoded)
+				t.Fatalf("a round trip changed %x to %x", b, encoded)
 			}
 			for i := range b {
 				if b[i]&encoded[i] != encoded[i] {
-					t.Fatalf("%x became %x", b, encoded)
+					t.Fatalf("a round trip changed %x to %x", b, encoded)
 				}
 			}
 		}
 	})
 }
 
-// compareViews holds each view against its method.
+// compareViews checks that each view parses like its method struct.
 func compareViews(t *testing.T, b []byte) {
 	t.Helper()
 	id, arguments, err := CutMethod(b)
@@ -173,7 +171,7 @@ func compareViews(t *testing.T, b []byte) {
 		return
 	}
 	if want := full.Parse(arguments); (want == nil) != (err == nil) || err == nil && !reflect.DeepEqual(got, full) {
-		t.Fatalf("the view says %+v, %v; the method %+v, %v", got, err, full, want)
+		t.Fatalf("the view parsed %+v, %v; want the method's %+v, %v", got, err, full, want)
 	}
 }
 
@@ -192,30 +190,30 @@ func FuzzHeader(f *testing.F) {
 		var p Properties
 		if err != nil {
 			if len(b) >= 14 && class == ClassBasic && p.Parse(b[12:]) == nil {
-				t.Fatalf("refused with %v, but decoded", err)
+				t.Fatalf("ParseHeader returned %v, but Properties.Parse succeeded", err)
 			}
 			return
 		}
 		if !bytes.Equal(header(raw, size), b) || class != ClassBasic {
-			t.Fatalf("%x became %x", b, header(raw, size))
+			t.Fatalf("a round trip changed %x to %x", b, header(raw, size))
 		}
 		if err := p.Parse(raw); err != nil {
-			t.Fatalf("valid, but %v", err)
+			t.Fatalf("ParseHeader succeeded, but Properties.Parse returned %v", err)
 		}
 		encoded := p.Append(nil)
 		headers, _ := RawProperties(raw).Headers()
 		if canonical(headers) && !bytes.Equal(encoded, raw) {
-			t.Fatalf("%x became %x", raw, encoded)
+			t.Fatalf("a round trip changed %x to %x", raw, encoded)
 		}
 		comparePeeks(t, encoded, p)
 		set := RawProperties(raw).AppendWithInteger(nil, "k", 1)
 		var answered Properties
 		if err := answered.Parse(RawProperties(raw).AppendWithReplyTo(nil, "x")); err != nil || answered.ReplyTo != "x" {
-			t.Fatalf("answered: %+v, %v", answered, err)
+			t.Fatalf("AppendWithReplyTo gave %+v, %v; want reply_to x", answered, err)
 		}
 		var q Properties
 		if err := q.Parse(set); err != nil || q.Headers["k"] != int64(1) {
-			t.Fatalf("set: %+v, %v", q, err)
+			t.Fatalf("AppendWithInteger gave %+v, %v; want header k = 1", q, err)
 		}
 	})
 }
@@ -224,7 +222,7 @@ func FuzzReader(f *testing.F) {
 	f.Add([]byte("AMQP\x00\x00\x09\x01\x08\x00\x00\x00\x00\x00\x00\xce"), uint16(3), uint64(1))
 	f.Add(AppendContent(nil, 1, 20, []byte{0, 0}, make([]byte, 100)), uint16(20), uint64(2))
 	f.Fuzz(func(t *testing.T, stream []byte, maxFrame uint16, seed uint64) {
-		// However the stream is cut, the frames are those of the whole.
+		// The frames must not depend on how the stream is split into reads.
 		reader := NewReader(&randomReader{rand.New(rand.NewPCG(seed, 0)), stream}, uint32(maxFrame))
 		rest := stream
 		for {
@@ -236,15 +234,15 @@ func FuzzReader(f *testing.F) {
 					end = io.EOF
 				}
 				if wantErr == nil && (size > 0 || err != end) || wantErr != nil && err.Error() != wantErr.Error() {
-					t.Fatalf("%v, want %v", err, wantErr)
+					t.Fatalf("Next returned the error %v, want %v", err, wantErr)
 				}
 				return
 			}
 			if wantErr != nil || !reflect.DeepEqual(frame, want) {
-				t.Fatalf("%+v, want %+v, %v", frame, want, wantErr)
+				t.Fatalf("Next returned %+v, want %+v, %v", frame, want, wantErr)
 			}
 			if again := AppendFrame(nil, frame.Type, frame.Channel, frame.Payload); !bytes.Equal(again, rest[:size]) {
-				t.Fatalf("%x became %x", rest[:size], again)
+				t.Fatalf("a round trip changed %x to %x", rest[:size], again)
 			}
 			rest = rest[size:]
 		}

@@ -11,25 +11,25 @@ import (
 // class in the lower.
 type MethodID uint32
 
-// Class is the id of the method's class.
+// Class returns the id of the method's class.
 func (id MethodID) Class() uint16 { return uint16(id >> 16) }
 
-// Method is the method's id within its class.
+// Method returns the method's id within its class.
 func (id MethodID) Method() uint16 { return uint16(id) }
 
-// Method is any of the generated methods, all by pointer.
+// Method is implemented by pointers to the generated method structs.
 type Method interface {
 	ID() MethodID
-	// Parse decodes the arguments, which are all of b. The error is an *Error.
+	// Parse decodes the arguments, which must fill b. The error is an *Error.
 	Parse(b []byte) error
 	// Append appends the encoded arguments.
-	// REQUIRES: short strings ≤ 255 bytes, tables that AppendTable takes.
+	// REQUIRES: short strings ≤ 255 bytes, tables that AppendTable accepts.
 	Append(dst []byte) []byte
 }
 
-// CutMethod splits a method frame's payload into the method's id and its
-// arguments, for code that goes by the id and parses views. The error, an
-// *Error, is for a payload too short to have an id.
+// CutMethod splits a method frame's payload into the method's id and its arguments, for callers
+// that switch on the id and parse views. It returns an *Error if the payload is too short to hold
+// an id.
 func CutMethod(payload []byte) (id MethodID, arguments []byte, err error) {
 	if len(payload) < 4 {
 		return 0, nil, FrameError("method frame of %d octets", len(payload))
@@ -55,13 +55,13 @@ func ParseMethod(payload []byte) (Method, error) {
 	return m, nil
 }
 
-// UnknownMethod is the error for an id that names no method.
+// UnknownMethod returns the error for an id that names no method.
 func UnknownMethod(id MethodID) *Error {
 	return CommandInvalid("unknown method %d of class %d", id.Method(), id.Class()).At(id)
 }
 
-// decoder reads a method's arguments or the properties. The first thing that
-// is not there spoils it, and what it returns from then on is zero.
+// decoder reads a method's arguments or the properties. Once the input runs out, all further reads
+// return zero values.
 type decoder struct {
 	rest     []byte
 	octets   byte  // the octet that bits are read from
@@ -146,12 +146,12 @@ func (d *decoder) table() Table {
 	return t
 }
 
-// bits reads the octet that the following calls of bit look into.
+// bits reads the octet for the following calls of bit.
 func (d *decoder) bits() { d.octets = d.octet() }
 
 func (d *decoder) bit(n uint) bool { return d.octets>>n&1 != 0 }
 
-// finish reports what went wrong, input that is left included.
+// finish returns the decoding error, if any. Trailing input is an error.
 func (d *decoder) finish(id MethodID) error {
 	switch {
 	case d.tableErr != nil:
@@ -164,7 +164,7 @@ func (d *decoder) finish(id MethodID) error {
 	return nil
 }
 
-// bit is the n-th bit of an octet of bits.
+// bit returns an octet with bit n set if set is true.
 func bit(set bool, n uint) byte {
 	if set {
 		return 1 << n
@@ -183,7 +183,7 @@ func appendLong[T string | []byte](dst []byte, s T) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(len(s))), s...)
 }
 
-// appendMustTable appends a table that the caller has made or has parsed.
+// appendMustTable appends a table that the caller built or parsed. It panics if that fails.
 func appendMustTable(dst []byte, t Table) []byte {
 	dst, err := AppendTable(dst, t)
 	if err != nil {

@@ -14,7 +14,7 @@ func TestEveryMethodComesBackEqual(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	all := allMethods()
 	if len(all) != 66 {
-		t.Errorf("%d methods", len(all))
+		t.Errorf("got %d methods, want 66", len(all))
 	}
 	for _, empty := range all {
 		for range 50 {
@@ -23,20 +23,20 @@ func TestEveryMethodComesBackEqual(t *testing.T) {
 			frame := AppendMethod([]byte("head"), 7, m)[4:]
 			cut, size, err := cutFrame(frame, 1<<20)
 			if err != nil || size != len(frame) || cut.Type != FrameMethod || cut.Channel != 7 {
-				t.Fatalf("seed %d: %v: frame %+v, %v", seed, m.ID(), cut, err)
+				t.Fatalf("seed %d: %v: got frame %+v, %v; want a whole method frame on channel 7", seed, m.ID(), cut, err)
 			}
 			back, err := ParseMethod(cut.Payload)
 			if err != nil || !reflect.DeepEqual(back, m) {
-				t.Fatalf("seed %d: %v\n%+v became\n%+v, %v", seed, m.ID(), m, back, err)
+				t.Fatalf("seed %d: %v\na round trip changed %+v to\n%+v, %v", seed, m.ID(), m, back, err)
 			}
 			arguments := cut.Payload[4:]
 			for n := range len(arguments) {
 				if err := newMethod(m.ID()).Parse(arguments[:n]); !isCode(err, CodeFrameError) {
-					t.Fatalf("seed %d: %v cut to %d of %d bytes: %v", seed, m.ID(), n, len(arguments), err)
+					t.Fatalf("seed %d: %v cut to %d of %d bytes: got %v, want a frame error", seed, m.ID(), n, len(arguments), err)
 				}
 			}
 			if err := newMethod(m.ID()).Parse(append(arguments[:len(arguments):len(arguments)], 0)); !isCode(err, CodeFrameError) {
-				t.Fatalf("seed %d: %v with a byte more: %v", seed, m.ID(), err)
+				t.Fatalf("seed %d: %v with an extra byte: got %v, want a frame error", seed, m.ID(), err)
 			}
 		}
 	}
@@ -54,7 +54,7 @@ func TestMethodsHaveTheSpecificationsNames(t *testing.T) {
 		IDConnectionBlocked: "connection.blocked", 1: "",
 	} {
 		if id.String() != name {
-			t.Errorf("%d: %q, want %q", uint32(id), id, name)
+			t.Errorf("method %d is named %q, want %q", uint32(id), id, name)
 		}
 	}
 	if IDBasicPublish.Class() != 60 || IDBasicPublish.Method() != 40 {
@@ -64,7 +64,7 @@ func TestMethodsHaveTheSpecificationsNames(t *testing.T) {
 		id := m.ID()
 		want := id == IDBasicPublish || id == IDBasicReturn || id == IDBasicDeliver || id == IDBasicGetOk
 		if id.HasContent() != want {
-			t.Errorf("%v has content: %t", id, !want)
+			t.Errorf("%v: HasContent is %t, want %t", id, !want, want)
 		}
 	}
 }
@@ -86,19 +86,19 @@ func TestBytesOfMethodsThatClientsSend(t *testing.T) {
 	} {
 		frame := AppendMethod(nil, 1, c.m)
 		if payload := frame[7 : len(frame)-1]; string(payload) != c.bytes {
-			t.Errorf("%v: %q, want %q", c.m.ID(), payload, c.bytes)
+			t.Errorf("%v is encoded as %q, want %q", c.m.ID(), payload, c.bytes)
 		}
 	}
 }
 
 func TestReservedFieldsAndUnusedBitsOfClientsAreIgnored(t *testing.T) {
-	var open ConnectionOpen // reserved-1 is 0-8's capabilities, reserved-2 its insist
+	var open ConnectionOpen // in AMQP 0-8, reserved-1 was capabilities and reserved-2 was insist
 	if err := open.Parse([]byte("\x01/\x04caps\x01")); err != nil || open.VirtualHost != "/" {
-		t.Errorf("got %+v, %v", open, err)
+		t.Errorf("got %+v, %v; want vhost /", open, err)
 	}
-	var declare QueueDeclare // RabbitMQ 3.10.8 takes these bits (asked)
+	var declare QueueDeclare // RabbitMQ 3.10.8 accepts these bits (tested)
 	if err := declare.Parse([]byte("\x00\x09\x01q\xe2\x00\x00\x00\x00")); err != nil || !declare.Durable || declare.NoWait {
-		t.Errorf("got %+v, %v", declare, err)
+		t.Errorf("got %+v, %v; want Durable without NoWait", declare, err)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestUnknownMethodsAndBadArgumentsNameTheMethod(t *testing.T) {
 		m, err := ParseMethod([]byte(c.payload))
 		var e *Error
 		if !errors.As(err, &e) || e.Code != c.code || e.Class != c.class || e.Method != c.method || !e.Connection {
-			t.Errorf("%q: %v, %+v", c.payload, m, err)
+			t.Errorf("ParseMethod(%q) = %v, %+v; want connection error %d at class %d, method %d", c.payload, m, err, c.code, c.class, c.method)
 		}
 	}
 }
@@ -152,7 +152,7 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 		if (BasicPublish{string(pv.Exchange), string(pv.RoutingKey), pv.Mandatory, pv.Immediate}) != publish ||
 			(BasicDeliver{string(dv.ConsumerTag), dv.DeliveryTag, dv.Redelivered, string(dv.Exchange), string(dv.RoutingKey)}) != deliver ||
 			BasicAck(av) != ack || BasicNack(nv) != nack || BasicReject(rv) != reject {
-			t.Fatalf("seed %d: views differ", seed)
+			t.Fatalf("seed %d: the views differ from their methods", seed)
 		}
 		publish.Immediate, nack.Requeue = false, false
 		head := []byte("head")
@@ -177,7 +177,7 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 func TestAShortStringThatIsTooLongPanics(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("no panic")
+			t.Error("encoding an oversized short string did not panic")
 		}
 	}()
 	AppendMethod(nil, 0, &BasicConsumeOk{ConsumerTag: strings.Repeat("x", 256)})

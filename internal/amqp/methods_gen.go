@@ -81,92 +81,92 @@ func ReplyName(code uint16) string {
 	return ""
 }
 
-// ContentTooLarge is the error 311, which closes the channel. The format is of the explanation after the code's name.
+// ContentTooLarge is the error 311, which closes the channel. The formatted text follows the code's name.
 func ContentTooLarge(format string, args ...any) *Error {
 	return newError(CodeContentTooLarge, false, format, args...)
 }
 
-// NoRoute is the error 312, which closes the channel. The format is of the explanation after the code's name.
+// NoRoute is the error 312, which closes the channel. The formatted text follows the code's name.
 func NoRoute(format string, args ...any) *Error {
 	return newError(CodeNoRoute, false, format, args...)
 }
 
-// NoConsumers is the error 313, which closes the channel. The format is of the explanation after the code's name.
+// NoConsumers is the error 313, which closes the channel. The formatted text follows the code's name.
 func NoConsumers(format string, args ...any) *Error {
 	return newError(CodeNoConsumers, false, format, args...)
 }
 
-// ConnectionForced is the error 320, which closes the connection. The format is of the explanation after the code's name.
+// ConnectionForced is the error 320, which closes the connection. The formatted text follows the code's name.
 func ConnectionForced(format string, args ...any) *Error {
 	return newError(CodeConnectionForced, true, format, args...)
 }
 
-// InvalidPath is the error 402, which closes the connection. The format is of the explanation after the code's name.
+// InvalidPath is the error 402, which closes the connection. The formatted text follows the code's name.
 func InvalidPath(format string, args ...any) *Error {
 	return newError(CodeInvalidPath, true, format, args...)
 }
 
-// AccessRefused is the error 403, which closes the channel. The format is of the explanation after the code's name.
+// AccessRefused is the error 403, which closes the channel. The formatted text follows the code's name.
 func AccessRefused(format string, args ...any) *Error {
 	return newError(CodeAccessRefused, false, format, args...)
 }
 
-// NotFound is the error 404, which closes the channel. The format is of the explanation after the code's name.
+// NotFound is the error 404, which closes the channel. The formatted text follows the code's name.
 func NotFound(format string, args ...any) *Error {
 	return newError(CodeNotFound, false, format, args...)
 }
 
-// ResourceLocked is the error 405, which closes the channel. The format is of the explanation after the code's name.
+// ResourceLocked is the error 405, which closes the channel. The formatted text follows the code's name.
 func ResourceLocked(format string, args ...any) *Error {
 	return newError(CodeResourceLocked, false, format, args...)
 }
 
-// PreconditionFailed is the error 406, which closes the channel. The format is of the explanation after the code's name.
+// PreconditionFailed is the error 406, which closes the channel. The formatted text follows the code's name.
 func PreconditionFailed(format string, args ...any) *Error {
 	return newError(CodePreconditionFailed, false, format, args...)
 }
 
-// FrameError is the error 501, which closes the connection. The format is of the explanation after the code's name.
+// FrameError is the error 501, which closes the connection. The formatted text follows the code's name.
 func FrameError(format string, args ...any) *Error {
 	return newError(CodeFrameError, true, format, args...)
 }
 
-// SyntaxError is the error 502, which closes the connection. The format is of the explanation after the code's name.
+// SyntaxError is the error 502, which closes the connection. The formatted text follows the code's name.
 func SyntaxError(format string, args ...any) *Error {
 	return newError(CodeSyntaxError, true, format, args...)
 }
 
-// CommandInvalid is the error 503, which closes the connection. The format is of the explanation after the code's name.
+// CommandInvalid is the error 503, which closes the connection. The formatted text follows the code's name.
 func CommandInvalid(format string, args ...any) *Error {
 	return newError(CodeCommandInvalid, true, format, args...)
 }
 
-// ChannelError is the error 504, which closes the connection. The format is of the explanation after the code's name.
+// ChannelError is the error 504, which closes the connection. The formatted text follows the code's name.
 func ChannelError(format string, args ...any) *Error {
 	return newError(CodeChannelError, true, format, args...)
 }
 
-// UnexpectedFrame is the error 505, which closes the connection. The format is of the explanation after the code's name.
+// UnexpectedFrame is the error 505, which closes the connection. The formatted text follows the code's name.
 func UnexpectedFrame(format string, args ...any) *Error {
 	return newError(CodeUnexpectedFrame, true, format, args...)
 }
 
-// ResourceError is the error 506, which closes the connection. The format is of the explanation after the code's name.
+// ResourceError is the error 506, which closes the connection. The formatted text follows the code's name.
 func ResourceError(format string, args ...any) *Error {
 	return newError(CodeResourceError, true, format, args...)
 }
 
-// NotAllowed is the error 530, which closes the connection. The format is of the explanation after the code's name.
+// NotAllowed is the error 530, which closes the connection. The formatted text follows the code's name.
 func NotAllowed(format string, args ...any) *Error {
 	return newError(CodeNotAllowed, true, format, args...)
 }
 
-// NotImplemented is the error 540, which closes the connection. The format is of the explanation after the code's name.
+// NotImplemented is the error 540, which closes the connection. The formatted text follows the code's name.
 func NotImplemented(format string, args ...any) *Error {
 	return newError(CodeNotImplemented, true, format, args...)
 }
 
-// InternalError is the error 541, which closes the connection. The format is of the explanation after the code's name.
+// InternalError is the error 541, which closes the connection. The formatted text follows the code's name.
 func InternalError(format string, args ...any) *Error {
 	return newError(CodeInternalError, true, format, args...)
 }
@@ -553,7 +553,7 @@ type ConnectionStart struct {
 // ID is IDConnectionStart.
 func (m *ConnectionStart) ID() MethodID { return IDConnectionStart }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionStart) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.VersionMajor = d.octet()
@@ -585,7 +585,7 @@ type ConnectionStartOk struct {
 // ID is IDConnectionStartOk.
 func (m *ConnectionStartOk) ID() MethodID { return IDConnectionStartOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionStartOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ClientProperties = d.table()
@@ -612,7 +612,7 @@ type ConnectionSecure struct {
 // ID is IDConnectionSecure.
 func (m *ConnectionSecure) ID() MethodID { return IDConnectionSecure }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionSecure) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Challenge = d.longstr()
@@ -633,7 +633,7 @@ type ConnectionSecureOk struct {
 // ID is IDConnectionSecureOk.
 func (m *ConnectionSecureOk) ID() MethodID { return IDConnectionSecureOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionSecureOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Response = d.longstr()
@@ -656,7 +656,7 @@ type ConnectionTune struct {
 // ID is IDConnectionTune.
 func (m *ConnectionTune) ID() MethodID { return IDConnectionTune }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionTune) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ChannelMax = d.short()
@@ -683,7 +683,7 @@ type ConnectionTuneOk struct {
 // ID is IDConnectionTuneOk.
 func (m *ConnectionTuneOk) ID() MethodID { return IDConnectionTuneOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionTuneOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ChannelMax = d.short()
@@ -708,7 +708,7 @@ type ConnectionOpen struct {
 // ID is IDConnectionOpen.
 func (m *ConnectionOpen) ID() MethodID { return IDConnectionOpen }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionOpen) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.VirtualHost = d.shortstr()
@@ -732,7 +732,7 @@ type ConnectionOpenOk struct {
 // ID is IDConnectionOpenOk.
 func (m *ConnectionOpenOk) ID() MethodID { return IDConnectionOpenOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionOpenOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.shortstr()
@@ -756,7 +756,7 @@ type ConnectionClose struct {
 // ID is IDConnectionClose.
 func (m *ConnectionClose) ID() MethodID { return IDConnectionClose }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionClose) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ReplyCode = d.short()
@@ -782,7 +782,7 @@ type ConnectionCloseOk struct {
 // ID is IDConnectionCloseOk.
 func (m *ConnectionCloseOk) ID() MethodID { return IDConnectionCloseOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionCloseOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDConnectionCloseOk)
@@ -801,7 +801,7 @@ type ConnectionBlocked struct {
 // ID is IDConnectionBlocked.
 func (m *ConnectionBlocked) ID() MethodID { return IDConnectionBlocked }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionBlocked) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Reason = d.shortstr()
@@ -821,7 +821,7 @@ type ConnectionUnblocked struct {
 // ID is IDConnectionUnblocked.
 func (m *ConnectionUnblocked) ID() MethodID { return IDConnectionUnblocked }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionUnblocked) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDConnectionUnblocked)
@@ -841,7 +841,7 @@ type ConnectionUpdateSecret struct {
 // ID is IDConnectionUpdateSecret.
 func (m *ConnectionUpdateSecret) ID() MethodID { return IDConnectionUpdateSecret }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionUpdateSecret) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.NewSecret = d.longstr()
@@ -863,7 +863,7 @@ type ConnectionUpdateSecretOk struct {
 // ID is IDConnectionUpdateSecretOk.
 func (m *ConnectionUpdateSecretOk) ID() MethodID { return IDConnectionUpdateSecretOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConnectionUpdateSecretOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDConnectionUpdateSecretOk)
@@ -881,7 +881,7 @@ type ChannelOpen struct {
 // ID is IDChannelOpen.
 func (m *ChannelOpen) ID() MethodID { return IDChannelOpen }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelOpen) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.shortstr()
@@ -901,7 +901,7 @@ type ChannelOpenOk struct {
 // ID is IDChannelOpenOk.
 func (m *ChannelOpenOk) ID() MethodID { return IDChannelOpenOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelOpenOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.longstr()
@@ -922,7 +922,7 @@ type ChannelFlow struct {
 // ID is IDChannelFlow.
 func (m *ChannelFlow) ID() MethodID { return IDChannelFlow }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelFlow) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.bits()
@@ -944,7 +944,7 @@ type ChannelFlowOk struct {
 // ID is IDChannelFlowOk.
 func (m *ChannelFlowOk) ID() MethodID { return IDChannelFlowOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelFlowOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.bits()
@@ -969,7 +969,7 @@ type ChannelClose struct {
 // ID is IDChannelClose.
 func (m *ChannelClose) ID() MethodID { return IDChannelClose }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelClose) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ReplyCode = d.short()
@@ -995,7 +995,7 @@ type ChannelCloseOk struct {
 // ID is IDChannelCloseOk.
 func (m *ChannelCloseOk) ID() MethodID { return IDChannelCloseOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ChannelCloseOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDChannelCloseOk)
@@ -1021,7 +1021,7 @@ type ExchangeDeclare struct {
 // ID is IDExchangeDeclare.
 func (m *ExchangeDeclare) ID() MethodID { return IDExchangeDeclare }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeDeclare) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1054,7 +1054,7 @@ type ExchangeDeclareOk struct {
 // ID is IDExchangeDeclareOk.
 func (m *ExchangeDeclareOk) ID() MethodID { return IDExchangeDeclareOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeDeclareOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDExchangeDeclareOk)
@@ -1075,7 +1075,7 @@ type ExchangeDelete struct {
 // ID is IDExchangeDelete.
 func (m *ExchangeDelete) ID() MethodID { return IDExchangeDelete }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeDelete) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1101,7 +1101,7 @@ type ExchangeDeleteOk struct {
 // ID is IDExchangeDeleteOk.
 func (m *ExchangeDeleteOk) ID() MethodID { return IDExchangeDeleteOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeDeleteOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDExchangeDeleteOk)
@@ -1124,7 +1124,7 @@ type ExchangeBind struct {
 // ID is IDExchangeBind.
 func (m *ExchangeBind) ID() MethodID { return IDExchangeBind }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeBind) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1155,7 +1155,7 @@ type ExchangeBindOk struct {
 // ID is IDExchangeBindOk.
 func (m *ExchangeBindOk) ID() MethodID { return IDExchangeBindOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeBindOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDExchangeBindOk)
@@ -1178,7 +1178,7 @@ type ExchangeUnbind struct {
 // ID is IDExchangeUnbind.
 func (m *ExchangeUnbind) ID() MethodID { return IDExchangeUnbind }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeUnbind) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1209,7 +1209,7 @@ type ExchangeUnbindOk struct {
 // ID is IDExchangeUnbindOk.
 func (m *ExchangeUnbindOk) ID() MethodID { return IDExchangeUnbindOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ExchangeUnbindOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDExchangeUnbindOk)
@@ -1234,7 +1234,7 @@ type QueueDeclare struct {
 // ID is IDQueueDeclare.
 func (m *QueueDeclare) ID() MethodID { return IDQueueDeclare }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueDeclare) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1268,7 +1268,7 @@ type QueueDeclareOk struct {
 // ID is IDQueueDeclareOk.
 func (m *QueueDeclareOk) ID() MethodID { return IDQueueDeclareOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueDeclareOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Queue = d.shortstr()
@@ -1297,7 +1297,7 @@ type QueueBind struct {
 // ID is IDQueueBind.
 func (m *QueueBind) ID() MethodID { return IDQueueBind }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueBind) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1328,7 +1328,7 @@ type QueueBindOk struct {
 // ID is IDQueueBindOk.
 func (m *QueueBindOk) ID() MethodID { return IDQueueBindOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueBindOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDQueueBindOk)
@@ -1350,7 +1350,7 @@ type QueueUnbind struct {
 // ID is IDQueueUnbind.
 func (m *QueueUnbind) ID() MethodID { return IDQueueUnbind }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueUnbind) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1378,7 +1378,7 @@ type QueueUnbindOk struct {
 // ID is IDQueueUnbindOk.
 func (m *QueueUnbindOk) ID() MethodID { return IDQueueUnbindOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueUnbindOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDQueueUnbindOk)
@@ -1398,7 +1398,7 @@ type QueuePurge struct {
 // ID is IDQueuePurge.
 func (m *QueuePurge) ID() MethodID { return IDQueuePurge }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueuePurge) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1424,7 +1424,7 @@ type QueuePurgeOk struct {
 // ID is IDQueuePurgeOk.
 func (m *QueuePurgeOk) ID() MethodID { return IDQueuePurgeOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueuePurgeOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.MessageCount = d.long()
@@ -1448,7 +1448,7 @@ type QueueDelete struct {
 // ID is IDQueueDelete.
 func (m *QueueDelete) ID() MethodID { return IDQueueDelete }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueDelete) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1476,7 +1476,7 @@ type QueueDeleteOk struct {
 // ID is IDQueueDeleteOk.
 func (m *QueueDeleteOk) ID() MethodID { return IDQueueDeleteOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *QueueDeleteOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.MessageCount = d.long()
@@ -1499,7 +1499,7 @@ type BasicQos struct {
 // ID is IDBasicQos.
 func (m *BasicQos) ID() MethodID { return IDBasicQos }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicQos) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.PrefetchSize = d.long()
@@ -1524,7 +1524,7 @@ type BasicQosOk struct {
 // ID is IDBasicQosOk.
 func (m *BasicQosOk) ID() MethodID { return IDBasicQosOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicQosOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDBasicQosOk)
@@ -1549,7 +1549,7 @@ type BasicConsume struct {
 // ID is IDBasicConsume.
 func (m *BasicConsume) ID() MethodID { return IDBasicConsume }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicConsume) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1582,7 +1582,7 @@ type BasicConsumeOk struct {
 // ID is IDBasicConsumeOk.
 func (m *BasicConsumeOk) ID() MethodID { return IDBasicConsumeOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicConsumeOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ConsumerTag = d.shortstr()
@@ -1604,7 +1604,7 @@ type BasicCancel struct {
 // ID is IDBasicCancel.
 func (m *BasicCancel) ID() MethodID { return IDBasicCancel }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicCancel) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ConsumerTag = d.shortstr()
@@ -1628,7 +1628,7 @@ type BasicCancelOk struct {
 // ID is IDBasicCancelOk.
 func (m *BasicCancelOk) ID() MethodID { return IDBasicCancelOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicCancelOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ConsumerTag = d.shortstr()
@@ -1652,7 +1652,7 @@ type BasicPublish struct {
 // ID is IDBasicPublish.
 func (m *BasicPublish) ID() MethodID { return IDBasicPublish }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicPublish) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1684,7 +1684,7 @@ type BasicReturn struct {
 // ID is IDBasicReturn.
 func (m *BasicReturn) ID() MethodID { return IDBasicReturn }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicReturn) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ReplyCode = d.short()
@@ -1715,7 +1715,7 @@ type BasicDeliver struct {
 // ID is IDBasicDeliver.
 func (m *BasicDeliver) ID() MethodID { return IDBasicDeliver }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicDeliver) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.ConsumerTag = d.shortstr()
@@ -1746,7 +1746,7 @@ type BasicGet struct {
 // ID is IDBasicGet.
 func (m *BasicGet) ID() MethodID { return IDBasicGet }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicGet) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.short()
@@ -1776,7 +1776,7 @@ type BasicGetOk struct {
 // ID is IDBasicGetOk.
 func (m *BasicGetOk) ID() MethodID { return IDBasicGetOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicGetOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.DeliveryTag = d.longlong()
@@ -1805,7 +1805,7 @@ type BasicGetEmpty struct {
 // ID is IDBasicGetEmpty.
 func (m *BasicGetEmpty) ID() MethodID { return IDBasicGetEmpty }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicGetEmpty) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.shortstr()
@@ -1827,7 +1827,7 @@ type BasicAck struct {
 // ID is IDBasicAck.
 func (m *BasicAck) ID() MethodID { return IDBasicAck }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicAck) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.DeliveryTag = d.longlong()
@@ -1852,7 +1852,7 @@ type BasicReject struct {
 // ID is IDBasicReject.
 func (m *BasicReject) ID() MethodID { return IDBasicReject }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicReject) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.DeliveryTag = d.longlong()
@@ -1876,7 +1876,7 @@ type BasicRecoverAsync struct {
 // ID is IDBasicRecoverAsync.
 func (m *BasicRecoverAsync) ID() MethodID { return IDBasicRecoverAsync }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicRecoverAsync) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.bits()
@@ -1898,7 +1898,7 @@ type BasicRecover struct {
 // ID is IDBasicRecover.
 func (m *BasicRecover) ID() MethodID { return IDBasicRecover }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicRecover) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.bits()
@@ -1919,7 +1919,7 @@ type BasicRecoverOk struct {
 // ID is IDBasicRecoverOk.
 func (m *BasicRecoverOk) ID() MethodID { return IDBasicRecoverOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicRecoverOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDBasicRecoverOk)
@@ -1940,7 +1940,7 @@ type BasicNack struct {
 // ID is IDBasicNack.
 func (m *BasicNack) ID() MethodID { return IDBasicNack }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *BasicNack) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.DeliveryTag = d.longlong()
@@ -1964,7 +1964,7 @@ type TxSelect struct {
 // ID is IDTxSelect.
 func (m *TxSelect) ID() MethodID { return IDTxSelect }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxSelect) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxSelect)
@@ -1982,7 +1982,7 @@ type TxSelectOk struct {
 // ID is IDTxSelectOk.
 func (m *TxSelectOk) ID() MethodID { return IDTxSelectOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxSelectOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxSelectOk)
@@ -2000,7 +2000,7 @@ type TxCommit struct {
 // ID is IDTxCommit.
 func (m *TxCommit) ID() MethodID { return IDTxCommit }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxCommit) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxCommit)
@@ -2018,7 +2018,7 @@ type TxCommitOk struct {
 // ID is IDTxCommitOk.
 func (m *TxCommitOk) ID() MethodID { return IDTxCommitOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxCommitOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxCommitOk)
@@ -2036,7 +2036,7 @@ type TxRollback struct {
 // ID is IDTxRollback.
 func (m *TxRollback) ID() MethodID { return IDTxRollback }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxRollback) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxRollback)
@@ -2054,7 +2054,7 @@ type TxRollbackOk struct {
 // ID is IDTxRollbackOk.
 func (m *TxRollbackOk) ID() MethodID { return IDTxRollbackOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *TxRollbackOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDTxRollbackOk)
@@ -2073,7 +2073,7 @@ type ConfirmSelect struct {
 // ID is IDConfirmSelect.
 func (m *ConfirmSelect) ID() MethodID { return IDConfirmSelect }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConfirmSelect) Parse(b []byte) error {
 	d := decoder{rest: b}
 	d.bits()
@@ -2094,7 +2094,7 @@ type ConfirmSelectOk struct {
 // ID is IDConfirmSelectOk.
 func (m *ConfirmSelectOk) ID() MethodID { return IDConfirmSelectOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *ConfirmSelectOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	return d.finish(IDConfirmSelectOk)
@@ -2118,7 +2118,7 @@ type AccessRequest struct {
 // ID is IDAccessRequest.
 func (m *AccessRequest) ID() MethodID { return IDAccessRequest }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *AccessRequest) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Realm = d.shortstr()
@@ -2146,7 +2146,7 @@ type AccessRequestOk struct {
 // ID is IDAccessRequestOk.
 func (m *AccessRequestOk) ID() MethodID { return IDAccessRequestOk }
 
-// Parse decodes the arguments, which are all of b. The error is an *Error.
+// Parse decodes the arguments, which must fill b. The error is an *Error.
 func (m *AccessRequestOk) Parse(b []byte) error {
 	d := decoder{rest: b}
 	m.Ticket = d.short()
@@ -2177,17 +2177,17 @@ const (
 	FlagClusterID       = 1 << 2
 )
 
-// allFlags has the flag of every property there is.
+// allFlags has the flag of every property.
 const allFlags = FlagContentType | FlagContentEncoding | FlagHeaders | FlagDeliveryMode | FlagPriority | FlagCorrelationID | FlagReplyTo | FlagExpiration | FlagMessageID | FlagTimestamp | FlagType | FlagUserID | FlagAppID | FlagClusterID
 
-// propertyKinds has the properties' types, that of bit 15 first.
+// propertyKinds has the properties' types in flag order, starting at bit 15.
 var propertyKinds = [...]propertyKind{kindShortstr, kindShortstr, kindTable, kindOctet, kindOctet, kindShortstr, kindShortstr, kindShortstr, kindShortstr, kindTimestamp, kindShortstr, kindShortstr, kindShortstr, kindShortstr}
 
 // Properties are the decoded properties of a message, for code that makes or changes
-// them; what only reads a few uses RawProperties.
+// them. Code that only reads a few uses RawProperties.
 type Properties struct {
 	// Present has the flags of the properties that are there, set by Parse. Append writes
-	// those, and others whose value is not zero: so it can be left 0 when making new ones.
+	// those and all non-zero properties, so new Properties can leave Present 0.
 	Present         uint16
 	ContentType     string
 	ContentEncoding string

@@ -11,8 +11,8 @@ type peer struct {
 	reader     *Reader
 	frameMax   uint32
 	properties Table
-	heard      chan Method  // what the client said, but for openings and closings
-	published  chan content // and what it published
+	heard      chan Method  // the client's methods, except opens and closes
+	published  chan content // the client's publishes
 
 	tags uint64
 	kept content // for the next basic.get
@@ -27,7 +27,7 @@ type content struct {
 	body          []byte
 }
 
-// serve speaks until the client has closed the connection.
+// serve answers methods until the client has closed the connection.
 func (p *peer) serve() error {
 	defer p.conn.Close()
 	defer close(p.heard)
@@ -77,7 +77,7 @@ func (p *peer) answer(channel uint16, m Method) error {
 	case *ConnectionTuneOk:
 		p.reader.SetMaxFrame(m.FrameMax)
 		if m.FrameMax != p.frameMax {
-			return fmt.Errorf("tuned to %d", m.FrameMax)
+			return fmt.Errorf("the client chose frame_max %d, want %d", m.FrameMax, p.frameMax)
 		}
 		return nil
 	case *ConnectionOpen:
@@ -115,7 +115,7 @@ func (p *peer) answer(channel uint16, m Method) error {
 	return p.send(channel, reply)
 }
 
-// publish reads the content, does with it what the key says, and confirms.
+// publish reads the content, acts on it according to the routing key, and confirms it.
 func (p *peer) publish(channel uint16, m *BasicPublish) error {
 	c := content{exchange: m.Exchange, key: m.RoutingKey, mandatory: m.Mandatory}
 	frame, err := p.reader.Next()
@@ -144,7 +144,7 @@ func (p *peer) publish(channel uint16, m *BasicPublish) error {
 	p.tags++
 	raw := c.raw
 	if p.tags%2 == 0 {
-		raw = c.properties.Append(nil) // as a feature would that decodes them
+		raw = c.properties.Append(nil) // re-encode them, as code that changes properties would
 	}
 	var out []byte
 	switch c.key {

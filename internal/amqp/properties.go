@@ -2,11 +2,10 @@ package amqp
 
 import "encoding/binary"
 
-// ParseHeader decodes a content header's payload. The properties (flags and
-// values, to the end of the payload) alias it; they are checked through, so
-// that what a consumer is sent later can be decoded, but nothing is decoded
-// or allocated. The error is an *Error: 501 for a payload too short, 505 for a
-// class without content, 502 for malformed properties.
+// ParseHeader decodes a content header's payload. properties aliases the rest of the payload: flags
+// and values. ParseHeader validates them fully, so that consumers can decode them, but allocates
+// nothing. The error is an *Error: 501 for a short payload, 505 for a class without content, 502
+// for malformed properties.
 func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []byte, err error) {
 	if len(payload) < contentHeadLen+2 {
 		return 0, 0, nil, FrameError("content header frame of %d octets", len(payload))
@@ -26,7 +25,7 @@ func ParseHeader(payload []byte) (class uint16, bodySize uint64, properties []by
 	return class, binary.BigEndian.Uint64(payload[4:]), properties, nil
 }
 
-// Parse decodes flags and values, which are all of properties. The error is
+// Parse decodes flags and values, which must fill properties. The error is
 // an *Error, 502.
 func (m *Properties) Parse(properties []byte) error {
 	*m = Properties{}
@@ -43,7 +42,7 @@ func (m *Properties) Parse(properties []byte) error {
 }
 
 // Append appends flags and values.
-// REQUIRES: short strings ≤ 255 bytes, headers that AppendTable takes.
+// REQUIRES: short strings ≤ 255 bytes, headers that AppendTable accepts.
 func (m *Properties) Append(dst []byte) []byte {
 	flags := m.flags()
 	return m.append(binary.BigEndian.AppendUint16(dst, flags), flags)

@@ -23,28 +23,28 @@ func TestRandomPropertiesComeBackEqualAndByteForByte(t *testing.T) {
 		encoded := p.Append(nil)
 		class, size, raw, err := ParseHeader(header(encoded, 77))
 		if err != nil || class != ClassBasic || size != 77 || !bytes.Equal(raw, encoded) {
-			t.Fatalf("seed %d: %d, %d, %x, %v", seed, class, size, raw, err)
+			t.Fatalf("seed %d: ParseHeader = %d, %d, %x, %v; want class basic, size 77 and %x", seed, class, size, raw, err, encoded)
 		}
 		var back Properties
 		if err := back.Parse(raw); err != nil || !reflect.DeepEqual(back, p) {
-			t.Fatalf("seed %d:\n%+v became\n%+v, %v", seed, p, back, err)
+			t.Fatalf("seed %d:\na round trip changed %+v to\n%+v, %v", seed, p, back, err)
 		}
 		if again := back.Append(nil); !bytes.Equal(again, encoded) {
-			t.Fatalf("seed %d: %x became %x", seed, encoded, again)
+			t.Fatalf("seed %d: a round trip changed %x to %x", seed, encoded, again)
 		}
 		comparePeeks(t, raw, p)
 		for n := range len(raw) {
 			if err := back.Parse(raw[:n]); !isCode(err, CodeSyntaxError) || RawProperties(raw[:n]).valid() {
-				t.Fatalf("seed %d: cut to %d of %d: %v", seed, n, len(raw), err)
+				t.Fatalf("seed %d: cut to %d of %d bytes: got %v, want a syntax error and valid to fail", seed, n, len(raw), err)
 			}
-			// Nothing promised but not to panic.
+			// On malformed input the accessors only promise not to panic.
 			peekAll(raw[:n])
 			RawProperties(raw[:n]).AppendWithInteger(nil, "k", 1)
 		}
 	}
 }
 
-// comparePeeks holds RawProperties' methods against the decoded properties.
+// comparePeeks checks RawProperties' accessors against the decoded properties.
 func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 	t.Helper()
 	for flag, peek := range map[uint16]struct {
@@ -71,7 +71,7 @@ func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 	}
 	headers, ok := raw.Headers()
 	if ok != (p.Present&FlagHeaders != 0) {
-		t.Fatalf("headers: %t", ok)
+		t.Fatalf("Headers returned ok = %t, want %t", ok, !ok)
 	}
 	if ok {
 		if got, err := headers.Parse(); err != nil || len(got) != len(p.Headers) {
@@ -104,9 +104,9 @@ func TestNewPropertiesNeedNoFlags(t *testing.T) {
 	}
 	p.Present = back.Present
 	if !reflect.DeepEqual(back, p) {
-		t.Errorf("got %+v", back)
+		t.Errorf("got %+v, want %+v", back, p)
 	}
-	// A property that is there but empty stays there; taking one out takes both.
+	// An empty property stays present. To remove it, clear both its value and its flag.
 	back.ContentType = ""
 	if got := RawProperties(back.Append(nil)); got.Flags()&FlagContentType == 0 {
 		t.Error("an empty content type is gone")
@@ -116,7 +116,7 @@ func TestNewPropertiesNeedNoFlags(t *testing.T) {
 		t.Error("the content type is still there")
 	}
 	if got := (&Properties{}).Append(nil); !bytes.Equal(got, []byte{0, 0}) {
-		t.Errorf("no properties are %x", got)
+		t.Errorf("empty properties are encoded as %x, want 0000", got)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestAHeaderIsSetWithoutTouchingTheRest(t *testing.T) {
 		got := raw.AppendWithInteger([]byte("head"), "x-delivery-count", -3)[4:]
 		var back Properties
 		if err := back.Parse(got); err != nil || !RawProperties(got).valid() {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: the changed properties are invalid: %v", seed, err)
 		}
 		if p.Headers == nil {
 			p.Headers = Table{}
@@ -169,11 +169,11 @@ func TestAHeaderIsSetWithoutTouchingTheRest(t *testing.T) {
 		}
 		headers, _ := RawProperties(got).Headers()
 		if f, ok := headers.Lookup("x-delivery-count"); !ok || int64(binary.BigEndian.Uint64(f.Bytes)) != -3 {
-			t.Fatalf("seed %d: found %v", seed, f)
+			t.Fatalf("seed %d: x-delivery-count is %v, want -3", seed, f)
 		}
 	}
 	if got := RawProperties([]byte{0x80, 0}).AppendWithInteger(nil, "k", 1); !bytes.Equal(got, []byte{0x80, 0}) {
-		t.Errorf("malformed properties became %x", got)
+		t.Errorf("malformed properties became %x, want them unchanged", got)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestReplyToIsSetWithoutTouchingTheRest(t *testing.T) {
 		got := RawProperties(p.Append(nil)).AppendWithReplyTo([]byte("head"), "to me")[4:]
 		var back Properties
 		if err := back.Parse(got); err != nil || !RawProperties(got).valid() {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: the changed properties are invalid: %v", seed, err)
 		}
 		p.ReplyTo = "to me"
 		p.Present |= FlagReplyTo
@@ -194,7 +194,7 @@ func TestReplyToIsSetWithoutTouchingTheRest(t *testing.T) {
 		}
 	}
 	if got := RawProperties([]byte{0x80, 0}).AppendWithReplyTo(nil, "x"); !bytes.Equal(got, []byte{0x80, 0}) {
-		t.Errorf("malformed properties became %x", got)
+		t.Errorf("malformed properties became %x, want them unchanged", got)
 	}
 }
 
@@ -211,21 +211,21 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 		reader := NewReader(bytes.NewReader(got[4:]), 0)
 		frame, err := reader.Next()
 		if err != nil || frame.Type != FrameHeader || frame.Channel != 3 {
-			t.Fatalf("frame max %d: %+v, %v", c.frameMax, frame, err)
+			t.Fatalf("frame max %d: got %+v, %v; want a header frame on channel 3", c.frameMax, frame, err)
 		}
 		var back []byte
 		for range c.frames {
 			frame, err := reader.Next()
 			if err != nil || frame.Type != FrameBody || c.frameMax > 0 && len(frame.Payload)+8 > int(c.frameMax) {
-				t.Fatalf("frame max %d: %+v, %v", c.frameMax, frame, err)
+				t.Fatalf("frame max %d: got %+v, %v; want a body frame within the limit", c.frameMax, frame, err)
 			}
 			back = append(back, frame.Payload...)
 		}
 		if reader.Buffered() || !bytes.Equal(back, body) {
-			t.Errorf("frame max %d: more frames, or other bytes", c.frameMax)
+			t.Errorf("frame max %d: got extra frames or a different body", c.frameMax)
 		}
 	}
 	if got := AppendContent(nil, 1, 4096, []byte{0, 0}, nil); len(got) != ContentSize(4096, 2, 0) || len(got) != 22 {
-		t.Errorf("an empty body: %x", got)
+		t.Errorf("an empty body is encoded as %x, want only a header frame of 22 bytes", got)
 	}
 }

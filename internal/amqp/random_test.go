@@ -105,7 +105,7 @@ func fillRandom(r *rand.Rand, p any) {
 	}
 }
 
-// randomProperties has each property with even odds.
+// randomProperties returns properties in which each is present with probability 1/2.
 func randomProperties(r *rand.Rand) Properties {
 	var full Properties
 	fillRandom(r, &full)
@@ -118,7 +118,7 @@ func randomProperties(r *rand.Rand) Properties {
 	return partial
 }
 
-// allMethods has an empty method of every id.
+// allMethods returns a zero method for every id.
 func allMethods() []Method {
 	var all []Method
 	for class := range uint32(100) {

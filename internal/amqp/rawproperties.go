@@ -16,13 +16,12 @@ const (
 	kindTimestamp
 )
 
-// RawProperties are encoded properties, flags and values. Its methods read
-// one property each without decoding the others, O(bytes before it), and
-// allocate nothing. They take what ParseHeader let through; of anything else
-// they say that it isn't there.
+// RawProperties holds encoded properties: flags and values. Each accessor reads one property
+// without decoding the others, in O(bytes before it), and allocates nothing. The accessors expect
+// input that ParseHeader accepted. They report a malformed property as absent.
 type RawProperties []byte
 
-// Flags tells which properties are there.
+// Flags returns the flags of the properties that are present.
 func (p RawProperties) Flags() uint16 {
 	if len(p) < 2 {
 		return 0
@@ -30,7 +29,7 @@ func (p RawProperties) Flags() uint16 {
 	return binary.BigEndian.Uint16(p)
 }
 
-// ContentType returns the property. The bytes alias p here and below.
+// ContentType returns the property. As with all accessors, the result aliases p.
 func (p RawProperties) ContentType() ([]byte, bool) { return p.text(FlagContentType) }
 
 // Headers returns the headers' entries.
@@ -42,11 +41,10 @@ func (p RawProperties) Headers() (RawTable, bool) {
 	return RawTable(v[4:]), true
 }
 
-// DeliveryMode is 2 for a persistent message, 1 for a transient one, 0 where
-// the publisher didn't say.
+// DeliveryMode returns 2 for a persistent message, 1 for a transient one, and 0 if it is not set.
 func (p RawProperties) DeliveryMode() uint8 { return p.octet(FlagDeliveryMode) }
 
-// Priority is 0 where the publisher didn't say.
+// Priority returns the priority, or 0 if it is not set.
 func (p RawProperties) Priority() uint8 { return p.octet(FlagPriority) }
 
 // CorrelationID returns the property.
@@ -73,10 +71,9 @@ func (p RawProperties) Timestamp() (time.Time, bool) {
 // UserID returns the property.
 func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
 
-// AppendWithInteger appends p with the header key set to n (type l), in place
-// of any that has the name already: what a broker adds to a delivery, without
-// decoding what it passes through. The other headers keep their order. p is
-// appended as it is if ParseHeader wouldn't let it through.
+// AppendWithInteger appends p with the header key set to n (type l), replacing any header of that
+// name. It lets a broker add a header to a delivery without decoding the rest. The other headers
+// keep their order. A malformed p is appended unchanged.
 // REQUIRES: len(key) ≤ 255.
 func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte {
 	start, ok := p.offset(FlagHeaders)
@@ -103,8 +100,8 @@ func (p RawProperties) AppendWithInteger(dst []byte, key string, n int64) []byte
 	return append(dst, p[start+len(old):]...)
 }
 
-// AppendWithReplyTo appends p with reply_to set to name: what a broker does to a
-// request. p is appended as it is if ParseHeader wouldn't let it through.
+// AppendWithReplyTo appends p with reply_to set to name, for direct reply-to. A malformed p is
+// appended unchanged.
 // REQUIRES: len(name) ≤ 255.
 func (p RawProperties) AppendWithReplyTo(dst []byte, name string) []byte {
 	start, ok := p.offset(FlagReplyTo)
@@ -148,10 +145,10 @@ func (p RawProperties) value(flag uint16) ([]byte, bool) {
 	return p[start : start+n], true
 }
 
-// offset is where the property is, or would be if it isn't there.
+// offset returns the position of the property, or where it would be inserted if it is absent.
 func (p RawProperties) offset(flag uint16) (int, bool) {
 	at := 2
-	// The flags above flag are those of the properties before it.
+	// The higher flags belong to the properties that come first.
 	for before := p.Flags() &^ (flag<<1 - 1); before != 0; {
 		next := uint16(1) << (15 - bits.LeadingZeros16(before))
 		before &^= next
@@ -164,10 +161,9 @@ func (p RawProperties) offset(flag uint16) (int, bool) {
 	return at, true
 }
 
-// valid reports whether p can be decoded. Flags that no property has are
-// refused, and so is what comes after the last property: no client sends
-// either, and what RabbitMQ lets through of them (3.10: only the flag of bit
-// 1) consumers' libraries need not take.
+// valid reports whether p can be decoded. It rejects unknown flags and trailing bytes. No client
+// sends either. RabbitMQ 3.10 tolerates only an unknown flag in bit 1, but a consumer's library
+// might not.
 func (p RawProperties) valid() bool {
 	if len(p) < 2 || p.Flags()&^allFlags != 0 {
 		return false
@@ -185,7 +181,7 @@ func (p RawProperties) valid() bool {
 	return len(b) == 0
 }
 
-// propertySize is the encoded size of the property that b begins with.
+// propertySize returns the encoded size of the property that b begins with.
 func propertySize(flag uint16, b []byte) (n int, ok bool) {
 	index := bits.LeadingZeros16(flag)
 	if index >= len(propertyKinds) {

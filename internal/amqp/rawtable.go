@@ -2,19 +2,19 @@ package amqp
 
 import "encoding/binary"
 
-// RawTable is the encoding of a field table without its length: what
-// RawProperties.Headers returns. It is looked into without allocating, O(bytes).
+// RawTable is an encoded field table without its length, as RawProperties.Headers returns it.
+// Lookups are O(bytes) and don't allocate.
 type RawTable []byte
 
-// RawField is a table's value as it is encoded. Bytes aliases the table; of
-// the types S, x, A and F it is what follows the length.
+// RawField is an encoded table value. Bytes aliases the table. For the types S, x, A and F it
+// excludes the length prefix.
 type RawField struct {
 	Type  byte
 	Bytes []byte
 }
 
-// Lookup finds the first entry with the key. ok is false where there is none,
-// and where the table is malformed before it.
+// Lookup returns the first entry with the key. ok is false if there is none, or if an earlier entry
+// is malformed.
 func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	for b := []byte(t); len(b) > 0; {
 		name, kind, value, rest, valid := cutEntry(b)
@@ -29,8 +29,8 @@ func (t RawTable) Lookup(key string) (f RawField, ok bool) {
 	return RawField{}, false
 }
 
-// Cut returns the first entry and what comes after it, for a walk over all of
-// them. ok is false where there is none, and where the table is malformed there.
+// Cut returns the first entry and the rest of the table, for iteration. ok is false if the table is
+// empty or the entry is malformed.
 func (t RawTable) Cut() (key []byte, f RawField, rest RawTable, ok bool) {
 	key, kind, value, after, ok := cutEntry(t)
 	return key, RawField{kind, value}, after, ok
@@ -44,7 +44,7 @@ func (f RawField) Text() (b []byte, ok bool) {
 	return f.Bytes, f.Type == 'S' || f.Type == 'x'
 }
 
-// Integer returns the value of any integer type: their widths mean the same.
+// Integer returns the value of an integer field of any width.
 func (f RawField) Integer() (n int64, ok bool) {
 	big := binary.BigEndian
 	switch f.Type {
@@ -84,8 +84,8 @@ func (f RawField) Elements(fn func(RawField) bool) {
 	}
 }
 
-// validTable reports whether b is a table's content through all its levels,
-// without allocating.
+// validTable reports whether b holds valid table entries, including nested ones. It doesn't
+// allocate.
 func validTable(b []byte, depth int) bool {
 	if depth > maxTableDepth {
 		return false
@@ -119,7 +119,7 @@ func validField(kind byte, value []byte, depth int) bool {
 	return true
 }
 
-// cutEntry cuts the entry that a table's content begins with.
+// cutEntry splits the first table entry off b.
 func cutEntry(b []byte) (key []byte, kind byte, value, rest []byte, ok bool) {
 	if key, b, ok = cutShort(b); !ok {
 		return nil, 0, nil, nil, false
@@ -128,8 +128,8 @@ func cutEntry(b []byte) (key []byte, kind byte, value, rest []byte, ok bool) {
 	return key, kind, value, rest, ok
 }
 
-// cutField cuts the type and the value that b begins with. It is the one place
-// that knows how long each type is; tables and arrays are not looked into.
+// cutField splits the first type and value off b. It is the only function that knows the size of
+// each type. It doesn't look inside tables and arrays.
 func cutField(b []byte) (kind byte, value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, nil, nil, false

@@ -12,33 +12,31 @@ import (
 )
 
 // ErrProtocolHeader is returned by Reader.ProtocolHeader for a client that
-// speaks something else.
+// speaks another protocol or version.
 var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1")
 
-// Reader cuts frames out of a stream. It has one owner and no lock.
+// Reader reads frames from a stream. It is not safe for concurrent use.
 //
-// An idle connection costs little and a busy one takes many frames with one
-// read: buffers are pooled in three sizes (buffer.go), grow while reads fill
-// them, and go back when the stream has nothing to give. A TCP or Unix
-// connection on a Unix system holds none at all while it waits
-// (source_unix.go); any other stream holds the smallest.
+// An idle connection uses little memory, and a busy one gets many frames per read. Buffers are
+// pooled in three sizes (buffer.go). The Reader takes a larger one while reads fill the buffer, and
+// releases it when the stream is idle. A TCP or Unix connection on a Unix system holds no buffer
+// while it waits (source_unix.go); any other stream holds the smallest.
 //
-// Memory grows with the bytes that have come, never with the size that a
-// frame claims.
+// Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {
 	source source
 	// buffer.bytes[start:end] has been read and not been returned yet. The
 	// buffer may be nil when there is nothing in it.
 	buffer     *buffer
 	start, end int
-	// tier is the size that the last reads would have liked.
+	// tier is the buffer size that suits the recent reads.
 	tier int
 	// maxPayload is the longest payload that is accepted.
 	maxPayload uint32
-	// err is why there is no way on: a malformed frame, or the stream's end.
+	// err is a sticky error: a malformed frame, or the end of the stream.
 	err  error
 	slot Slot
-	// received counts the bytes that were read, those of unfinished frames too.
+	// received counts the bytes read, including partial frames.
 	received atomic.Uint64
 }
 
@@ -46,23 +44,22 @@ type Reader struct {
 // for no limit. Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE) it forgives a
 // peer that doesn't count the eight octets around the payload.
 //
-// From a *net.TCPConn and a *net.UnixConn the Reader may read by the file
-// descriptor; deadlines and Close work as ever.
+// The Reader may read a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and
+// Close work as usual.
 func NewReader(r io.Reader, maxFrame uint32) *Reader {
 	f := &Reader{source: newSource(r), slot: noSlot{}}
 	f.SetMaxFrame(maxFrame)
 	return f
 }
 
-// SetSlot has the reader give slot up while it waits, and once before each read from the
-// stream, so that a peer that sends much does not keep it. Its owner holds slot now and
-// after every call of Next.
+// SetSlot makes the Reader release slot while it waits. It also yields the slot before each read,
+// so that a busy peer can't monopolize it. The caller holds slot now and after every call of Next.
 func (r *Reader) SetSlot(slot Slot) { r.slot = slot }
 
-// Received is the number of bytes that have come. Safe from any goroutine.
+// Received returns the number of bytes read so far. Safe from any goroutine.
 func (r *Reader) Received() uint64 { return r.received.Load() }
 
-// SetMaxFrame changes the limit for the frames to come, after the tuning.
+// SetMaxFrame sets the size limit for later frames, after connection.tune.
 func (r *Reader) SetMaxFrame(maxFrame uint32) {
 	if maxFrame == 0 {
 		maxFrame = math.MaxUint32
@@ -70,10 +67,9 @@ func (r *Reader) SetMaxFrame(maxFrame uint32) {
 	r.maxPayload = maxFrame
 }
 
-// ProtocolHeader reads the header that a client opens with; it comes before
-// any Next. ErrProtocolHeader means that it was another one. The two of
-// 0-9 are taken as 0-9-1's, as RabbitMQ does. The other errors are those of
-// Next.
+// ProtocolHeader reads the client's protocol header. Call it before Next. Like RabbitMQ, it also
+// accepts the two AMQP 0-9 headers. It returns ErrProtocolHeader for any other header, and
+// otherwise the same errors as Next.
 func (r *Reader) ProtocolHeader() error {
 	for {
 		b := r.unread()
@@ -94,11 +90,11 @@ func (r *Reader) ProtocolHeader() error {
 // Next returns the next frame. Its payload aliases the reader's buffer and is
 // valid until the next call.
 //
-// Errors: io.EOF where the stream ends between frames, io.ErrUnexpectedEOF
-// within one; an *Error for a malformed frame (501, or 505 for a heartbeat on
-// a channel), which is final; else that of the stream's Read, after which
-// Next may be called again where the stream can go on, as after a deadline:
-// no byte is lost.
+// Errors:
+//   - io.EOF if the stream ends between frames, io.ErrUnexpectedEOF within a frame.
+//   - An *Error for a malformed frame: 501, or 505 for a heartbeat on a channel. It is final.
+//   - Any other error from the stream's Read. If the stream can continue, as after a deadline, Next
+//     may be called again and no byte is lost.
 func (r *Reader) Next() (Frame, error) {
 	for {
 		if r.err != nil {
@@ -118,9 +114,8 @@ func (r *Reader) Next() (Frame, error) {
 	}
 }
 
-// Buffered reports whether Next has something to return without reading: a
-// frame, or the error that a malformed one makes. While it is true an owner
-// can go on collecting; when it is false Next may block.
+// Buffered reports whether Next can return a frame or an error without reading. While it is true
+// the caller can keep batching. When it is false Next may block.
 func (r *Reader) Buffered() bool {
 	if r.err != nil {
 		return true
@@ -129,9 +124,8 @@ func (r *Reader) Buffered() bool {
 	return size > 0 || err != nil
 }
 
-// cutFrame cuts the frame that b begins with. size is 0 where more bytes are
-// needed. A frame that can't become valid is refused as soon as its first
-// seven octets are there.
+// cutFrame parses the first frame in b. size is 0 if more bytes are needed. A bad frame header is
+// rejected as soon as its seven octets have arrived.
 func cutFrame(b []byte, maxPayload uint32) (frame Frame, size int, err error) {
 	if len(b) < frameHeadSize {
 		return Frame{}, 0, nil
@@ -165,7 +159,7 @@ func cutFrame(b []byte, maxPayload uint32) (frame Frame, size int, err error) {
 	return frame, end + 1, nil
 }
 
-// malformed is the error 501 for a frame, with RabbitMQ's text.
+// malformed returns the error 501 for a frame, with RabbitMQ's text.
 func malformed(frame Frame, why string) *Error {
 	all, octets := "all", frame.Payload
 	if len(octets) > 16 {
@@ -174,8 +168,8 @@ func malformed(frame Frame, why string) *Error {
 	return FrameError("type %d, %s octets = %s: %s", frame.Type, all, erlangBinary(octets), why)
 }
 
-// erlangBinary prints octets as Erlang does, and with it RabbitMQ's texts: as
-// a string where all are printable, else as numbers.
+// erlangBinary formats octets as Erlang does, to match RabbitMQ's texts: as a string if all are
+// printable, otherwise as numbers.
 func erlangBinary(b []byte) string {
 	text, numbers := len(b) > 0, make([]string, 0, len(b))
 	for _, c := range b {
@@ -195,7 +189,7 @@ func (r *Reader) unread() []byte {
 	return r.buffer.bytes[r.start:r.end]
 }
 
-// fill reads once, at least one byte, or returns why not.
+// fill reads once. It gets at least one byte or returns an error.
 func (r *Reader) fill() error {
 	if r.err != nil {
 		return r.err
@@ -204,7 +198,7 @@ func (r *Reader) fill() error {
 	r.slot.Begin()
 	n, err := r.source.read(r)
 	if n > 0 {
-		// An error that came along will come again.
+		// If the read also failed, the next read returns the error again.
 		return nil
 	}
 	if err == io.EOF {
@@ -216,18 +210,17 @@ func (r *Reader) fill() error {
 	return err
 }
 
-// stop makes err the answer to everything from now on and lets the buffer go.
+// stop makes err sticky and releases the buffer.
 func (r *Reader) stop(err error) error {
 	r.err = err
 	r.release()
 	return err
 }
 
-// room returns where the next read goes, never empty. With brief the caller
-// expects few bytes, or none for long, and takes the smallest buffer; else the
-// buffer is of the wanted tier at least. A longer piece of a frame is not
-// moved to a smaller buffer: a peer that dribbles would have it copied forth
-// and back for each byte.
+// room returns the non-empty space for the next read, in a buffer of at least r.tier. With brief
+// the caller expects few bytes or a long wait, and gets the smallest buffer. A partial frame too
+// long for that buffer stays where it is. Otherwise a peer that sends byte by byte would cause a
+// copy back and forth for each byte.
 func (r *Reader) room(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier
@@ -247,22 +240,22 @@ func (r *Reader) room(brief bool) []byte {
 	case unread == 0:
 		r.start, r.end = 0, 0
 	case len(r.buffer.bytes)-r.end < len(r.buffer.bytes)/2 && r.start > 0:
-		// Half of the buffer free keeps reads large. What is copied is less
-		// than a frame, and moves but once until it is complete.
+		// Keep half of the buffer free, so that reads stay large. This copies less than one frame, and
+		// each frame at most once.
 		copy(r.buffer.bytes, r.buffer.bytes[r.start:r.end])
 		r.start, r.end = 0, unread
 	}
 	return r.buffer.bytes[r.end:]
 }
 
-// move puts what is unread into another buffer.
+// move copies the unread bytes to another buffer and releases the old one.
 func (r *Reader) move(to *buffer) {
 	n := copy(to.bytes, r.buffer.bytes[r.start:r.end])
 	r.buffer.give()
 	r.buffer, r.start, r.end = to, 0, n
 }
 
-// rest lets go of what isn't needed while the stream has nothing to give.
+// rest releases or shrinks the buffer while the stream is idle.
 func (r *Reader) rest() {
 	switch unread := r.end - r.start; {
 	case r.buffer == nil:
@@ -273,7 +266,7 @@ func (r *Reader) rest() {
 	}
 }
 
-// release lets the buffer go, and what is in it.
+// release returns the buffer to its pool and drops any unread bytes.
 func (r *Reader) release() {
 	if r.buffer != nil {
 		r.buffer.give()
@@ -281,8 +274,8 @@ func (r *Reader) release() {
 	}
 }
 
-// took accounts for n bytes read into room, and learns from them how large
-// the next buffer should be. It reports whether the stream may have more.
+// took records a read of n bytes into room bytes of space, and adjusts the tier of the next buffer.
+// It reports whether the stream may have more.
 func (r *Reader) took(n, room int) (more bool) {
 	r.end += n
 	r.received.Add(uint64(n))

@@ -43,12 +43,12 @@ func TestTheReaderCutsFramesHoweverTheyArrive(t *testing.T) {
 			for i, f := range want {
 				got, err := reader.Next()
 				if err != nil || got.Type != f.Type || got.Channel != f.Channel || !bytes.Equal(got.Payload, f.Payload) {
-					t.Fatalf("seed %d: frame %d: %d/%d with %d bytes, %v", seed, i, got.Type, got.Channel, len(got.Payload), err)
+					t.Fatalf("seed %d: frame %d: got type %d, channel %d, %d bytes, error %v; want the frame as written", seed, i, got.Type, got.Channel, len(got.Payload), err)
 				}
 			}
 			for range 2 {
 				if _, err := reader.Next(); err != io.EOF {
-					t.Fatalf("seed %d: at the end: %v", seed, err)
+					t.Fatalf("seed %d: got %v at the end, want io.EOF", seed, err)
 				}
 			}
 			if reader.buffer != nil {
@@ -75,8 +75,8 @@ func (r *randomReader) Read(b []byte) (int, error) {
 }
 
 func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
-	// The texts are RabbitMQ 3.10.8's answers, but for an unknown type, which
-	// it refuses only when the payload is there.
+	// The texts are RabbitMQ 3.10.8's answers. The exception is an unknown type, which RabbitMQ
+	// refuses only after the payload has arrived.
 	for _, c := range []struct{ name, bytes, text string }{
 		{"17: bad end", "\x03\x00\x01\x00\x00\x00\x03abc\xcd", `FRAME_ERROR - type 3, all octets = <<"abc">>: {invalid_frame_end_marker,205}`},
 		{"17: bad end of a long frame", "\x03\x00\x01\x00\x00\x00\x12" + strings.Repeat("\x01", 18) + "\xcd",
@@ -96,13 +96,13 @@ func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !reader.Buffered() {
-				t.Error("the error needs no more bytes, but Buffered says so")
+				t.Error("Buffered is false, although the error needs no more bytes")
 			}
 			for range 2 {
 				_, err := reader.Next()
 				var e *Error
 				if !errors.As(err, &e) || e.Text != c.text || !e.Connection {
-					t.Errorf("got %v", err)
+					t.Errorf("got %v, want the connection error %q", err, c.text)
 				}
 			}
 		})
@@ -110,10 +110,10 @@ func TestMalformedFramesAreRefusedAsRabbitMQDoes(t *testing.T) {
 }
 
 func TestAPayloadMayBeAsLongAsFrameMax(t *testing.T) {
-	// RabbitMQ forgives eight octets.
+	// RabbitMQ tolerates frames that exceed frame_max by eight octets.
 	reader := NewReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 4096))), 4096)
 	if f, err := reader.Next(); err != nil || len(f.Payload) != 4096 {
-		t.Errorf("%d bytes, %v", len(f.Payload), err)
+		t.Errorf("got a payload of %d bytes, %v; want 4096", len(f.Payload), err)
 	}
 	reader = NewReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 4097))), 4096)
 	if _, err := reader.Next(); !isCode(err, CodeFrameError) {
@@ -122,7 +122,7 @@ func TestAPayloadMayBeAsLongAsFrameMax(t *testing.T) {
 	reader = NewReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 1<<20))), 4096)
 	reader.SetMaxFrame(0)
 	if f, err := reader.Next(); err != nil || len(f.Payload) != 1<<20 {
-		t.Errorf("%d bytes, %v", len(f.Payload), err)
+		t.Errorf("got a payload of %d bytes, %v; want 1 MiB", len(f.Payload), err)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestAStreamThatEndsWithinAFrame(t *testing.T) {
 	frame := AppendFrame(nil, FrameBody, 1, []byte("body"))
 	for n := 1; n < len(frame); n++ {
 		if _, err := NewReader(bytes.NewReader(frame[:n]), 0).Next(); err != io.ErrUnexpectedEOF {
-			t.Errorf("%d bytes: %v", n, err)
+			t.Errorf("a frame cut to %d bytes gave %v, want io.ErrUnexpectedEOF", n, err)
 		}
 	}
 	if _, err := NewReader(bytes.NewReader(nil), 0).Next(); err != io.EOF {
@@ -159,7 +159,7 @@ func TestTheProtocolHeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if f, err := reader.Next(); err != nil || f.Type != FrameHeartbeat {
-		t.Errorf("%+v, %v", f, err)
+		t.Errorf("Next returned %+v, %v; want a heartbeat", f, err)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestBufferedTellsWhenNextMayBlock(t *testing.T) {
 	two := AppendHeartbeat(AppendFrame(nil, FrameBody, 1, []byte("body")))
 	reader := NewReader(server, 4096)
 	if reader.Buffered() {
-		t.Error("buffered before anything came")
+		t.Error("Buffered is true before any input")
 	}
 	go client.Write(append(two, two[:9]...))
 	for i, want := range []bool{true, false} {
@@ -178,12 +178,12 @@ func TestBufferedTellsWhenNextMayBlock(t *testing.T) {
 			t.Fatal(err)
 		}
 		if reader.Buffered() != want {
-			t.Errorf("after frame %d: %t", i, !want)
+			t.Errorf("after frame %d Buffered is %t, want %t", i, !want, want)
 		}
 	}
 	go client.Write(two[9:12])
 	if f, err := reader.Next(); err != nil || string(f.Payload) != "body" || reader.Buffered() {
-		t.Errorf("%+v, %v", f, err)
+		t.Errorf("Next returned %+v, %v; want the body frame and nothing more buffered", f, err)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestADeadlineLosesNoByte(t *testing.T) {
 			}
 			server.SetReadDeadline(time.Time{})
 			if f, err := reader.Next(); err != nil || len(f.Payload) != 5000 {
-				t.Fatalf("%d bytes, %v", len(f.Payload), err)
+				t.Fatalf("got a payload of %d bytes, %v; want 5000", len(f.Payload), err)
 			}
 			server.SetReadDeadline(time.Now().Add(-time.Second))
 			if _, err := reader.Next(); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -221,8 +221,8 @@ func TestADeadlineLosesNoByte(t *testing.T) {
 	}
 }
 
-// idleWith lets the reader run into deadlines until it has unread bytes, and
-// once at least.
+// idleWith lets reads time out, at least once, until the reader has buffered the given number of
+// bytes.
 func idleWith(t *testing.T, reader *Reader, server net.Conn, unread int) {
 	t.Helper()
 	for first := true; first || len(reader.unread()) < unread; first = false {
@@ -272,7 +272,7 @@ func TestAnIdleConnectionHoldsLittle(t *testing.T) {
 				}
 				largest = max(largest, len(reader.buffer.bytes))
 			}
-			// How much a socket's read brings is the kernel's choice.
+			// On a socket the kernel decides how much a read returns, so check only the pipe.
 			if name == "pipe" && largest != bufferSizes[largestTier] {
 				t.Errorf("under load the buffer grew to %d bytes only", largest)
 			}
@@ -280,19 +280,19 @@ func TestAnIdleConnectionHoldsLittle(t *testing.T) {
 			go client.Write([]byte{FrameMethod, 0, 1, 0, 0, 0, 4, 1})
 			idleWith(t, reader, server, 8)
 			if held := len(reader.buffer.bytes); held > 4096 {
-				t.Errorf("idle with part of a frame, it holds %d bytes", held)
+				t.Errorf("an idle reader with a partial frame holds %d bytes, want at most 4096", held)
 			}
 			go client.Write([]byte{2, 3, 4, FrameEnd})
 			server.SetReadDeadline(time.Time{})
 			if f, err := reader.Next(); err != nil || !bytes.Equal(f.Payload, []byte{1, 2, 3, 4}) {
-				t.Fatalf("%+v, %v", f, err)
+				t.Fatalf("Next returned %+v, %v; want the payload [1 2 3 4]", f, err)
 			}
 			idleWith(t, reader, server, 0)
 			if name == "TCP" && reader.buffer != nil {
-				t.Errorf("idle, it holds %d bytes", len(reader.buffer.bytes))
+				t.Errorf("the idle reader holds %d bytes, want no buffer", len(reader.buffer.bytes))
 			}
 			if name != "TCP" && len(reader.buffer.bytes) > 4096 {
-				t.Errorf("idle, it holds %d bytes", len(reader.buffer.bytes))
+				t.Errorf("the idle reader holds %d bytes, want at most 4096", len(reader.buffer.bytes))
 			}
 		})
 	}
@@ -303,17 +303,17 @@ func TestAClaimedSizeAllocatesNothing(t *testing.T) {
 	reader := NewReader(bytes.NewReader(head), 0)
 	allocated := testing.AllocsPerRun(1, func() { reader.Next() })
 	if len(reader.unread()) > 0 || allocated > 4 {
-		t.Errorf("%v allocations", allocated)
+		t.Errorf("%v allocations, want at most 4 and no unread bytes", allocated)
 	}
-	// A body of 1 MiB in frames above the largest pool: memory follows what came.
+	// A frame of 1 MiB exceeds the largest pooled buffer. Memory must grow with the bytes received.
 	reader = NewReader(iotest.OneByteReader(bytes.NewReader(AppendFrame(nil, FrameBody, 1, make([]byte, 1<<20)))), 0)
 	if f, err := reader.Next(); err != nil || len(f.Payload) != 1<<20 || len(reader.buffer.bytes) > 4<<20 {
-		t.Errorf("%d bytes in %d, %v", len(f.Payload), len(reader.buffer.bytes), err)
+		t.Errorf("got %d bytes in a buffer of %d, %v; want 1 MiB in at most 4 MiB", len(f.Payload), len(reader.buffer.bytes), err)
 	}
 }
 
 func TestTenThousandIdleReadersCostLittle(t *testing.T) {
-	// Streams that are no sockets, as TLS is, which hold the smallest buffer.
+	// Streams other than plain sockets, such as TLS, keep the smallest buffer.
 	before := heap()
 	readers := make([]*Reader, 10_000)
 	for i := range readers {
@@ -326,7 +326,7 @@ func TestTenThousandIdleReadersCostLittle(t *testing.T) {
 		}
 	}
 	if each := (heap() - before) / len(readers); each > 5000 {
-		t.Errorf("%d bytes a reader", each)
+		t.Errorf("each reader takes %d bytes, want at most 5000", each)
 	}
 	runtime.KeepAlive(readers)
 }
@@ -352,7 +352,7 @@ func TestAnErrorThatComesWithBytesComesAfterThem(t *testing.T) {
 	broken := errors.New("broken")
 	reader := NewReader(&dataThenError{AppendHeartbeat(nil), broken}, 0)
 	if f, err := reader.Next(); err != nil || f.Type != FrameHeartbeat {
-		t.Errorf("%+v, %v", f, err)
+		t.Errorf("Next returned %+v, %v; want a heartbeat", f, err)
 	}
 	if _, err := reader.Next(); err != broken {
 		t.Error(err)
@@ -373,6 +373,6 @@ func (d *dataThenError) Read(b []byte) (int, error) {
 func TestTheFrameHeadIsBigEndian(t *testing.T) {
 	frame := AppendFrame(nil, FrameBody, 0x0102, make([]byte, 0x030405))
 	if binary.BigEndian.Uint16(frame[1:]) != 0x0102 || binary.BigEndian.Uint32(frame[3:]) != 0x030405 || frame[len(frame)-1] != 206 {
-		t.Errorf("%x", frame[:7])
+		t.Errorf("the frame head is %x, want channel 0102 and size 00030405, and the end marker ce", frame[:7])
 	}
 }

@@ -2,25 +2,24 @@ package amqp
 
 import "io"
 
-// Sink writes to a connection while it has a Slot. It has one owner and no lock.
+// Sink writes to a connection while it holds a Slot. It is not safe for concurrent use.
 type Sink struct {
 	to   io.Writer
 	slot Slot
 	raw  rawSink
 }
 
-// NewSink returns a Sink of w. Its owner holds slot when it calls Write. To a
-// *net.TCPConn and a *net.UnixConn the Sink may write by the file descriptor;
-// deadlines and Close work as ever.
+// NewSink returns a Sink that writes to w. The caller must hold slot when it calls Write. The Sink
+// may write to a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and Close
+// work as usual.
 func NewSink(w io.Writer, slot Slot) *Sink {
 	s := &Sink{to: w, slot: slot}
 	s.raw.open(w)
 	return s
 }
 
-// Write writes all of b, or returns why not. It gives the slot up while the connection
-// takes nothing, and once before it writes, so that a connection with much to write does
-// not keep it.
+// Write writes all of b or returns an error. It releases the slot while the write blocks. It also
+// yields the slot before writing, so that a busy connection can't monopolize it.
 func (s *Sink) Write(b []byte) (n int, err error) {
 	s.slot.End()
 	if s.raw.usable() {

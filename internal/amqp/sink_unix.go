@@ -8,18 +8,18 @@ import (
 	"syscall"
 )
 
-// rawSink writes by a file descriptor: only so one learns that a socket takes
-// nothing before one waits for it.
+// rawSink writes through a file descriptor. That is the only way to learn that a socket is full
+// before blocking on it.
 type rawSink struct {
 	raw syscall.RawConn
-	// try is tryWrite as a value, made once.
+	// try caches the method value tryWrite.
 	try func(fd uintptr) (done bool)
 
-	// The call's bytes that are left, and its results.
+	// The state of the current call to write.
 	left []byte
 	err  error
 	slot Slot
-	// full says that the socket took nothing, and the slot was given up.
+	// full is set when the socket was full and the slot was released.
 	full bool
 }
 
@@ -36,7 +36,7 @@ func (s *rawSink) write(b []byte, slot Slot) (int, error) {
 		err := s.raw.Write(s.try)
 		if s.full {
 			s.full = false
-			slot.Begin() // Not in tryWrite: Close waits for that.
+			slot.Begin() // Not inside tryWrite, where blocking would also block Close.
 		}
 		if err == nil {
 			err = s.err
@@ -49,8 +49,8 @@ func (s *rawSink) write(b []byte, slot Slot) (int, error) {
 	}
 }
 
-// tryWrite writes without blocking. It returns false to be called again when the
-// socket takes something, and true then, having done nothing.
+// tryWrite writes without blocking. If the socket is full it returns false, and is called again
+// once the socket is writable. That second call returns true without writing.
 func (s *rawSink) tryWrite(fd uintptr) (done bool) {
 	if s.full {
 		return true

@@ -1,14 +1,14 @@
 package amqp
 
-// Slot is the right to use a processor, which the owner of many connections gives to some
-// of them at a time. A Reader and a Sink hold it while they work and give it up while they
-// wait for their peer. Begin and End are called alternately. Begin may wait; End doesn't.
+// Slot is the right to use a processor. A server grants it to a few of its connections at a time. A
+// Reader or Sink holds it while working, and releases it while waiting for the peer. Begin and End
+// are called alternately. Begin may block; End doesn't.
 type Slot interface {
 	Begin()
 	End()
 }
 
-// noSlot is the Slot of a Reader that never waits for one.
+// noSlot is a Reader's default Slot. It never blocks.
 type noSlot struct{}
 
 func (noSlot) Begin() {}

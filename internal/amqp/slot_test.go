@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// steps is a Slot that tells of each of its calls.
+// steps is a Slot that reports each call to the test.
 type steps chan string
 
 func (s steps) Begin() { s <- "begin" }
@@ -22,7 +22,7 @@ func (s steps) want(t *testing.T, steps ...string) {
 	}
 }
 
-// socketPair is both ends of a TCP connection.
+// socketPair returns both ends of a TCP connection.
 func socketPair(t *testing.T) (one, other net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -65,13 +65,13 @@ func TestReaderHasNoSlotWhileItWaits(t *testing.T) {
 				f, err := r.Next()
 				next <- result{f, err}
 			}()
-			slot.want(t, "end", "begin", "end") // Now it waits.
+			slot.want(t, "end", "begin", "end") // Now the reader waits.
 			if _, err := other.Write(AppendHeartbeat(nil)); err != nil {
 				t.Fatal(err)
 			}
 			slot.want(t, "begin")
 			if got := <-next; got.err != nil || got.frame.Type != FrameHeartbeat {
-				t.Fatalf("%+v", got)
+				t.Fatalf("Next returned %+v, want a heartbeat", got)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestSinkHasNoSlotWhileNothingIsTaken(t *testing.T) {
 		n, err := s.Write(sent)
 		wrote <- result{n, err}
 	}()
-	slot.want(t, "end", "begin", "end") // Now it waits.
+	slot.want(t, "end", "begin", "end") // Now the sink waits.
 	read := make(chan []byte)
 	go func() {
 		b := make([]byte, len(sent))
@@ -104,15 +104,15 @@ func TestSinkHasNoSlotWhileNothingIsTaken(t *testing.T) {
 		select {
 		case step := <-slot:
 			if step == last {
-				t.Fatalf("%s twice", step)
+				t.Fatalf("got %s twice in a row, want begin and end to alternate", step)
 			}
 			last = step
 		case got := <-wrote:
 			if got.err != nil || got.n != len(sent) || last != "begin" {
-				t.Fatalf("%d bytes, %v, last %s", got.n, got.err, last)
+				t.Fatalf("Write returned %d, %v after the step %s; want all bytes, after begin", got.n, got.err, last)
 			}
 			if !bytes.Equal(<-read, sent) {
-				t.Fatal("other bytes came than were written")
+				t.Fatal("the bytes received differ from the bytes written")
 			}
 			return
 		}
@@ -129,11 +129,11 @@ func TestSinkEndsWhenItIsClosed(t *testing.T) {
 		wrote <- err
 	}()
 	slot.want(t, "end", "begin", "end")
-	if err := one.Close(); err != nil { // Though nobody gives it a slot.
+	if err := one.Close(); err != nil { // Close must return although the sink has no slot.
 		t.Fatal(err)
 	}
 	slot.want(t, "begin")
 	if err := <-wrote; err == nil {
-		t.Fatal("all of it is written")
+		t.Fatal("Write succeeded on a closed socket, want an error")
 	}
 }

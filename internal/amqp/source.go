@@ -2,8 +2,8 @@ package amqp
 
 import "io"
 
-// source is where a Reader gets bytes from. read reads once into the reader's
-// room and accounts for it; n is 0 only with an error.
+// source supplies a Reader with bytes. read reads once into Reader.room and calls Reader.took. n is
+// 0 only with an error.
 type source interface {
 	read(r *Reader) (n int, err error)
 }
@@ -11,10 +11,9 @@ type source interface {
 // maxEmptyReads bounds how often a stream may return nothing and no error.
 const maxEmptyReads = 100
 
-// streamSource reads from any stream. A stream can't be asked whether it has
-// something: after a read that left room free the next one probably blocks,
-// and gets the smallest buffer; if it fills that, the reader wants more at
-// the next.
+// streamSource reads from any io.Reader, which can't be polled. After a read that didn't fill the
+// buffer, the next read will probably block, so it gets the smallest buffer. If it fills that
+// buffer, the following read gets a larger one.
 type streamSource struct {
 	stream  io.Reader
 	drained bool

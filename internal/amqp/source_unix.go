@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// newSource reads sockets by their file descriptors, so that no buffer is
-// held while one waits for its peer. It goes by the exact types: something
-// that embeds a connection may have a Read of its own, as TLS has.
+// newSource returns a source for r. Sockets are read through their file descriptors, so that no
+// buffer is held while waiting. Only the exact socket types qualify, because a wrapper such as TLS
+// may have its own Read.
 func newSource(r io.Reader) source {
 	raw := rawConn(r)
 	if raw == nil {
@@ -22,7 +22,7 @@ func newSource(r io.Reader) source {
 	return s
 }
 
-// rawConn is the way to a socket's file descriptor, nil for what is none.
+// rawConn returns the raw connection of a TCP or Unix socket, or nil for anything else.
 func rawConn(socket any) syscall.RawConn {
 	var raw syscall.RawConn
 	var err error
@@ -41,14 +41,14 @@ func rawConn(socket any) syscall.RawConn {
 // socketSource takes a buffer only when the socket has bytes for it.
 type socketSource struct {
 	raw syscall.RawConn
-	// try is tryRead as a value, made once.
+	// try caches the method value tryRead.
 	try func(fd uintptr) (done bool)
 
 	// The call's reader and results; nil and 0 between calls.
 	reader *Reader
 	n      int
 	err    error
-	// empty says that the socket had nothing, and the slot was given up.
+	// empty is set when the socket had no data and the slot was released.
 	empty bool
 }
 
@@ -59,7 +59,7 @@ func (s *socketSource) read(r *Reader) (int, error) {
 		waited := s.empty
 		if waited {
 			s.empty = false
-			r.slot.Begin() // Not in tryRead: Close waits for that.
+			r.slot.Begin() // Not inside tryRead, where blocking would also block Close.
 		}
 		if err == nil {
 			err = s.err
@@ -71,9 +71,9 @@ func (s *socketSource) read(r *Reader) (int, error) {
 	}
 }
 
-// tryRead reads without blocking. It returns false to be called again when
-// the socket has something, and true then, having read nothing: so no buffer
-// is held while one waits, and no slot.
+// tryRead reads without blocking. If there is no data it releases buffer and slot and returns
+// false, and is called again once the socket is readable. That second call returns true without
+// reading.
 func (s *socketSource) tryRead(fd uintptr) (done bool) {
 	if s.empty {
 		return true

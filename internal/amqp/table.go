@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Table is a field table. Its values are of the types that the other Go client
-// has for them: bool, int8, uint8, int16, uint16, int32, uint32, int64,
-// float32, float64, Decimal, string, []byte, []any, time.Time (whole seconds,
-// UTC when parsed), Table and nil. AppendTable also takes int, as int64.
+// Table is a field table. Its values have the same types as in amqp091-go: bool, int8, uint8,
+// int16, uint16, int32, uint32, int64, float32, float64, Decimal, string, []byte, []any, time.Time
+// (whole seconds, UTC when parsed), Table and nil. AppendTable also accepts int, and encodes it as
+// int64.
 type Table map[string]any
 
 // Decimal is Value ÷ 10^Scale.
@@ -21,22 +21,21 @@ type Decimal struct {
 	Value int32
 }
 
-// maxTableDepth bounds how deep tables and arrays may nest, so that the
-// decoder's recursion is bounded by something smaller than the frame.
+// maxTableDepth bounds the nesting of tables and arrays. Otherwise only the frame size would bound
+// the decoder's recursion.
 const maxTableDepth = 32
 
 var (
 	// ErrTable is returned for bytes that are not a field table.
 	ErrTable = errors.New("amqp: malformed field table")
 	// ErrField is returned for a table that can't be encoded: a value of a
-	// type that AMQP has none for, a key longer than 255 bytes, or tables
+	// type that AMQP doesn't support, a key longer than 255 bytes, or tables
 	// nested deeper than a decoder accepts.
 	ErrField = errors.New("amqp: value can't be put into a field table")
 )
 
-// AppendTable appends the encoding of t, its length first, to dst. Equal
-// tables have equal encodings: keys are sorted. On an error dst is returned
-// as it was.
+// AppendTable appends the length-prefixed encoding of t to dst. Keys are sorted, so equal tables
+// have equal encodings. On an error dst is returned unchanged.
 func AppendTable(dst []byte, t Table) ([]byte, error) {
 	b, err := appendTable(dst, t, 0)
 	if err != nil {
@@ -134,10 +133,9 @@ func appendArray(dst []byte, values []any, depth int) ([]byte, error) {
 	return dst, nil
 }
 
-// ParseTable decodes the table, its length first, that b begins with, and
-// returns the bytes after it. Nothing in the table aliases b. Of a key that
-// comes twice the first counts, as where RabbitMQ looks one up. The error
-// wraps ErrTable.
+// ParseTable decodes the length-prefixed table at the start of b, and returns the remaining bytes.
+// Nothing in the table aliases b. If a key is repeated the first entry wins, as in RabbitMQ's
+// lookups. The error wraps ErrTable.
 func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	content, rest, ok := cutLong(b)
 	if !ok {
@@ -233,8 +231,7 @@ func parseField(kind byte, b []byte, depth int) (any, error) {
 	panic(fmt.Sprintf("amqp: cutField let type %q through", kind))
 }
 
-// Integer returns the value of a field of any of the integer types, and whether v
-// is one.
+// Integer returns v as an int64, and reports whether v has one of Table's integer types.
 func Integer(v any) (int64, bool) {
 	switch v := v.(type) {
 	case int8:

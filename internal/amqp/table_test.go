@@ -44,7 +44,7 @@ func TestATableIsEncodedWithSortedKeysInRabbitMQsDialect(t *testing.T) {
 	}
 	back, rest, err := ParseTable(append(got[4:], "tail"...))
 	if err != nil || string(rest) != "tail" || !reflect.DeepEqual(back, table) {
-		t.Fatalf("got %v, %q, %v", back, rest, err)
+		t.Fatalf("ParseTable returned %v, %q, %v; want the original table and the tail", back, rest, err)
 	}
 }
 
@@ -59,16 +59,16 @@ func TestRandomTablesComeBackEqual(t *testing.T) {
 		}
 		back, rest, err := ParseTable(encoded)
 		if err != nil || len(rest) > 0 || !reflect.DeepEqual(back, table) {
-			t.Fatalf("seed %d: %v became %v, %v", seed, table, back, err)
+			t.Fatalf("seed %d: a round trip changed %v to %v, %v", seed, table, back, err)
 		}
 		if !validTable(encoded[4:], 0) {
-			t.Fatalf("seed %d: not valid: %v", seed, table)
+			t.Fatalf("seed %d: validTable rejects %v", seed, table)
 		}
 		for key, value := range table {
 			field, ok := RawTable(encoded[4:]).Lookup(key)
 			got, err := field.Value()
 			if !ok || err != nil || !reflect.DeepEqual(got, value) {
-				t.Fatalf("seed %d: %q is %v, found %v, %v", seed, key, value, got, err)
+				t.Fatalf("seed %d: %q is %v, but Lookup found %v, %v", seed, key, value, got, err)
 			}
 		}
 	}
@@ -91,10 +91,10 @@ func TestWhatIsNoTableIsRefused(t *testing.T) {
 		"a table in a table":      "\x00\x00\x00\x09\x01aF\x00\x00\x00\x02\x05b",
 	} {
 		if got, _, err := ParseTable([]byte(encoded)); !errors.Is(err, ErrTable) {
-			t.Errorf("%s: got %v, %v", name, got, err)
+			t.Errorf("%s: got %v, %v; want ErrTable", name, got, err)
 		}
 		if len(encoded) > 4 && encoded[3] == byte(len(encoded)-4) && validTable([]byte(encoded[4:]), 0) {
-			t.Errorf("%s: valid", name)
+			t.Errorf("%s: validTable accepts a malformed table", name)
 		}
 	}
 }
@@ -115,19 +115,19 @@ func TestNestingIsBoundedWhereItIsReadAndWhereItIsWritten(t *testing.T) {
 					t.Fatalf("depth %d: %v", depth, err)
 				}
 				if _, _, err := ParseTable(encoded); err != nil || !validTable(encoded[4:], 0) {
-					t.Fatalf("depth %d: %v", depth, err)
+					t.Fatalf("depth %d: got error %v, want a valid table", depth, err)
 				}
 				last = encoded
 				continue
 			}
 			if !errors.Is(err, ErrField) {
-				t.Fatalf("depth %d: %v", depth, err)
+				t.Fatalf("depth %d: got %v, want ErrField", depth, err)
 			}
 		}
-		// One level around the deepest: "k", its type, and what was written.
+		// Wrap the deepest valid table in one more level, under the key "k".
 		one := append([]byte{0, 0, 0, byte(len(last) + 3)}, append([]byte("\x01kF"), last...)...)
 		if _, _, err := ParseTable(one); !errors.Is(err, ErrTable) || validTable(one[4:], 0) {
-			t.Fatalf("one level too deep: %v", err)
+			t.Fatalf("one level too deep: got %v, want ErrTable and validTable to fail", err)
 		}
 	}
 }
@@ -142,30 +142,30 @@ func TestWhatATableCanNotHoldIsAnErrorThatSaysWhere(t *testing.T) {
 	} {
 		got, err := AppendTable(dst, table)
 		if !errors.Is(err, ErrField) || string(got) != "kept" {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: got %q, %v; want dst unchanged and ErrField", name, got, err)
 		}
 		if name == "inner" && !strings.Contains(err.Error(), `"inner" at "outer"`) {
-			t.Errorf("the error doesn't say where: %v", err)
+			t.Errorf("the error doesn't name the nested key: %v", err)
 		}
 	}
 }
 
 func TestRabbitMQsLiberties(t *testing.T) {
-	// L is l; any octet but 0 is true; the first of two equal keys counts;
-	// Go's int is written as l. RabbitMQ 3.10.8 takes all these (asked).
+	// Type L is read as l. Any non-zero octet is true. The first of two equal keys wins. Go's int is
+	// written as l. RabbitMQ 3.10.8 accepts all of these (tested).
 	encoded := []byte("\x00\x00\x00\x19\x01LL\x00\x00\x00\x00\x00\x00\x00\x07\x01tt\x02\x01aB\x01\x01aB\x02")
 	encoded[3] = byte(len(encoded) - 4)
 	got, _, err := ParseTable(encoded)
 	if want := (Table{"L": int64(7), "t": true, "a": uint8(1)}); err != nil || !reflect.DeepEqual(got, want) {
-		t.Fatalf("got %v, %v", got, err)
+		t.Fatalf("got %v, %v; want %v", got, err, want)
 	}
 	if f, ok := RawTable(encoded[4:]).Lookup("a"); !ok || f.Bytes[0] != 1 {
-		t.Fatalf("Lookup found %v", f)
+		t.Fatalf("Lookup found %v, want the first of the two entries", f)
 	}
 	a, _ := AppendTable(nil, Table{"n": 5})
 	b, _ := AppendTable(nil, Table{"n": int64(5)})
 	if !bytes.Equal(a, b) {
-		t.Fatalf("%q, %q", a, b)
+		t.Fatalf("int and int64 are encoded differently: %q and %q", a, b)
 	}
 }
 
@@ -178,14 +178,14 @@ func TestIntegersOfAllWidthsMeanTheSame(t *testing.T) {
 		f, ok := RawTable(encoded[4:]).Lookup("n")
 		n, isInteger := f.Integer()
 		if !ok || !isInteger || math.Abs(float64(n)) != 7 || (n < 0) != (reflect.ValueOf(value).CanInt()) {
-			t.Errorf("%T %v: got %d", value, value, n)
+			t.Errorf("%T %v: Integer returned %d, want the same value", value, value, n)
 		}
 		if _, isText := f.Text(); isText {
-			t.Errorf("%T is a text", value)
+			t.Errorf("Text accepts a field of type %T", value)
 		}
 	}
 	if _, ok := (RawField{'S', []byte("7")}).Integer(); ok {
-		t.Error("a string is an integer")
+		t.Error("Integer accepts a string field")
 	}
 }
 
@@ -203,11 +203,11 @@ func TestElementsOfAnArray(t *testing.T) {
 		return len(got) < 2
 	})
 	if !reflect.DeepEqual(got, []string{"a", "b"}) {
-		t.Errorf("got %q", got)
+		t.Errorf("the elements are %q, want a and b", got)
 	}
 	f, _ = RawTable(encoded[4:]).Lookup("x")
-	f.Elements(func(RawField) bool { t.Error("a string has elements"); return true })
+	f.Elements(func(RawField) bool { t.Error("Elements called fn for a string field"); return true })
 	if _, ok := RawTable(encoded[4:]).Lookup("nothing"); ok {
-		t.Error("found nothing")
+		t.Error("Lookup found a key that is not in the table")
 	}
 }

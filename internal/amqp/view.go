@@ -68,7 +68,7 @@ func (v *RejectView) Parse(b []byte) error {
 	return d.finish(IDBasicReject)
 }
 
-// DeliverView is basic.deliver, for a client that is in a hurry.
+// DeliverView is basic.deliver, for clients that must not allocate.
 type DeliverView struct {
 	ConsumerTag          []byte
 	DeliveryTag          uint64
@@ -88,8 +88,8 @@ func (v *DeliverView) Parse(b []byte) error {
 	return d.finish(IDBasicDeliver)
 }
 
-// The writers below append whole method frames. A content must follow those
-// of basic.deliver, basic.get-ok, basic.return and basic.publish.
+// The functions below append whole method frames. Content frames must follow basic.deliver,
+// basic.get-ok, basic.return and basic.publish.
 
 // AppendDeliver appends basic.deliver.
 func AppendDeliver(dst []byte, channel uint16, consumerTag string, deliveryTag uint64, redelivered bool, exchange, key []byte) []byte {

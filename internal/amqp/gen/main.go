@@ -1,7 +1,6 @@
-// Command gen writes methods_gen.go of the package it is started in: AMQP's
-// constants, methods and properties, from the specification's XML as the
-// module rabbitmq/amqp091-go carries it, with RabbitMQ's extensions. The XML
-// is read where the Go tool keeps that module; it is not copied here.
+// Command gen writes methods_gen.go in the current directory: AMQP's constants, methods and
+// properties, with RabbitMQ's extensions. Its input is the specification's XML from the module
+// rabbitmq/amqp091-go. It reads the XML from the module cache; this repository has no copy.
 package main
 
 import (

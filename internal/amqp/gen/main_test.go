@@ -42,7 +42,7 @@ func TestRabbitMQsExtensionsAreAddedToAnXMLWithoutThem(t *testing.T) {
 	for _, e := range extensions {
 		c := bare.class(e.Name)
 		if c == nil {
-			continue // No XML has it.
+			continue // The XML never has this class.
 		}
 		var kept []method
 		for _, m := range c.Methods {
@@ -60,11 +60,11 @@ func TestRabbitMQsExtensionsAreAddedToAnXMLWithoutThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a, b := sortedLines(full), sortedLines(again); !bytes.Equal(a, b) {
-		t.Fatal("the extensions that the generator knows differ from those of the XML")
+		t.Fatal("the generator's extensions differ from the XML's")
 	}
 }
 
-// sortedLines compares files whose methods are in another order.
+// sortedLines sorts a file's lines, so that a comparison ignores the order of methods.
 func sortedLines(b []byte) []byte {
 	lines := bytes.Split(b, []byte("\n"))
 	for i, line := range lines {

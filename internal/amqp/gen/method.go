@@ -2,8 +2,8 @@ package main
 
 import "fmt"
 
-// method writes one method's struct and codec. Reserved fields have no place
-// in the struct: they are skipped when read and written as nothing.
+// method writes one method's struct and codec. Reserved fields are left out of the struct. The
+// codec skips them when reading and writes zero values for them.
 func (w *writer) method(c class, m method) error {
 	name := typeName(c, m)
 	w.line("// %s is the method %s.%s.", name, c.Name, m.Name)
@@ -20,7 +20,7 @@ func (w *writer) method(c class, m method) error {
 	w.line("}\n")
 	w.line("// ID is ID%s.\nfunc (m *%s) ID() MethodID { return ID%s }\n", name, name, name)
 
-	w.line("// Parse decodes the arguments, which are all of b. The error is an *Error.")
+	w.line("// Parse decodes the arguments, which must fill b. The error is an *Error.")
 	w.line("func (m *%s) Parse(b []byte) error {\nd := decoder{rest: b}", name)
 	w.parse(m.Fields)
 	w.line("return d.finish(ID%s)\n}\n", name)
@@ -37,7 +37,7 @@ var natives = map[string]string{
 	"shortstr": "string", "longstr": "string", "timestamp": "time.Time", "table": "Table",
 }
 
-// parse writes the reads. Adjacent bits share octets, the first in the lowest
+// parse writes the decoding statements. Adjacent bits share octets, the first in the lowest
 // bit (AMQP 0-9-1, section 4.2.5.2).
 func (w *writer) parse(fields []field) {
 	bits := 0

@@ -5,10 +5,10 @@ import "strings"
 // initialisms are the words that Go writes in capitals.
 var initialisms = map[string]string{"id": "ID"}
 
-// overrides are the names that the rule would make badly.
+// overrides lists the exceptions to the naming rule in public.
 var overrides = map[string]string{
 	"nowait":   "NoWait",
-	"reserved": "ClusterID", // the last property; AMQP 0-8 called it so, and RabbitMQ still does
+	"reserved": "ClusterID", // the last property; its name in AMQP 0-8 and in RabbitMQ
 }
 
 // public turns a name of the specification into an exported Go name.

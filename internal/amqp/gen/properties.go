@@ -21,15 +21,15 @@ func (w *writer) properties(c class) error {
 		all = append(all, "Flag"+public(f.Name))
 		kinds = append(kinds, "kind"+strings.ToUpper(f.Type[:1])+f.Type[1:])
 	}
-	w.line("// allFlags has the flag of every property there is.\nconst allFlags = %s\n", strings.Join(all, " | "))
-	w.line("// propertyKinds has the properties' types, that of bit 15 first.")
+	w.line("// allFlags has the flag of every property.\nconst allFlags = %s\n", strings.Join(all, " | "))
+	w.line("// propertyKinds has the properties' types in flag order, starting at bit 15.")
 	w.line("var propertyKinds = [...]propertyKind{%s}\n", strings.Join(kinds, ", "))
 
 	w.line("// Properties are the decoded properties of a message, for code that makes or changes")
-	w.line("// them; what only reads a few uses RawProperties.")
+	w.line("// them. Code that only reads a few uses RawProperties.")
 	w.line("type Properties struct {")
 	w.line("// Present has the flags of the properties that are there, set by Parse. Append writes")
-	w.line("// those, and others whose value is not zero: so it can be left 0 when making new ones.")
+	w.line("// those and all non-zero properties, so new Properties can leave Present 0.")
 	w.line("Present uint16")
 	for _, f := range c.Fields {
 		w.line("%s %s", public(f.Name), natives[f.Type])

@@ -38,8 +38,8 @@ func render(s *spec) ([]byte, error) {
 	return format.Source(w.Bytes())
 }
 
-// constants writes the specification's numbers: reply codes as Code…, the
-// frames' as they are called.
+// constants writes the specification's constants. Reply codes get the prefix Code; frame constants
+// keep their names.
 func (w *writer) constants(all []constant) {
 	w.line("// The constants of the specification.\nconst (")
 	for _, c := range all {
@@ -72,7 +72,7 @@ func (w *writer) replies(all []constant) {
 		if c.Class == "hard-error" {
 			closes = "connection"
 		}
-		w.line("// %s is the error %d, which closes the %s. The format is of the explanation after the code's name.", name, c.Value, closes)
+		w.line("// %s is the error %d, which closes the %s. The formatted text follows the code's name.", name, c.Value, closes)
 		w.line("func %s(format string, args ...any) *Error {", name)
 		w.line("return newError(Code%s, %t, format, args...)\n}\n", name, c.Class == "hard-error")
 	}

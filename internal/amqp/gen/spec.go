@@ -14,7 +14,7 @@ const (
 	file   = "spec/amqp0-9-1.stripped.extended.xml"
 )
 
-// spec is what we use of the XML.
+// spec holds the parts of the XML that the generator uses.
 type spec struct {
 	Constants []constant `xml:"constant"`
 	Domains   []struct {
@@ -55,7 +55,7 @@ type field struct {
 func readSpec() (*spec, error) {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module).Output()
 	if err != nil {
-		return nil, fmt.Errorf("where is %s: %w", module, err)
+		return nil, fmt.Errorf("locate module %s: %w", module, err)
 	}
 	b, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(out)), filepath.FromSlash(file)))
 	if err != nil {
@@ -68,8 +68,8 @@ func readSpec() (*spec, error) {
 	return &s, nil
 }
 
-// extensions are RabbitMQ's methods. An XML that has one already, as the
-// module's of today has them all, keeps its own.
+// extensions are RabbitMQ's additional methods. If the XML already defines one, the XML's
+// definition wins. The module's current XML has all except the class access.
 var extensions = []class{
 	{Name: "connection", Methods: []method{
 		{Name: "blocked", Index: 60, Fields: []field{{Name: "reason", Type: "shortstr"}}},
@@ -77,7 +77,7 @@ var extensions = []class{
 		{Name: "update-secret", Index: 70, Fields: []field{{Name: "new-secret", Type: "longstr"}, {Name: "reason", Type: "shortstr"}}},
 		{Name: "update-secret-ok", Index: 71},
 	}},
-	{Name: "access", Index: 30, Methods: []method{ // of AMQP 0-8, which old clients ask for
+	{Name: "access", Index: 30, Methods: []method{ // from AMQP 0-8; old clients still use it
 		{Name: "request", Index: 10, Fields: []field{
 			{Name: "realm", Type: "shortstr"}, {Name: "exclusive", Type: "bit"}, {Name: "passive", Type: "bit"},
 			{Name: "active", Type: "bit"}, {Name: "write", Type: "bit"}, {Name: "read", Type: "bit"},
