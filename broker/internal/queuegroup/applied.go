@@ -14,7 +14,7 @@ type appliedIndex struct {
 	index   atomic.Uint64
 	waiters atomic.Int64
 	changed sync.Cond
-	ended   atomic.Bool // no more will be applied
+	ended   atomic.Bool // no more entries will be applied
 }
 
 func (a *appliedIndex) init(index uint64) {
@@ -49,8 +49,8 @@ var errLagging = errors.New("broker: the mirror has not caught up")
 // Applied is the index of the last entry that was applied here. Any goroutine.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
-// AwaitApplied waits until the entry at index is applied here. It fails after applyTimeout,
-// but not while a checkpoint is on its way here: that may take long. Any goroutine.
+// AwaitApplied waits until the entry at index is applied locally. It fails after applyTimeout,
+// except while a checkpoint is being received, which may take long. Any goroutine.
 func (g *Group) AwaitApplied(index uint64) error {
 	a := &g.applied
 	if a.index.Load() >= index {

@@ -18,10 +18,10 @@ type Bodies interface {
 	// Read returns an entry's payload, appended to dst[:0]. It may read the disk. Any
 	// goroutine.
 	Read(index uint64, dst []byte) ([]byte, error)
-	// Release gives up entries of which no message is left.
+	// Release drops entries that hold no live message.
 	Release(indexes []uint64)
-	// Retain releases every entry that is not live: those that were released before a
-	// restart, or are not in a checkpoint that replaces the log.
+	// Retain releases every entry that is not live. It is called after a restart, and after a
+	// checkpoint has replaced the log.
 	Retain(live func(index uint64) bool)
 }
 
@@ -43,7 +43,7 @@ func (b LogBodies) Release(indexes []uint64) { b.Log.Release(b.Group, indexes...
 
 func (b LogBodies) Retain(live func(uint64) bool) { b.Log.ReleaseExcept(b.Group, live) }
 
-// MemoryBodies are the bodies of the group in memory.
+// MemoryBodies are the bodies of an in-memory group.
 type MemoryBodies struct{ Order *raftgroup.MemoryLog }
 
 // Recent implements Bodies.
@@ -57,7 +57,7 @@ func (b MemoryBodies) Release(indexes []uint64) { b.Order.Release(indexes) }
 
 func (b MemoryBodies) Retain(func(uint64) bool) {}
 
-// releaseBodies gives up the entries that were released in this round.
+// releaseBodies drops the entries that were released in this round.
 func (g *Group) releaseBodies() {
 	if len(g.released) > 0 {
 		g.Bodies.Release(g.holds.keep(g.released))
@@ -65,14 +65,14 @@ func (g *Group) releaseBodies() {
 	}
 }
 
-// fewBytes is up to how many bytes of bodies go with deliveries to a broker that has a copy of the group.
-// Copying them costs less than telling that copy at once what is committed, and having it follow each entry: see
-// replicate's lazy appends. Where more is delivered at a time it is the other way round.
+// fewBytes is the most body bytes that are sent with deliveries to a broker that has a copy of the
+// group. Up to this size, sending the bodies is cheaper than sending each entry and commit to that
+// copy at once: see replicate's lazy appends.
 const fewBytes = 16 << 10
 
-// inlineBodies adds bodies to the deliveries in m if the broker that they go to has no copy
-// of the group, or if they are few. It adds those that are in memory, up to gateway.MaxInlineBytes bytes and if the
-// link has room: the other broker fetches the rest, or reads it from its copy.
+// inlineBodies adds bodies to the deliveries in m if the receiving broker has no copy of the group,
+// or if the bodies are small. It adds only bodies that are in memory, up to gateway.MaxInlineBytes,
+// and only if the link has room. The receiver fetches the rest, or reads them from its copy.
 func (g *Group) inlineBodies(to *gateway.Session, m *gateway.Message) {
 	if g.config.HasCopy == nil || g.config.HasCopy(to.Broker()) && !(to.WantsBodies() && isFew(m.Deliveries)) {
 		return

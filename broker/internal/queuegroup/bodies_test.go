@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// What comes with its body need not be read from the copy of the consumer's broker, which so need not hear at
-// once of what is committed.
+// A delivery that includes its body needs no read from the copy on the consumer's broker. So that
+// copy need not learn of the commit at once.
 func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -44,7 +44,7 @@ func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 				t.Fatal("nothing was delivered")
 			}
 			if body, along := b1.TakeBody(ref); along != c.along || along && len(body) != int(ref.Size) {
-				t.Errorf("%d bytes came along: %v, want %v", len(body), along, c.along)
+				t.Errorf("a body of %d bytes was included: %v, want %v", len(body), along, c.along)
 			}
 			if tells != c.tells {
 				t.Errorf("the copy was told of the commit: %v, want %v", tells, c.tells)

@@ -11,22 +11,22 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// ErrCapturing says that somebody else copies the group's messages just now.
+// ErrCapturing is returned while another capture of the group is open.
 var ErrCapturing = errors.New("broker: another backup is under way")
 
-// holds keeps entries for a capture that its state refers to, though no message is left of them
-// by now. So a copy of the state is one that there was, and takes no more room than the live
-// entries of that moment. They are given up as the copy goes on.
+// holds keeps the entries that a capture refers to, even after their messages are consumed. So a
+// capture is a consistent snapshot, and needs no more space than the entries that were live when it
+// began. Entries are released as the capture advances.
 type holds struct {
 	mu sync.Mutex
 	// owner is nil while there is no capture.
 	owner    *Capture
-	from, to uint64 // entries that are held
-	// released has the entries to give up later, by index / holdChunk.
+	from, to uint64 // the range of held entries
+	// released lists the entries to release later, keyed by index / holdChunk.
 	released map[uint64][]uint64
 }
 
-// holdChunk is how many indexes are given up together.
+// holdChunk is how many indexes are released together.
 const holdChunk = 1024
 
 func (h *holds) begin(owner *Capture, to uint64) bool {
@@ -39,7 +39,7 @@ func (h *holds) begin(owner *Capture, to uint64) bool {
 	return true
 }
 
-// keep returns those of the indexes that may be given up now, in the same array.
+// keep filters indexes in place, and returns the ones that may be released now.
 func (h *holds) keep(indexes []uint64) []uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,14 +49,14 @@ func (h *holds) keep(indexes []uint64) []uint64 {
 	return slices.DeleteFunc(indexes, h.postponed)
 }
 
-// postpone reports whether an entry of which no message is left is held, to be given up later.
+// postpone reports whether a dead entry is held. If so, it records the entry for later release.
 func (h *holds) postpone(index uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.owner != nil && h.postponed(index)
 }
 
-// postponed REQUIRES: mu held, there is a capture.
+// postponed is postpone without locking. REQUIRES: mu held, there is a capture.
 func (h *holds) postponed(index uint64) bool {
 	if index < h.from || index > h.to {
 		return false
@@ -65,7 +65,8 @@ func (h *holds) postponed(index uint64) bool {
 	return true
 }
 
-// advance ends the hold of entries below from, in whole chunks, and returns those to give up.
+// advance stops holding the entries below from, in whole chunks, and returns the entries to
+// release.
 func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,7 +90,7 @@ func (h *holds) advance(owner *Capture, from uint64) (released []uint64) {
 	return released
 }
 
-// end ends the hold, and returns what to give up.
+// end ends the hold, and returns the entries to release.
 func (h *holds) end(owner *Capture) (released []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,18 +104,18 @@ func (h *holds) end(owner *Capture) (released []uint64) {
 	return released
 }
 
-// Capture is the messages of a group at one index, with their bodies. It belongs to one
-// goroutine, which has to close it.
+// Capture is a snapshot of a group's messages at one index, with their bodies. It belongs to one
+// goroutine, which must close it.
 type Capture struct {
 	*queue.Backlog
 	group  *Group
 	buffer []byte
 }
 
-// Capture returns the messages of the queues that keep reports true for, as they are now. Any
+// Capture returns a snapshot of the messages in the queues for which keep returns true. Any
 // goroutine.
 //
-// Errors: ErrCapturing; those of raftgroup.Ask.
+// Errors: ErrCapturing, or an error of raftgroup.Ask.
 func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*Capture, error) {
 	c := &Capture{group: g}
 	var now int64
@@ -126,7 +127,7 @@ func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*
 		return g.state.Snapshot()
 	})
 	if err != nil {
-		g.loop.Call(c.Close) // It may have begun all the same.
+		g.loop.Call(c.Close) // The hold may have begun despite the error.
 		return nil, err
 	}
 	if state == nil {
@@ -148,7 +149,7 @@ func (c *Capture) Read(index uint64) ([]byte, error) {
 	return payload, err
 }
 
-// Close gives up what is held. It may be called again.
+// Close releases the held entries. Idempotent.
 func (c *Capture) Close() { c.release(c.group.holds.end(c)) }
 
 func (c *Capture) release(indexes []uint64) {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// capture captures the group while its rounds go on.
+// capture captures the group while its rounds keep running.
 func (u *leaderUnderTest) capture() (c *Capture, err error) {
 	u.t.Helper()
 	done := make(chan struct{})
@@ -28,7 +28,8 @@ func (u *leaderUnderTest) capture() (c *Capture, err error) {
 	}
 }
 
-// What is consumed while a group is copied stays readable until the copy has passed it, and no longer.
+// A message that is consumed during a capture stays readable until the capture has passed it, and
+// no longer.
 func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	const messages = 3 * holdChunk
@@ -46,9 +47,9 @@ func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := u.capture(); !errors.Is(err, ErrCapturing) {
-		t.Errorf("a second one: %v", err)
+		t.Errorf("a second capture returned %v, want ErrCapturing", err)
 	}
-	publish(messages) // It is no part of it, and so is not held.
+	publish(messages) // This message is not part of the capture, so it is not held.
 	u.peers[0].Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 1, Last: messages + 1}})})
 	u.run()
 	kept := func() (n int) {
@@ -60,31 +61,31 @@ func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
 		return n
 	}
 	if n := kept(); n != messages {
-		t.Errorf("%d entries are kept for %d messages", n, messages)
+		t.Errorf("%d entries are kept for %d messages, want one each", n, messages)
 	}
 	var m queue.Backlogged
 	for i := range messages {
 		if !c.Next(&m) {
-			t.Fatalf("it ends after %d messages", i)
+			t.Fatalf("the capture ends early, after %d messages", i)
 		}
 		payload, err := c.Read(m.Ref.Index)
 		if err != nil || string(payload[m.Ref.Offset:m.Ref.Offset+m.Ref.Size]) != fmt.Sprint("m", i) {
-			t.Fatalf("message %d: %v", i, err)
+			t.Fatalf("message %d doesn't have its published body (error: %v)", i, err)
 		}
 		if n, most := kept(), messages-i+holdChunk; i%holdChunk == 0 && n > most {
 			t.Errorf("%d entries are kept after %d messages, want at most %d", n, i, most)
 		}
 	}
 	if c.Next(&m) {
-		t.Errorf("and %+v", m)
+		t.Errorf("the capture has an extra message: %+v", m)
 	}
 	c.Close()
 	c.Close()
 	if n := kept(); n != 0 {
-		t.Errorf("%d entries are kept after it", n)
+		t.Errorf("%d entries are kept after the capture, want 0", n)
 	}
 	if c, err = u.capture(); err != nil || c.Messages() != 0 {
-		t.Errorf("the next one: %v", err)
+		t.Errorf("the next capture failed or is not empty (error: %v)", err)
 	}
 	c.Close()
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// What operators do with single messages: see package messages. Any goroutine. Errors are raftgroup.ErrNotLeader where
-// another broker leads, raftgroup.ErrStopping, and the cause of ctx's end.
+// This file serves operators' requests for single messages: see package messages. Any goroutine may
+// call its methods. They fail with raftgroup.ErrNotLeader if another broker leads, with
+// raftgroup.ErrStopping, or with the cause of ctx's end.
 
-// Browse returns messages of a queue from an id on, as many as most. It changes nothing.
+// Browse returns up to "most" messages of a queue, starting at id from. It changes nothing.
 func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, most int) (list []queue.Browsed, err error) {
 	err = g.leading(ctx, false, func() {
 		g.dispatcher.Browse(q, from, func(m queue.Browsed) bool {
@@ -24,7 +25,7 @@ func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageI
 	return list, err
 }
 
-// Last is the highest id that a queue has given to a message.
+// Last returns the highest message id that a queue has assigned.
 func (g *Group) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID, err error) {
 	err = g.leading(ctx, false, func() {
 		if info, ok := g.state.Queue(q); ok {
@@ -37,14 +38,15 @@ func (g *Group) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID
 	return last, err
 }
 
-// Claim takes ready messages, which are given to nobody until they are settled or Unclaim is called with the term that
-// it returns. It returns those that were ready, once it is certain that this broker still leads.
+// Claim confirms leadership, and then reserves and returns the ready messages in ranges. They are
+// not delivered until Unclaim is called with the returned term; the caller may settle them instead.
 func (g *Group) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = g.leading(ctx, true, func() { claimed, term = g.dispatcher.Claim(q, ranges), g.loop.Term() })
 	return claimed, term, err
 }
 
-// Unclaim makes messages ready again that Claim has returned, unless there was another leader since: then they are.
+// Unclaim makes claimed messages ready again. It does nothing if the term has changed, since that
+// ends all claims.
 func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	g.loop.Call(func() {
 		if g.dispatcher != nil && g.loop.Term() == term {
@@ -53,15 +55,15 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// lookInterval is how often somebody who waits for a leader's answer looks whether it still leads.
+// lookInterval is how often a waiting caller checks that this broker still leads.
 const lookInterval = 50 * time.Millisecond
 
-// leading runs f on the loop while this broker leads and knows what clients have; if certain is set only after it has
-// proved that no other does. Otherwise f is not run.
+// leading runs f on the loop if this broker leads, once the gateways have reported their unacked
+// messages. If certain is set, it confirms leadership first. If it returns an error, f has not run.
 func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 	done := make(chan error, 1)
-	var term uint64          // in which the broker led at the call. Owned by the loop.
-	var answered atomic.Bool // or nobody waits any longer, who would release what f claims
+	var term uint64          // the leader's term at the call; owned by the loop
+	var answered atomic.Bool // also set when the caller gives up, so that f leaks no claim
 	answer := func(err error) {
 		if !answered.CompareAndSwap(false, true) {
 			return
@@ -83,7 +85,7 @@ func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 			answer(nil)
 		}
 	}
-	call := g.loop.CallToLook // A quiescent group stays so.
+	call := g.loop.CallToLook // This doesn't wake a quiescent group.
 	if certain {
 		call = g.loop.Call
 	}
@@ -108,7 +110,7 @@ func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 		select {
 		case err := <-done:
 			return err
-		case <-look.C: // Who ceases to lead drops what waits.
+		case <-look.C: // A leader that steps down drops its pending callbacks.
 			if !call(func() { stillLeads() }) && answered.CompareAndSwap(false, true) {
 				return raftgroup.ErrStopping
 			}

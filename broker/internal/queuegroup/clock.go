@@ -4,18 +4,18 @@ import "time"
 
 // clock is a group's time, by which its messages expire. The leader writes it into each entry.
 //
-// It goes on from the last entry by the monotonic clock of whoever leads, so that a message's
-// life follows the time that passes, though the wall clocks of brokers differ. For that, each
-// mirror sets its clock by the entries that come from the leader.
+// The time advances from the last entry by the leader's monotonic clock. So a message ages by
+// elapsed time, even if the brokers' wall clocks differ. Each mirror sets its clock from the
+// leader's entries, to be ready to take over.
 //
-// A broker that has just started doesn't know how old the last entry is, until it applies a
-// new one. It leads before that only if no other broker does, as a rule since all were
-// stopped. Then its wall clock tells how much time has passed, but never sets the group's time
-// back.
+// A broker that has just started doesn't know the age of the last entry until it applies a new one.
+// It leads before that only if no other broker does, usually because all were stopped. It then
+// takes the time from its wall clock, but never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
-	// ahead is the group's time less that since started, in ns; valid if known.
+	// ahead is the group's time minus the time elapsed since started, in ns. It is valid if known is
+	// set.
 	ahead int64
 	known bool
 }
@@ -26,8 +26,8 @@ func newClock(wall, monotonic func() time.Time) clock {
 
 func (c *clock) sinceStart() int64 { return int64(c.monotonic().Sub(c.started)) }
 
-// now returns the group's time in ns of the Unix epoch, on the leader. last is that of the
-// last entry.
+// now returns the group's time on the leader, in Unix nanoseconds. last is the time of the last
+// entry.
 func (c *clock) now(last int64) int64 {
 	if !c.known {
 		c.set(max(last, c.wall().UnixNano()))
@@ -35,16 +35,16 @@ func (c *clock) now(last int64) int64 {
 	return max(last, c.ahead+c.sinceStart())
 }
 
-// set tells the time of an entry that was made just now. An entry is always a little older
-// than that: the one that was on its way for the shortest time tells best.
+// set updates the clock from the time of a fresh entry. Every entry arrives a little late, so the
+// one with the least delay gives the best estimate.
 func (c *clock) set(now int64) {
 	if ahead := now - c.sinceStart(); !c.known || ahead > c.ahead {
 		c.ahead, c.known = ahead, true
 	}
 }
 
-// setClock sets a mirror's clock by the entry that it has applied, if the leader had none
-// beyond it: then it was made just now. Raft's own entries have no time.
+// setClock sets a mirror's clock from an applied entry if that is the leader's latest, and
+// therefore fresh. Raft's own entries have no time.
 func (g *Group) setClock(index uint64, payload []byte) {
 	if len(payload) == 0 || g.dispatcher != nil || g.config.LeaderLast == nil {
 		return

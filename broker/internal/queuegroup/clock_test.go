@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A clock's steps, one a second. Wall clocks may be wrong; the last entry's time is known from
-// the log.
+// The clock advances one second per step. Wall clocks may be wrong; the last entry's time is known
+// from the log.
 func TestAGroupsTimeIsTheTimeThatPasses(t *testing.T) {
 	const hour = 3600
 	for _, c := range []struct {
 		name string
-		wall int64   // what the wall clock says at the start, in seconds
+		wall int64   // the wall clock at the start, in seconds
 		last int64   // the last entry's time in the log
-		sets []int64 // entries that come from a leader, one a second
-		want int64   // when this broker leads, a second later
+		sets []int64 // times of the entries from a leader, one a second
+		want int64   // the group's time when this broker leads, a second later
 	}{
 		{"all were stopped for an hour", 2 * hour, hour, nil, 2*hour + 1},
 		{"all were stopped, and the wall clock is behind", hour, 2 * hour, nil, 2 * hour},
@@ -38,7 +38,7 @@ func TestAGroupsTimeIsTheTimeThatPasses(t *testing.T) {
 			last := time.Unix(c.last, 0).UnixNano()
 			got := clock.now(last)
 			if want := time.Unix(c.want, 0).UnixNano(); got != want {
-				t.Errorf("%v, want %v", time.Unix(0, got).UTC(), time.Unix(0, want).UTC())
+				t.Errorf("the group's time is %v, want %v", time.Unix(0, got).UTC(), time.Unix(0, want).UTC())
 			}
 			now = now.Add(time.Minute)
 			if passed := clock.now(last) - got; passed != int64(time.Minute) {

@@ -33,9 +33,9 @@ func (g *Group) finishClosing() {
 	}
 }
 
-// Release removes the channels of a gateway whose broker is gone, with their consumers. One
-// entry requeues their messages and removes the session from the log. So a leader that finds
-// one of the messages with another consumer knows that it was given up.
+// Release removes the channels and consumers of a gateway whose broker is gone. A single entry
+// requeues their messages and removes the session from the log. So if another consumer gets one of
+// the messages, every later leader knows that the session was dropped.
 func (g *Group) Release(from *gateway.Session) {
 	g.loop.Flush()
 	for _, channel := range g.channelsOf(from).sorted() {

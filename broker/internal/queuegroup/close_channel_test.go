@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Each requeue of a closed channel's messages stands for a walk over the queue's unacked messages.
+// Each requeue of a closed channel's messages costs a walk over the queue's unacked messages.
 func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 	const channels = 50
 	for name, end := range map[string]func(*peerUnderTest){

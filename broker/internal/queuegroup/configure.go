@@ -9,26 +9,27 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Configured is a queue with the settings that it is to have by the time that Settings is called.
+// Configured names a queue to reconfigure. Settings returns its desired settings at the time of the
+// call.
 type Configured struct {
 	Queue    entry.QueueID
 	Settings func() queue.Settings
 }
 
-// NewConfigured is for callers of Configure.
+// NewConfigured returns an argument for Configure.
 func NewConfigured(q entry.QueueID, settings func() queue.Settings) Configured {
 	return Configured{q, settings}
 }
 
-// maxConfigured bounds the queues that are looked at in one turn of the loop.
+// maxConfigured limits the queues that are checked in one call on the loop.
 const maxConfigured = 1000
 
-// Configure has queues have other settings, if this broker leads the group. Any goroutine.
+// Configure changes the settings of queues if this broker leads the group. Any goroutine.
 func (g *Group) Configure(queues []Configured) {
 	for part := range slices.Chunk(queues, maxConfigured) {
 		g.loop.Call(func() {
 			if g.loop.Term() == 0 {
-				return // Who leads does it.
+				return // The leader does it.
 			}
 			ops := raftgroup.TakeOps()
 			for _, q := range part {

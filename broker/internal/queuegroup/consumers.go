@@ -10,15 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionChannels is what the leader knows of one gateway session: the client channels on
-// that broker that use the group.
+// sessionChannels is the leader's state for one gateway session: that broker's client channels that
+// use the group.
 type sessionChannels struct {
 	// gateway changes when the session resumes.
 	gateway  *gateway.Session
 	receiver gateway.Receiver
 	open     map[queue.ChannelID]struct{}
-	// resuming are the channels that were open when the session began to resume, with what
-	// it has reported of them since; nil at other times.
+	// resuming maps the channels that were open when the session began to resume to the gateway's
+	// reports about them. It is nil at other times.
 	resuming map[queue.ChannelID]*resumingChannel
 }
 
@@ -47,16 +47,16 @@ type consumer struct {
 	session  *sessionChannels
 	receiver *gateway.Receiver // the session's
 	traffic  *gateway.QueueTraffic
-	// unwritten are messages that were delivered without acks and are not written to the
-	// client's socket yet. Its gateway settles them once they are. If they never are, they
-	// are requeued.
+	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
+	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
-	// detached says that the consumer is kept for what is unwritten only, or because it was expelled and has not left.
+	// A detached consumer gets no deliveries. It is kept while it has unwritten messages, or while it
+	// is expelled and its connection has not detached it yet.
 	detached, expelled bool
 }
 
-// consumers are the consumers of a group. Invariant: byChannel has those of byID, and
-// has no empty lists.
+// consumers indexes the consumers of a group. Invariant: byChannel and byID hold the same
+// consumers, and byChannel has no empty lists.
 type consumers struct {
 	byID      map[queue.ConsumerID]*consumer
 	byChannel map[queue.ChannelID][]*consumer
@@ -101,9 +101,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// attach adds a consumer. held are messages that it has from an earlier leader; inFlight is
-// how many of its deliveries are not written to its socket. unwritten is what the leader
-// knows of those without acks.
+// attach adds a consumer. held lists the messages that it got from an earlier leader. inFlight is
+// the number of its deliveries not yet written to its socket. For a no-ack consumer, unwritten
+// holds the unwritten messages that this leader already knows of.
 func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, held []entry.Range, unwritten idset.Set) error {
 	if g.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
@@ -131,8 +131,8 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 	return nil
 }
 
-// credit notes that n deliveries of a consumer were written to its socket. written are their
-// messages if the consumer has no acks: its gateway settles them.
+// credit records that n deliveries were written to a consumer's socket. For a no-ack consumer,
+// written lists those messages, and its gateway settles them.
 func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.dispatcher.Credit(id, uint32(n))
 	c := g.consumers.byID[id]
@@ -143,15 +143,15 @@ func (g *Group) credit(id queue.ConsumerID, n int, written []entry.Range) {
 	g.forget(c)
 }
 
-// forget removes a detached consumer of which nothing is left.
+// forget removes a detached consumer unless it is expelled or has unwritten messages.
 func (g *Group) forget(c *consumer) {
 	if c.detached && !c.expelled && c.unwritten.Empty() {
 		g.consumers.remove(c)
 	}
 }
 
-// detach removes a consumer (basic.cancel). It gets no delivery after done is called. What it
-// was delivered stays with its channel.
+// detach removes a consumer (basic.cancel). It gets no delivery after done is called. Its unacked
+// messages stay with its channel.
 func (g *Group) detach(id queue.ConsumerID, done func()) {
 	c := g.consumers.byID[id]
 	if c == nil || c.detached {
@@ -176,8 +176,8 @@ func (g *Group) cancel(spec queue.Consumer) {
 	}
 }
 
-// consumerGone notes that a queue has a consumer less. An auto-delete queue that had its last
-// one is deleted before done is called.
+// consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
+// consumer is deleted before done is called.
 func (g *Group) consumerGone(q entry.QueueID, done func()) {
 	g.ttl.used(q)
 	if g.dispatcher.Consumers(q) > 0 || g.loop.Err() != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Counters count since the broker's start, over all groups that it leads.
+// Counters holds counts since the broker's start, summed over all groups that it leads.
 type Counters struct {
 	// Duplicates and TooOld are publishes of producers (x-producer) that were not enqueued.
 	Duplicates, TooOld           atomic.Uint64
@@ -18,7 +18,7 @@ type Counters struct {
 	Totals Totals
 }
 
-// countAcked counts what clients ack: not what they reject, nor what they had without acks.
+// countAcked counts acked messages. Rejected messages and no-ack deliveries don't count.
 func (g *Group) countAcked(s *raftgroup.Settlement) {
 	if !s.Requeued && !s.Unacked {
 		g.trafficOf(s.Queue).Acked += entry.Count(s.Ranges)
@@ -34,7 +34,7 @@ func (g *Group) countDuplicates(fx *queue.Effects) {
 	g.config.Counters.TooOld.Add(uint64(len(fx.TooOld)))
 	for i := range fx.TooOld {
 		p := &fx.TooOld[i]
-		g.loop.Logger().Debug("a publish is too old to tell whether it is there", "group", g.loop.Name(), "vhost", p.Vhost,
+		g.loop.Logger().Debug("a publish is too old to tell whether it is a duplicate", "group", g.loop.Name(), "vhost", p.Vhost,
 			"producer", p.Producer, "sequence", p.Sequence, "highest", p.Highest)
 	}
 }
@@ -81,8 +81,8 @@ func (g *Group) trafficOf(q entry.QueueID) *gateway.QueueTraffic {
 	return t
 }
 
-// Count returns the counts of a queue. A mirror doesn't know what consumers have: all
-// messages count as ready there. For the loop's goroutine.
+// Count returns the counts of a queue. A mirror doesn't know which messages are unacked, so it
+// counts all as ready. Call it on the loop's goroutine.
 func (g *Group) Count(q entry.QueueID) gateway.QueueCounts {
 	info, _ := g.state.Queue(q)
 	c := gateway.QueueCounts{Ready: info.Messages, Bytes: info.Bytes, Published: info.Published(), Number: info.Number, Oldest: g.state.Oldest(q)}
@@ -107,8 +107,8 @@ func (g *Group) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
 	return c
 }
 
-// countAll returns the counts of queues as a gateway is sent them that reads so many numbers of
-// each.
+// countAll encodes the counts of queues for a gateway. reads is how many numbers that gateway
+// expects per queue.
 func (g *Group) countAll(queues []uint64, reads uint64) []uint64 {
 	var numbers []uint64
 	for _, q := range queues {

@@ -16,21 +16,21 @@ import (
 // A group's leader logs the deaths of messages, hands the messages to the dead-letter worker
 // (package deadletter), and remembers them until they are out of their queue.
 
-// maxStartedDeaths is about how many dead messages of a queue are logged and with the worker.
-// Each costs every copy of the group 36 bytes. The others wait as ranges, at the leader.
+// maxStartedDeaths is a soft limit on the dead messages of a queue that are logged and handed to
+// the worker. Each costs 36 bytes on every copy. The rest wait at the leader, as ranges.
 const maxStartedDeaths = 1 << 16
 
 // deadLettering is the leader's record of dead messages.
 type deadLettering struct {
-	queues map[entry.QueueID]*deadLetterJobs // in which messages have died
-	due    []*deadLetterJobs                 // may have jobs to start; one may be listed twice
+	queues map[entry.QueueID]*deadLetterJobs // the queues in which messages have died
+	due    []*deadLetterJobs                 // queues that may have jobs to start; duplicates are allowed
 }
 
 // deadLetterJobs are the unfinished jobs of one queue, in order.
 type deadLetterJobs struct {
 	jobs     []*deadLetterJob
-	started  int    // jobs[:started] are on their way to the log, or with the worker
-	messages uint64 // of the started jobs
+	started  int    // jobs[:started] are being logged, or are with the worker
+	messages uint64 // number of messages in the started jobs
 	// stream and last are the stream and the highest sequence of the queue's deaths: see queue.Death.
 	stream, last uint64
 	// settled is the sequence up to which all dead messages have left the queue. It stops rising
@@ -58,13 +58,13 @@ func (d *deadLettering) busy() (queues []entry.QueueID) {
 	return queues
 }
 
-// deadLetterJob is messages of one queue that died of the same cause.
+// deadLetterJob is a set of messages of one queue that died of the same cause.
 type deadLetterJob struct {
 	*deadletter.Job
 	cause   queue.Cause
-	last    uint64          // the sequence of its last death; 0 while the deaths have none
-	channel queue.ChannelID // that rejected the messages under this leader; 0 if none did
-	// finish is set once the worker is done, and tells the gateway that rejected the messages.
+	last    uint64          // the sequence of its last death; 0 while the deaths are not numbered
+	channel queue.ChannelID // the channel that rejected the messages under this leader, or 0
+	// finish is set once the worker is done. It replies to the gateway that rejected the messages.
 	// The jobs of a queue finish in order.
 	finish func()
 	after  []func() // called after finish
@@ -77,13 +77,13 @@ func (j *deadLetterJob) runAfter() {
 	j.after = nil
 }
 
-// removeDead removes messages that expired, were requeued too often, or are too many for
-// their queue. They are dead-lettered if the queue has a dead-letter exchange.
+// removeDead removes messages that expired, were requeued too often, or exceed their queue's length
+// limit. They are dead-lettered if the queue has a dead-letter exchange.
 func (g *Group) removeDead() {
 	g.dispatcher.Removable(func(q entry.QueueID, why queue.Cause, ranges []entry.Range) {
 		var record *topology.Queue
 		g.config.View(func(s *topology.State) { record = s.QueueByID(q) })
-		deadLetters := true // The topology here may not have the queue yet. The worker waits for that.
+		deadLetters := true // If the local topology lacks the queue, the worker waits for it.
 		if record != nil {
 			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
 		}
@@ -95,11 +95,11 @@ func (g *Group) removeDead() {
 	})
 }
 
-// reject dead-letters messages that a channel rejected, of a queue with a dead-letter exchange.
-// done is called when that is over; not if the loop ends before.
+// reject dead-letters messages that a channel rejected from a queue with a dead-letter exchange. It
+// calls done afterwards, unless the loop ends first.
 //
-// A gateway that resumes asks again. What is being dead-lettered already, or has been given to
-// another channel since, is not dead-lettered again: done then waits for what is underway.
+// A resuming gateway repeats the request. Messages that are already being dead-lettered, or were
+// since delivered to another channel, are skipped. done then waits for the jobs in progress.
 func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range, done func()) {
 	if held := g.dispatcher.Reject(channel, q, ranges); len(held) > 0 {
 		g.deadLetter(q, queue.Rejected, channel, held, done)
@@ -108,13 +108,13 @@ func (g *Group) reject(channel queue.ChannelID, q entry.QueueID, ranges []entry.
 	}
 }
 
-// deadLetter adds a job, for startDeadLettering. REQUIRES: the dispatcher gives the messages to
-// nobody.
+// deadLetter adds a job for startDeadLettering to start. REQUIRES: the dispatcher no longer
+// delivers the messages.
 func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.ChannelID, ranges []entry.Range, done func()) *deadLetterJob {
 	j := &deadLetterJob{Job: &deadletter.Job{Source: g, Queue: q, Reason: deadletter.ReasonOf(why), Ranges: ranges}, cause: why, channel: channel}
 	j.Done = func() {
-		// If the loop has ended nobody is told. The gateway that rejected the messages still
-		// has them, and asks the next leader.
+		// If the loop has ended, no reply is sent. The gateway that rejected the messages still holds
+		// them, and asks the next leader.
 		g.loop.Call(func() { g.deadLettered(j, done) })
 	}
 	l := g.deadLettering.queues[q]
@@ -127,7 +127,8 @@ func (g *Group) deadLetter(q entry.QueueID, why queue.Cause, channel queue.Chann
 	return j
 }
 
-// inheritDeadLettering makes the first jobs of a leader: the deaths that earlier ones logged.
+// inheritDeadLettering creates a new leader's first jobs from the deaths that earlier leaders
+// logged.
 func (g *Group) inheritDeadLettering() {
 	g.deadLettering.queues = make(map[entry.QueueID]*deadLetterJobs)
 	for _, run := range g.dispatcher.InheritDead() {
@@ -170,7 +171,7 @@ func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, nu
 		l.last += entry.Count(j.Ranges)
 		j.last = l.last
 	case j.cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
-		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // The next leader may find room for them.
+		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Otherwise the next leader might find room for them.
 	}
 	return ops
 }
@@ -201,9 +202,9 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 // deadLettered finishes a job that the worker is done with.
 //
 // The worker may have left rejected messages in their queue. Below format level 2 a later leader
-// delivers them again. done has their channel forget them, so the log first says that they are
-// redelivered. If that is not committed, the channel still has them, and its gateway asks the
-// next leader.
+// delivers them again. Since done removes them from their channel, they are first marked as
+// redelivered in the log. If that mark is not committed, the channel keeps them, and its gateway
+// asks the next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	finish := func() {
 		if j.Cancelled() {
@@ -239,8 +240,8 @@ func (g *Group) isLeft(j *deadLetterJob) bool {
 	return false
 }
 
-// finishDeadLettering finishes the jobs of a queue that are done and have no other before them.
-// A gateway that asked again waits for the last job, and may mean an earlier one.
+// finishDeadLettering finishes a queue's completed jobs, in order. The order matters because a
+// repeated request waits for the last job, although its messages may be in an earlier one.
 func (g *Group) finishDeadLettering(q entry.QueueID) {
 	l := g.deadLettering.queues[q]
 	for len(l.jobs) > 0 && l.jobs[0].finish != nil {
@@ -266,7 +267,7 @@ func (g *Group) forgetDeadLettering(q entry.QueueID) {
 	}
 }
 
-// cancelDeadLettering has the worker skip the jobs of this group: this broker no longer leads it.
+// cancelDeadLettering cancels the group's jobs when this broker stops leading it.
 func (g *Group) cancelDeadLettering() {
 	for _, q := range g.deadLettering.busy() {
 		for _, j := range g.deadLettering.jobsOf(q) {
@@ -280,8 +281,8 @@ func (g *Group) cancelDeadLettering() {
 // isDeadLettering reports whether a queue has unfinished jobs.
 func (g *Group) isDeadLettering(q entry.QueueID) bool { return len(g.deadLettering.jobsOf(q)) > 0 }
 
-// afterDeadLettering runs f once the worker has none of the messages of a queue that it has
-// now. A queue is deleted after that, so that its rejected messages are not deleted with it.
+// afterDeadLettering runs f once the queue's current jobs have finished. Deleting a queue waits for
+// this, so that its rejected messages are not deleted with it.
 func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
 	if jobs := g.deadLettering.jobsOf(q); len(jobs) > 0 {
 		j := jobs[len(jobs)-1]

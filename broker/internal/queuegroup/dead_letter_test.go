@@ -16,8 +16,8 @@ type deadLetterLog struct{ taken []*deadletter.Job }
 
 func (l *deadLetterLog) Take(x *deadletter.Job) { l.taken = append(l.taken, x) }
 
-// A gateway that began anew asked again for the death of what it had rejected:
-// what was given to others meanwhile was dead-lettered under their hands.
+// Regression: a resuming gateway repeated a rejection, and messages that other consumers had
+// received meanwhile were dead-lettered.
 func TestARejectionThatIsAskedAgainIsOfWhatItsHolderHas(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
@@ -32,21 +32,22 @@ func TestARejectionThatIsAskedAgainIsOfWhatItsHolderHas(t *testing.T) {
 	b1.expect("1r")
 	b2.returns()
 	if taken := worker.taken; len(taken) != 1 || len(taken[0].Ranges) != 1 || taken[0].Ranges[0] != (entry.Range{First: 2, Last: 3}) {
-		t.Errorf("%d deaths", len(taken))
+		t.Errorf("the worker got %d jobs, want one with messages 2 and 3", len(taken))
 	}
-	// It tells that it has them until they are dead: it does, but for what b1 has.
+	// b2 reports the messages as unacked until they are dead. It keeps all except the one that b1
+	// has.
 	b2.resets()
 	b2.returns()
 	if !b2.Unacked(b2.holder, linkQueue).Has(3) || b2.Unacked(b2.holder, linkQueue).Has(1) {
-		t.Errorf("b2 has %v", b2.Unacked(b2.holder, linkQueue).Ranges())
+		t.Errorf("b2 has %v, want message 3 but not 1", b2.Unacked(b2.holder, linkQueue).Ranges())
 	}
 	b1.settle(false, 1)
 	b1.expect("")
 	u.expectLeft(0, 2)
 }
 
-// The answer to a rejection that was asked again came before it was in the log that
-// the message is in doubt: the next leader would have given it out unmarked.
+// Regression: a repeated rejection was answered before the log marked the message as redelivered.
+// The next leader would have delivered it unmarked.
 func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
@@ -67,23 +68,23 @@ func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
 	b1.Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 2, Last: 2}})})
 	u.run()
 	order.stalled = true
-	for _, x := range worker.taken { // Of the first it had to leave the message.
+	for _, x := range worker.taken { // The worker had to leave the first job's message in its queue.
 		x.Done()
 	}
 	u.run()
 	if held := b2.Unacked(b2.holder, linkQueue); answered != 0 || !held.Has(1) {
-		t.Errorf("%d are answered; b2 has %v", answered, held.Ranges())
+		t.Errorf("%d rejections are answered and b2 has %v, want 0 and message 1", answered, held.Ranges())
 	}
 	order.stalled = false
 	u.Wake()
 	u.run()
 	if held := b2.Unacked(b2.holder, linkQueue); answered != 2 || !held.Empty() || len(u.deadLettering.busy()) != 0 {
-		t.Errorf("%d are answered; b2 has %v, %d die", answered, held.Ranges(), len(u.deadLettering.busy()))
+		t.Errorf("%d rejections are answered, b2 has %v, %d queues have jobs; want 2, nothing, 0", answered, held.Ranges(), len(u.deadLettering.busy()))
 	}
 }
 
-// A leader that failed answered a rejection that it could not dead-letter, with
-// nothing in the log: the next one would have given the message out unmarked.
+// Regression: a failed leader answered a rejection that it had neither dead-lettered nor logged.
+// The next leader would have delivered the message unmarked.
 func TestALoopThatHasEndedAnswersNoRejection(t *testing.T) {
 	for name, ends := range map[string]func(*leaderUnderTest, *deadletter.Job){
 		"before": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
@@ -103,14 +104,14 @@ func TestALoopThatHasEndedAnswersNoRejection(t *testing.T) {
 			ends(u, worker.taken[0])
 			u.run()
 			if answered != 0 || !b2.Unacked(b2.holder, linkQueue).Has(1) {
-				t.Errorf("%d are answered; b2 has %v", answered, b2.Unacked(b2.holder, linkQueue).Ranges())
+				t.Errorf("%d rejections are answered and b2 has %v, want 0 and message 1", answered, b2.Unacked(b2.holder, linkQueue).Ranges())
 			}
 		})
 	}
 }
 
-// A leader that was lost, or deposed, had dead-lettered what was too much, and the next
-// one had room for it and delivered it.
+// Regression: a leader dead-lettered a message above the length limit and was then lost or deposed.
+// The next leader had room for the message and delivered it.
 func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 	begin := func(t *testing.T) (*leaderUnderTest, *deposedOrder) {
 		u := newLeaderUnderTest(t, "b1")
@@ -130,7 +131,7 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		order.stalled = true
 		u.run()
 		if n := u.dispatcher.Ready(newQueue); n != 2 || len(u.deadLettering.busy()) != 1 || len(u.config.DeadLetters.(*deadLetterLog).taken) > 0 {
-			t.Fatalf("%d ready, %d dying, %d taken", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
+			t.Fatalf("%d ready, %d queues with jobs, %d jobs at the worker; want 2, 1, 0", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
 		}
 		return u, order
 	}
@@ -141,7 +142,7 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		u.run()
 		all := u.config.DeadLetters.(*deadLetterLog).taken
 		if len(all) != 1 || all[0].Reason != deadletter.ReasonOf(queue.MaxLength) || len(all[0].Ranges) != 1 || all[0].Ranges[0].Len() != 1 {
-			t.Errorf("taken: %v", all)
+			t.Errorf("the worker got %v, want one maxlen job with one message", all)
 		}
 	})
 	t.Run("another leads", func(t *testing.T) {
@@ -150,12 +151,12 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		u.Wake()
 		u.run()
 		if n := len(u.config.DeadLetters.(*deadLetterLog).taken); n > 0 || len(u.deadLettering.busy()) > 0 {
-			t.Errorf("%d taken, %d dying", n, len(u.deadLettering.busy()))
+			t.Errorf("%d jobs at the worker, %d queues with jobs; want none", n, len(u.deadLettering.busy()))
 		}
 	})
 }
 
-// raiseFormatLevel has the leader see a topology of a format level.
+// raiseFormatLevel gives the leader a topology with the given format level.
 func (u *leaderUnderTest) raiseFormatLevel(level uint64) {
 	s := topology.New()
 	batch := topology.AppendSubmission(topology.AppendBatch(nil, 1), 0, 0, topology.AppendRaiseFormatLevel(nil, level))
@@ -165,7 +166,7 @@ func (u *leaderUnderTest) raiseFormatLevel(level uint64) {
 	u.config.View = func(f func(*topology.State)) { f(s) }
 }
 
-// rejectEach has the first peer reject messages, each in a job of its own.
+// rejectEach rejects messages from the first peer, each in its own job.
 func (u *leaderUnderTest) rejectEach(ids ...entry.MessageID) {
 	p := u.peers[0]
 	for _, id := range ids {

@@ -12,15 +12,14 @@ import (
 //
 //   - Messages that are published meanwhile are in the log before the deletion, which then
 //     fails.
-//   - Consumers are only in the leader's memory. Those that come meanwhile wait for the
+//   - Consumers are only in the leader's memory. New consumers wait for the deletion's
 //     result.
 
-// deletions has, for each queue whose deletion is on its way to the log, what waits for the
-// result.
+// deletions maps each queue with a pending deletion to the callbacks that wait for the result.
 type deletions map[entry.QueueID][]func()
 
-// deleteQueue proposes to delete a queue, or tells its gateway why not: so too if the worker has
-// messages of it, which the gateway is to wait for once.
+// deleteQueue proposes to delete a queue, or replies with the reason why not. If messages of the
+// queue are being dead-lettered, the gateway must wait for them once and then ask again.
 func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
 	from.AfterReadIndex(func() {
 		g.afterDeletion(from, m.Queue, func() {
@@ -43,7 +42,7 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(gatewa
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
 		_, there := g.state.Queue(q)
 		switch {
-		case !isCommitted(o): // It may be by the next leader, whom the gateway asks.
+		case !isCommitted(o): // The next leader may commit it, and the gateway asks that leader.
 		case ifEmpty && there:
 			reply(gateway.Message{Code: gateway.ReplyNotEmpty})
 		default:
@@ -67,9 +66,8 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(gatewa
 	g.loop.SubmitInternal(s)
 }
 
-// afterDeletion runs f for a gateway once no deletion of the queue is on its way: at once, as a
-// rule. It doesn't if the gateway has resumed or another broker leads by then: the gateway asks
-// again.
+// afterDeletion runs f once the queue has no pending deletion, usually at once. It drops f if the
+// gateway has resumed or the leader has changed by then, because the gateway asks again.
 func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) {
 	if waiting, deleting := g.deletions[q]; deleting {
 		g.deletions[q] = append(waiting, func() { g.afterDeletion(from, q, f) })
@@ -80,7 +78,7 @@ func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) 
 	}
 }
 
-// Discard deletes a queue if it is there and this broker leads the group. Any goroutine.
+// Discard deletes a queue if it exists and this broker leads the group. Any goroutine.
 func (g *Group) Discard(q entry.QueueID) {
 	g.loop.Call(func() {
 		g.afterDeadLettering(q, func() {

@@ -11,14 +11,14 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// asksToDelete has a gateway ask for the deletion of the queue, and returns its answers.
+// asksToDelete requests the queue's deletion, and returns the list that collects the replies.
 func (p *peerUnderTest) asksToDelete(conditions uint64) *[]uint64 {
 	answers := new([]uint64)
 	p.Client.Call(gateway.Message{Kind: gateway.MsgDelete, Queue: linkQueue, N: conditions}, func(m *gateway.Message) { *answers = append(*answers, m.Code) })
 	return answers
 }
 
-// While a queue's deletion is on its way nobody is told that he consumes it.
+// No consume is confirmed while the queue's deletion is pending.
 func TestConsumersWaitForADeletion(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -45,7 +45,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 			again := b2.asksToDelete(gateway.IfUnused)
 			u.run()
 			if len(consumed)+len(*deleted)+len(*again) > 0 {
-				t.Fatalf("told %v, %v and %v before the result", consumed, *deleted, *again)
+				t.Fatalf("got the replies %v, %v and %v before the deletion was applied, want none", consumed, *deleted, *again)
 			}
 			order.held = false
 			u.Wake()
@@ -68,8 +68,8 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 	}
 }
 
-// A leader that is deposed leaves a deletion and the consumer that waits for it to the
-// next one, which hears of the consumer first.
+// A deposed leader leaves a deletion and a waiting consumer to the next leader, which receives the
+// consumer first.
 func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
@@ -83,12 +83,12 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	b2.consume(1)
 	u.run()
 	if n := u.dispatcher.Consumers(linkQueue); n != 0 {
-		t.Errorf("%d consumers of a queue that may be gone", n)
+		t.Errorf("%d consumers of a queue that may be gone, want 0", n)
 	}
 	order.deposed = true
 	u.Wake()
 	u.run()
-	order.deposed, order.stalled = false, false // As if this were the other.
+	order.deposed, order.stalled = false, false // From here it plays the next leader.
 	u.Wake()
 	u.run()
 	b2.LinkRestored("leader")
@@ -96,12 +96,12 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	b1.LinkRestored("leader")
 	u.run()
 	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []uint64{gateway.ReplyInUse}) {
-		t.Errorf("%d consumers, delete: %v", n, *deleted)
+		t.Errorf("%d consumers, delete answered %v; want 1 and ReplyInUse", n, *deleted)
 	}
 }
 
-// A new leader did not know yet what the clients of other brokers had: their queue was
-// deleted as unused, and a purge took what they had, which they could not requeue.
+// Regression: a new leader acted before other brokers had reported their clients. It deleted their
+// queue as unused, and a purge removed their unacked messages.
 func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterOrder{u.consensus, 1})
@@ -117,15 +117,15 @@ func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
 	b2.SetLeader("leader", 2)
 	u.run()
 	if !slices.Equal(*deleted, []uint64{gateway.ReplyInUse}) {
-		t.Errorf("delete: %v", *deleted)
+		t.Errorf("delete answered %v, want ReplyInUse", *deleted)
 	}
 	u.expectLeft(0, 2)
 	b2.settle(true, 1, 2)
 	b2.expect("1r 2r")
 }
 
-// The leader kept a deletion until the queue's dead letters were where they go, though the client
-// had been told long before that it failed.
+// Regression: the leader held a deletion until the queue's dead letters had arrived, long after the
+// client was told that the deletion had failed.
 func TestADeletionDoesNotWaitAtTheLeader(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
@@ -139,7 +139,7 @@ func TestADeletionDoesNotWaitAtTheLeader(t *testing.T) {
 	if told := b1.asksToDelete(0); !u.isDeadLettering(linkQueue) {
 		t.Fatal("nothing is dead-lettered")
 	} else if u.run(); !slices.Equal(*told, []uint64{gateway.ReplyDeadLettering}) {
-		t.Errorf("told %v", *told)
+		t.Errorf("delete answered %v, want ReplyDeadLettering", *told)
 	}
 	if _, there := u.state.Queue(linkQueue); !there {
 		t.Error("the queue is gone")
@@ -147,6 +147,6 @@ func TestADeletionDoesNotWaitAtTheLeader(t *testing.T) {
 	told := b1.asksToDelete(gateway.DeadLettered)
 	u.run()
 	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []uint64{gateway.ReplyOK}) {
-		t.Errorf("told %v, there %v", *told, there)
+		t.Errorf("delete answered %v, queue exists: %v; want ReplyOK and false", *told, there)
 	}
 }

@@ -12,29 +12,30 @@ func (g *Group) dispatch() {
 	g.dispatcher.DispatchPending(g.deliver)
 }
 
-// activate tells the gateway of a consumer that has become the active one of its queue
-// (x-single-active-consumer), before it gets anything. Such a queue is read in order: the
-// consumer waits for the messages that were requeued from the one before it.
+// activate notifies a gateway that its consumer has become the queue's single active consumer,
+// before any delivery. To keep the queue's order, the consumer waits until its predecessor's
+// messages are requeued.
 func (g *Group) activate(id queue.ConsumerID) {
 	if len(g.ownOps) > 0 {
 		g.proposeOwn()
 	}
 	g.pauseUntilApplied(id)
 	if g.isLeaving(g.consumers.byID[id]) {
-		// Another one is active where the queue is now. This one is about to go there, and must not come before it.
+		// This consumer is about to follow the queue to its new group, and must not overtake the
+		// consumer that is active there.
 		g.dispatcher.Pause(id)
 		return
 	}
 	g.consumers.byID[id].session.gateway.Send(&gateway.Message{Kind: gateway.MsgReply, Consumer: g.precedence(id)})
 }
 
-// precedence is what a gateway keeps of a consumer for the next leader, so that the single
-// active consumer does not change with the leader.
+// precedence returns a consumer's rank. The gateway keeps it for the next leader, so that the
+// single active consumer survives a change of leader.
 func (g *Group) precedence(id queue.ConsumerID) queue.Consumer {
 	return queue.Consumer{ID: id, Precedence: g.dispatcher.Precedence(id)}
 }
 
-// deliver puts a delivery among those that its gateway is sent at the end of the round.
+// deliver buffers a delivery, which is sent to its gateway at the end of the round.
 func (g *Group) deliver(d queue.Delivery) {
 	c := g.consumers.byID[d.Consumer]
 	if d.NoAck {

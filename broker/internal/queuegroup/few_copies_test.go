@@ -10,14 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// fewCopies is an order that commits, and confirms nothing: one of four copies is
-// being replaced and another is down.
+// fewCopies is a Consensus that commits but never confirms, as when one of four copies is being
+// replaced and another is down.
 type fewCopies struct{ raftgroup.Consensus }
 
 func (fewCopies) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }
 
-// Nothing was given out for up to --publish-timeout, as what comes first in the log
-// waited to be confirmed.
+// Regression: nothing was delivered for up to --publish-timeout, because the ops that precede
+// deliveries waited for the ack quorum.
 func TestAGroupGivesOutWhatIsCommittedThoughItHasFewCopies(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(fewCopies{u.consensus})
@@ -26,7 +26,7 @@ func TestAGroupGivesOutWhatIsCommittedThoughItHasFewCopies(t *testing.T) {
 	u.peers[1].expect("1")
 }
 
-// A gateway was told never that what it rejected is in doubt.
+// Regression: a rejection was never answered, although its redelivered mark was committed.
 func TestADoubtThatIsCommittedEndsARejectionThoughThereAreFewCopies(t *testing.T) {
 	u := newConfiguredLeader(t, raftgroup.Config{ConfirmTimeout: time.Minute}, "b1", "b2")
 	worker := &deadLetterLog{}
@@ -44,6 +44,6 @@ func TestADoubtThatIsCommittedEndsARejectionThoughThereAreFewCopies(t *testing.T
 	u.Tick()
 	u.run()
 	if b2.Unacked(b2.holder, linkQueue).Has(1) {
-		t.Error("b2 still has it")
+		t.Error("b2 still holds the rejected message")
 	}
 }

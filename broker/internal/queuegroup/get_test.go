@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// It once asked for a higher mark again and again, when nothing could be logged any
-// more.
+// Regression: a get kept proposing a higher high-water mark after the leader could no longer log
+// anything.
 func TestAGetAboveTheMarkEndsWithTheLeader(t *testing.T) {
 	for name, end := range map[string]func(groupUnderTest){
 		"stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },
@@ -24,7 +24,7 @@ func TestAGetAboveTheMarkEndsWithTheLeader(t *testing.T) {
 			s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 1, queue.Settings{})})
 			s.gateway.Submit(&raftgroup.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{1}, 1), 'x')})
 			s.arrive(len(s.sent))
-			s.gateway.Get(1, 1, false, func(gateway.GetReply) { t.Error("it is answered") })
+			s.gateway.Get(1, 1, false, func(gateway.GetReply) { t.Error("the get was answered, want no answer") })
 			for _, m := range s.sent {
 				s.group.Receive("b2", func(*gateway.Message) bool { return true }, m)
 			}

@@ -12,25 +12,25 @@ import (
 // and a deadletter.Source.
 type Group struct {
 	config Config
-	// Bodies is where entries are read from.
+	// Bodies reads the group's entries.
 	Bodies  Bodies
 	loop    *raftgroup.Loop
 	server  *gateway.Server
 	clock   clock
 	state   *queue.Machine
-	effects queue.Effects // of the entry that is being applied, or was last
+	effects queue.Effects // effects of the current or last applied entry
 	applied appliedIndex
 
-	// released are entries that no message needs any more, to be given up after the round.
+	// released lists entries that no message needs any more. They are dropped after the round.
 	released []uint64
 	holds    holds
-	// retained is set once the entries were given up that were released before a restart.
+	// retained is set once the entries that were released before a restart have been dropped.
 	retained  bool
 	traffic   map[entry.QueueID]*gateway.QueueTraffic
 	inherited map[entry.QueueID]inheritedTotals // nil at a mirror
 
-	// What follows is only in the leader's memory. Invariant: dispatcher and sessions are nil
-	// while another broker leads.
+	// The remaining fields exist only in the leader's memory. Invariant: dispatcher and sessions are
+	// nil while another broker leads.
 	dispatcher *queue.Dispatcher
 	sessions   *sessionLog
 	consumers  consumers
@@ -38,9 +38,9 @@ type Group struct {
 	requeues   requeues
 	deletions  deletions
 	ttl        queueTTL
-	left       map[entry.QueueID]struct{} // queues whose consumers go after them to another group
-	onArrival  map[entry.QueueID][]func() // what waits for messages that a queue had in another group
-	// deadLettering has the messages that wait for their dead letters.
+	left       map[entry.QueueID]struct{} // queues whose consumers are following them to another group
+	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
+	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering
 	// receivers have deliveries that are sent at the end of the round.
 	receivers []*gateway.Receiver
@@ -73,10 +73,10 @@ func (g *Group) ID() entry.GroupID { return g.config.ID }
 // Loop is the goroutine that owns the group. Any goroutine.
 func (g *Group) Loop() *raftgroup.Loop { return g.loop }
 
-// Node is the group's raft member, nil for the group in memory. Any goroutine.
+// Node returns the group's raft member, or nil for an in-memory group. Any goroutine.
 func (g *Group) Node() *replicate.Node { return g.config.Node }
 
-// Checkpoints writes the group's checkpoints; nil for the group in memory.
+// Checkpoints returns the group's checkpointer, or nil for an in-memory group.
 func (g *Group) Checkpoints() *raftgroup.Checkpointer { return g.config.Checkpoints }
 
 // State is the replicated state. For the loop's goroutine.

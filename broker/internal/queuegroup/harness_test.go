@@ -17,7 +17,7 @@ import (
 
 const linkQueue entry.QueueID = 7
 
-// groupUnderTest is a group in memory whose rounds a test calls.
+// groupUnderTest is an in-memory group whose rounds the test runs by hand.
 type groupUnderTest struct {
 	*Group
 	*raftgroup.Loop
@@ -36,8 +36,7 @@ func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) gr
 	}), l, server}
 }
 
-// leaderUnderTest is a group whose rounds a test calls, in memory, with gateways
-// whose links it breaks.
+// leaderUnderTest is a groupUnderTest with gateways whose links the test can break.
 type leaderUnderTest struct {
 	groupUnderTest
 	t         *testing.T
@@ -46,14 +45,14 @@ type leaderUnderTest struct {
 	consensus raftgroup.Consensus
 }
 
-// peerUnderTest is a broker's gateway with a channel, and what it got.
+// peerUnderTest is a broker's gateway with one channel. It records its deliveries.
 type peerUnderTest struct {
 	*gateway.Client
 	leader *leaderUnderTest
 	name   string
 	holder queue.ChannelID
 	to     gateway.Receiver
-	// deaf and mute have what is said to it, or by it, get lost.
+	// deaf drops the messages to the peer, and mute drops the messages from it.
 	deaf, mute bool
 	got        []string
 	cancels    int
@@ -86,7 +85,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 	return u
 }
 
-// start begins with a session: a broker's process.
+// start begins a new session, as a restarted broker does.
 func (p *peerUnderTest) start(session entry.SessionID) {
 	p.Client = gateway.NewClient(gateway.Config{Group: 1, Session: session, Voters: 1})
 	p.Now = p.leader.Now
@@ -149,7 +148,7 @@ func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	p.Submit(&raftgroup.Submission{Ops: ops, NoTimeout: true, Settlements: []raftgroup.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
 }
 
-// expect compares what came since the last time.
+// expect checks the deliveries since the last call.
 func (p *peerUnderTest) expect(want string) {
 	p.leader.t.Helper()
 	p.leader.run()
@@ -159,13 +158,13 @@ func (p *peerUnderTest) expect(want string) {
 	p.got = nil
 }
 
-// resets ends what is between the leader and the broker, as both ends hear.
+// resets breaks the link between the leader and the peer, and notifies both ends.
 func (p *peerUnderTest) resets() {
 	p.leader.Server.LinkBroken(p.name)
 	p.LinkBroken("leader")
 }
 
-// returns has a new link.
+// returns reconnects the peer.
 func (p *peerUnderTest) returns() {
 	p.deaf, p.mute = false, false
 	p.LinkRestored("leader")
@@ -177,7 +176,7 @@ func (u *leaderUnderTest) setConsensus(c raftgroup.Consensus) {
 	u.SetConsensus(c)
 }
 
-// run plays until nothing is left to do.
+// run runs rounds until the group is idle.
 func (u *leaderUnderTest) run() {
 	u.t.Helper()
 	for range 1000 {
@@ -185,7 +184,7 @@ func (u *leaderUnderTest) run() {
 			return
 		}
 	}
-	u.t.Fatal("it never comes to rest")
+	u.t.Fatal("the group never becomes idle")
 }
 
 func (u *leaderUnderTest) publish(n int) {
@@ -209,8 +208,8 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget has the leader let go of a broker that has acked or requeued meanwhile,
-// of which the leader hears nothing: for it, it is as a new leader is.
+// forget makes the leader drop a peer without seeing the acks or requeues made by settle. To that
+// peer it then looks like a new leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()
@@ -240,7 +239,7 @@ func (o *stalledOrder) ReadConfirmed() uint64 {
 	return o.Consensus.ReadConfirmed()
 }
 
-// laterOrder has the same broker lead anew, as another does.
+// laterOrder lets the same broker lead in a later term, to simulate a new leader.
 type laterOrder struct {
 	raftgroup.Consensus
 	term uint64
@@ -248,15 +247,15 @@ type laterOrder struct {
 
 func (o *laterOrder) LeaderTerm() uint64 { return o.term }
 
-// leadsAnew has the leader begin a term, as another broker does.
+// leadsAnew starts a new term, as if another broker had become the leader.
 func (u *leaderUnderTest) leadsAnew(living ...string) {
 	u.consensus.(*laterOrder).term++
 	u.JoinCluster(gateway.Peers{Living: func() []string { return living }})
 	u.run()
 }
 
-// deposedOrder does not know yet that another leads: it takes no proposals, until
-// it does.
+// deposedOrder simulates a leader that has been replaced. It first stalls proposals, and later
+// learns that it is deposed.
 type deposedOrder struct {
 	stalledOrder
 	deposed bool
@@ -276,7 +275,7 @@ func create(q entry.QueueID) []byte {
 	return queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{Vhost: "/", Name: "new"})
 }
 
-// heldOrder commits what is proposed only when it is not held.
+// heldOrder commits proposals only while it is not held.
 type heldOrder struct {
 	raftgroup.Consensus
 	held bool

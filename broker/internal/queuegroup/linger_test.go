@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// countedOrder counts the entries of a memory's order.
+// countedOrder counts the entries proposed to an in-memory log.
 type countedOrder struct {
 	raftgroup.Consensus
 	proposed int
@@ -22,10 +22,10 @@ func (c *countedOrder) Propose(payload []byte) (uint64, error) {
 	return c.Consensus.Propose(payload)
 }
 
-// With a commit delay publishes wait for others as long as that after the last entry,
-// unless they are many or somebody waits for what came before.
+// With a commit delay, publishes wait for up to that long after the last entry. They don't wait if
+// there are many, or if a request depends on them.
 func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
-	const many = 64 // No more wait for others.
+	const many = 64 // A batch of this size doesn't wait.
 	var wakes []time.Duration
 	u := newConfiguredLeader(t, raftgroup.Config{
 		CommitDelay: time.Millisecond, AfterFunc: func(d time.Duration, _ func()) { wakes = append(wakes, d) },
@@ -57,15 +57,15 @@ func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
 	expect("many", 1)
 	u.publish(1)
 	u.After(func() {})
-	expect("somebody waits", 1, time.Millisecond)
+	expect("a request waits", 1, time.Millisecond)
 	u.publish(1)
 	u.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	expect("the group's own", 1, time.Millisecond)
 	u.expectLeft(3+many+2, 0)
 }
 
-// A consumer's next message waits for nothing, and neither does what a client asks
-// for: what it acked before counts.
+// Lingering acks delay neither a consumer's next message nor a client's request. A request sees the
+// client's earlier acks.
 func TestNobodyNoticesThatAcksWait(t *testing.T) {
 	for _, c := range []struct {
 		name string

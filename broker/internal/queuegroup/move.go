@@ -13,9 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// What a group does for a queue that goes to another one, or comes from there: see package queuemove.
+// This file is a group's part in moving a queue between groups: see package queuemove.
 
-// serveAdopt answers with the ops by which another group takes over queues, and names those that are gone.
+// serveAdopt replies with the ops that let another group take over queues, and lists the queues
+// that no longer exist.
 func (g *Group) serveAdopt(m *gateway.Message, reply func(gateway.Message)) {
 	r := gateway.Message{Ops: raftgroup.TakeOps()}
 	for _, id := range m.Numbers {
@@ -27,7 +28,8 @@ func (g *Group) serveAdopt(m *gateway.Message, reply func(gateway.Message)) {
 	reply(r)
 }
 
-// expiries is for how long messages have yet to live, as MsgExpiries tells it.
+// expiries returns the messages' remaining times to live for MsgExpiries: milliseconds plus 1, or 0
+// for no expiry.
 func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) {
 	now := g.time()
 	for _, r := range ranges {
@@ -42,7 +44,8 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 	return left
 }
 
-// isElsewhere reports whether another group has the queue. This broker knows at least that it was to come or go.
+// isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
+// it shows at least that the queue was about to move.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -51,14 +54,15 @@ func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	return elsewhere
 }
 
-// isLeaving reports whether a consumer is to go to another group after its queue.
+// isLeaving reports whether a consumer must follow its queue to another group.
 func (g *Group) isLeaving(c *consumer) bool {
 	_, left := g.left[c.Queue]
 	return c.Priority != gateway.MoverPriority && (left || g.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is attachOrResume. A consumer that only the mover keeps from its queue is accepted as one that was
-// expelled: its broker is yet to hear where the queue is now, or its connection to follow.
+// attachOrFollow is like attachOrResume, but if only the mover blocks the consumer, it accepts the
+// consumer as expelled. The consumer's broker or connection has not followed the queue to its new
+// group yet.
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
@@ -70,7 +74,7 @@ func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 		g.consumers.add(&consumer{
 			Consumer: spec, session: s, receiver: &s.receiver, traffic: g.trafficOf(spec.Queue), detached: true, expelled: true,
 		})
-		g.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // What it has stays its channel's.
+		g.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // Its channel keeps the unacked messages.
 	}
 	return nil
 }
@@ -84,7 +88,8 @@ func (g *Group) hasMover(q entry.QueueID) bool {
 	return false
 }
 
-// expel has the clients' consumers of a queue get nothing more. Their connections detach them when they can.
+// expel stops deliveries to all of a queue's consumers except the mover. Their connections detach
+// them later.
 func (g *Group) expel(q entry.QueueID) {
 	g.left[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
@@ -95,7 +100,7 @@ func (g *Group) expel(q entry.QueueID) {
 	}
 }
 
-// expelled counts the consumers of a queue that have not left since.
+// expelled counts a queue's expelled consumers that their connections have not detached yet.
 func (g *Group) expelled(q entry.QueueID) (n int) {
 	if _, left := g.left[q]; left {
 		for _, c := range g.consumers.byID {
@@ -112,10 +117,10 @@ func (g *Group) isArriving(q entry.QueueID) bool {
 	return info.Arriving
 }
 
-// arrived goes on with what waits for messages that have come from another group.
+// arrived runs the callbacks that wait for messages from another group.
 func (g *Group) arrived(fx *queue.Effects) {
 	for _, q := range slices.Concat(fx.Created, fx.Deleted) {
-		delete(g.left, q) // It is back, or has nothing here any more.
+		delete(g.left, q) // The queue has moved back, or is gone from this group.
 	}
 	if len(g.onArrival) == 0 {
 		return

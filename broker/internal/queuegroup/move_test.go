@@ -9,8 +9,8 @@ import (
 
 func moves(c *queue.Consumer) { c.NoAck, c.Exclusive, c.Priority = true, true, gateway.MoverPriority }
 
-// The mover takes the place of a queue's consumers, whose connections may take long to follow. The next leader hears
-// of it before it hears of them.
+// The mover replaces a queue's consumers, whose connections may take long to follow the queue. The
+// next leader learns of the mover before it learns of those consumers.
 func TestWhatAnExpelledConsumerHasStaysItsOwn(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterOrder{u.consensus, u.Loop.Term()})

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-// A leader was killed while a message was on its way to one consumer and what is
-// behind it had come to another: that one got both, as if in order.
+// Regression: a leader was killed while a message was in flight to one consumer and a later message
+// had reached another. The second consumer then got the earlier message unmarked.
 func TestWhatWasLostWithItsLeaderComesMarked(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}

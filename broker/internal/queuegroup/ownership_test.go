@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// What a leader gave to others while a broker stood still reached its clients
-// nevertheless, when it went on.
+// Regression: a leader reassigned the deliveries of a paused broker, which still wrote them to its
+// clients when it woke up.
 func TestALeaderSaysWhatABrokerThatWasStoppedHasNoMore(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -32,7 +32,7 @@ func TestALeaderSaysWhatABrokerThatWasStoppedHasNoMore(t *testing.T) {
 		t.Helper()
 		for i, v := range want {
 			if got := b2.OwnershipOf(gateway.OwnershipKey{Channel: b2.holder, Queue: linkQueue}, entry.MessageID(i+1), 0, b2.Pause.Epoch()); got != v {
-				t.Errorf("message %d: %d, want %d", i+1, got, v)
+				t.Errorf("the ownership of message %d is %d, want %d", i+1, got, v)
 			}
 		}
 	}
@@ -41,9 +41,9 @@ func TestALeaderSaysWhatABrokerThatWasStoppedHasNoMore(t *testing.T) {
 	u.run()
 	judge(gateway.Reassigned, gateway.Reassigned, gateway.Reassigned, gateway.Owned)
 	if judged != 1 {
-		t.Errorf("told %d times", judged)
+		t.Errorf("%d ownership notifications, want 1", judged)
 	}
-	// It holds 4 and no more, and its consumers have room for others.
+	// b2 holds only message 4, so its consumers have room for more.
 	b1.settle(false, 2, 3)
 	u.publish(3)
 	b1.expect("7")

@@ -9,10 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// queueTTL finds the queues that are to be deleted because nobody has used them for a time
-// (x-expires, RabbitMQ's queue TTL). Consumers, basic.get and declares use a queue. The times
-// are in the leader's memory: with another leader they begin anew. The zero value has no
-// queues.
+// queueTTL finds queues that must be deleted because they were unused for too long (x-expires,
+// RabbitMQ's queue TTL). Consumers, basic.get and declares count as use. The timers live in the
+// leader's memory, and restart when the leader changes. The zero value has no queues.
 type queueTTL struct {
 	now    func() time.Time
 	queues map[entry.QueueID]*expiringQueue
@@ -24,14 +23,14 @@ type expiringQueue struct {
 	unusedFor time.Duration // x-expires
 	// lastUsed is when the queue was used last, or was seen to have consumers.
 	lastUsed time.Time
-	check    time.Time // when to look at the queue. Invariant: at most lastUsed + unusedFor
-	place    int       // in the heap
-	// deleting says that the deletion is on its way to the log. The queue can't be used any
-	// more, but nobody is told so before the deletion is committed.
+	check    time.Time // time of the next check. Invariant: at most lastUsed + unusedFor
+	place    int       // index in the heap
+	// deleting is true while the deletion is pending. The queue can't be used any more, but clients
+	// learn that only after the deletion is committed.
 	deleting bool
 }
 
-// watch begins the time of a queue.
+// watch starts a queue's timer.
 func (t *queueTTL) watch(id entry.QueueID, unusedFor time.Duration) {
 	now := t.now()
 	q := &expiringQueue{id: id, unusedFor: unusedFor, lastUsed: now, check: now.Add(unusedFor)}
@@ -48,20 +47,20 @@ func (t *queueTTL) forget(id entry.QueueID) {
 	}
 }
 
-// used notes that a client uses a queue. Queues without a time are passed over.
+// used records that a client used a queue. It ignores queues without a TTL.
 func (t *queueTTL) used(id entry.QueueID) {
 	if q := t.queues[id]; q != nil {
 		q.lastUsed = t.now()
 	}
 }
 
-// isDeleting reports whether the deletion of an unused queue is on its way to the log.
+// isDeleting reports whether the deletion of an unused queue is pending.
 func (t *queueTTL) isDeleting(id entry.QueueID) bool {
 	q := t.queues[id]
 	return q != nil && q.deleting
 }
 
-// next returns a queue that is to be looked at, nil if there is none.
+// next returns a queue whose check is due, or nil.
 func (t *queueTTL) next(now time.Time) *expiringQueue {
 	if len(t.checks) == 0 || t.checks[0].check.After(now) {
 		return nil
@@ -79,7 +78,7 @@ func (t *queueTTL) setDeleting(q *expiringQueue) {
 	heap.Remove(&t.checks, q.place)
 }
 
-// startTTL begins the times of all queues. O(queues).
+// startTTL starts the timers of all queues. O(queues).
 func (g *Group) startTTL() {
 	g.ttl = queueTTL{now: func() time.Time { return g.loop.Now() }, queues: make(map[entry.QueueID]*expiringQueue)}
 	for _, q := range g.state.Queues() {
@@ -93,7 +92,7 @@ func (g *Group) watchQueue(q entry.QueueID) {
 	}
 }
 
-// updateTTL follows which queues an entry deleted and created.
+// updateTTL updates the timers of the queues that an entry deleted, created or configured.
 func (g *Group) updateTTL(fx *queue.Effects) {
 	for _, q := range fx.Deleted {
 		g.ttl.forget(q)
@@ -109,12 +108,11 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 	}
 }
 
-// deleteUnused proposes to delete the queues whose time is over, with their messages as in
-// RabbitMQ.
+// deleteUnused proposes to delete expired queues. As in RabbitMQ, their messages are deleted too.
 //
-// The deletion goes through the group's log first, and then to the topology (OnExpired). So
-// only a leader deletes a queue, and a client that comes to use it meanwhile, here or at
-// another leader, is told what became of it.
+// The deletion goes through the group's log first, and then to the topology (OnExpired). So only a
+// leader deletes a queue, and a client that tries to use the queue meanwhile learns the real
+// outcome, even from another leader.
 func (g *Group) deleteUnused() {
 	now := g.loop.Now()
 	for q := g.ttl.next(now); q != nil; q = g.ttl.next(now) {
@@ -123,7 +121,7 @@ func (g *Group) deleteUnused() {
 		case g.dispatcher.Consumers(q.id) > 0:
 			q.lastUsed = now
 			g.ttl.checkAt(q, now.Add(q.unusedFor))
-		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // That ends first, or another group decides.
+		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering finishes first; a moved queue expires in its new group.
 			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			g.ttl.checkAt(q, expires)
@@ -141,13 +139,13 @@ func (g *Group) deleteUnused() {
 	}
 }
 
-// isCommitted reports whether a submission was committed. After a publish timeout it was, on
-// fewer copies than it should have.
+// isCommitted reports whether a submission was committed. A publish timeout means that it was
+// committed, but on fewer copies than required.
 func isCommitted(o raftgroup.Outcome) bool {
 	return o.Err == nil || o.Err == raftgroup.ErrPublishTimeout
 }
 
-// checkHeap has the queues that are not being deleted, by when to look at them.
+// checkHeap orders the queues that are not being deleted by their next check.
 type checkHeap []*expiringQueue
 
 func (h checkHeap) Len() int           { return len(h) }

@@ -9,9 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A consumer that was attached again while its queue's deletion was on its way was told
-// at once that the queue is gone, by a leader that was deposed: with the next one the
-// queue stayed.
+// Regression: a deposed leader cancelled a consumer that reattached while its queue's deletion was
+// pending. Under the next leader the queue still existed.
 func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedOrder, b2 *peerUnderTest) {
 		u = newLeaderUnderTest(t, "b1", "b2")
@@ -33,11 +32,11 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		u.Wake()
 		u.run()
 		if !u.ttl.isDeleting(newQueue) {
-			t.Fatal("its deletion is not on its way")
+			t.Fatal("the queue's deletion is not pending")
 		}
 		b2.returns()
 		if b2.cancels > 0 {
-			t.Fatal("it is told before the queue is gone")
+			t.Fatal("the consumer was cancelled before the queue was deleted")
 		}
 		return u, order, b2
 	}
@@ -47,7 +46,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		u.Wake()
 		u.run()
 		if b2.cancels != 1 {
-			t.Errorf("told %d times", b2.cancels)
+			t.Errorf("the consumer was cancelled %d times, want 1", b2.cancels)
 		}
 	})
 	t.Run("another leads", func(t *testing.T) {
@@ -55,13 +54,13 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		order.deposed = true
 		u.Wake()
 		u.run()
-		order.deposed, order.stalled = false, false // As if this were the other.
+		order.deposed, order.stalled = false, false // From here it plays the next leader.
 		u.Wake()
 		u.run()
 		b2.LinkRestored("leader")
 		u.run()
 		if n := u.dispatcher.Consumers(newQueue); n != 1 || b2.cancels > 0 {
-			t.Errorf("%d consumers, told %d times", n, b2.cancels)
+			t.Errorf("%d consumers, %d cancels; want 1 and 0", n, b2.cancels)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A leader that was cut off said that a queue was not there, which another had
-// made, and of which the client's broker had heard.
+// Regression: a cut-off leader reported a queue as missing, although the new leader had created it
+// and the client's broker knew it.
 func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 	consume := func(p *peerUnderTest) (answers *[]error) {
 		answers = new([]error)
@@ -23,7 +23,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 	expect := func(t *testing.T, got []error, want ...error) {
 		t.Helper()
 		if len(got) != len(want) || len(got) > 0 && !errors.Is(got[0], want[0]) {
-			t.Errorf("told %v, want %v", got, want)
+			t.Errorf("the replies are %v, want %v", got, want)
 		}
 	}
 	begin := func(t *testing.T) (*leaderUnderTest, *deposedOrder, *peerUnderTest) {
@@ -42,7 +42,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u.run()
 		expect(t, *answers, nil)
 		if n := u.dispatcher.Consumers(newQueue); n != 1 {
-			t.Errorf("%d consumers", n)
+			t.Errorf("%d consumers, want 1", n)
 		}
 	})
 	t.Run("there is none", func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u.Wake()
 		u.run()
 		expect(t, *answers)
-		order.deposed, order.stalled = false, false // As if this were the other.
+		order.deposed, order.stalled = false, false // From here it plays the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].Submit(&raftgroup.Submission{Ops: create(newQueue)})
@@ -92,14 +92,13 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u.Wake()
 		u.run()
 		if n := u.dispatcher.Consumers(newQueue); n != 0 || len(*answers) != 1 {
-			t.Errorf("%d consumers, told %v", n, *answers)
+			t.Errorf("%d consumers, replies %v; want no consumer and one reply", n, *answers)
 		}
 	})
 }
 
-// What a queue has is told by who leads, and not by a leader that was cut off: whether
-// it may be deleted for being empty or unused, how much a declare found, and that
-// there is nothing to get.
+// Only a confirmed leader, never a cut-off one, answers these questions: whether a queue is empty
+// or unused for a delete, its counts for a declare, and whether a get finds nothing.
 func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedOrder, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")
@@ -127,7 +126,7 @@ func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 		order.deposed = true
 		u.Wake()
 		told("")
-		order.deposed, order.stalled = false, false // As if this were the other.
+		order.deposed, order.stalled = false, false // From here it plays the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].LinkRestored("leader")
@@ -143,5 +142,3 @@ func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 		told("now 0 ready 1 1")
 	})
 }
-
-// A leader that others confirm is asked once a round, and tells in the order in which

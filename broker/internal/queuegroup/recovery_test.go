@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-// slowly has what a broker says to the leader arrive one message at a time, with
-// all done between that there is to do: as over a link.
+// slowly passes a peer's messages to the leader one at a time, and runs the leader until idle after
+// each, like a slow link.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Connect, true
 	var waiting []*gateway.Message
@@ -31,9 +31,9 @@ func (p *peerUnderTest) slowly() {
 	slow = false
 }
 
-// A leader was paused right after its own client had acked. When it went on, its
-// gateway told the new leader of the consumer and then of the ack: between the
-// two the consumer got the message again.
+// Regression: a leader was paused right after its own client had acked. On waking, its gateway
+// reported the consumer to the new leader, and then the ack. In between, the consumer got the
+// message again.
 func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -48,8 +48,8 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-// What others are given while the broker of who acked is away is theirs. What they
-// are not given until it is back is as good as settled, and nobody's.
+// A client acks while its broker is away. Messages that other consumers get meanwhile stay with
+// them. The rest count as settled once the broker is back, and are not delivered.
 func TestNobodyIsGivenWhatIsAboutToBeSettled(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledOrder{Consensus: u.consensus}
@@ -70,8 +70,8 @@ func TestNobodyIsGivenWhatIsAboutToBeSettled(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// What a client had requeued was delivered to another while its broker was away. When the
-// broker came back the message was taken from there, and delivered to a third.
+// Regression: a message that a client had requeued went to a second client while the first one's
+// broker was away. When the broker came back, the message was requeued again and went to a third.
 func TestAnOldRequeueTakesNothingFromWhoHasItSince(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -89,8 +89,8 @@ func TestAnOldRequeueTakesNothingFromWhoHasItSince(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// The leader has a requeue and has delivered the message to the same consumer again, when a
-// link breaks and the gateway, which knows of neither, requeues it again.
+// The leader has applied a requeue and redelivered the message to the same consumer. Then the link
+// breaks, and the gateway, which saw neither, repeats the requeue.
 func TestARequeueThatIsRepeatedLeavesNothingWithNobody(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -107,8 +107,8 @@ func TestARequeueThatIsRepeatedLeavesNothingWithNobody(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// A requeue that was lost on a link, of what was got and not consumed, is made again: the
-// message is anybody's.
+// The requeue of a message from basic.get is lost on a link. It is repeated, and the message
+// becomes ready.
 func TestARequeueThatWasLostOnALinkCounts(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -124,8 +124,8 @@ func TestARequeueThatWasLostOnALinkCounts(t *testing.T) {
 	u.expectLeft(0, 1)
 }
 
-// A channel that is opened while a link is broken is told of when the gateway
-// begins anew, among those that were there before.
+// A resuming gateway reports a channel that was opened while the link was broken, together with the
+// older channels.
 func TestAConsumerThatCameWhileALinkWasBrokenIsServed(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
@@ -140,8 +140,8 @@ func TestAConsumerThatCameWhileALinkWasBrokenIsServed(t *testing.T) {
 	b2.expect("2 3")
 }
 
-// givenUp is a leader that lost b2 while its client had messages, so many. Between
-// that and the next term others may be given them.
+// givenUp returns a leader that dropped b2 while b2's client held the given number of messages.
+// between runs before the next term, and may give those messages to b1.
 func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *leaderUnderTest, b1, b2 *peerUnderTest) {
 	u = newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterOrder{u.consensus, 1})
@@ -158,8 +158,8 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 	return u, b1, b2
 }
 
-// A broker that had been paused was the first to tell the next leader what it had.
-// Others had got that since, and had acked it: it came out of the paused one again.
+// Regression: a broker that had been paused was the first to report its messages to the next
+// leader. Other clients had since received and acked them, yet the broker delivered them again.
 func TestWhatOthersGotSinceABrokerWasGivenUpIsTheirs(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
 		"tells once": func(*leaderUnderTest, *peerUnderTest) {},
@@ -192,8 +192,8 @@ func TestWhatOthersGotSinceABrokerWasGivenUpIsTheirs(t *testing.T) {
 	}
 }
 
-// The next leader had b2 on its roll, for a consumer that had nothing, before it heard
-// what else b2 had, and was lost in between: the one after it believed b2 first.
+// Regression: a leader logged b2's session for a consumer without messages, and was lost before b2
+// finished its report. The following leader then trusted b2's stale claims.
 func TestWhoIsNotHeardYetIsNotOnTheRoll(t *testing.T) {
 	u, b1, b2 := givenUp(t, 1, func(b1 *peerUnderTest) {
 		b1.consume(3)
@@ -201,7 +201,7 @@ func TestWhoIsNotHeardYetIsNotOnTheRoll(t *testing.T) {
 	})
 	holder := b2.holder
 	b2.holder++
-	b2.consume(4) // Told first.
+	b2.consume(4) // This consumer is reported first.
 	b2.SetLeader("leader", 2)
 	u.run()
 	u.leadsAnew("b1", "b2")
@@ -215,8 +215,8 @@ func TestWhoIsNotHeardYetIsNotOnTheRoll(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// All brokers lost one another for a moment, and nobody was given anything: their
-// clients got all that they had once more. b2 may be reached only once another leads.
+// Regression: all brokers briefly lost one another. No message was reassigned, yet clients got all
+// their unacked messages again. b2 may become reachable only after the leader has changed.
 func TestWhatNobodyGotSinceABrokerWasGivenUpStaysItsOwn(t *testing.T) {
 	for _, living := range [][]string{{"b1", "b2"}, {"b1"}} {
 		t.Run(fmt.Sprint(living), func(t *testing.T) {
@@ -234,8 +234,8 @@ func TestWhatNobodyGotSinceABrokerWasGivenUpStaysItsOwn(t *testing.T) {
 	}
 }
 
-// A leader that lost everybody gave up what they had at once. It could commit that when
-// they were back, and gave them all again.
+// Regression: a leader that lost all other brokers requeued their messages at once. The requeue
+// committed when they were back, and everything was redelivered.
 func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledOrder{Consensus: u.consensus}
@@ -259,8 +259,8 @@ func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// One of two was back first, and made a majority: the other, back a moment later, had
-// lost what it had.
+// Regression: the first of two brokers to come back restored the majority. The second came back a
+// moment later and had lost its unacked messages.
 func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2", "b3")
 	order := &stalledOrder{Consensus: u.consensus}
@@ -289,8 +289,8 @@ func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 	b1.expect("1r 2r 3r")
 }
 
-// What a leader has given up is being requeued when its broker is there
-// again: it was denied, and given again.
+// Regression: a dropped broker came back while its messages were being requeued. Its claim was
+// refused, and the messages were redelivered.
 func TestWhatIsOnItsWayBackStaysWhoseItWas(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledOrder{Consensus: u.consensus}

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Serve handles a gateway's requests, except MsgSubmit: gateway.Session passes submissions to
-// the raft loop, and calls NoteSettled before, which updates the dispatcher.
+// Serve handles a gateway's requests, except MsgSubmit. For a submission, gateway.Session calls
+// NoteSettled to update the dispatcher, and then passes it to the raft loop.
 func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	if m.Kind != gateway.MsgClose && m.Kind != gateway.MsgCredit {
 		g.finishClosing()
@@ -55,7 +55,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgCount:
 		g.serveCount(from, m, reply)
 	case gateway.MsgPurge:
-		// A purge leaves what consumers have, which is only known after the recovery.
+		// A purge spares unacked messages, which are known only after the recovery.
 		g.server.AfterRecovery(func() { g.loop.After(func() { g.purge(from, m.Queue, reply) }) })
 	case gateway.MsgDelete:
 		g.server.AfterRecovery(func() { g.deleteQueue(from, m, reply) })
@@ -70,14 +70,14 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// serveAttach attaches a consumer, or tells its gateway why it can't be. A new consumer waits
-// while its queue may be deleted. One that was attached before doesn't: if the queue goes, it
-// is cancelled.
+// serveAttach attaches a consumer, or replies with the reason why not. A new consumer waits while a
+// deletion of its queue is pending. A reattaching consumer doesn't wait; it is cancelled if the
+// queue is deleted.
 func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
-		// The queue may have been another one's before it moved, who is about to attach here.
+		// Another consumer may have held the queue before it moved, and be about to attach here.
 		g.onArrival[m.Consumer.Queue] = append(g.onArrival[m.Consumer.Queue], func() {
 			if s.isOpen(m.Consumer.Channel) {
 				g.tryAttach(s, m, reply)
@@ -97,14 +97,14 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(g
 }
 
 func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(gateway.Message)) {
-	from := s.gateway // Later it may be another: see BeginResume.
+	from := s.gateway // s.gateway may change later: see BeginResume.
 	err := g.attachOrFollow(s, m)
 	switch {
 	case err == nil:
 		reply(gateway.Message{Consumer: g.precedence(m.Consumer.ID)})
 	case m.Call != 0:
-		// Another broker may lead by now, and this one's state be out of date: confirm
-		// leadership, then try again.
+		// Another broker may lead by now, which would make this state stale. Confirm leadership, then
+		// retry.
 		again := func() {
 			if s.isOpen(m.Consumer.Channel) {
 				err := g.attachOrFollow(s, m)
@@ -137,9 +137,9 @@ func attachCode(err error) uint64 {
 	return gateway.ReplyFailed
 }
 
-// serveCount answers with the counts of queues: as they are known now (gateway.CountNow), for
-// monitoring, or as they are once leadership is confirmed, for a client's declare.
-// A declare uses the queue and fails if it is gone.
+// serveCount replies with the counts of queues. Monitoring (gateway.CountNow) gets them at once. A
+// client's declare gets them after leadership is confirmed; it counts as a use of the queue, and
+// fails if the queue is gone.
 func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
 	if m.N == gateway.CountNow {
 		reply(gateway.Message{Code: gateway.ReplyOK, Numbers: g.countAll(m.Numbers, m.M)})
@@ -163,8 +163,8 @@ func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func
 // get takes one message for a channel (basic.get).
 func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
 	q, channel, noAck := m.Queue, m.Channel, m.N == 1
-	// The request may have waited. If the channel is closed by now, or its gateway resumes,
-	// nobody would have the message.
+	// The request may have waited. If the channel has closed or its gateway is resuming, no client
+	// would receive the message.
 	isWaiting := func() bool {
 		return g.channelsOf(from).isOpen(channel) && from.Served() && g.dispatcher != nil
 	}
@@ -173,21 +173,21 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 		if !isWaiting() {
 			return
 		}
-		if g.server.Recovering() { // Nobody may be given anything yet.
+		if g.server.Recovering() { // Nothing may be delivered yet.
 			g.server.AfterRecovery(func() { take(leadershipConfirmed) })
 			return
 		}
 		g.ttl.used(q)
 		if (g.requeues[q] > 0 || g.ttl.isDeleting(q)) && !leadershipConfirmed {
-			from.AfterReadIndex(func() { take(true) }) // What was requeued before comes first.
+			from.AfterReadIndex(func() { take(true) }) // Messages that were requeued earlier come first.
 			return
 		}
 		g.dispatcher.AdvanceClock(g.time())
-		// Consumers that wait for messages are first. What they get is sent at once: a gateway that
-		// resumes in this round would not know of it, nor anybody else get it.
+		// Waiting consumers go first. Send their deliveries at once: if a gateway resumed later in this
+		// round, it would miss them, and no other consumer would get them.
 		g.dispatch()
 		g.sendDeliveries()
-		g.removeDead() // A queue that is too long drops its head before it gives it out.
+		g.removeDead() // An overlong queue must drop its head rather than deliver it.
 		d, remaining, found := g.dispatcher.Get(q, channel, false)
 		switch {
 		case found:
@@ -206,7 +206,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 				g.proposeOwn()
 			}
 			g.loop.After(func() { take(leadershipConfirmed) })
-		case g.isArriving(q): // There are others that have yet to come.
+		case g.isArriving(q): // More messages are coming from the former group.
 			g.onArrival[q] = append(g.onArrival[q], func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:
 			reply(gateway.Message{Code: gateway.ReplyEmpty})
@@ -219,8 +219,8 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 	take(false)
 }
 
-// purge removes the ready messages of a queue. It doesn't if the gateway has resumed since: it
-// asks again, if its client still waits.
+// purge removes the ready messages of a queue. It does nothing if the gateway has resumed since the
+// request, because the gateway asks again if its client still waits.
 func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(gateway.Message)) {
 	if g.dispatcher == nil || !from.Served() {
 		return

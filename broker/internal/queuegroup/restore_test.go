@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A mirror that was a leader may hold an entry that nobody committed where the
-// checkpoint has another: until the log has taken the checkpoint, a consumer that
-// waited for the entry got some other message's bytes.
+// A former leader may hold an uncommitted entry at an index that a checkpoint replaces. Regression:
+// before the log had stored the checkpoint, a consumer that waited for that index got another
+// message's bytes.
 func TestNoEntryOfACheckpointIsReadBeforeItIsInTheLog(t *testing.T) {
 	leader := queue.NewMachine()
 	var fx queue.Effects

@@ -11,19 +11,19 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// When the link between the leader and a gateway breaks, both live on, and so do the gateway's
-// clients. They keep the messages that they have, and other gateways notice nothing:
+// The leader, a gateway and its clients all survive a broken link between leader and gateway. The
+// clients keep their unacked messages, and other gateways notice nothing:
 //
 //  1. Suspend: the leader delivers nothing more to the gateway's channels.
-//  2. BeginResume: the gateway has another link, and reports its channels, their consumers and
+//  2. BeginResume: the gateway has reconnected, and reports its channels, their consumers and
 //     their messages.
 //  3. FinishResume: a message that the leader has delivered, and the gateway doesn't report,
 //     was lost on the link. It is sent again, to the same consumer. A channel or consumer that
 //     the gateway doesn't report was closed meanwhile.
 
-// resumingChannel is what a gateway that resumes has reported of one channel.
+// resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
-	reported  bool // anything
+	reported  bool // the gateway has mentioned the channel
 	held      map[entry.QueueID]*idset.Set
 	consumers map[queue.ConsumerID]struct{}
 }
@@ -45,8 +45,8 @@ func (r *resumingChannel) lost(q entry.QueueID, s *idset.Set) (ranges []entry.Ra
 	return ranges
 }
 
-// recordReported records what the gateway reported of a channel: that it is open, and, while
-// the session resumes, that it has messages of a queue.
+// recordReported records that a channel is open. While the session resumes, it also records which
+// messages of a queue the channel holds.
 func (s *sessionChannels) recordReported(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
 	s.open[channel] = struct{}{}
 	r := s.resuming[channel]
@@ -67,15 +67,15 @@ func (s *sessionChannels) recordReported(channel queue.ChannelID, q entry.QueueI
 	}
 }
 
-// Suspend delivers nothing more to a gateway's channels until it has resumed.
+// Suspend stops deliveries to a gateway's channels until the gateway has resumed.
 func (g *Group) Suspend(from *gateway.Session) {
 	if s, ok := from.Data().(*sessionChannels); ok && g.dispatcher != nil {
 		g.dispatcher.Suspend(s.sorted()...)
 	}
 }
 
-// BeginResume hands the channels of a session that was suspended, or is now, to the one by
-// which its gateway resumes.
+// BeginResume suspends a gateway's old session (was) and transfers its channels to the new session
+// (from).
 func (g *Group) BeginResume(from, was *gateway.Session) {
 	g.Suspend(was)
 	s, ok := was.Data().(*sessionChannels)
@@ -90,8 +90,8 @@ func (g *Group) BeginResume(from, was *gateway.Session) {
 	}
 }
 
-// attachOrResume attaches a consumer that a gateway reports, or goes on with it if the leader
-// has it from before the gateway resumed.
+// attachOrResume attaches a consumer that a gateway reports, or reuses it if the leader still has
+// it from before the gateway resumed.
 func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	c, r := g.consumers.byID[m.Consumer.ID], s.resuming[m.Consumer.Channel]
 	if r == nil {
@@ -115,22 +115,22 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	return err
 }
 
-// restoreUnacked gives a channel the messages that its gateway says it has. It returns those
-// that the channel can't have, since they are gone or another's, and tells the gateway. id is
-// the consumer that got them, 0 for basic.get.
+// restoreUnacked assigns to a channel the unacked messages that its gateway reports. Messages that
+// are gone or belong to another channel are refused: it returns them and notifies the gateway. id
+// is the consumer that got the messages, or 0 for basic.get.
 func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range) (refused []entry.Range) {
 	if len(held) == 0 {
 		return nil
 	}
-	// The messages of a session that was given up may have been copied to the queue's next group.
+	// The messages of a dropped session may already have been copied to the queue's next group.
 	if refused = held; !g.state.Departed(q) || !g.MayBeReassigned(s.gateway.ID()) {
 		refused = g.dispatcher.RestoreUnacked(id, channel, q, held)
 	}
 	if len(refused) == 0 {
 		return nil
 	}
-	// The dispatcher refuses too what the channel has rejected, or got without acks. That is
-	// the channel's still.
+	// The dispatcher also refuses messages that the channel rejected or got without acks, but these
+	// still belong to the channel.
 	lost := &idset.Set{}
 	for _, r := range refused {
 		lost.AddRange(r)
@@ -151,12 +151,12 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 	return refused
 }
 
-// FinishResume is called when a gateway has reported everything, also one that is new to this
-// leader. It sends again what was lost on the link, and goes on to deliver.
+// FinishResume is called when a gateway has finished its report, even if it is new to this leader.
+// It resends the deliveries that were lost on the link, and resumes delivering.
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
 	if g.config.LeaderLast != nil && !g.server.Recovering() {
-		// Its broker may have just started. An entry tells it the group's time.
+		// The gateway's broker may have just started. An empty entry gives it the group's time.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}
 	s, ok := from.Data().(*sessionChannels)
@@ -168,7 +168,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	}
 	resuming := s.resuming
 	s.resuming = nil
-	var opened []queue.ChannelID // while the link was broken: nothing was lost
+	var opened []queue.ChannelID // opened while the link was broken, so they lost nothing
 	for _, channel := range s.sorted() {
 		if resuming[channel] == nil {
 			opened = append(opened, channel)
@@ -201,8 +201,8 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	}
 }
 
-// removeCancelled removes the consumers of a channel that were cancelled while the link was
-// broken, and what was lost of those that were cancelled before.
+// removeCancelled removes a channel's consumers that were cancelled while the link was broken. It
+// requeues the lost no-ack deliveries of all the channel's cancelled consumers.
 func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(g.consumers.byChannel[channel]) {
 		_, told := r.consumers[c.ID]

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Everything that the consumers of a broker held was given to others when its
-// link to the leader broke, though both lived.
+// Regression: when a broker's link to the leader broke, all its unacked messages went to other
+// consumers, although both brokers were alive.
 func TestWhatABrokerHoldsStaysItsOwnWhenItsLinkBreaks(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -22,9 +22,9 @@ func TestWhatABrokerHoldsStaysItsOwnWhenItsLinkBreaks(t *testing.T) {
 
 	b2.resets()
 	b1.settle(false, 1, 3)
-	b1.expect("5 6") // Others go on.
+	b1.expect("5 6") // Other brokers are still served.
 	u.publish(1)
-	b2.settle(false, 4) // On its way when the link is new.
+	b2.settle(false, 4) // The ack is pending when the link is restored.
 	b2.returns()
 	b2.expect("7")
 	b1.expect("")
@@ -56,7 +56,7 @@ func TestWhatWasLostOnALinkComesAgainToWhomItWasSent(t *testing.T) {
 	b1.settle(false, 7, 8)
 	u.expectLeft(0, 0)
 
-	// And once more while it begins anew.
+	// Lose deliveries again, this time while the gateway resumes.
 	b2.deaf = true
 	u.publish(4)
 	b1.expect("9 11")
@@ -115,7 +115,7 @@ func TestAConsumerWithoutAcksGetsEachMessageOnceWhateverItsLinkLoses(t *testing.
 	u.publish(3)
 	b2.expect("1 2 3")
 	b1.consume(1)
-	b2.mute = true // It writes 1 and 2; that they are is lost.
+	b2.mute = true // b2 writes 1 and 2, but its report of that is lost.
 	b2.Credit(2, 2, []entry.Range{{First: 1, Last: 2}})
 	u.run()
 	b2.resets()
@@ -133,7 +133,8 @@ func TestAConsumerWithoutAcksGetsEachMessageOnceWhateverItsLinkLoses(t *testing.
 	u.expectLeft(0, 0)
 }
 
-// Its consumer was cancelled before the leader heard of it: nobody got the message, and nobody else had it.
+// The consumer was cancelled before the leader knew. Regression: its lost message was never
+// delivered to any consumer.
 func TestWhatACancelledConsumerWithoutAcksLostGoesToOthers(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
@@ -144,7 +145,7 @@ func TestWhatACancelledConsumerWithoutAcksLostGoesToOthers(t *testing.T) {
 	u.run()
 	b2.resets()
 	b2.Limit(b2.holder, 5) // Its channel stays open.
-	b2.Tick()              // Who cancels waits for no leader that is away.
+	b2.Tick()              // A cancel doesn't wait for an unreachable leader.
 	b2.returns()
 	b1.consume(1)
 	b1.expect("1r 2r")
@@ -188,7 +189,7 @@ func TestAChannelThatClosedWhileItsLinkWasBrokenGivesAllBack(t *testing.T) {
 	b2.returns()
 	b1.expect("1r 2r")
 	if n := u.dispatcher.Consumers(linkQueue); n != 1 {
-		t.Errorf("%d consumers", n)
+		t.Errorf("%d consumers, want 1", n)
 	}
 }
 
@@ -202,12 +203,11 @@ func TestAConsumerHearsOfItsQueuesEndWhenItsLinkIsThereAgain(t *testing.T) {
 	b1.Submit(&raftgroup.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), linkQueue, false)})
 	b2.returns()
 	if b2.cancels != 1 {
-		t.Errorf("told %d times", b2.cancels)
+		t.Errorf("the consumer was cancelled %d times, want 1", b2.cancels)
 	}
 }
 
-// The limit of deliveries that wait for a socket must neither shrink with what a
-// link loses nor grow.
+// Losses on a link must neither shrink nor grow a consumer's limit of unwritten deliveries.
 func TestALinkThatBreaksLeavesTheCreditOfItsConsumers(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	b1 := u.peers[0]

@@ -9,18 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionLog is which gateway sessions the group's log names. A leader logs a session before
-// it gives that any messages. So the next leader knows whose reports to wait for. The messages
-// of a session that is gone are delivered again, marked as redelivered.
+// sessionLog tracks the gateway sessions that are recorded in the group's log. A leader logs a
+// session before it delivers to it, so the next leader knows which reports to wait for. The
+// messages of a session that is gone are delivered again, marked as redelivered.
 type sessionLog struct {
-	earlier []entry.SessionID        // that earlier leaders logged
-	logged  map[entry.SessionID]bool // now, or with an op that is on its way
-	// trusted sessions have what they say they have: those of earlier, and those that have
-	// reported everything to this leader. Messages of others may have been reassigned since.
+	earlier []entry.SessionID        // sessions that earlier leaders logged
+	logged  map[entry.SessionID]bool // sessions in the log, or with a pending op to add them
+	// trusted holds the sessions whose reports are believed: the earlier sessions, and sessions that
+	// have finished reporting to this leader. Other sessions' messages may have been reassigned.
 	trusted map[entry.SessionID]bool
 	// pending counts ops that have to be committed before anything is delivered.
 	pending int
-	// recovered says that the messages of sessions that are gone were looked for.
+	// recovered is true once the messages of missing sessions have been handled.
 	recovered bool
 }
 
@@ -35,9 +35,8 @@ func newSessionLog(earlier []entry.SessionID) *sessionLog {
 // logSession logs a session whose clients want messages. Nothing is delivered before that is
 // committed.
 //
-// A session that is not trusted yet is logged when it has resumed. If it were logged before,
-// and this leader were lost, the next one would trust it, and take from others what they have
-// been given since.
+// An untrusted session is logged only after it has resumed. Otherwise, if this leader failed, the
+// next one would trust the session and take back messages that other clients have received since.
 func (g *Group) logSession(from *gateway.Session) {
 	l := g.sessions
 	if l.trusted[from.ID()] && !l.logged[from.ID()] {
@@ -46,8 +45,8 @@ func (g *Group) logSession(from *gateway.Session) {
 	}
 }
 
-// unlogSession removes a session from the log with the group's next own ops, which also requeue
-// its messages. They come after all that the session submitted: its acks count.
+// unlogSession removes a session from the log with the group's next own ops, which also requeue its
+// messages. These ops follow all of the session's submissions, so its acks still count.
 func (g *Group) unlogSession(from *gateway.Session) {
 	l := g.sessions
 	delete(l.trusted, from.ID())
@@ -63,9 +62,9 @@ func (g *Group) unlogSession(from *gateway.Session) {
 	g.ownOps = queue.AppendRemoveRecipient(g.ownOps, from.ID())
 }
 
-// PrepareDispatch is asked, once no gateway is waited for any more, whether messages may be
-// delivered. It is false until the log says of all messages that a session may have had which
-// is gone that they are redelivered.
+// PrepareDispatch reports whether messages may be delivered. It is called once the leader has
+// stopped waiting for gateways. It returns false until every message that a missing session may
+// have held is marked as redelivered in the log.
 func (g *Group) PrepareDispatch() bool {
 	l := g.sessions
 	if !l.recovered {
@@ -78,8 +77,9 @@ func (g *Group) PrepareDispatch() bool {
 	return l.pending == 0
 }
 
-// redeliverMissing returns ops that mark as redelivered what the sessions may have had that
-// have not resumed, nil if all have. Those without a gateway leave the log.
+// redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that
+// mark their possible messages as redelivered, and that remove sessions without a gateway from the
+// log.
 func (g *Group) redeliverMissing() (ops []byte) {
 	for _, s := range g.sessions.earlier {
 		from := g.server.Session(s)
@@ -105,8 +105,9 @@ func (g *Group) AllSessionsKnown() bool {
 	})
 }
 
-// MayBeReassigned reports whether others may have been given messages that a session says it
-// has: an earlier leader gave it up, and it has not reported everything to this one yet.
+// MayBeReassigned reports whether the messages that a session claims may have gone to other
+// clients. That is so if an earlier leader dropped the session and it has not finished reporting to
+// this leader.
 func (g *Group) MayBeReassigned(s entry.SessionID) bool { return !g.sessions.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.

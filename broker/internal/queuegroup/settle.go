@@ -11,17 +11,17 @@ import (
 // Its Settlements say which channel has the messages, for the dispatcher:
 //
 //	NoteSettled     frees their places in the channel's prefetch, before the submission
-//	AwaitRequeued   has the channel's consumers wait for what it requeued, after
+//	AwaitRequeued   pauses the channel's consumers until a requeue is applied, after it
 //
 // A rejected message of a queue with a dead-letter exchange comes as a request instead: see
 // reject.
 
-// NoteSettled takes messages from the channels that settle or requeue them in m.
+// NoteSettled removes the messages that m settles or requeues from their channels.
 //
-// A session that resumes submits again what may not have arrived. If that is applied already
-// it is skipped: a message that it requeued may have been delivered to the same channel since.
-// If it is not, it may settle messages that no channel has here, and that nobody must get: see
-// Dispatcher.Resubmitted.
+// A resuming session repeats submissions that may have been lost. A submission that is already
+// applied is skipped, because a message that it requeued may since have been delivered to the same
+// channel. An unapplied one may settle messages that no channel holds here and that must not be
+// delivered: see Dispatcher.Resubmitted.
 func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	if !from.Ready() {
 		if seq, _, _ := g.state.Session(from.ID()); m.Seq <= seq {
@@ -30,7 +30,7 @@ func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 		g.dispatcher.Resubmitted(m.Ops)
 	}
 	for i, s := range m.Settlements {
-		if from.Ready() { // Another leader may have counted what is submitted again.
+		if from.Ready() { // Another leader may already have counted a repeated submission.
 			g.countAcked(&m.Settlements[i])
 		}
 		if s.Requeued {
@@ -42,8 +42,8 @@ func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// requeueUnwritten is for the messages of a requeue that were delivered without acks and never
-// written to the client's socket.
+// requeueUnwritten handles requeued no-ack deliveries that were never written to the client's
+// socket.
 func (g *Group) requeueUnwritten(s raftgroup.Settlement) {
 	for _, c := range g.consumers.byChannel[s.Channel] {
 		if !c.NoAck || c.Queue != s.Queue || c.unwritten.Empty() {
@@ -58,15 +58,15 @@ func (g *Group) requeueUnwritten(s raftgroup.Settlement) {
 
 // requeues counts, for each queue, the requeues that are proposed and not applied yet.
 //
-// A requeued message is ready once its op is applied. A consumer that comes in between must
-// not get a later message first. As with RabbitMQ, a client that closes its channel and
-// consumes again gets its messages in their order, and one that requeues a message gets that
-// before the next. Consumers that were there before may get others meanwhile.
+// A requeued message is ready once its op is applied. A consumer that attaches before then must not
+// get a later message first. As in RabbitMQ, a client that closes its channel and consumes again
+// gets its messages in order, and a client that requeues a message gets it before the next one.
+// Other existing consumers may get later messages meanwhile.
 type requeues map[entry.QueueID]int
 
 // noteRequeue counts a requeue that was submitted, until it is applied.
 func (g *Group) noteRequeue(q entry.QueueID) {
-	requeues := g.requeues // Those of this term.
+	requeues := g.requeues // Each term has its own map.
 	requeues[q]++
 	g.loop.After(func() {
 		if requeues[q]--; requeues[q] == 0 {
@@ -75,15 +75,15 @@ func (g *Group) noteRequeue(q entry.QueueID) {
 	})
 }
 
-// pauseUntilApplied gives a consumer nothing until all that was submitted is applied.
+// pauseUntilApplied pauses a consumer until all earlier submissions are applied.
 func (g *Group) pauseUntilApplied(id queue.ConsumerID) {
 	d := g.dispatcher
 	d.Pause(id)
 	g.loop.After(func() { d.Unpause(id) })
 }
 
-// AwaitRequeued has the consumers of the channels that requeue messages in m wait for them.
-// Called when m is submitted.
+// AwaitRequeued pauses the consumers of each channel that requeues messages in m, until the requeue
+// is applied. It is called when m is submitted.
 func (g *Group) AwaitRequeued(m *gateway.Message) {
 	if g.dispatcher == nil {
 		return

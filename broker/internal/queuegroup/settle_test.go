@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A leader of messages in memory, driven by hand, and a gateway on another broker
-// whose messages arrive when the test says so.
+// settleTest is an in-memory leader, driven by hand, and a remote gateway. The test decides when
+// the gateway's messages arrive.
 type settleTest struct {
 	t       *testing.T
 	group   groupUnderTest
@@ -43,13 +43,13 @@ func newSettleTest(t *testing.T) *settleTest {
 	return s
 }
 
-// play lets the leader do all that it has to.
+// play runs the leader until it is idle.
 func (s *settleTest) play() {
 	for s.group.Round() || s.group.Woken() {
 	}
 }
 
-// arrive has the next n of the gateway's messages come to the leader.
+// arrive passes the gateway's next n messages to the leader.
 func (s *settleTest) arrive(n int) {
 	for _, m := range s.sent[:n] {
 		s.group.Receive("b2", func(m *gateway.Message) bool {
@@ -61,8 +61,8 @@ func (s *settleTest) arrive(n int) {
 	s.sent = s.sent[n:]
 }
 
-// A client acked, and its broker died between the two messages that told so: the
-// message stayed unacked for as long as the leader led.
+// Regression: a broker died between the two gateway messages that carried an ack. The acked message
+// stayed unacked until the leader changed.
 func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
@@ -74,7 +74,7 @@ func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries", len(s.got))
+			t.Fatalf("%d deliveries, want 1", len(s.got))
 		}
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
 		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []raftgroup.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
@@ -85,13 +85,13 @@ func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 		s.group.BrokerLost("b2")
 		s.play()
 		if info, _ := s.group.state.Queue(q); s.group.dispatcher.Ready(q) != info.Messages {
-			t.Errorf("%d of %d messages arrived: %d in the queue, %d ready", arrived, len(s.sent)+arrived, info.Messages, s.group.dispatcher.Ready(q))
+			t.Errorf("%d of %d messages arrived: %d in the queue, %d ready; want all ready", arrived, len(s.sent)+arrived, info.Messages, s.group.dispatcher.Ready(q))
 		}
 	}
 }
 
-// A client acked what it had got after another broker was given up, whose client had
-// requeued it: the late requeue made it ready, and a third got what was acked.
+// Regression: a client requeued a message, but its broker was dropped. A second client got the
+// message and acked it. The late requeue then made it ready, and a third client got it.
 func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {
@@ -102,22 +102,22 @@ func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: q, MaxUnwritten: 10, NoAck: noAck}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries", len(s.got))
+			t.Fatalf("%d deliveries, want 1", len(s.got))
 		}
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
 		if !noAck {
-			s.group.dispatcher.Settle(1, q, one) // Its op is on its way.
+			s.group.dispatcher.Settle(1, q, one) // The ack's op is still pending.
 		}
 		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendReturn(raftgroup.TakeOps(), q, one), Settlements: []raftgroup.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
 		if ready := s.group.dispatcher.Ready(q); ready != 0 {
-			t.Errorf("without acks %v: %d messages are ready", noAck, ready)
+			t.Errorf("without acks %v: %d messages are ready, want 0", noAck, ready)
 		}
 	}
 }
 
-// What a consumer without acks has not got when its channel closes is given out
-// again, whatever of what its broker tells arrives before that dies.
+// If a no-ack consumer's channel closes before a message is written, the message is delivered
+// again. This holds however many gateway messages arrive before the consumer's broker dies.
 func TestWhatAConsumerWithoutAcksNeverGotIsGivenOutAgain(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
@@ -128,7 +128,7 @@ func TestWhatAConsumerWithoutAcksNeverGotIsGivenOutAgain(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10, NoAck: true}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries", len(s.got))
+			t.Fatalf("%d deliveries, want 1", len(s.got))
 		}
 		s.gateway.CloseChannel(holder, func() {})
 		last := arrived == len(s.sent)
@@ -138,7 +138,7 @@ func TestWhatAConsumerWithoutAcksNeverGotIsGivenOutAgain(t *testing.T) {
 			s.play()
 		}
 		if info, _ := s.group.state.Queue(q); info.Messages != 1 || s.group.dispatcher.Ready(q) != 1 {
-			t.Errorf("%d messages arrived: %d in the queue, %d ready", arrived, info.Messages, s.group.dispatcher.Ready(q))
+			t.Errorf("%d messages arrived: %d in the queue, %d ready; want 1 and 1", arrived, info.Messages, s.group.dispatcher.Ready(q))
 		}
 		if last {
 			return

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A leader gave up the broker of the active consumer, and was lost when another had
-// taken over: the first one had its turn back, and two were active.
+// Regression: a leader dropped the active consumer's broker, and was lost after a second consumer
+// took over. The first consumer became active again, so two were active.
 func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
@@ -36,7 +36,7 @@ func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
 	u.Wake()
 	u.run()
 	u.JoinCluster(gateway.Peers{Living: func() []string { return []string{"b1", "b2"} }})
-	order.deposed = false // As if this were the next.
+	order.deposed = false // From here it plays the next leader.
 	u.Wake()
 	u.run()
 	b1.LinkRestored("leader")

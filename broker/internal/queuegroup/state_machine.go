@@ -11,10 +11,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is raftgroup.StateMachine: what the loop calls.
+// This file implements raftgroup.StateMachine, which the loop calls.
 
-// AppendBatch begins an entry. The group's own ops are part of it: high-water marks and
-// lengths need no entry of their own if one is made anyway.
+// AppendBatch begins an entry. It includes the group's own ops, so that high-water marks and
+// lengths don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
 	dst = queue.AppendBatch(dst, g.time())
 	if !g.server.Recovering() {
@@ -34,7 +34,7 @@ func (g *Group) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops 
 	return queue.AppendSubmission(dst, s, seq, ops)
 }
 
-// proposeOwn proposes the group's own ops now, before what else is pending.
+// proposeOwn proposes the group's own ops now, ahead of other pending submissions.
 func (g *Group) proposeOwn() {
 	ops := append(raftgroup.TakeOps(), g.ownOps...)
 	g.ownOps = g.ownOps[:0]
@@ -75,8 +75,8 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// Lead begins to serve consumers. It delivers nothing before the gateways of the living
-// brokers have reported what their consumers have.
+// Lead starts serving consumers. Nothing is delivered until the gateways of the living brokers have
+// reported their unacked messages.
 func (g *Group) Lead(term uint64) {
 	g.dispatcher, g.sessions, g.requeues = queue.NewDispatcher(g.state), newSessionLog(g.state.Recipients()), make(requeues)
 	g.releaseBodies()
@@ -90,7 +90,7 @@ func (g *Group) Lead(term uint64) {
 	g.config.AnnounceLead(term)
 }
 
-// Follow drops what only a leader knows.
+// Follow drops the leader-only state.
 func (g *Group) Follow() {
 	g.server.Follow()
 	g.cancelDeadLettering()
@@ -103,8 +103,8 @@ func (g *Group) Follow() {
 	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]
 }
 
-// AfterRound does, with all that is committed applied, what a leader does of itself: it
-// dispatches, removes messages and deletes queues.
+// AfterRound runs after all committed entries are applied. A leader then dispatches messages,
+// removes dead messages and deletes unused queues.
 func (g *Group) AfterRound() {
 	if g.dispatcher != nil {
 		g.finishClosing()
@@ -134,7 +134,7 @@ func (g *Group) AfterRound() {
 	}
 }
 
-// NextDue says when a message expires or a queue may be deleted, which only a leader does.
+// NextDue returns when the next message or queue may expire. Only a leader has such deadlines.
 func (g *Group) NextDue() (due time.Time, idle bool) {
 	if g.dispatcher == nil {
 		return time.Time{}, true
@@ -159,12 +159,12 @@ func (g *Group) LoopEnded(err error) {
 	g.loop.Logger().Debug("group ended", slog.Uint64("group", uint64(g.config.ID)), slog.Any("err", err))
 }
 
-// Snapshot returns a writer of the state as it is now. The writer may be used on another
-// goroutine while the state goes on.
+// Snapshot returns a function that writes the current state. The function may run on another
+// goroutine while the state keeps changing.
 func (g *Group) Snapshot() func(io.Writer) error { return g.state.Snapshot().Checkpoint }
 
-// Restore reads a checkpoint that the leader has sent. adopt, for the loop's goroutine,
-// replaces the state by it.
+// Restore reads a checkpoint that the leader has sent. Calling adopt on the loop's goroutine
+// replaces the state with the checkpoint.
 func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error) {
 	state, err := queue.Restore(r)
 	if err == nil && state.Applied() != at.Index {
@@ -176,9 +176,9 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 	return func() { g.state = state }, nil
 }
 
-// Installed is called when the log has taken the checkpoint whose state was adopted. Only
-// now its entries count as applied: until then the log may have an uncommitted entry at the
-// same index, which would be read in place of the committed one.
+// Installed is called when the log has stored the adopted checkpoint. Only then do its entries
+// count as applied. Before that, the log may hold an uncommitted entry at the same index, which a
+// reader would mistake for the committed one.
 func (g *Group) Installed() {
 	g.Bodies.Retain(func(index uint64) bool { return g.state.Live(index) || g.holds.postpone(index) })
 	g.applied.set(g.state.Applied())

@@ -30,8 +30,9 @@ type total struct {
 	offset gateway.QueueTraffic
 }
 
-// Epoch identifies the leader that counted c without a break: it changes with the group, the term, and the random
-// number of the queue's arrival. It is 0 for term 0, which means that no leader answered.
+// Epoch identifies the uninterrupted period in which one leader counted c. It changes with the
+// group, the term, and the random number that a queue gets on arrival. It is 0 for term 0, which
+// means that no leader answered.
 func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
@@ -43,8 +44,9 @@ func fieldsOf(t *gateway.QueueTraffic) [6]*uint64 {
 	return [...]*uint64{&t.Delivered, &t.DeliveredNoAck, &t.Redelivered, &t.Got, &t.Acked, &t.GotNoAck}
 }
 
-// Record takes a queue's counts of an Epoch, and replaces the totals in them with the ones to show. The totals miss
-// nothing between two calls with the same epoch. A queue gets its record with its first message.
+// Record stores a queue's counts from the given Epoch, and replaces the totals in c with the values
+// to display. No count is lost between two calls with the same epoch. A queue has no record until
+// its first message.
 func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
