@@ -7,18 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// backlog is the jobs of one queue that are not done, in the order of Take. Guarded by
-// Worker.mu.
+// backlog holds the unfinished jobs of one queue, in the order of Take. Guarded by Worker.mu.
 type backlog struct {
 	jobs []*Job
 	next int // the worker has handled jobs[:next]
-	// queued says that the worker is at jobs[next], that the backlog is runnable, or that
-	// it is blocked.
+	// queued is true while the backlog is runnable or blocked, or the worker is handling jobs[next].
 	queued bool
 }
 
-// merge returns the next job, with the messages of the jobs that wait behind it, up to about
-// lookupSize. So their log entries are read once. The emptied jobs are done when the first is.
+// merge returns the next job after adding the messages of the following jobs to it, up to about
+// lookupSize. That way their log entries are read once. The emptied jobs finish with the first.
 func (b *backlog) merge() *Job {
 	j := b.jobs[b.next]
 	if j.merged || j.Cancelled() {
@@ -37,7 +35,7 @@ func (b *backlog) merge() *Job {
 	return j
 }
 
-// pop removes the first of some backlogs.
+// pop removes and returns the first backlog of a list.
 func pop(backlogs *[]*backlog) *backlog {
 	b := (*backlogs)[0]
 	(*backlogs)[0] = nil
@@ -90,7 +88,7 @@ func (w *Worker) next() (j *Job, stopped bool) {
 	return pop(&w.mu.runnable).merge(), w.mu.stopped
 }
 
-// handled goes on with the next job of the queue.
+// handled advances j's backlog to its next job.
 func (w *Worker) handled(j *Job) {
 	w.mu.Lock()
 	b := j.backlog
@@ -102,8 +100,7 @@ func (w *Worker) handled(j *Job) {
 	w.closeOne(j)
 }
 
-// closeOne counts down what is open of a job, and calls Done of the jobs that are done
-// and have no other of their queue before them.
+// closeOne decrements j.open, and calls Done for the finished jobs at the front of the backlog.
 func (w *Worker) closeOne(j *Job) {
 	w.mu.Lock()
 	j.open--

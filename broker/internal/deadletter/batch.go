@@ -11,16 +11,15 @@ import (
 // batchBytes is about how many bytes of messages the worker holds to put them in order.
 const batchBytes = 4 << 20
 
-// batch is dead messages that are read together. To read a message means to read its whole log
-// entry. So messages that died out of order are read in the order of the log, and kept until it
-// is their turn.
+// batch is a set of dead messages that are read together. Reading a message reads its whole log
+// entry. So messages that died out of order are read in log order, and buffered until their turn.
 type batch struct {
 	bodies   bodyReader
 	group    entry.GroupID
 	messages []Message // in the order of their deaths
 	size     int       // bytes of the messages
 	at       int       // index of the current message
-	kept     [][]byte  // encoded contents, as messages; nil until readAhead has read them
+	kept     [][]byte  // encoded contents, indexed like messages; nil before readAhead
 	entered  []*groupWindow
 }
 
@@ -56,8 +55,8 @@ func (b *batch) content() (entry.Content, error) {
 
 func byEntry(a, b Message) int { return cmp.Compare(a.Ref.Index, b.Ref.Index) }
 
-// readAhead keeps the messages from the current one on. It stops at an error, which content
-// meets again.
+// readAhead buffers the messages from the current one on. It stops at the first error, which
+// content reports when it retries that read.
 func (b *batch) readAhead() {
 	order := make([]int, len(b.messages)-b.at)
 	for i := range order {

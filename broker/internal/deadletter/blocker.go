@@ -8,18 +8,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// blocker is what backlogs wait for: room in a group's window, a refresh of the topology, or
-// the end of a queue's move. Guarded by Worker.mu.
+// blocker holds the backlogs that wait for one event: room in a group's window, a refresh of the
+// topology, or the end of a queue's move. Guarded by Worker.mu.
 type blocker struct {
 	blocked []*backlog
 }
 
-// moveRetry is how long backlogs wait before they look again at a queue that is about to change
-// its group. That takes some milliseconds as a rule, and ends in several ways.
+// moveRetry is the retry interval for a target queue that is about to change its group. The change
+// usually takes a few milliseconds and can end in several ways, so the worker polls.
 const moveRetry = 20 * time.Millisecond
 
-// block has the backlog of a job wait. If the topology was refreshed meanwhile, or the
-// worker stops, the backlog is runnable instead.
+// block parks a job's backlog on a blocker. If the topology was refreshed meanwhile, or the worker
+// is stopping, the backlog becomes runnable instead.
 func (w *Worker) block(j *Job, by *blocker) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,7 +38,7 @@ func (w *Worker) block(j *Job, by *blocker) {
 	w.changed.Broadcast()
 }
 
-// unblock has the backlogs go on that waited. REQUIRES: mu held.
+// unblock makes a blocker's backlogs runnable. REQUIRES: mu held.
 func (w *Worker) unblock(o *blocker) {
 	if !w.mu.stopped { // next finds them itself once the worker has stopped.
 		w.mu.runnable = append(w.mu.runnable, o.blocked...)
@@ -47,7 +47,7 @@ func (w *Worker) unblock(o *blocker) {
 	w.changed.Broadcast()
 }
 
-// groupWindow bounds the dead letters that are on their way to one group.
+// groupWindow limits the dead letters in flight to one group.
 type groupWindow struct {
 	group    entry.GroupID
 	inFlight gateway.Window
@@ -72,8 +72,8 @@ func (w *Worker) window(id entry.GroupID) *groupWindow {
 	return g
 }
 
-// admit returns a backlog that has waited for a window which has room now, or nil. They go on
-// one by one: if all did, most would read their messages only to wait again. REQUIRES: mu held.
+// admit returns one blocked backlog whose window now has room, or nil. If all were released at
+// once, most would read their messages only to block again. REQUIRES: mu held.
 func (w *Worker) admit() *backlog {
 	for _, g := range w.mu.windows {
 		if len(g.full.blocked) > 0 && g.hasRoom() && !w.mu.stopped {
@@ -83,7 +83,7 @@ func (w *Worker) admit() *backlog {
 	return nil
 }
 
-// submitted counts a submission to a group, and completed its end.
+// submitted adds a submission to a group's window, and completed removes it.
 func (w *Worker) submitted(to entry.GroupID, size int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,8 +103,8 @@ func (w *Worker) completed(to entry.GroupID, size int) {
 // refresh fails after --publish-timeout, which may be short.
 const refreshRetry = 200 * time.Millisecond
 
-// refreshTopology refreshes the topology whenever it blocks backlogs, once for all of
-// them. It ends with ctx.
+// refreshTopology refreshes the topology whenever backlogs are blocked on it. One refresh serves
+// them all. It runs until ctx ends.
 func (w *Worker) refreshTopology(ctx context.Context) {
 	for {
 		w.mu.Lock()
@@ -131,13 +131,13 @@ func (w *Worker) refreshTopology(ctx context.Context) {
 			return
 		}
 		w.mu.Lock()
-		// They look again: what they lacked may have come, or others lead their groups.
+		// Retry anyway: the missing changes may have arrived, or the leader may have changed.
 		w.unblock(&w.mu.staleTopology)
 		w.mu.Unlock()
 	}
 }
 
-// isFresh reports whether the topology here has all that was in it when j was taken.
+// isFresh reports whether the local topology has all changes committed before j was taken.
 func (w *Worker) isFresh(j *Job) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

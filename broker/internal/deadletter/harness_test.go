@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// workerTest is a worker with groups in memory, which this broker leads, and a topology that
-// a test changes.
+// workerTest is a worker with in-memory groups, all led by this broker, and a topology that the
+// test can change.
 type workerTest struct {
 	t        *testing.T
 	worker   *deadletter.Worker
@@ -28,10 +28,10 @@ type workerTest struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	published byte // in all: the body of the next message
+	published byte // number of messages so far; also the next message's body
 }
 
-// newWorkerTest starts a worker with so many groups, from 1 on. change may replace parts of
+// newWorkerTest starts a worker with the given number of groups, numbered from 1. change may modify
 // its configuration.
 func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadletter.Config)) *workerTest {
 	u := &workerTest{t: t, groups: make(map[entry.GroupID]*queuegroup.Group), gateways: make(map[entry.GroupID]*gateway.Client)}
@@ -127,13 +127,13 @@ func (u *workerTest) declare(g entry.GroupID, name string, arguments amqp.Table)
 	return q.ID
 }
 
-// deadTo are the arguments of a queue whose dead letters go to one of that name.
+// deadTo returns the arguments of a queue that dead-letters to the named queue.
 func deadTo(name string) amqp.Table {
 	return amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": name}
 }
 
-// reject publishes a message to a queue of group 1 and rejects it. The leader has that when it
-// returns; done is closed when the gateway is told that the message is dead-lettered.
+// reject publishes a message to a queue of group 1 and rejects it. It returns once the leader has
+// the rejection. done is closed when the gateway learns that the message is dead-lettered.
 func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 	u.t.Helper()
 	const channel = queue.ChannelID(1)
@@ -153,7 +153,7 @@ func (u *workerTest) reject(id entry.QueueID) (done chan struct{}) {
 	return done
 }
 
-// expect compares what a queue has.
+// expect checks a queue's counts.
 func (u *workerTest) expect(g entry.GroupID, id entry.QueueID, ready, unacked uint64) {
 	u.t.Helper()
 	if c, err := u.gateways[g].Count(u.t.Context(), id); err != nil || c.Ready != ready || c.Unacked != unacked {

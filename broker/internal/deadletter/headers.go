@@ -28,16 +28,15 @@ func ReasonOf(why queue.Cause) Reason {
 
 // death is one entry of x-death.
 type death struct {
-	queue    string // in which the message died
-	exchange string // to which it was published, with this routing key:
+	queue    string // the queue in which the message died
+	exchange string // the exchange to which it was published; key is the routing key
 	key      string
 	reason   Reason
 	at       time.Time
 }
 
-// applyTo changes the properties of a message into those of its dead letter. rekeyed says
-// that the queue gives it a new routing key: then CC and BCC are removed, which belong to
-// the first one.
+// applyTo turns a message's properties into its dead letter's properties. rekeyed is true if the
+// queue sets a new routing key; CC and BCC are then removed along with the old key.
 //
 // As in RabbitMQ, the expiration moves into x-death, so that the dead letter doesn't
 // expire too.
@@ -58,9 +57,11 @@ func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
 // reason, the latest death first, with the number of deaths. The other fields of a table
 // describe the first death.
 //
-// The rules are those that RabbitMQ 3.10 was seen to follow (see the test), with three
-// exceptions from later versions: the older deaths keep their order, which 3.10 reverses
-// each time; there are x-last-death-… headers; and incomplete tables are dropped, as in 3.13.
+// The rules follow the observed behaviour of RabbitMQ 3.10 (see the test), with three exceptions
+// from later versions:
+//   - Older deaths keep their order, which 3.10 reverses each time.
+//   - There are x-last-death-… headers.
+//   - Incomplete tables are dropped, as in 3.13.
 func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 	before, known := headers["x-death"]
 	if !known {
@@ -119,10 +120,9 @@ func (d *death) table(headers amqp.Table) amqp.Table {
 	}
 }
 
-// isCycle reports whether a dead letter must not go to a queue because it would circulate
-// for ever: it died there before, and neither did a consumer reject it since nor a client
-// publish it again. The headers include its latest death. See "Dead-Lettered Message Loops" in
-// RabbitMQ's documentation.
+// isCycle reports whether sending a dead letter to a queue would make it circulate for ever. That
+// is so if it died there before and has been neither rejected nor republished since. headers must
+// include the latest death. See "Dead-Lettered Message Loops" in RabbitMQ's documentation.
 func isCycle(queue string, headers amqp.Table) bool {
 	events, _ := headers["x-death"].([]any)
 	for _, event := range events {
@@ -140,8 +140,8 @@ func isCycle(queue string, headers amqp.Table) bool {
 	return false
 }
 
-// moreKeys returns the routing keys that CC or BCC names. What a publisher may not write into
-// them was refused.
+// moreKeys returns the routing keys in the CC or BCC header. Invalid values were already refused at
+// publish.
 func moreKeys(headers amqp.Table, name string) []string {
 	keys, _ := queueargs.MoreKeys(headers, name)
 	return keys

@@ -34,13 +34,13 @@ func showField(v any) string {
 	return fmt.Sprintf("%T(%v)", v, v)
 }
 
-// rejectedIn is a rejection in a queue, of a message published to an exchange.
+// rejectedIn returns the death of a message that was rejected in a queue.
 func rejectedIn(queue, exchange, key string) death {
 	return death{queue: queue, exchange: exchange, reason: Rejected, key: key, at: time.Unix(1700000000, 0)}
 }
 
-// What RabbitMQ 3.10.8 put into the headers after each rejection. From 3.13 on
-// there are the x-last-death headers besides, which the test takes away.
+// The expected headers come from RabbitMQ 3.10.8. Versions from 3.13 on add the x-last-death
+// headers, which the test removes before comparing.
 func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 	for _, test := range []struct {
 		name       string
@@ -132,7 +132,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 	}
 }
 
-// wired sends properties through their encoding.
+// wired encodes properties and parses them again.
 func wired(t *testing.T, p amqp.Properties) (parsed amqp.Properties) {
 	t.Helper()
 	if err := parsed.Parse(p.Append(nil)); err != nil {
@@ -214,7 +214,7 @@ func TestCyclesAreDetected(t *testing.T) {
 		{deaths("other", "expired", "q", "expired", "q", "rejected"), true},
 	} {
 		if got := isCycle("q", c.headers); got != c.want {
-			t.Errorf("%v: %v", c.headers, got)
+			t.Errorf("isCycle with the headers %v is %v, want %v", c.headers, got, c.want)
 		}
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Job is messages of one queue that died for the same reason.
+// Job is a set of messages of one queue that died for the same reason.
 type Job struct {
 	Source Source
 	Queue  entry.QueueID
 	Reason Reason
 	// Ranges are the messages' ids, in the order in which they died.
 	Ranges []entry.Range
-	// Done is called once, on any goroutine: when the messages are dead-lettered, when
-	// the worker found that it can't, or when it stops. The jobs of a queue are done in
-	// the order in which they were taken, except for calls at the same time.
+	// Done is called once, on any goroutine: when the messages are dead-lettered, when that has
+	// failed, or when the worker stops. The jobs of a queue finish in the order of Take, but their
+	// Done calls may overlap.
 	Done func()
 
 	cancelled atomic.Bool
 
-	// The worker's goroutine owns record, which is what the topology says of the queue,
-	// and rest, which is what it has yet to submit.
+	// record is the queue's record in the topology, and rest lists the messages not yet submitted.
+	// The worker's goroutine owns both.
 	record *topology.Queue
 	rest   []entry.Range
 
@@ -32,11 +32,11 @@ type Job struct {
 	number  uint64 // ascending in the order of Take
 	backlog *backlog
 	merged  bool // backlog.merge has seen it
-	open    int  // submissions that are underway, and 1 while the worker is at the job
+	open    int  // submissions in flight, plus 1 until the worker has handled the job
 }
 
-// Cancel has the worker skip what it has not submitted yet: another broker leads the
-// group, and dead-letters the messages itself. Any goroutine.
+// Cancel makes the worker skip the messages that it has not submitted yet. It is called when
+// another broker takes over the group, and with it the dead-lettering. Any goroutine.
 func (j *Job) Cancel() { j.cancelled.Store(true) }
 
 // Cancelled reports whether Cancel was called.
@@ -56,7 +56,7 @@ type Source interface {
 	ID() entry.GroupID
 	// HasQueue reports whether the group has a queue now.
 	HasQueue(context.Context, entry.QueueID) bool
-	// Messages returns the messages with ids in the ranges, without those that are gone.
+	// Messages returns the messages in the ranges that still exist.
 	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 }
 
@@ -76,8 +76,8 @@ func cutRanges(ranges []entry.Range, n uint64) (head, rest []entry.Range) {
 	return head, nil
 }
 
-// rangesFrom returns the ranges from an id on, which is in one of them. They are in the
-// order in which their messages died, which need not be that of the ids.
+// rangesFrom returns the tail of ranges that starts at id. The ranges are in order of death, which
+// may differ from the order of ids.
 func rangesFrom(ranges []entry.Range, id entry.MessageID) (rest []entry.Range) {
 	for i, r := range ranges {
 		if r.First <= id && id <= r.Last {

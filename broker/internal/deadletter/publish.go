@@ -19,21 +19,21 @@ import (
 type deadLetters struct {
 	job    *Job
 	groups []groupOps
-	// settleAtOnce are the messages whose dead letters all go to queues of their own
-	// group: one entry holds both, the dead letters and the settling. settleAfter are the
-	// others, which are settled once all dead letters are committed.
+	// settleAtOnce lists the messages whose dead letters all stay in the source group; one entry
+	// enqueues the dead letters and settles the messages. settleAfter lists the other messages, which
+	// are settled once all dead letters are committed.
 	settleAtOnce, settleAfter []entry.Range
-	size                      int // bytes of all ops, about
+	size                      int // approximate bytes of all ops
 }
 
 // groupOps are the ops for one group.
 type groupOps struct {
 	gateway *gateway.Client
 	ops     []byte
-	queues  []entry.QueueID // of the group, for the message that is being added
+	queues  []entry.QueueID // the current message's target queues in this group
 }
 
-// to returns the ops for a group, nil if this broker has no way to it.
+// to returns the ops for a group, or nil if this broker has no gateway to it.
 func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	if g == nil {
 		return nil
@@ -47,8 +47,8 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 	return &d.groups[len(d.groups)-1]
 }
 
-// add adds the dead letters of one message. It adds none if the message is blocked: a
-// group's window is full, one of its queues is about to move, or the topology here may lack some.
+// add adds the dead letters of one message. It returns a blocker instead if a group's window is
+// full, a target queue is about to move, or the local topology may lack the target queues.
 func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
@@ -74,14 +74,14 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 		queue: j.record.Name, exchange: string(content.Exchange), reason: j.Reason, key: string(content.RoutingKey), at: w.config.Now(),
 	}
 	died.applyTo(&p, keyed)
-	fresh := w.isFresh(j) // Asked before the lookup, as in findQueue.
+	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	queues := w.route(j.record.Vhost, exchange, keys, p.Headers)
 	if j.Reason != Rejected {
 		queues = slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isCycle(q.Name, p.Headers) })
 	}
-	// A message with a route goes where the topology here says, as a publish does. A broker
-	// that is cut off from the topology's leader may miss a newer binding. To refresh for
-	// every message would stop all dead-lettering while the topology has no leader.
+	// Like a publish, a routable message follows the local topology. A broker that is cut off from
+	// the topology's leader may miss a newer binding. But refreshing for every message would stop all
+	// dead-lettering while the topology has no leader.
 	if len(queues) == 0 && !fresh {
 		return &w.mu.staleTopology, nil
 	}
@@ -113,7 +113,7 @@ func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
 			for i := range d.groups {
 				d.groups[i].queues = d.groups[i].queues[:0]
 			}
-			return fmt.Errorf("queue %q in vhost %q: no way to its group %d", q.Name, q.Vhost, q.Group)
+			return fmt.Errorf("queue %q in vhost %q: no gateway to its group %d", q.Name, q.Vhost, q.Group)
 		}
 		to.queues = append(to.queues, q.ID)
 	}
@@ -137,8 +137,8 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 	}
 }
 
-// fullWindow returns the first full window of those that a message needs: its own group's,
-// for its settling, and those of the queues that it goes to. It returns nil if all have room.
+// fullWindow returns the first full window that a message needs, or nil if all have room. A message
+// needs the windows of its target queues' groups, and of its own group for the settle.
 func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,8 +153,8 @@ func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 	return nil
 }
 
-// route returns the queues that a dead letter goes to, each once; none if its exchange is
-// missing. No permissions are checked: those of the client that declared the queue were.
+// route returns a dead letter's distinct target queues; none if its exchange is missing. It checks
+// no permissions, because they were checked when the source queue was declared.
 func (w *Worker) route(vhost, exchange string, keys []string, headers amqp.Table) (queues []*topology.Queue) {
 	w.config.View(func(s *topology.State) {
 		queues, _ = s.Route(vhost, []byte(exchange), []byte(keys[0]), func() amqp.Table { return headers }, nil, keys[1:]...)
@@ -162,9 +162,9 @@ func (w *Worker) route(vhost, exchange string, keys []string, headers amqp.Table
 	return queues
 }
 
-// submit hands dead letters to their groups; d must not change after. They wait for
-// leaders as long as it takes. If they timed out, the messages would stay in their queue
-// and be delivered to nobody, or be dead-lettered twice.
+// submit sends dead letters to their groups; d must not change afterwards. The submissions have no
+// timeout. With one, the messages would be stuck undelivered in their queue, or be dead-lettered
+// twice.
 func (w *Worker) submit(d *deadLetters) {
 	j := d.job
 	if len(d.settleAtOnce) > 0 {
@@ -189,7 +189,7 @@ func (w *Worker) submit(d *deadLetters) {
 	for _, to := range d.groups {
 		w.send(to.gateway, to.ops, func(o raftgroup.Outcome) {
 			if o.Err != nil {
-				// The broker stops. The messages are in their queue at its next start.
+				// The broker is stopping. The messages will still be in their queue after a restart.
 				refused.Store(true)
 			}
 			committed.Done()

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// sourceGroup is a group whose messages nobody asks for.
+// sourceGroup is a stub Source whose messages are never read.
 type sourceGroup entry.GroupID
 
 func (g sourceGroup) ID() entry.GroupID                          { return entry.GroupID(g) }
@@ -21,9 +21,8 @@ func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Me
 	return nil, nil
 }
 
-// Rejected messages whose dead letters waited for a leader for longer than
-// --publish-timeout were given up, and stayed with nobody; where the source was
-// without one by then, they were dead-lettered again.
+// Regression: dead letters timed out after waiting --publish-timeout for a leader, and the rejected
+// messages were stuck. If the source group had lost its leader too, they were dead-lettered twice.
 func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 	now := time.Now()
 	gateways := make(map[entry.GroupID]*gateway.Client)
@@ -46,18 +45,18 @@ func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 		now = now.Add(2 * time.Minute)
 		w.Tick()
 		if n, _ := w.Pending(); done || n != 1 {
-			t.Fatalf("group %d gave up: done %v, %d underway", w.Group, done, n)
+			t.Fatalf("group %d gave up: done %v, %d pending; want false and 1", w.Group, done, n)
 		}
 		w.SetLeader("b2", 3)
 		w.Receive("b2", &gateway.Message{Kind: gateway.MsgHello, Group: w.Group, Term: 3, Seq: 1})
 		w.Receive("b2", &gateway.Message{Kind: gateway.MsgResults, Group: w.Group, Term: 3, Results: []gateway.Result{{Seq: 1, Index: 9}}})
 	}
 	if !done {
-		t.Error("not done when all is committed")
+		t.Error("the job is not done after all submissions were committed")
 	}
 }
 
-// A queue that moves gives up its former group once nothing is on its way there.
+// A moving queue leaves its former group only when no dead letter is in flight to that group.
 func TestWhoMovesAQueueWaitsForDeadLettersThatWereRouted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := New(Config{})
@@ -70,13 +69,13 @@ func TestWhoMovesAQueueWaitsForDeadLettersThatWereRouted(t *testing.T) {
 		}()
 		synctest.Wait()
 		if waited {
-			t.Error("it did not wait")
+			t.Error("AwaitRouted returned before the routed dead letters were submitted")
 		}
 		w.setHandling(false)
-		w.setHandling(true) // What is routed from now on knows better.
+		w.setHandling(true) // Later dead letters are routed with the new topology.
 		synctest.Wait()
 		if !waited {
-			t.Error("it waits for what is routed since")
+			t.Error("AwaitRouted also waits for dead letters routed after the call")
 		}
 		w.setHandling(false)
 	})

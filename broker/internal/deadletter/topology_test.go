@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A broker came back while it could not reach the topology's leader, and led its
-// queues. It dropped what was rejected: the queue for dead letters was declared
-// last, and it had yet to hear that this is committed.
+// Regression: a restarted broker led its queues but could not reach the topology's leader. It
+// dropped rejected messages, because it didn't know yet that the target queue's declaration was
+// committed.
 func TestNothingIsDeadLetteredBeforeTheTopologyIsReady(t *testing.T) {
 	u := newWorkerTest(t, 1, nil)
 	done := u.reject(u.declare(1, "q", deadTo("dead")))
@@ -25,9 +25,8 @@ func TestNothingIsDeadLetteredBeforeTheTopologyIsReady(t *testing.T) {
 	u.expect(1, dead, 1, 0)
 }
 
-// A broker that led its queues all the time lost the topology's leader: it dropped
-// what goes to queues that were declared after, and left what was rejected from
-// them with nobody.
+// Regression: a group's leader lost contact with the topology's leader. It dropped dead letters for
+// queues declared after that, and messages rejected from such queues were stuck.
 func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 	for name, knows := range map[string]bool{"no route": true, "no queue": false} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +71,7 @@ func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 			first, second := u.reject(q), u.reject(q)
 			refreshes <- raftgroup.ErrPublishTimeout
 			u.expect(1, q, 0, 2)
-			refreshes <- nil // One is for both.
+			refreshes <- nil // One refresh serves both jobs.
 			<-first
 			<-second
 			u.expect(1, q, 0, 0)
@@ -81,7 +80,7 @@ func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 	}
 }
 
-// What no queue takes costs one refresh, whatever waits with it.
+// Unroutable dead letters cost one refresh, however many wait together.
 func TestWhatNoQueueTakesIsDropped(t *testing.T) {
 	refreshes := 0
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
@@ -101,11 +100,11 @@ func TestWhatNoQueueTakesIsDropped(t *testing.T) {
 	}
 	u.expect(1, q, 0, 0)
 	if refreshes != 1 {
-		t.Errorf("%d refreshes", refreshes)
+		t.Errorf("%d refreshes, want 1", refreshes)
 	}
 }
 
-// While the topology could not be refreshed for what has no route, what has one waited.
+// Regression: routable dead letters waited while the refresh for an unroutable one was stuck.
 func TestWhatHasARouteDoesNotWaitForTheTopology(t *testing.T) {
 	refreshes := make(chan error)
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
@@ -134,8 +133,8 @@ func TestWhatHasARouteDoesNotWaitForTheTopology(t *testing.T) {
 	u.expect(1, lost, 0, 0)
 }
 
-// A group without a leader held up all that this broker had to dead-letter, wherever
-// it was to go.
+// Regression: one group without a leader blocked all of a broker's dead letters, whatever their
+// target.
 func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 	leaderless := gateway.NewClient(gateway.Config{Group: 2, Session: 7, Voters: 3})
 	u := newWorkerTest(t, 3, func(u *workerTest, c *deadletter.Config) {
@@ -161,7 +160,7 @@ func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 	u.expect(1, stuck, 0, uint64(len(waiting)))
 	u.expect(3, dead, 1, 0)
 
-	// When there is a leader they come in their order, each once.
+	// Once there is a leader, the dead letters arrive in order, each once.
 	sent := make(chan byte, len(waiting))
 	leaderless.Connect = func(string) func(*gateway.Message) bool {
 		return func(m *gateway.Message) bool {
@@ -175,7 +174,7 @@ func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 	leaderless.Receive("b2", &gateway.Message{Kind: gateway.MsgHello, Group: 2, Term: 3, Seq: 1})
 	for i, done := range waiting {
 		if body := <-sent; body != byte(i) {
-			t.Fatalf("dead letter %d is %d", i, body)
+			t.Fatalf("dead letter %d has the body %d, want them in order", i, body)
 		}
 		leaderless.Receive("b2", &gateway.Message{Kind: gateway.MsgResults, Group: 2, Term: 3, Results: []gateway.Result{{Seq: uint64(i + 1), Index: 9}}})
 		<-done

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// lookupSize is how many messages are looked up at a time. Of the others the worker
-	// knows only the ranges of their ids.
+	// lookupSize is how many messages are looked up at a time. The worker keeps only id ranges for
+	// the rest.
 	lookupSize = 16 << 10
 	// submitBytes is about how many bytes of dead letters are submitted together.
 	submitBytes = 256 << 10
@@ -32,32 +32,32 @@ type Worker struct {
 	mu struct {
 		sync.Mutex
 		stopped    bool
-		handles    uint64                     // counts how often all that was routed was submitted
-		handling   bool                       // something may be routed that is not submitted
-		lastNumber uint64                     // of the job that was taken last
-		backlogs   map[entry.QueueID]*backlog // of the queues with jobs that are not done
-		runnable   []*backlog                 // with a job for the worker that nothing blocks
+		handles    uint64                     // incremented whenever all routed dead letters have been submitted
+		handling   bool                       // some dead letters may be routed but not yet submitted
+		lastNumber uint64                     // number of the job that was taken last
+		backlogs   map[entry.QueueID]*backlog // one for each queue with unfinished jobs
+		runnable   []*backlog                 // backlogs whose next job is not blocked
 		windows    []*groupWindow
-		// refreshed is the last job that was taken before the latest refresh of the
-		// topology began; staleTopology blocks jobs that need a later one.
+		// refreshed is the number of the last job taken before the latest refresh of the topology
+		// began. staleTopology blocks the jobs that need a later refresh.
 		refreshed     uint64
 		staleTopology blocker
 		movingTarget  blocker
 	}
-	changed sync.Cond   // of anything in mu
-	awaited atomic.Bool // somebody waits for handles
+	changed sync.Cond   // signals any change in mu
+	awaited atomic.Bool // AwaitRouted is waiting for handles to change
 }
 
-// Config is what the worker needs of its broker.
+// Config holds the worker's dependencies.
 type Config struct {
-	// View runs f with the topology as it is here.
+	// View runs f with the local topology.
 	View func(f func(*topology.State))
-	// Refresh returns when the topology here has all that was committed at the call.
+	// Refresh waits until the local topology has all changes committed before the call.
 	Refresh func(context.Context) error
-	// Gateway is this broker's way to a group, nil if there is none.
+	// Gateway returns this broker's gateway to a group, or nil.
 	Gateway func(entry.GroupID) *gateway.Client
 	Bodies  bodyReader
-	// Now is the time that x-death tells; time.Now by default.
+	// Now returns the time to record in x-death. Default: time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
 }
@@ -66,11 +66,11 @@ type Config struct {
 type bodyReader interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Rest gives up what is kept between two calls.
+	// Rest releases the buffers that are kept between calls.
 	Rest()
 }
 
-// New returns a worker, which works once Run is called.
+// New returns a worker. Call Run to start it.
 func New(c Config) *Worker {
 	w := &Worker{config: c, topologyReady: make(chan struct{})}
 	if w.config.Now == nil {
@@ -81,16 +81,16 @@ func New(c Config) *Worker {
 	return w
 }
 
-// TopologyReady says that the topology here has all that was in it when this broker
-// started. The worker does nothing before: a broker that comes back may lead at once, and
-// would drop dead letters to queues that it does not know yet. Called once.
+// TopologyReady signals that the local topology has caught up since this broker started. The worker
+// is idle until then, because a restarted broker may lead at once and would drop dead letters for
+// queues that it doesn't know yet. Call it once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
 
 // IsTopologyReady reports whether TopologyReady was called. Any goroutine.
 func (w *Worker) IsTopologyReady() bool { return base.IsClosed(w.topologyReady) }
 
-// Take hands a job to the worker. It never blocks: who makes jobs bounds how many are
-// not done. Any goroutine.
+// Take hands a job to the worker. It never blocks, so the caller must limit its unfinished jobs.
+// Any goroutine.
 func (w *Worker) Take(j *Job) {
 	w.mu.Lock()
 	if w.mu.stopped {
@@ -105,8 +105,7 @@ func (w *Worker) Take(j *Job) {
 	w.mu.Unlock()
 }
 
-// Run is the worker's goroutine. It ends with ctx. The messages of jobs that it has not
-// come to by then stay in their queues.
+// Run handles jobs until ctx ends. The messages of unhandled jobs stay in their queues.
 func (w *Worker) Run(ctx context.Context) {
 	unhook := context.AfterFunc(ctx, func() {
 		w.mu.Lock()
@@ -153,8 +152,8 @@ func (w *Worker) setHandling(handling bool) {
 	w.changed.Broadcast()
 }
 
-// AwaitRouted waits until all dead letters are submitted that were routed before, or the worker stops: they go to
-// the groups where their queues were then.
+// AwaitRouted waits until all dead letters routed so far are submitted, or the worker stops. Those
+// dead letters go to the groups that held their target queues at the time of routing.
 func (w *Worker) AwaitRouted() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -182,7 +181,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 		for in, m := range batches(w.config.Bodies, j.Source.ID(), messages) {
 			blocked, err := w.add(out, in, m)
 			if blocked != nil {
-				w.submit(out) // What came before the message need not wait.
+				w.submit(out) // Earlier messages need not wait.
 				j.rest = append(rangesFrom(lookup, m.ID), rest...)
 				return blocked, nil
 			}
@@ -210,14 +209,14 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 
 // findQueue sets j.record, which stays nil if the queue was deleted.
 func (w *Worker) findQueue(ctx context.Context, j *Job) *blocker {
-	// Asked before the lookup: a refresh that ends in between would not be in its result.
+	// Check before the lookup, which would miss a refresh that ends in between.
 	fresh := w.isFresh(j)
 	w.config.View(func(s *topology.State) { j.record = s.QueueByID(j.Queue) })
 	if j.record != nil || fresh {
 		return nil
 	}
-	// The group has the queue if the topology here is behind, or if the queue is being
-	// deleted: then its group waits for this job.
+	// If the group still has the queue, either the local topology is behind, or the queue is being
+	// deleted and its group waits for this job.
 	if j.Source.HasQueue(ctx, j.Queue) {
 		return &w.mu.staleTopology
 	}

@@ -27,8 +27,8 @@ func TestRangesAreCutAtANumberOfIDs(t *testing.T) {
 	}
 }
 
-// What is left of messages that died is what is behind one of them in their order,
-// which is not that of their ids where one of a lower priority died before.
+// The remaining messages follow the blocked one in order of death. That differs from the order of
+// ids when a message of lower priority died first.
 func TestWhatIsLeftOfTheDeadIsBehindWhatWaits(t *testing.T) {
 	ranges := []entry.Range{{First: 20, Last: 29}, {First: 3, Last: 5}, {First: 9, Last: 9}}
 	for id, want := range map[entry.MessageID]string{
