@@ -16,28 +16,30 @@ import (
 )
 
 const (
-	// prefetch is how many messages of a queue are on their way.
+	// prefetch is the most messages in flight for one queue.
 	prefetch = 1024
-	// submitBytes is about how much is submitted together, and maxInFlight how much of a queue is under way.
+	// submitBytes is the approximate size of a submission. maxInFlight limits the bytes in flight for
+	// one queue.
 	submitBytes = 256 << 10
 	maxInFlight = 8 << 20
-	// shortPause and longPause are how long a carrier waits before it looks again.
+	// shortPause and longPause are the bounds of a carrier's polling backoff.
 	shortPause, longPause = 5 * time.Millisecond, 5 * time.Second
-	// expelTime is how long consumers of a queue with a single active one may take to attach to the next group.
+	// expelTime is how long the consumers of a single-active-consumer queue may take to attach to the
+	// next group.
 	expelTime = 5 * time.Second
-	// deadLetterTime is how long a queue's messages wait for its earlier dead letters. Its consumers wait too, and a
-	// target of dead letters may be away for long.
+	// deadLetterTime limits how long a queue's messages wait for its earlier dead letters. The limit
+	// is needed because consumers wait too, and a dead-letter target may be unavailable for long.
 	deadLetterTime = 10 * time.Second
-	// stopTime is how long a carrier may take to bring what it has when it is to stop.
+	// stopTime is how long a stopping carrier may take to transfer the messages that it holds.
 	stopTime = time.Second
 )
 
-var errStopped = errors.New("the carrier is to stop")
+var errStopped = errors.New("the carrier is stopping")
 
-// carrier brings the messages of one queue.
+// carrier transfers the messages of one queue.
 type carrier struct {
 	*Worker
-	queue    *topology.Queue // as it was when it had moved
+	queue    *topology.Queue // the queue's record just after it moved
 	from, to *gateway.Client
 	channel  queue.ChannelID
 	consumer queue.ConsumerID
@@ -45,22 +47,22 @@ type carrier struct {
 	bodies   Bodies
 	single   bool // the queue has a single active consumer
 	since    time.Time
-	// seen is the topology's index when the carrier began: the queue had moved.
+	// seen is the topology's index when the carrier started. The queue had moved by then.
 	seen              uint64
 	arrived, expelled bool
-	stopped           time.Time // when it began to
+	stopped           time.Time // when the carrier began to stop
 
-	changed  chan struct{} // has something when mu has changed
+	changed  chan struct{} // holds a token after mu has changed
 	stopping chan struct{}
 	stopOnce sync.Once
 	ended    chan struct{}
 	mu       struct {
 		sync.Mutex
 		deliveries []queue.Delivery
-		messages   int  // that were given to the carrier, and are not in the new group yet
+		messages   int  // delivered to the carrier but not yet in the new group
 		inFlight   int  // bytes
-		failed     bool // or the consumer was cancelled
-		detached   bool // nothing more comes
+		failed     bool // a submission failed, or the consumer was cancelled
+		detached   bool // no more deliveries will come
 	}
 }
 
@@ -83,7 +85,8 @@ func (c *carrier) stop() {
 	})
 }
 
-// isOver reports whether the carrier is to end now. When it is to stop it gets nothing more, and brings what it has.
+// isOver reports whether the carrier should exit now. A stopping carrier first detaches its
+// consumer and transfers the messages that it holds.
 func (c *carrier) isOver(ctx context.Context, idle bool) bool {
 	if ctx.Err() != nil || !base.IsClosed(c.stopping) {
 		return ctx.Err() != nil
@@ -98,7 +101,7 @@ func (c *carrier) isOver(ctx context.Context, idle bool) bool {
 	return idle && c.mu.detached || time.Since(c.stopped) > stopTime
 }
 
-// change changes what mu guards.
+// change runs f with mu held, and wakes run.
 func (c *carrier) change(f func()) {
 	c.mu.Lock()
 	f()
@@ -116,9 +119,11 @@ func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
 	})
 }
 
-// run ends when the former group has nothing of the queue, when another broker leads it, or with ctx.
+// run transfers messages until the former group has none left, another broker leads that group, or
+// ctx ends.
 func (c *carrier) run(ctx context.Context) {
-	// What the carrier has goes back, and comes once more: see Op.Former in package queue.
+	// Closing requeues the carrier's messages, which are then transferred again: see Op.Former in
+	// package queue.
 	defer c.from.CloseChannel(c.channel, func() { close(c.ended) })
 	if !c.depart(ctx) || !c.attach(ctx) {
 		return
@@ -149,15 +154,16 @@ func (c *carrier) run(ctx context.Context) {
 	}
 }
 
-// depart keeps the queue's ready messages from dying in the former group, and waits for the dead letters of those that
-// have died: the new group's must not overtake them. It reports whether the carrier may go on.
+// depart stops the queue's ready messages from dying in the former group. It then waits for pending
+// dead letters, so that the new group's dead letters don't overtake them. It reports whether the
+// carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
 	}
-	// The topology is read after the count. If the queue had come back by then, this broker knows it: all brokers take
-	// part in a move.
+	// Read the topology after the count. If the queue had moved back by then, this broker knows it,
+	// because all brokers take part in moving a queue.
 	var now *topology.Queue
 	var level uint64
 	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })
@@ -178,9 +184,9 @@ func (c *carrier) depart(ctx context.Context) bool {
 	return true
 }
 
-// attach attaches the consumer in place of the clients', whose connections attach them to the next group, some later
-// than others. With a single active consumer it waits in the queue until they have left. It has no acks: what comes
-// back from it was given to nobody.
+// attach attaches the carrier's consumer in place of the clients' consumers, which follow the queue
+// at their own pace. With a single active consumer, the carrier waits its turn until they have
+// left. It consumes without acks, so a message that it requeues counts as never delivered.
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
@@ -194,7 +200,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		c.from.Attach(spec, &c.receiver, func(err error) { attached <- err })
 		select {
 		case err := <-attached:
-			if errors.Is(err, queue.ErrNoQueue) { // Nothing is left to do but to say so.
+			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to transfer; only record that.
 				if c.arrive(ctx) == nil {
 					c.finish(ctx)
 				}
@@ -211,7 +217,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 	return false
 }
 
-// take returns what has come; idle says that nothing is under way.
+// take returns the buffered deliveries. idle is true if no message is buffered or in flight.
 func (c *carrier) take() (deliveries []queue.Delivery, idle, failed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -219,7 +225,7 @@ func (c *carrier) take() (deliveries []queue.Delivery, idle, failed bool) {
 	return deliveries, c.mu.messages == 0, c.mu.failed
 }
 
-// wait waits for a change, and reports whether there was none for so long.
+// wait waits up to d for a change, and reports whether it timed out.
 func (c *carrier) wait(ctx context.Context, d time.Duration) (long bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -232,20 +238,21 @@ func (c *carrier) wait(ctx context.Context, d time.Duration) (long bool) {
 	return false
 }
 
-// look sees what is left, and reports whether the former group has given the queue up.
+// look checks the counts in the former group and takes the next step. It reports whether that group
+// has dropped the queue.
 func (c *carrier) look(ctx context.Context) (finished bool, err error) {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return true, nil
 	}
-	// With a single active consumer the clients' attach to the new group first, and then leave this one: see arrival.go
-	// in package queue.
+	// With a single active consumer, the clients' consumers attach to the new group before they leave
+	// the former one: see arrival.go in package queue.
 	waits := c.single && left.Consumers > 1 && !c.expelled && !c.arrived
 	if err == nil && waits && time.Since(c.since) > expelTime {
 		err = c.from.Expel(ctx, c.queue.ID)
 		c.expelled = err == nil
 	}
-	if err != nil || waits || left.Ready > 0 || !c.isIdle() { // Some may have come meanwhile.
+	if err != nil || waits || left.Ready > 0 || !c.isIdle() { // Deliveries may have arrived meanwhile.
 		return false, err
 	}
 	if !c.arrived {
@@ -265,17 +272,17 @@ func (c *carrier) look(ctx context.Context) (finished bool, err error) {
 	return true, err
 }
 
-// arrive says that the new group has all ready messages of before.
+// arrive tells the new group that all ready messages of the former group have arrived.
 func (c *carrier) arrive(ctx context.Context) error {
 	_, err := c.to.SubmitAndWait(ctx, queue.AppendArrived(raftgroup.TakeOps(), c.queue.ID))
 	return err
 }
 
-// finish says that the former group has nothing of the queue.
+// finish records in the topology that the former group holds no more messages of the queue.
 func (c *carrier) finish(ctx context.Context) bool {
 	err := c.config.Finish(ctx, c.queue)
 	if err != nil && ctx.Err() == nil {
-		c.config.Logger.Debug("that a queue has moved is yet to be noted", "queue", c.queue.Name, "err", err)
+		c.config.Logger.Debug("can't record yet that a queue has moved", "queue", c.queue.Name, "err", err)
 	}
 	return err == nil
 }
@@ -306,7 +313,7 @@ func (c *carrier) carry(ctx context.Context, deliveries []queue.Delivery) error 
 	return c.submit(ctx, ops, ids)
 }
 
-// content reads a message, nil if it was purged. It tries again while nobody can be reached who has it.
+// content reads a message, or returns nil if it was purged. It retries while no copy is reachable.
 func (c *carrier) content(ctx context.Context, d *queue.Delivery) (*entry.Content, error) {
 	for {
 		content, err := c.bodies.Content(c.queue.Former, d.Ref)
@@ -323,7 +330,7 @@ func (c *carrier) content(ctx context.Context, d *queue.Delivery) (*entry.Conten
 	}
 }
 
-// expiries is for how long the messages have yet to live.
+// expiries returns the messages' remaining times to live.
 func (c *carrier) expiries(ctx context.Context, deliveries []queue.Delivery) ([]uint64, error) {
 	ranges := make([]entry.Range, len(deliveries))
 	for i := range deliveries {
@@ -336,7 +343,8 @@ func (c *carrier) expiries(ctx context.Context, deliveries []queue.Delivery) ([]
 	return left, err
 }
 
-// submit submits messages, and has them settled in the former group once they are committed in the new one.
+// submit sends messages to the new group, and settles them in the former group once they are
+// committed.
 func (c *carrier) submit(ctx context.Context, ops []byte, ids []entry.Range) error {
 	if len(ids) == 0 {
 		raftgroup.GiveOps(ops)
@@ -350,7 +358,7 @@ func (c *carrier) submit(ctx context.Context, ops []byte, ids []entry.Range) err
 	}
 	c.change(func() { c.mu.inFlight += size })
 	c.to.Submit(&raftgroup.Submission{Ops: ops, Quorum: c.config.Quorum(c.queue), NoTimeout: true, Done: func(o raftgroup.Outcome) {
-		if o.Err != nil { // Its quorum took too long, or the broker stops. Another carrier brings the messages again.
+		if o.Err != nil { // The quorum timed out, or the broker is stopping. Another carrier will retry.
 			c.change(func() { c.mu.failed = true })
 			return
 		}

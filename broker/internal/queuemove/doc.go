@@ -1,15 +1,17 @@
-// Package queuemove brings the messages of queues that have gone to another group there, while clients use them.
+// Package queuemove transfers the messages of a queue that has moved to another group, while
+// clients use the queue.
 //
-// Package metadata says how a queue goes to another group. From then on its publishers and consumers use that one. The
-// messages that the former group has follow:
+// Package metadata describes how a queue changes its group. From then on its publishers and
+// consumers use the new group. The messages in the former group follow in these steps:
 //
-//  1. The broker that leads the former group attaches a consumer to the queue there, once the clients' have left.
+//  1. The former group's leader attaches its own consumer, a carrier, once the clients' consumers have left.
 //     Before that it logs that ready messages die only in the new group from now on (queue.AppendDepart).
-//  2. What it is given it enqueues in the new group, with the same ids (queue.AppendMoved), and then settles it.
-//  3. When nothing is ready in the former group any more it says so (queue.AppendArrived): the messages that were
-//     published since are given out from now on.
-//  4. Messages that clients have unacked stay in the former group. What they give back follows too.
-//  5. When the former group has none, and no broker can have a publish for it left, it gives the queue up.
+//  2. The carrier enqueues each delivery in the new group, with the same id (queue.AppendMoved), and then settles it.
+//  3. When the former group has no ready messages left, the carrier notifies the new group (queue.AppendArrived),
+//     which then starts to deliver the messages published since the queue moved.
+//  4. Unacked messages stay in the former group. If they are requeued, they are transferred too.
+//  5. The former group drops the queue once it is empty and no broker can have a publish in flight to it.
 //
-// A message may come twice, when the broker is lost between 2 and 3. The new group knows which have come.
+// If the leader is lost between steps 2 and 3, a message may be sent twice. The new group ignores
+// the duplicate.
 package queuemove

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// appendMessage appends the ops that enqueue a message where its queue is now. left is what gateway.Client.Expiries
-// says of it.
+// appendMessage appends the ops that enqueue a message in its queue's new group. left is the
+// message's value from gateway.Client.Expiries.
 func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, m *entry.Content) []byte {
 	ops = queue.AppendMoved(ops, d.Message, d.Deliveries, d.Redelivered)
 	if priority := amqp.RawProperties(m.Properties).Priority(); priority > 0 {

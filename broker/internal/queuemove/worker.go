@@ -12,26 +12,27 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// lookInterval is how often the worker looks for queues whose messages it has to bring.
+// lookInterval is how often the worker checks for queues with messages to transfer.
 const lookInterval = time.Second
 
-// Config is what a Worker needs of its broker.
+// Config holds a Worker's dependencies.
 type Config struct {
 	Self string // the broker's name
-	// View runs f with the topology as it is here.
+	// View runs f with the local topology.
 	View func(f func(*topology.State))
-	// Gateway is this broker's way to a group.
+	// Gateway returns this broker's gateway to a group.
 	Gateway func(entry.GroupID) *gateway.Client
 	// Bodies returns a reader of message bodies for one goroutine.
 	Bodies func(context.Context) Bodies
-	// Quorum is how many disks messages of a queue have to be on.
+	// Quorum returns the ack quorum for a queue's transferred messages.
 	Quorum func(*topology.Queue) replicate.Quorum
-	// IsSettled reports whether no broker has a publish left for where queues were before the topology's entry at index.
+	// IsSettled reports whether every broker has finished the publishes that it routed before the
+	// topology entry at index.
 	IsSettled func(index uint64) bool
-	// Finish says in the topology that a queue's former group has none of its messages.
+	// Finish records in the topology that a queue's former group has none of its messages.
 	Finish func(context.Context, *topology.Queue) error
-	// Keep is how long a former group keeps a queue at least: what a broker itself publishes, dead letters for
-	// example, has gone where it was looked up by then.
+	// Keep is the minimum time for which a former group keeps a queue. It lets a broker's own
+	// publishes, such as dead letters, reach the group that they were routed to.
 	Keep   time.Duration
 	Logger *slog.Logger
 }
@@ -40,11 +41,11 @@ type Config struct {
 type Bodies interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Rest gives up what is kept between two calls.
+	// Rest releases the buffers that are kept between calls.
 	Rest()
 }
 
-// Worker brings messages from the groups that this broker leads.
+// Worker transfers messages out of the groups that this broker leads.
 type Worker struct {
 	config Config
 	wake   chan struct{}
@@ -56,14 +57,14 @@ type Worker struct {
 	running sync.WaitGroup
 }
 
-// New returns a worker, which works once Run is called.
+// New returns a worker. Call Run to start it.
 func New(c Config) *Worker {
 	w := &Worker{config: c, wake: make(chan struct{}, 1)}
 	w.mu.carriers = make(map[entry.QueueID]*carrier)
 	return w
 }
 
-// Look has the worker look for queues that have moved. Any goroutine.
+// Look wakes the worker to check for queues that have moved. Any goroutine.
 func (w *Worker) Look() {
 	select {
 	case w.wake <- struct{}{}:
@@ -87,7 +88,8 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 }
 
-// look begins to bring the messages of queues, and ends that where another broker does.
+// look starts carriers for moved queues, and stops the carriers of groups that this broker no
+// longer leads.
 func (w *Worker) look(ctx context.Context) {
 	var moving []*topology.Queue
 	w.config.View(func(s *topology.State) { moving = s.Moving() })
@@ -118,8 +120,8 @@ func (w *Worker) leads(g entry.GroupID) bool {
 	return leader == w.config.Self
 }
 
-// Drain ends what the worker does and waits for it: nobody is given a message again that only this broker has had. It
-// gives up when ctx ends.
+// Drain stops all carriers and waits until they have finished or ctx ends. This keeps messages that
+// only a carrier held from being marked as redelivered.
 func (w *Worker) Drain(ctx context.Context) {
 	w.mu.Lock()
 	var ended []chan struct{}
