@@ -15,14 +15,14 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Backlog is the messages of a group at one committed index, for a backup. It belongs to one
-// goroutine.
+// Backlog iterates over a group's messages at one committed index, for a backup. It is not safe for
+// concurrent use.
 type Backlog interface {
-	// Messages is how many there are, and Bytes the size of their contents.
+	// Messages returns the number of messages, and Bytes the size of their contents.
 	Messages() uint64
 	Bytes() uint64
-	// Next returns the next messages, encoded as package backup has them, which are valid until
-	// the next call; io.EOF at the end.
+	// Next returns the next messages in package backup's encoding, or io.EOF at the end. The bytes
+	// are valid until the next call.
 	Next() ([]byte, error)
 	Close()
 }
@@ -30,19 +30,20 @@ type Backlog interface {
 const (
 	// backlogBytes is about how much Next returns.
 	backlogBytes = 512 << 10
-	// leaderPatience is how long a group may be without a leader.
+	// leaderPatience is how long Backlog waits for a group's leader.
 	leaderPatience = 15 * time.Second
 )
 
-// Backlog returns the messages that the selected queues of a group have now: with all that was
-// confirmed before the call. It reads them here if there is a copy that has caught up, else at
-// another broker, unless there are such that don't know of it. The group goes on meanwhile.
+// Backlog returns the current messages of a group's selected queues, including all that were
+// confirmed before the call. It reads the local copy if that has caught up. Otherwise it reads from
+// another broker if elsewhere is true, which requires that all brokers support it. The group keeps
+// running meanwhile.
 func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection, elsewhere bool) (Backlog, error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
-		return nil, fmt.Errorf("no way to group %d", id)
+		return nil, fmt.Errorf("no gateway to group %d", id)
 	}
-	// An empty entry: all that was committed before it is applied where it is.
+	// Commit an empty entry. A copy that has applied it has all earlier commits.
 	waiting, cancel := context.WithTimeout(ctx, leaderPatience)
 	defer cancel()
 	o, err := w.SubmitAndWait(waiting, raftgroup.TakeOps())
@@ -56,7 +57,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topolog
 	return s.captureElsewhere(ctx, id, o.Index, selected)
 }
 
-// ErrNoCopy is that of a group which this broker has no copy of, while others can't be asked.
+// ErrNoCopy is returned when this broker has no copy of a group and can't ask another broker.
 var ErrNoCopy = errors.New("no copy on this broker")
 
 func (s *Source) captureHere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
@@ -81,9 +82,9 @@ type localBacklog struct {
 	*queuegroup.Capture
 	source  *Source
 	id      entry.GroupID
-	next    queue.Backlogged // if more
+	next    queue.Backlogged // valid if more is true
 	more    bool
-	index   uint64 // of payload
+	index   uint64 // log index of payload
 	payload []byte
 	message backup.Message
 	encoded []byte
@@ -92,7 +93,7 @@ type localBacklog struct {
 // Next implements Backlog.
 func (b *localBacklog) Next() ([]byte, error) {
 	if cap(b.encoded) > 4*backlogBytes {
-		b.encoded = nil // It had a large message.
+		b.encoded = nil // Drop a buffer that grew for a large message.
 	}
 	for b.encoded = b.encoded[:0]; b.more && len(b.encoded) < backlogBytes; {
 		if err := b.take(); err != nil {
@@ -106,7 +107,7 @@ func (b *localBacklog) Next() ([]byte, error) {
 	return b.encoded, nil
 }
 
-// take reads the next message with all its places.
+// take reads the next message, and records every queue that holds it.
 func (b *localBacklog) take() error {
 	ref := b.next.Ref
 	if b.index != ref.Index {

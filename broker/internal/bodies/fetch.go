@@ -20,23 +20,23 @@ const (
 	maxFetches = 8
 	// maxFetchBytes bounds the bodies of one fetch, except for a single larger one.
 	maxFetchBytes = 1 << 20
-	// pieceTimeout is how long a broker may send nothing until another is asked.
+	// pieceTimeout is how long a fetch waits for the next piece before it asks another broker.
 	pieceTimeout = time.Second
 	// fetchTimeout bounds a fetch with all its attempts.
 	fetchTimeout = 20 * time.Second
 )
 
 var (
-	errNoBody = errors.New("broker: no broker that has the message gave it in time")
-	// errLinkBroken says that a link is of no use just now.
+	errNoBody = errors.New("broker: no broker that has the message sent it in time")
+	// errLinkBroken is returned when a link is currently unusable.
 	errLinkBroken = errors.New("broker: the link is broken")
-	errNoCopy     = errors.New("broker: this broker has no copy of the group, or not all of one")
+	errNoCopy     = errors.New("broker: this broker has no complete copy of the group")
 )
 
 // fetch is an attempt to get bodies from one broker.
 type fetch struct {
 	from  string
-	bytes []byte // all bodies, one behind the other
+	bytes []byte // all bodies, concatenated
 	have  int
 	// progress has a token when a piece came or the attempt ended; done and err are read
 	// with the source's mu held.
@@ -45,8 +45,8 @@ type fetch struct {
 	err      error
 }
 
-// fetch returns the bodies of messages of a group that this broker has no copy of, in their
-// order. It asks one broker after another, until ctx or fetchTimeout ends it.
+// fetch gets message bodies from other brokers, in the order of refs. It tries one broker after
+// another until ctx ends or fetchTimeout passes.
 //
 // Errors: log.ErrNotFound when one of the messages is gone, errNoBody.
 func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {
@@ -78,7 +78,8 @@ func (s *Source) fetch(ctx context.Context, g entry.GroupID, refs []entry.Ref) (
 	return nil, fmt.Errorf("%w: %w", errNoBody, cmp.Or(err, ctx.Err()))
 }
 
-// chooseBroker is whom an attempt asks: the leader first; "" when no copy can be reached.
+// chooseBroker returns the broker to ask in the given attempt, starting with the leader. It returns
+// "" if no copy is reachable.
 func (s *Source) chooseBroker(g entry.GroupID, attempt int) string {
 	copies := s.Peers.ReachableCopies(g)
 	if len(copies) == 0 {
@@ -140,7 +141,7 @@ func splitBodies(bytes []byte, refs []entry.Ref) (bodies [][]byte) {
 	return bodies
 }
 
-// Receive takes another broker's answer to a fetch: the bytes from m.N on, or an error.
+// Receive handles another broker's answer to a fetch: the bytes from offset m.N, or an error.
 func (s *Source) Receive(from string, m *gateway.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +163,8 @@ func (s *Source) Receive(from string, m *gateway.Message) {
 	f.signal()
 }
 
-// LinkBroken ends the fetches from a broker, whose answers may be lost, and the copying of backlogs.
+// LinkBroken fails the fetches from a broker, since their answers may be lost. It also ends backlog
+// transfers with that broker.
 func (s *Source) LinkBroken(from string) {
 	s.copiesBroken(from)
 	s.mu.Lock()

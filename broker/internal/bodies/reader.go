@@ -18,8 +18,8 @@ import (
 // largeBuffer is the size above which a buffer is reused for large messages only.
 const largeBuffer = 2 * raftgroup.MaxBatchBytes
 
-// smallBuffers and largeBuffers hold the buffers of readers that rest. Clients that take a large
-// message slowly have it read several times, and garbage of that size would pile up.
+// smallBuffers and largeBuffers hold the buffers of idle readers. A large message is read several
+// times for a slow client, and without a pool that garbage would pile up.
 var smallBuffers, largeBuffers sync.Pool
 
 func buffersFor(size int) *sync.Pool {
@@ -36,22 +36,21 @@ type Reader struct {
 	context context.Context
 	slot    *slots.Slot
 	group   entry.GroupID
-	index   uint64 // of payload; 0 for none
+	index   uint64 // log index of payload; 0 for none
 	payload []byte
-	buffer  []byte // what payload aliases when this reader read it from the log
-	// upcoming, from index passed on, are the deliveries whose contents will be asked for.
+	buffer  []byte // backs payload if this reader read it from the log
+	// upcoming lists the deliveries that will be read next, starting at index passed.
 	upcoming gateway.UpcomingBodies
 	passed   int
-	// fetched are the bodies that the last fetch brought, of a group.
+	// fetched holds the bodies from the last fetch, and fetchedOf is their group.
 	fetched   map[entry.Ref][]byte
 	fetchedOf entry.GroupID
 }
 
 // Content returns a message's content, which is valid until the next call.
 //
-// Errors: entry.ErrContent; those of the log, of which log.ErrNotFound says that the
-// message's queue was deleted meanwhile; errNoBody when no broker that has the body can be
-// reached.
+// Errors: entry.ErrContent; log.ErrNotFound if the message's queue was deleted meanwhile; other
+// errors of the log; errNoBody if no broker with the body is reachable.
 func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
 	if w := r.source.Gateways.Get(g); w != nil {
 		if b, ok := w.TakeBody(ref); ok {
@@ -63,7 +62,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 		read = r.readLocal
 	}
 	b, err := read(g, ref)
-	if err != nil && (!r.source.has(g) || errors.Is(err, errNoCopy)) { // The copy here goes, or has just gone.
+	if err != nil && (!r.source.has(g) || errors.Is(err, errNoCopy)) { // The local copy is being dropped, or is gone.
 		b, err = r.readRemote(g, ref)
 	}
 	if err != nil {
@@ -77,10 +76,10 @@ func (s *Source) has(g entry.GroupID) bool {
 	return s.Groups.Get(g) != nil && (s.Peers == nil || s.Peers.HasWhole(g))
 }
 
-// Expect tells which contents will be asked for next, in about that order.
+// Expect announces the deliveries that will be read next, in roughly that order.
 func (r *Reader) Expect(upcoming gateway.UpcomingBodies) { r.upcoming, r.passed = upcoming, 0 }
 
-// Rest releases what the reader keeps, for the time that a connection is idle.
+// Rest releases the reader's buffers while its connection is idle.
 func (r *Reader) Rest() {
 	r.index, r.payload, r.upcoming, r.fetched = 0, nil, nil, nil
 	if r.buffer != nil {
@@ -168,7 +167,7 @@ func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	r.slot.ReleaseDuring(func() {
 		bodies, err = r.source.fetch(r.context, g, refs)
 		if errors.Is(err, log.ErrNotFound) && len(refs) > 1 {
-			refs = refs[:1] // Which one is gone is not known.
+			refs = refs[:1] // The error doesn't say which message is gone.
 			bodies, err = r.source.fetch(r.context, g, refs)
 		}
 	})
@@ -182,8 +181,7 @@ func (r *Reader) readRemote(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	return bodies[0], nil
 }
 
-// refsToFetch are a message and those upcoming that have to be fetched too, up to
-// maxFetchBytes.
+// refsToFetch returns ref and the upcoming messages that also need fetching, up to maxFetchBytes.
 func (r *Reader) refsToFetch(w *gateway.Client, g entry.GroupID, ref entry.Ref) []entry.Ref {
 	refs, size := []entry.Ref{ref}, int(ref.Size)
 	if r.upcoming == nil {

@@ -17,8 +17,8 @@ import (
 const (
 	// copyTimeout is how long a broker may take to send the next piece of a backlog.
 	copyTimeout = 30 * time.Second
-	// copyIdle is how long a backlog is kept for a broker that says nothing, and copyStays how often
-	// one says that it will ask for more: it may have other groups to read first.
+	// copyIdle is how long a backlog stays open for a silent broker. copyStays is the interval of the
+	// reader's keep-alives, which it needs because it may read other groups first.
 	copyIdle  = 2 * time.Minute
 	copyStays = 20 * time.Second
 )
@@ -83,7 +83,7 @@ func (b *remoteBacklog) tell(what uint64) {
 	b.source.Peers.SendTo(b.from, gateway.ToLeader, &gateway.Message{Kind: gateway.MsgCopy, Group: b.group, Call: b.call, N: what})
 }
 
-// stay keeps the other broker from giving up the backlog until it is closed.
+// stay sends keep-alives to the serving broker until the backlog is closed.
 func (b *remoteBacklog) stay() {
 	for base.Sleep(b.context, copyStays) == nil && b.source.Context.Err() == nil {
 		b.tell(gateway.CopyStays)
@@ -120,10 +120,10 @@ func (b *remoteBacklog) ask(m gateway.Message) (*gateway.Message, error) {
 	}
 }
 
-// copies are the backlogs that go from broker to broker.
+// copies tracks the backlogs that are being transferred between brokers.
 type copies struct {
 	mu      sync.Mutex
-	answers map[uint64]*copyAnswer // that are waited for, by gateway.Message.Call
+	answers map[uint64]*copyAnswer // pending answers, by gateway.Message.Call
 	served  map[servedKey]*served
 }
 
@@ -163,7 +163,7 @@ func (c *copies) forget(call uint64) {
 	delete(c.answers, call)
 }
 
-// ReceiveCopy takes a piece of an answer: m.N is how much came before it, and m.M the size of all.
+// ReceiveCopy handles one piece of an answer. m.N is its offset, and m.M is the total size.
 func (s *Source) ReceiveCopy(from string, m *gateway.Message) {
 	c := &s.copies
 	c.mu.Lock()
@@ -200,7 +200,7 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 		return
 	}
 	selected := topology.Selection{Vhost: m.Text, Queue: string(m.Ops)}
-	m.Ops = nil // They are valid until this returns.
+	m.Ops = nil // m.Ops is valid only until ServeCopy returns.
 	s.Spawn(func() {
 		answer, err := s.answerCopy(key, m, selected)
 		if err == nil {
@@ -213,7 +213,7 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 	})
 }
 
-// answerCopy begins a backlog, or goes on with it.
+// answerCopy opens a backlog on the first request, and reads its next messages on later ones.
 func (s *Source) answerCopy(key servedKey, m *gateway.Message, selected topology.Selection) (*gateway.Message, error) {
 	answer := &gateway.Message{Kind: gateway.MsgCopied, Group: m.Group, Call: m.Call, Seq: m.Seq}
 	if m.Seq == 1 {
@@ -241,7 +241,7 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, selected topology
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	answer.Ops = append([]byte(nil), encoded...) // The next request may come while it is sent.
+	answer.Ops = append([]byte(nil), encoded...) // Copy, since the next request may arrive during the send.
 	return answer, err
 }
 
@@ -263,7 +263,7 @@ func (s *Source) sendCopy(to string, answer *gateway.Message) error {
 	}
 }
 
-// awaitRoom waits until the link to a broker takes so many bytes more.
+// awaitRoom waits until the link to a broker has room for size more bytes.
 func (s *Source) awaitRoom(to string, size int) error {
 	for !s.Peers.Room(to, size) {
 		if !s.Peers.Trusted(to) || s.Context.Err() != nil {
@@ -283,7 +283,7 @@ func (c *copies) begin(key servedKey, b Backlog) {
 	c.served[key] = &served{backlog: b, idle: time.AfterFunc(copyIdle, func() { c.end(key) })}
 }
 
-// keep gives a backlog more time.
+// keep resets a backlog's idle timer.
 func (c *copies) keep(key servedKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -307,7 +307,7 @@ func (c *copies) end(key servedKey) {
 	one.backlog = nil
 }
 
-// copiesBroken ends what goes to a broker whose link is broken, or comes from it.
+// copiesBroken ends the backlog transfers to and from a broker whose link broke.
 func (s *Source) copiesBroken(peer string) {
 	c := &s.copies
 	c.mu.Lock()

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// pieceBytes is how much of the bodies goes in one message.
+	// pieceBytes is the most body bytes in one message.
 	pieceBytes = 512 << 10
-	// roomPoll is how often it is checked whether a busy link has room for more.
+	// roomPoll is the polling interval for room on a busy link.
 	roomPoll = 2 * time.Millisecond
 )
 
@@ -63,7 +63,7 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 		}
 		body, err := reader.readLocal(m.Group, entry.Ref{Index: numbers[0], Offset: uint32(numbers[1]), Size: uint32(numbers[2])})
 		if err != nil && !s.has(m.Group) {
-			return errNoCopy // Who has the group may have the message.
+			return errNoCopy // Another copy may still have the message.
 		}
 		if err != nil {
 			return err

@@ -11,13 +11,13 @@ import (
 const (
 	// sharedPlaces is how many entries sharedEntries remembers.
 	sharedPlaces = 1024
-	// maxSharedMessage is the size of the largest message whose entry is shared. An entry has room
-	// for few larger ones.
+	// maxSharedMessage is the size of the largest message whose entry is shared. An entry holds too
+	// few larger messages for sharing to pay.
 	maxSharedMessage = 64 << 10
 )
 
 // sharedEntries lets readers share the entries that they read from the log. An entry may hold
-// messages for thousands of connections, and each would else read and keep all of it.
+// messages for thousands of connections, and otherwise each would read and keep the whole entry.
 //
 // The first reader of an entry uses its own buffer, so an entry that is read once makes no garbage.
 // The pointers are weak, so the table keeps no payload beyond the next garbage collection. Safe from

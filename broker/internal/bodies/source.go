@@ -11,11 +11,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/slots"
 )
 
-// Source is where a broker's readers read from: its own copies of groups, and other brokers.
+// Source supplies a broker's readers with bodies, from local copies of groups and from other
+// brokers.
 type Source struct {
 	Config
-	// fetching has one for each fetch from here that is under way, serving one for each
-	// that this broker answers.
+	// fetching and serving are semaphores for outgoing and incoming fetches.
 	fetching chan struct{}
 	serving  chan struct{}
 	copies   copies
@@ -27,10 +27,10 @@ type Source struct {
 	shared sharedEntries
 }
 
-// Config says what bodies are read from.
+// Config holds a Source's dependencies.
 type Config struct {
 	base.Runtime
-	// Groups are this broker's copies, and Gateways the ways to all groups.
+	// Groups holds this broker's copies, and Gateways its gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Peers is nil for a broker alone.
@@ -39,18 +39,18 @@ type Config struct {
 
 // Peers are the other brokers.
 type Peers interface {
-	// ReachableCopies are the brokers that can be reached and have a copy of a group.
+	// ReachableCopies returns the reachable brokers that have a copy of a group.
 	ReachableCopies(entry.GroupID) []string
-	// HasWhole reports whether this broker's copy of a group has all that the group has.
+	// HasWhole reports whether this broker's copy of a group is complete.
 	HasWhole(entry.GroupID) bool
-	// Stays reports whether this broker is to keep its copy of a group: one that is given up gets nothing
-	// new.
+	// Stays reports whether this broker will keep its copy of a group. A copy that is being dropped
+	// gets no new entries.
 	Stays(entry.GroupID) bool
-	// Trusted reports whether a broker can be reached and takes part.
+	// Trusted reports whether a broker is reachable and takes part in the cluster.
 	Trusted(name string) bool
 	// SendTo returns false when the message is lost.
 	SendTo(to string, direction byte, m *gateway.Message) bool
-	// Room reports whether so many bytes may be sent now without holding up others.
+	// Room reports whether size bytes can be sent now without delaying other traffic.
 	Room(to string, size int) bool
 }
 
@@ -60,8 +60,8 @@ func New(config Config) *Source {
 	return s
 }
 
-// Reader returns a reader for one goroutine, which gives up its slot whenever it waits. ctx
-// ends what waits for another broker.
+// Reader returns a reader for one goroutine. The reader releases slot whenever it waits. ctx
+// cancels its waits for other brokers.
 func (s *Source) Reader(ctx context.Context, slot *slots.Slot) *Reader {
 	return &Reader{source: s, context: ctx, slot: slot}
 }
