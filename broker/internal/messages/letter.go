@@ -12,22 +12,25 @@ import (
 )
 
 const (
-	// publisher is the user by whose name groups know the producers of moved messages, whoever moves them.
+	// publisher is the user name under which groups deduplicate moved messages, regardless of which
+	// user moves them.
 	publisher = "mirrormq move"
-	// sequences is how many ids share a producer's name: a group remembers more of its sequences.
+	// sequences is how many message ids share one producer name. It is less than a group's
+	// deduplication window.
 	sequences = queue.ProducerWindow / 2
 )
 
 // letter is a message with the queue that it goes to.
 type letter struct {
-	id            entry.MessageID // where it comes from
+	id            entry.MessageID // the message's id in its source queue
 	to            *topology.Queue
 	exchange, key []byte
 	properties    []byte
 	body          []byte
 }
 
-// letterTo addresses a message, to a queue or to where it came from; nil if it can't go there.
+// letterTo addresses a message to the queue "to", or to the queue where it last died if "to" is
+// nil. It returns nil if the message can't go there.
 func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	l := &letter{to: to, exchange: c.Exchange, key: c.RoutingKey, properties: c.Properties, body: c.Body}
 	var p amqp.Properties
@@ -44,11 +47,11 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	if l.to == nil || l.to.ID == from.ID || l.to.Exclusive {
 		return nil
 	}
-	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death: no delivery has room for it.
+	if max(len(l.exchange), len(l.key)) > math.MaxUint8 { // A client wrote this x-death; the names are too long for a delivery.
 		return nil
 	}
 	if p.Headers != nil {
-		queueargs.MarkDeaths(p.Headers) // Who has it moved publishes it again: it may die the same death.
+		queueargs.MarkDeaths(p.Headers) // Moving a message counts as republishing, so dying again is not a cycle.
 		l.properties = p.Append(nil)
 	}
 	l.properties = entry.WithBCC(l.properties, c.BCC)
@@ -65,7 +68,7 @@ func lastDeath(headers amqp.Table) amqp.Table {
 	return death
 }
 
-// publishedTo is to which exchange, and with which routing key, a message was published that has died.
+// publishedTo returns the exchange and routing key that a message had before it died.
 func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 	exchange, key = c.Exchange, c.RoutingKey
 	if name, ok := death["exchange"].(string); ok {
@@ -79,7 +82,8 @@ func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 	return exchange, key
 }
 
-// append appends the op that enqueues the message. Another group may have another message with the id: a queue can move.
+// append appends the op that enqueues the message. The producer name includes the group, because a
+// queue that moves may reuse an id in another group.
 func (l *letter) append(ops []byte, from *topology.Queue) []byte {
 	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.Group, uint64(l.id)/sequences)
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Messages are moved in any order, and again when a leader was lost.
+// Messages may be moved in any order, and are moved again after a leader is lost.
 func TestAMessageThatIsMovedAgainIsEnqueuedOnce(t *testing.T) {
 	m, index := queue.NewMachine(), uint64(0)
 	var fx queue.Effects
@@ -27,7 +27,7 @@ func TestAMessageThatIsMovedAgainIsEnqueuedOnce(t *testing.T) {
 			apply(l.append(nil, from))
 		}
 	}
-	l.id = 3<<54 + 1 // Of another priority.
+	l.id = 3<<54 + 1 // An id from another priority.
 	apply(l.append(nil, from))
 	if info, _ := m.Queue(l.to.ID); info.Messages != 5*sequences+1 {
 		t.Errorf("%d messages, want %d", info.Messages, 5*sequences+1)
@@ -38,7 +38,7 @@ func TestTextIsFoundAnywhereInAMessage(t *testing.T) {
 	c := entry.Content{Exchange: []byte("Orders"), RoutingKey: []byte("eu.de"), Properties: []byte("\x01Id-7"), Body: []byte("Grüße\xff")}
 	for text, found := range map[string]bool{"": true, "orders": true, "EU.DE": true, "id-7": true, "GRüSSE": false, "GRüßE": true, "Ü": false, "\xff": true, "orderseu": false} {
 		if newMatcher(text).matches(&c) != found {
-			t.Errorf("%q: found is %v", text, !found)
+			t.Errorf("matching %q returned %v, want %v", text, !found, found)
 		}
 	}
 }

@@ -14,8 +14,8 @@ type matcher struct {
 
 func newMatcher(text string) *matcher { return &matcher{text: lower([]byte(text))} }
 
-// matches reports whether the text is in a message's body, its properties, its routing key or its exchange's name. Upper
-// and lower case are the same for letters of ASCII.
+// matches reports whether the text occurs in a message's body, properties, routing key or exchange
+// name. It ignores ASCII case.
 func (m *matcher) matches(c *entry.Content) bool {
 	if len(m.text) == 0 {
 		return true
@@ -28,7 +28,7 @@ func (m *matcher) matches(c *entry.Content) bool {
 	return false
 }
 
-// lower has the letters of ASCII in lower case, in place: what is no text stays as it is.
+// lower converts ASCII letters to lower case in place, and leaves other bytes unchanged.
 func lower(b []byte) []byte {
 	for i, c := range b {
 		if 'A' <= c && c <= 'Z' {

@@ -14,50 +14,51 @@ import (
 )
 
 const (
-	// confirmTime is how long somebody waits for messages that are on their way. They go on without him.
+	// confirmTime is how long a caller waits for messages in flight. After that they keep moving in
+	// the background.
 	confirmTime = 10 * time.Second
 	// mostMoved is how many messages are moved together.
 	mostMoved = 1024
 )
 
 var (
-	// ErrNotFound is that of a queue which is not there.
+	// ErrNotFound is returned when a queue does not exist.
 	ErrNotFound = errors.New("messages: not found")
-	// ErrRefused is that of what can't be done as things are.
+	// ErrRefused is returned when a queue does not allow the operation because it is exclusive.
 	ErrRefused = errors.New("messages: refused")
 	// ErrForbidden is returned when the user may not publish a message with the exchange and the key of its x-death.
 	ErrForbidden = errors.New("messages: forbidden")
-	errLate      = errors.New("the queues that messages go to don't confirm them: they are on their way still")
+	errLate      = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
 )
 
-// Move is which messages are to go where.
+// Move is a request to move messages out of a queue.
 type Move struct {
-	User        string // "" for an operator of the machine, who needs no permissions
+	User        string // "" for a local operator, which needs no permissions
 	Vhost, From string
 	Selection
-	Until entry.MessageID   // the last one that is meant; 0 for the last that there is
-	IDs   []entry.MessageID // only these, ascending, if there are any
-	// To is the queue where they go; "" has each go where it came from: to the queue of its newest x-death entry, with the
-	// exchange and the routing key that it had there.
+	Until entry.MessageID   // the last message to move; 0 for the queue's current last message
+	IDs   []entry.MessageID // if not empty, only these messages move; ascending
+	// To is the target queue. With "", each message goes back to the queue in its newest x-death
+	// entry, with the exchange and routing key that it had there.
 	To string
 }
 
-// Moved is what has become of messages.
+// Moved is the result of moving messages.
 type Moved struct {
 	Part
-	Until entry.MessageID // that of the move
+	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// Homeless have no queue to go to, and stay. Refused have met a full queue: they stay, unless it has made dead letters
-	// of them again.
+	// Homeless counts messages without a target queue; they stay. Refused counts messages whose
+	// target was full; they stay too, unless the target dead-lettered them.
 	Homeless, Refused int
 }
 
-// Move moves a part of the messages.
+// Move moves the next part of the selected messages.
 func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if alarm := s.Alarm(); alarm != "" {
 		return done, fmt.Errorf("publishers have to wait: %s", alarm)
 	}
-	if err := s.Metadata.Learn(ctx); err != nil { // The queues here may be gone, and there be others.
+	if err := s.Metadata.Learn(ctx); err != nil { // The local topology may be stale.
 		return done, err
 	}
 	o := &order{Store: s, user: move.User}
@@ -70,7 +71,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	case move.To != "" && o.to == nil:
 		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", ErrNotFound, move.To, move.Vhost)
 	case o.from.Exclusive || o.to != nil && o.to.Exclusive:
-		return done, fmt.Errorf("%w: an exclusive queue is its connection's alone", ErrRefused)
+		return done, fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
 	}
 	if o.group = s.Groups.Get(o.from.Group); o.group == nil {
 		return done, ErrNotHere
@@ -102,7 +103,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	}
 }
 
-// selected finds the messages for a part of a move.
+// selected returns the ids of the next messages to move.
 func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topology.Queue, move Move, done *Moved) (ids []entry.Range, err error) {
 	if len(move.IDs) > 0 {
 		for _, id := range move.IDs {
@@ -135,7 +136,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 	return ids, err
 }
 
-// without is ranges less those of others, which are parts of them.
+// without returns the ids in ranges that are not in others.
 func without(ranges, others []entry.Range) (left []entry.Range) {
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last; id++ {

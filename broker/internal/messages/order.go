@@ -19,33 +19,34 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// order is claimed messages that are brought elsewhere. Whoever has asked for it may leave: it is carried out to its end,
-// or consumers would get messages that are on their way.
+// order moves a set of claimed messages. It runs to completion even if the caller leaves; otherwise
+// consumers could get messages that are in flight.
 type order struct {
 	*Store
 	user     string // see Move.User
 	group    *queuegroup.Group
-	from, to *topology.Queue // to is nil for where each came from
+	from, to *topology.Queue // to is nil if each message goes back to where it died
 	claimed  []entry.Range
-	term     uint64 // of the claim
-	died     int    // messages of which a full queue has made dead letters
+	term     uint64 // the term in which the messages were claimed
+	died     int    // messages that a full target queue dead-lettered
 	result
 }
 
-// result is what has become of an order.
+// result is the outcome of an order.
 type result struct {
 	moved, homeless, refused int
-	next                     entry.MessageID // behind which messages were left, since they were too large together; 0 for none
+	next                     entry.MessageID // the last message handled if the size limit cut the order short; else 0
 	err                      error
 }
 
-// batch is messages for one group.
+// batch holds the messages for one group.
 type batch struct {
 	submission raftgroup.Submission
-	letters    []*letter // of each op, without their contents
+	letters    []*letter // one for each op, without contents
 }
 
-// errStops is that of a broker which stops while messages are on their way. Nobody gives them out any more.
+// errStops is returned when the broker stops while messages are in flight. The broker delivers none
+// of them after that.
 var errStops = errors.New("the broker stops")
 
 func (o *order) carryOut() result {
@@ -70,7 +71,8 @@ func (o *order) carryOut() result {
 	return o.result
 }
 
-// publish enqueues the messages where they are to go, and returns those that may leave their queue.
+// publish enqueues the messages in their target queues, and returns the ids that may be removed
+// from the source queue.
 func (o *order) publish() ([]entry.Range, error) {
 	batches, err := o.address()
 	if err != nil {
@@ -88,7 +90,7 @@ func (o *order) publish() ([]entry.Range, error) {
 	var there []entry.MessageID
 	for range batches {
 		select {
-		case a := <-answers: // They have a time limit of their own.
+		case a := <-answers: // Submissions have their own timeout.
 			arrived, arriveErr := o.arrived(a.letters, &a.Outcome)
 			there, err = append(there, arrived...), errors.Join(err, arriveErr)
 		case <-o.Context.Done():
@@ -98,7 +100,8 @@ func (o *order) publish() ([]entry.Range, error) {
 	return idRanges(there), err
 }
 
-// arrived are those of some messages that may leave their queue.
+// arrived counts the outcomes of a batch, and returns the ids that may be removed from the source
+// queue.
 func (o *order) arrived(letters []*letter, outcome *raftgroup.Outcome) (there []entry.MessageID, err error) {
 	if outcome.Err != nil {
 		return nil, outcome.Err
@@ -128,8 +131,8 @@ func (o *order) arrived(letters []*letter, outcome *raftgroup.Outcome) (there []
 	return there, nil
 }
 
-// exists reports whether a queue is in its group, with what was submitted before. A message for one that was deleted is
-// nowhere.
+// exists reports whether a queue still exists in its group after all earlier submissions. A message
+// sent to a deleted queue was not stored.
 func (o *order) exists(q *topology.Queue) (bool, error) {
 	ctx, cancel := context.WithTimeout(o.Context, confirmTime)
 	defer cancel()
@@ -140,13 +143,14 @@ func (o *order) exists(q *topology.Queue) (bool, error) {
 	return err == nil, err
 }
 
-// diesAgain reports whether a full queue makes dead letters of what it refuses: there is another copy then.
+// diesAgain reports whether a full queue dead-letters the messages that it refuses, which creates
+// another copy of them.
 func diesAgain(q *topology.Queue) bool {
 	_, _, _, deadLetters := queueargs.DeadLetterExchange(q)
 	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
 }
 
-// address reads messages and makes their ops, by the groups that they go to.
+// address reads the claimed messages and builds one batch of ops for each target group.
 func (o *order) address() (map[entry.GroupID]*batch, error) {
 	found, err := o.group.Messages(o.Context, o.from.ID, o.claimed)
 	if err != nil {
@@ -189,8 +193,9 @@ func (o *order) address() (map[entry.GroupID]*batch, error) {
 	return batches, nil
 }
 
-// checkRetry returns ErrForbidden unless the user may publish to the exchange, and with the key, that a retried message
-// gets. Both come from x-death, which any publisher can write. A message that moves to a named queue keeps its own.
+// checkRetry returns ErrForbidden unless the user may publish with a retried message's exchange and
+// routing key. Both come from x-death, which any publisher can write. A message that moves to a
+// named queue keeps its exchange and key, and is not checked.
 func (o *order) checkRetry(l *letter) error {
 	if o.to != nil || o.user == "" {
 		return nil

@@ -1,17 +1,18 @@
-// Package messages does what operators do with single messages: it looks at them without touching them, and brings them
-// to other queues.
+// Package messages lets operators browse single messages without changing them, and move them to
+// other queues.
 //
-// Both are done by the broker that leads the queue's group, a part at a time: who asks goes on where the last answer has
-// ended, at whatever broker leads by then. Nothing is remembered in between.
+// The leader of the queue's group does both, one part per request. The caller continues where the
+// last answer ended, at whichever broker leads by then. Brokers keep no state between requests.
 //
-//	Browse   queuegroup.Group.Browse tells which messages there are; their contents are read from the log
-//	Move     1. claim some ready messages: nobody is given them meanwhile    queuegroup.Group.Claim
-//	         2. enqueue them where they are to go, each with a producer's name and a sequence made from its queue and
+//	Browse   queuegroup.Group.Browse lists the messages; their contents are read from the log
+//	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Group.Claim
+//	         2. enqueue them in their target queues, each with a producer's name and a sequence made from its queue and
 //	            its id
-//	         3. settle those that are there, and give up the claim of the others
+//	         3. settle the messages that arrived, and release the claim on the others
 //
-// A message is where it was, or there twice, when the leader is lost between 2 and 3. Who goes on has it published again,
-// and its sequence is known: it is not enqueued again, and then it is settled.
+// If the leader is lost between steps 2 and 3, a message is in its source queue and may also be in
+// its target. When the caller continues, the message is published again. The target recognizes the
+// sequence and drops the duplicate, and the message is then settled.
 package messages
 
 import (
@@ -33,60 +34,60 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// ErrNotHere is that of a queue whose group another broker leads.
+// ErrNotHere is returned when another broker leads the queue's group.
 var ErrNotHere = errors.New("messages: another broker leads the queue")
 
 const (
-	// pageSize is how many messages are looked at together.
+	// pageSize is how many messages are listed at a time.
 	pageSize = 256
 	// partTime is about how long an answer may take.
 	partTime = time.Second
-	// partBytes is about how many bytes of messages an answer has, or are moved for it.
+	// partBytes is about how many bytes of messages one request returns or moves.
 	partBytes = 2 << 20
 )
 
-// Config is what the store needs of its broker.
+// Config holds the store's dependencies.
 type Config struct {
 	base.Runtime
-	// AckQuorum is that of queues without one.
+	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
 	Layout    *cluster.Layout
 	Groups    *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways  *base.Table[entry.GroupID, *gateway.Client]
 	Metadata  *metadata.Store
 	Bodies    *bodies.Source
-	// Alarm is why publishers have to wait, "" if they don't: "b1 is low on disk".
+	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "" if they aren't.
 	Alarm func() string
 }
 
-// Store looks at messages, and moves them.
+// Store browses and moves messages.
 type Store struct{ Config }
 
 func New(c Config) *Store { return &Store{c} }
 
-// Message is one that somebody looks at.
+// Message is a browsed message.
 type Message struct {
 	queue.Browsed
-	entry.Content     // which belongs to whoever has it
-	Size          int // of the whole body, in bytes
+	entry.Content     // a copy, owned by the caller
+	Size          int // size of the whole body, in bytes
 }
 
-// Selection is which messages of a queue are meant.
+// Selection selects messages of a queue.
 type Selection struct {
-	After entry.MessageID // those behind it
-	Match string          // those that have this text somewhere, in upper or lower case; "" for all
+	After entry.MessageID // only messages after this id
+	Match string          // only messages that contain this text, ignoring case; "" for all
 }
 
-// Part is how far an answer has come.
+// Part reports the progress of one request.
 type Part struct {
-	Looked int             // how many messages were looked at
-	Next   entry.MessageID // behind which to go on; 0 at the end
+	Looked int             // how many messages were examined
+	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns messages of a queue, as many as most, with so many bytes of their bodies.
+// Browse returns messages of a queue. most limits their number, and bytes the length of each body.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, most, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
-		return nil, part, fmt.Errorf("%w: an exclusive queue is its connection's alone", ErrRefused)
+		return nil, part, fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
 	}
 	size := 0
 	part, err = s.each(ctx, q, wanted, func(m *queue.Browsed, content *entry.Content) bool {
@@ -103,8 +104,8 @@ func clone(c *entry.Content, bytes int) entry.Content {
 	return entry.Content{Exchange: own(c.Exchange), RoutingKey: own(c.RoutingKey), Properties: own(c.Properties), Body: own(c.Body[:min(len(c.Body), bytes)])}
 }
 
-// each calls fn with the messages that are wanted until it returns false, or it has taken long. Their contents are valid
-// during the call.
+// each calls fn for the selected messages until fn returns false or partTime has passed. A
+// message's content is valid only during the call.
 func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {
 	g := s.Groups.Get(q.Group)
 	if g == nil {
