@@ -23,6 +23,6 @@ func TestAStartWhoseBackboneAddressIsTakenSaysSo(t *testing.T) {
 		Cluster: addresses, ClusterSecret: "of this test",
 	})
 	if err == nil || !strings.Contains(err.Error(), l.Addr().String()) || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("%v, want that %s is in use", err, l.Addr())
+		t.Errorf("Start returned %v, want an error that %s is in use", err, l.Addr())
 	}
 }

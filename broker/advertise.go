@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// advertised are the URLs at which clients reach this broker's listeners.
+// advertised returns the URLs at which clients reach this broker's listeners.
 func advertised(c Config, amqp, amqps net.Listener) (urls []string) {
 	secureHost := ""
 	if c.AdvertiseAMQP != "-" {
@@ -36,9 +36,9 @@ func advertised(c Config, amqp, amqps net.Listener) (urls []string) {
 	return urls
 }
 
-// advertisedAddress is what was wanted, HOST or HOST:PORT; else where the listener
-// is. Where that is all addresses of the machine, its host is that of this broker's
-// backbone, which the others reach; "" if that does not say either.
+// advertisedAddress returns wanted (HOST or HOST:PORT) if it is set, and otherwise the listener's
+// address. For a listener on a wildcard address it uses the host of this broker's backbone. If that
+// is unknown or a wildcard too, the host is "".
 func advertisedAddress(c Config, wanted, listens string, at net.Addr) (host, port string) {
 	if tcp, ok := at.(*net.TCPAddr); ok {
 		port = strconv.Itoa(tcp.Port)
@@ -73,8 +73,7 @@ func validAdvertised(address string) error {
 	return nil
 }
 
-// everywhere reports whether a host to listen on is all of the machine's, which
-// is none to connect to.
+// everywhere reports whether host is a wildcard address, which nothing can connect to.
 func everywhere(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.IsUnspecified()

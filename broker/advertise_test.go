@@ -11,7 +11,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// standsAt is a listener that says where it is.
+// standsAt is a fake listener with a fixed address.
 type standsAt struct {
 	net.Listener
 	address net.TCPAddr
@@ -55,12 +55,12 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 	}
 	for _, wrong := range []string{"0.0.0.0", "0.0.0.0:5672", "::", ":5672", "[::]:1", "h:0", "h:x", "amqp://h", "h:1:2"} {
 		if validAdvertised(wrong) == nil {
-			t.Errorf("%q is taken", wrong)
+			t.Errorf("the address %q was accepted, want an error", wrong)
 		}
 	}
 	for _, right := range []string{"", "-", "h", "h:1", "10.0.0.1", "::1", "[::1]", "[::1]:1"} {
 		if err := validAdvertised(right); err != nil {
-			t.Errorf("%q: %v", right, err)
+			t.Errorf("the valid address %q was refused: %v", right, err)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestClientsAreToldTheClustersAddresses(t *testing.T) {
 		return func() bool {
 			urls := told(name)
 			if len(urls) > 0 && urls[0] != "amqp://"+c.address(name) {
-				t.Fatalf("%s tells first of %s", name, urls[0])
+				t.Fatalf("%s lists %s first, want its own address", name, urls[0])
 			}
 			var want []string
 			for _, name := range c.names {
@@ -97,7 +97,7 @@ func TestClientsAreToldTheClustersAddresses(t *testing.T) {
 	for _, name := range c.names {
 		c.eventually("what "+name+" tells", all(name))
 	}
-	// The broker's next life listens at another port: the old one is told no more.
+	// After a restart the broker listens on another port, and the old port is no longer advertised.
 	gone := c.address("b3")
 	c.stop("b3")
 	c.eventually("b3 comes last", func() bool { return told("b1")[2] == "amqp://"+gone })
@@ -105,8 +105,8 @@ func TestClientsAreToldTheClustersAddresses(t *testing.T) {
 	for _, name := range c.names {
 		c.eventually("what "+name+" tells now", all(name))
 	}
-	// One that is elsewhere can do nothing with loopback addresses.
+	// Loopback addresses are useless to a remote client.
 	if urls := c.brokers["b1"].cluster.ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
-		t.Errorf("elsewhere: %v", urls)
+		t.Errorf("a remote client gets the addresses %v, want none", urls)
 	}
 }

@@ -12,8 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 )
 
-// What is published to any broker is copied to the disk of the one that has no
-// room for it.
+// A publish to any broker would be replicated to the broker whose disk is full.
 func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
 	c := startCluster(t, 3)
 	c.leader(1)
@@ -32,10 +31,10 @@ func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
 		select {
 		case b := <-told:
 			if b.Active != active || b.Reason != reason {
-				t.Fatalf("told %+v, want %v %q", b, active, reason)
+				t.Fatalf("the blocked notification is %+v, want %v %q", b, active, reason)
 			}
 		case <-time.After(patience):
-			t.Fatalf("not told %v %q", active, reason)
+			t.Fatalf("no blocked notification, want %v %q", active, reason)
 		}
 	}
 	told := publisher("b2")
@@ -55,7 +54,7 @@ func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
 	expect(false, "")
 	c.eventually("its end in b3's status", func() bool { return shown() == "" })
 
-	// One that is gone holds up nobody; one that comes is told.
+	// A stopped broker's alarm blocks no publisher. A broker that starts learns of active alarms.
 	c.brokers["b3"].alarmed("low on memory")
 	expect(true, "low on memory")
 	c.stop("b1")
@@ -66,7 +65,7 @@ func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
 	c.start("b3")
 }
 
-// One that starts takes what is copied to it before it serves anybody.
+// A starting broker receives replicated entries before it serves clients.
 func TestAnAlarmIsToldOfBeforeABrokerIsReady(t *testing.T) {
 	c := startCluster(t, 5)
 	c.leader(0)
@@ -89,6 +88,6 @@ func TestAnAlarmIsToldOfBeforeABrokerIsReady(t *testing.T) {
 	})
 	cancel()
 	if <-ended == nil {
-		t.Error("two of five make a majority")
+		t.Error("the start succeeded with two of five brokers, want an error")
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// alarmInterval is how often memory and disk are looked at. RabbitMQ looks
-// every 10 s at most; a full disk at 100 MB/s leaves less time than that.
+// alarmInterval is how often memory and disk are checked. RabbitMQ waits up to 10 s between checks,
+// but a disk can fill sooner at 100 MB/s.
 const alarmInterval = 250 * time.Millisecond
 
-// While memory and disk change by less than littleChange between two looks, and have calmRoom left
-// each, they are looked at every calmInterval: that is more than a second takes.
+// Checks slow down to calmInterval while memory and disk change by less than littleChange between
+// checks and each has calmRoom left. A broker can't use up calmRoom in one second.
 const (
 	calmInterval = time.Second
 	littleChange = 1 << 20
@@ -36,28 +36,26 @@ type alarms struct {
 	memory, disk         atomic.Bool
 	usedMemory, freeDisk atomic.Int64
 	changed              func(reason string) // "" when no alarm is left
-	// freeSpace is called every freeSpaceInterval while the disk is low: to free what can
-	// be freed.
+	// freeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
 	freeSpace func()
-	// keepReserve is told what is free at each look.
+	// keepReserve is called with the free disk space at each check.
 	keepReserve func(free int64)
 	freedAt     time.Time
-	garbage     garbageCheck // watch's
+	garbage     garbageCheck // owned by watch
 }
 
-// collectEvery is how many looks above the limit there are to one collection
-// of garbage: one a second.
+// collectEvery is the number of checks per garbage collection while memory is above the limit. It
+// comes to one collection a second.
 const collectEvery = 4
 
-// garbageCheck tells garbage from memory that is needed. Blocked publishers
-// allocate nothing, so that the runtime would not look for garbage again for
-// up to two minutes, and an alarm that a burst raised would last as long.
+// garbageCheck distinguishes garbage from live memory. Blocked publishers allocate nothing, so the
+// runtime might not collect for two minutes, and an alarm raised by a burst would last that long.
 type garbageCheck struct {
-	over int // looks in a row above the limit
+	over int // consecutive checks above the limit
 }
 
-// used is what measure says, after garbage was collected if it was above the
-// limit and that wasn't done a moment ago.
+// used returns the result of measure. Above the limit it collects garbage and measures again,
+// unless it collected a moment ago.
 func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
 	used := measure()
 	if limit <= 0 || used <= limit {
@@ -72,7 +70,7 @@ func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) i
 	return measure()
 }
 
-// watch looks at both until ctx ends.
+// watch checks memory and disk until ctx ends.
 func (a *alarms) watch(ctx context.Context) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()
@@ -118,7 +116,7 @@ func (a *alarms) look() {
 	}
 }
 
-// resources is how memory and disk stand.
+// resources returns the current use, limits and alarms of memory and disk.
 func (a *alarms) resources() management.Resources {
 	return management.Resources{
 		MemoryUsed: a.usedMemory.Load(), MemoryLimit: a.memoryLimit, MemoryAlarm: a.memory.Load(),
@@ -141,8 +139,7 @@ func (a *alarms) reason() string {
 	return fmt.Sprintf("low on %s", strings.Join(low, " & "))
 }
 
-// memoryInUse is what the process holds in bytes: the runtime's mapped memory
-// less what it gave back.
+// memoryInUse returns the bytes that the runtime has mapped, less its free and released heap.
 func memoryInUse() int64 {
 	sample := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
@@ -153,8 +150,7 @@ func memoryInUse() int64 {
 	return int64(sample[0].Value.Uint64()) - int64(sample[1].Value.Uint64()) - int64(sample[2].Value.Uint64())
 }
 
-// alarmed blocks publishers while there is a reason, and lets them go on when
-// it is "".
+// alarmed blocks publishers for the given reason, or unblocks them if reason is "".
 func (b *Broker) alarmed(reason string) {
 	if reason == "" {
 		b.logger.Info("alarm cleared: publishers go on")
@@ -165,14 +161,14 @@ func (b *Broker) alarmed(reason string) {
 	b.cluster.SetAlarm(reason)
 }
 
-// block has publishers wait for the reason, and who declares something new for memory.
+// block blocks publishers for the given reason. A memory alarm also holds up new declarations.
 func (b *Broker) block(reason string) {
 	b.metadata.SetMemoryAlarm(strings.Contains(reason, "memory"))
 	b.server.Block(reason)
 }
 
-// checkpointNow has every group write a checkpoint: until then the log keeps
-// what is consumed already.
+// checkpointNow requests a checkpoint from every group. The log can drop consumed messages only
+// after a checkpoint.
 func (b *Broker) checkpointNow() {
 	b.metadata.Loop().Call(func() { b.metadata.Checkpoints().Request() })
 	for _, g := range b.groups.All() {

@@ -11,29 +11,29 @@ func TestGarbageRaisesNoMemoryAlarm(t *testing.T) {
 	}
 	used, live = 100, 20
 	if got := look(); got != 100 || collections != 0 {
-		t.Errorf("at the limit: %d used after %d collections", got, collections)
+		t.Errorf("at the limit: %d used after %d collections, want 100 after 0", got, collections)
 	}
 	used = 150
 	if got := look(); got != 20 || collections != 1 {
-		t.Errorf("garbage: %d used after %d collections", got, collections)
+		t.Errorf("garbage: %d used after %d collections, want 20 after 1", got, collections)
 	}
-	// What is needed is an alarm, which ends soon after it is not needed any
-	// more; meanwhile collections are rare.
+	// Live memory raises an alarm, which clears soon after the memory is released. Collections are
+	// rare meanwhile.
 	look()
 	used, live = 150, 150
 	for range 2 * collectEvery {
 		if got := look(); got != 150 {
-			t.Errorf("needed: %d used", got)
+			t.Errorf("live memory: %d used, want 150", got)
 		}
 	}
 	if collections != 3 {
-		t.Errorf("%d collections in %d looks", collections-1, 2*collectEvery)
+		t.Errorf("%d collections in %d checks, want 2", collections-1, 2*collectEvery)
 	}
 	live = 20
 	for range collectEvery {
 		look()
 	}
 	if used != 20 {
-		t.Errorf("%d used a second after it was given up", used)
+		t.Errorf("%d used a second after the memory was released, want 20", used)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Earlier versions took arguments of any size: what has them goes on, and is declared again by
-// each client that comes.
+// Earlier versions accepted arguments of any size. Existing objects with large arguments keep
+// working, and clients can still redeclare them.
 func TestOnlyWhatIsNewHasALimitOfItsArguments(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	note := strings.Repeat("n", 100_000)
@@ -42,11 +42,11 @@ func TestOnlyWhatIsNewHasALimitOfItsArguments(t *testing.T) {
 	}
 	for what, do := range declare {
 		if err := do(deadLetterChannel(t, b), "old"); err != nil {
-			t.Errorf("%s that is there: %v", what, err)
+			t.Errorf("redeclaring an existing %s: %v", what, err)
 		}
 		err := do(deadLetterChannel(t, b), "new one")
 		if !refused(t, err, 406) || !strings.Contains(err.Error(), "at most 8192 are allowed") {
-			t.Errorf("new %s: %v", what, err)
+			t.Errorf("new %s: got %v, want 406 for too large arguments", what, err)
 		}
 	}
 }

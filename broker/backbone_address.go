@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// peers returns the backbone addresses of all brokers by name, with this one's as it is now. It returns none for a
-// broker that is alone or has yet to join.
+// peers returns the backbone addresses of all brokers by name, including this broker's current
+// address. It returns none if the broker is alone or has not joined yet.
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	peers, err := cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger)
 	if err != nil || len(c.Join) == 0 || c.NATS != "" {
@@ -32,20 +32,21 @@ func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	return peers, nil
 }
 
-// mayLeadTo reports whether the address that an operator gave a founder may still lead to its listener: by DNS, or
-// by NAT from another network. A broker that joined has no such address, since it gave its listener's.
+// mayLeadTo reports whether a founder's configured address may still reach its listener, through
+// DNS or through NAT from another network. This doesn't apply to a broker that joined later, which
+// registered its listener's own address.
 func mayLeadTo(address, listens string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	if !everywhere(hostOf(listens)) {
 		ips, _ := net.LookupHost(host)
 		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
 	}
-	ip := net.ParseIP(host) // No network contains a name.
+	ip := net.ParseIP(host) // nil for a host name, which is in no network
 	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
 }
 
-// currentAddress returns the address at which others reach a member that starts again. If it listens on all of the
-// machine's addresses it keeps its former host, unless the others can't reach it there.
+// currentAddress returns the address at which other brokers reach a restarted member. A member that
+// listens on a wildcard address keeps its former host, unless it is unreachable there.
 func currentAddress(listens, former string, others []string) string {
 	host, port, _ := net.SplitHostPort(listens) // It was validated.
 	if !everywhere(host) {
@@ -60,8 +61,8 @@ func currentAddress(listens, former string, others []string) string {
 	return net.JoinHostPort(hostOf(former), port)
 }
 
-// backboneTowards returns the address at which a broker at to reaches a listener here. If that listens on all of the
-// machine's addresses, it is the one that leads there.
+// backboneTowards returns the address at which the remote broker "to" reaches a local listener. For
+// a wildcard listener it picks the local address that routes to that broker.
 func backboneTowards(listens, to string) (string, error) {
 	host, port, err := net.SplitHostPort(listens)
 	if err != nil || !everywhere(host) {
@@ -75,8 +76,8 @@ func backboneTowards(listens, to string) (string, error) {
 	return net.JoinHostPort(hostOf(conn.LocalAddr().String()), port), nil
 }
 
-// announceAddress writes this broker's backbone address into the topology. If that can't be done yet, it goes on
-// trying in the background.
+// announceAddress writes this broker's backbone address into the topology. If that fails, it
+// retries in the background.
 func (b *Broker) announceAddress(ctx context.Context) {
 	address := b.config.Cluster[b.config.Name]
 	if everywhere(hostOf(address)) {
@@ -101,8 +102,8 @@ func (b *Broker) announceAddress(ctx context.Context) {
 	})
 }
 
-// refuseLoopback returns an error if a broker would join others on another machine, and listen where they can't
-// reach it.
+// refuseLoopback returns an error if a broker on a loopback address tries to join brokers on
+// another machine, which could not reach it.
 func refuseLoopback(listens string, join []string) error {
 	if i := slices.IndexFunc(join, isRemote); i >= 0 && isLoopback(listens) {
 		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: give --backbone an address of this machine in their network", listens, join[i])
@@ -110,8 +111,9 @@ func refuseLoopback(listens string, join []string) error {
 	return nil
 }
 
-// warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It looks names up: a
-// machine's own name often leads to a loopback address. It refuses nothing, since there may be a tunnel.
+// warnOfLoopback logs a warning if some brokers have loopback addresses and others don't. It
+// resolves names, because a machine's own name often resolves to loopback. The mix is not an error,
+// since there may be a tunnel.
 func (b *Broker) warnOfLoopback() {
 	if b.config.NATS != "" {
 		return
@@ -123,7 +125,7 @@ func (b *Broker) warnOfLoopback() {
 			address = b.config.Backbone
 		}
 		switch ips, _ := net.DefaultResolver.LookupIP(b.context, "ip", hostOf(address)); {
-		case len(ips) == 0: // The backbone warns of that.
+		case len(ips) == 0: // The backbone warns about names that don't resolve.
 		case ips[0].IsLoopback():
 			loopback = append(loopback, name+"="+address)
 		default:

@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// b2 is a founder and b3 has joined. Both move while the other is stopped, so each knows only the other's old address.
+// b2 is a founder and b3 has joined. Each changes its address while the other is stopped, so each
+// knows only the other's old address.
 func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
 	c := startMembers(t, 2)
 	c.join("b3")
@@ -75,7 +76,7 @@ func TestALoopbackAddressCanNotJoinAnotherMachine(t *testing.T) {
 		{"0.0.0.0:6222", "203.0.113.1:6222", false},
 		{"127.0.0.1:6223", "127.0.0.1:6222", false},
 	} {
-		_, err := Config{Name: "b2", Data: t.TempDir(), Backbone: c.listens, Join: []string{c.join}}.peers(nil) // It connects to nobody.
+		_, err := Config{Name: "b2", Data: t.TempDir(), Backbone: c.listens, Join: []string{c.join}}.peers(nil) // It opens no connection.
 		if refused := err != nil && strings.Contains(err.Error(), "loopback"); refused != c.refused {
 			t.Errorf("%s joins %s: got %v, want a refusal: %v", c.listens, c.join, err, c.refused)
 		}

@@ -23,13 +23,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// backupOf has a broker make a backup over HTTP.
+// backupOf downloads a backup from a broker over HTTP.
 func backupOf(t testing.TB, b *Broker, query string) []byte {
 	t.Helper()
 	return []byte(order(t, b, asGuest, http.MethodGet, "backup"+query, "", 200))
 }
 
-// restoreTo has a broker restore one.
+// restoreTo restores a backup to a broker over HTTP.
 func restoreTo(t testing.TB, b *Broker, query string, saved []byte, code int) string {
 	t.Helper()
 	return order(t, b, asGuest, http.MethodPost, "restore"+query, string(saved), code)
@@ -39,7 +39,7 @@ func oneCopy(groups int) func(*Config) {
 	return func(c *Config) { c.Groups, c.Copies = groups, 1 }
 }
 
-// got is what a client sees of a message.
+// got is a message as a client sees it.
 type got struct {
 	amqp091.Publishing
 	redelivered   bool
@@ -82,8 +82,8 @@ func valueOf[T any](t testing.TB) func(v T, err error) T {
 	}
 }
 
-// Each group has one copy, so that two of three are read from other brokers, and the new cluster is
-// of another size.
+// Each group has one copy, so two of the three groups are read from other brokers. The target
+// cluster has a different size.
 func TestABackupBringsEverythingBack(t *testing.T) {
 	c := startCluster(t, 3, overHTTP, oneCopy(3))
 	b1 := c.brokers["b1"]
@@ -133,7 +133,7 @@ func TestABackupBringsEverythingBack(t *testing.T) {
 	publish("", "plain", amqp091.Publishing{Body: large})
 	publish("", "full", amqp091.Publishing{Body: []byte("1")})
 	publish("", "full", amqp091.Publishing{Body: []byte("2")})
-	// One is with a client, and one was returned.
+	// One message is unacked, and one was requeued.
 	first, _, err := ch.Get("ranked", false)
 	if err != nil {
 		t.Fatal(err)
@@ -152,41 +152,41 @@ func TestABackupBringsEverythingBack(t *testing.T) {
 	target := other.brokers["b1"]
 	answer := restoreTo(t, target, "", saved, 200)
 	if !strings.Contains(answer, `"queues":5,`) || !strings.Contains(answer, `"messages":17,`) {
-		t.Errorf("restored %s", answer)
+		t.Errorf("the restore answered %s, want 5 queues and 17 messages", answer)
 	}
 	if after := definitions(target); after != before {
-		t.Errorf("before %s\nafter  %s", before, after)
+		t.Errorf("the definitions differ:\nbefore %s\nafter  %s", before, after)
 	}
 	asUser(t, other.address("b1"), "u", "v")
 	restored := openChannel(t, dial(t, other.address("b1")))
 	plain := drainQueue(t, restored, "plain")
 	if len(plain) != 8 || !reflect.DeepEqual(plain[0], got{full, false, "x", "some.key"}) || !bytes.Equal(plain[7].Body, large) || plain[1].Expiration != "7200000" {
-		t.Errorf("plain has %d messages, first %+v", len(plain), plain[0])
+		t.Errorf("plain has %d messages, first %+v; want the 8 published messages unchanged", len(plain), plain[0])
 	}
 	ranked := drainQueue(t, restored, "ranked")
 	if bodies := bodiesOf(ranked); !slices.Equal(bodies, []string{"2", "5", "1", "4", "0", "3"}) || !ranked[0].redelivered {
-		t.Errorf("ranked: %q, redelivered %v", bodies, ranked[0].redelivered)
+		t.Errorf("ranked: %q, redelivered %v; want 2 5 1 4 0 3, the first redelivered", bodies, ranked[0].redelivered)
 	}
 	if all := drainQueue(t, restored, "full"); len(all) != 2 || !all[0].redelivered {
-		t.Errorf("full: %+v", all)
+		t.Errorf("queue full has %+v, want 2 messages, the first redelivered", all)
 	}
 	if all := drainQueue(t, restored, "aging"); len(all) != 1 || string(all[0].Body) != "to two" {
-		t.Errorf("aging: %+v", all)
+		t.Errorf("queue aging has %+v, want only the message 'to two'", all)
 	}
 
-	// A queue alone, into the cluster that has the others.
+	// Restore a single queue into the cluster that has the other queues.
 	one := backupOf(t, c.brokers["b3"], "?vhost=%2f&queue=ranked")
 	if answer := restoreTo(t, target, "", one, 200); !strings.Contains(answer, `"messages":6,`) || !strings.Contains(answer, `"users":0,`) {
-		t.Errorf("of one queue: %s", answer)
+		t.Errorf("restoring one queue answered %s, want 6 messages and no users", answer)
 	}
 	if answer := restoreTo(t, target, "", saved, 409); !strings.Contains(answer, `queue \"ranked\" in vhost \"/\" has 6 messages`) {
-		t.Errorf("into a queue with messages: %s", answer)
+		t.Errorf("restoring into a non-empty queue answered %s, want a refusal that names it", answer)
 	}
 	if answer := restoreTo(t, target, "?append=true&vhost=%2f&queue=ranked", saved, 200); !strings.Contains(answer, `"messages":6,`) {
-		t.Errorf("behind others: %s", answer)
+		t.Errorf("an appending restore answered %s, want 6 messages", answer)
 	}
 	if all := drainQueue(t, restored, "ranked"); len(all) != 12 {
-		t.Errorf("ranked has %d messages", len(all))
+		t.Errorf("ranked has %d messages, want 12", len(all))
 	}
 }
 
@@ -210,18 +210,19 @@ func TestARestoreChangesNothingWhereSomethingIsDifferent(t *testing.T) {
 		}
 	}
 	if after := order(t, to, asGuest, "GET", "definitions", "", 200); after != before {
-		t.Errorf("it was %s\nand is  %s", before, after)
+		t.Errorf("the definitions changed:\nbefore %s\nafter  %s", before, after)
 	}
 	restoreTo(t, to, "?vhost=nowhere", saved, 404)
 	restoreTo(t, to, "?vhost=%2f&queue=nowhere", saved, 404)
 	order(t, from, asGuest, "GET", "backup?vhost=nowhere", "", 404)
 	order(t, from, asGuest, "GET", "backup?vhost=%2f&queue=nowhere", "", 404)
 	if answer := restoreTo(t, to, "", []byte("something else"), 400); !strings.Contains(answer, backup.ErrNoBackup.Error()) {
-		t.Error(answer)
+		t.Errorf("the restore answered %s, want %v", answer, backup.ErrNoBackup)
 	}
 }
 
-// What came before the damage was found is taken away again, so that a whole file can follow.
+// A restore that finds damage deletes the queues that it created, so it can be retried with an
+// intact file.
 func TestARestoreThatBreaksOffCanBeTriedAgain(t *testing.T) {
 	from, to := startCluster(t, 1, overHTTP).brokers["b1"], startCluster(t, 1, overHTTP)
 	ch := openChannel(t, dial(t, from.AMQPAddr().String()))
@@ -233,15 +234,15 @@ func TestARestoreThatBreaksOffCanBeTriedAgain(t *testing.T) {
 	for _, bad := range [][]byte{saved[:len(saved)-1], saved[:len(saved)/2], append(bytes.Clone(saved[:len(saved)-20]), make([]byte, 20)...)} {
 		answer := restoreTo(t, to.brokers["b1"], "", bad, 400)
 		if !strings.Contains(answer, "the queues that were made are deleted again") {
-			t.Error(answer)
+			t.Errorf("the restore answered %s, want it to say that its queues were deleted", answer)
 		}
 		if left := order(t, to.brokers["b1"], asGuest, "GET", "queues", "", 200); left != "[]" {
-			t.Errorf("there is still %s", left)
+			t.Errorf("the queues are %s, want none", left)
 		}
 	}
 	restoreTo(t, to.brokers["b1"], "", saved, 200)
 	if all := drainQueue(t, openChannel(t, dial(t, to.address("b1"))), "q"); len(all) != 30 {
-		t.Errorf("%d messages came back", len(all))
+		t.Errorf("%d messages were restored, want 30", len(all))
 	}
 }
 
@@ -257,8 +258,8 @@ func publishSafely(t testing.TB, ch *amqp091.Channel, queue string, body []byte)
 	}
 }
 
-// A fanout puts each message into two queues by one entry, and one consumer takes them in their
-// order. So at each moment that there was both have the same last one, and no gap.
+// A fanout puts each message into two queues in one entry, and one consumer takes them in order. So
+// in any consistent state both queues end with the same message and have no gap.
 func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
 	c := startCluster(t, 3, overHTTP, func(c *Config) { c.Groups = 1 })
 	setup := openChannel(t, dial(t, c.address("b1")))
@@ -285,7 +286,7 @@ func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
 			}
 			confirm, err := publisher.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp091.Publishing{Body: []byte(strconv.Itoa(i))})
 			if err != nil || !confirm.Wait() {
-				t.Error("publish", i, err)
+				t.Errorf("publish %v was not confirmed: %v", i, err)
 				return
 			}
 			<-published
@@ -327,7 +328,7 @@ func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
 	clients.Wait()
 }
 
-// numbersIn are the bodies in each queue of a backup.
+// numbersIn returns the bodies in each queue of a backup, as numbers.
 func numbersIn(t testing.TB, saved []byte) map[string][]int {
 	t.Helper()
 	r := valueOf[*backup.Reader](t)(backup.NewReader(bytes.NewReader(saved)))
@@ -348,7 +349,7 @@ func numbersIn(t testing.TB, saved []byte) map[string][]int {
 	}
 }
 
-// Random clients, and a model that is a list of bodies for each queue.
+// Random client operations are checked against a model: a list of bodies for each queue.
 func TestRandomBacklogsComeBackInOrder(t *testing.T) {
 	from := startCluster(t, 2, overHTTP, func(c *Config) { c.Groups, c.Copies = 3, 1 })
 	random := rand.New(rand.NewPCG(1, 2))
@@ -369,7 +370,7 @@ func TestRandomBacklogsComeBackInOrder(t *testing.T) {
 		}
 		d, ok, err := ch.Get(name, false)
 		if err != nil || ok != (len(model[name]) > 0) {
-			t.Fatal(name, ok, err)
+			t.Fatalf("get from %s: found %v, error %v; the model has %d messages", name, ok, err, len(model[name]))
 		}
 		switch {
 		case !ok:
@@ -410,7 +411,7 @@ func (w *stopping) Write(b []byte) (int, error) {
 	return w.Buffer.Write(b)
 }
 
-// What the broker that is asked reads from another one ends with that one, and says so.
+// A backup that reads from another broker fails when that broker stops, and the error names it.
 func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 	c := startCluster(t, 3, oneCopy(1))
 	leader := c.leader(1)
@@ -424,26 +425,26 @@ func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 	out := &stopping{stop: func() { c.stop(leader) }}
 	err := source.Backup(t.Context(), admin.BackupSelection{}, out)
 	if err == nil || !strings.Contains(err.Error(), "read from "+leader) {
-		t.Errorf("the backup ended with %v", err)
+		t.Errorf("the backup ended with %v, want an error that names the stopped broker", err)
 	}
 	r := valueOf[*backup.Reader](t)(backup.NewReader(&out.Buffer))
 	if _, err := r.Summarize(func(uint64) {}); !errors.Is(err, backup.ErrBroken) {
-		t.Errorf("it is read with %v", err)
+		t.Errorf("reading the partial backup returned %v, want ErrBroken", err)
 	}
 	soon, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := source.Backup(soon, admin.BackupSelection{}, io.Discard); err == nil {
-		t.Error("there is one without the broker")
+		t.Error("a backup succeeded while the broker was stopped")
 	}
 	c.start(leader)
 	if err := source.Backup(t.Context(), admin.BackupSelection{}, io.Discard); err != nil {
-		t.Errorf("with the broker again: %v", err)
+		t.Errorf("backup after the broker's restart: %v", err)
 	}
 
 	c.brokers[leader].alarmed("low on disk")
 	c.eventually("the alarm is known", func() bool { return asked.anyAlarm() != "" })
 	if err := source.Backup(t.Context(), admin.BackupSelection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
-		t.Errorf("without room on a disk: %v", err)
+		t.Errorf("a backup during a disk alarm returned %v, want an error that names the alarm", err)
 	}
 	c.brokers[leader].alarmed("")
 }

@@ -2,7 +2,7 @@ package broker
 
 import "github.com/mirrormq/mirrormq/broker/internal/backups"
 
-// openBackups makes what makes and restores backups of the cluster.
+// openBackups returns the store that creates and restores backups of the cluster.
 func (b *Broker) openBackups() *backups.Store {
 	return backups.New(backups.Config{
 		Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.largestMessage,
@@ -10,7 +10,7 @@ func (b *Broker) openBackups() *backups.Store {
 	})
 }
 
-// anyAlarm is what a broker of the cluster is low on, "" for nothing.
+// anyAlarm describes an active alarm of any broker in the cluster, or returns "" if there is none.
 func (b *Broker) anyAlarm() string {
 	if reason := b.alarms.reason(); reason != "" {
 		return b.config.Name + " is " + reason

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// The keys pass through a transaction, a move to another queue, a move to another group, a
-// restart, and a backup.
+// The keys survive a transaction, moving the message to another queue, moving the queue to another
+// group, a restart, and a backup.
 func TestBCCKeysStayWithAMessageUntilItDies(t *testing.T) {
 	c := startCluster(t, 3, overHTTP, func(c *Config) { c.Groups = 2 })
 	c.eventually("the newest format level", func() bool { return c.brokers["b1"].metadata.FormatLevel() == topology.FormatLevel })

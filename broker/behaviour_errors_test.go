@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// The tests named TestBehaviourNN… hold the broker to the behaviour of that
-// number in docs/compatibility.md. The texts are those that RabbitMQ 3.10.8 answered.
+// Each test named TestBehaviourNN… checks the behaviour with that number in docs/compatibility.md.
+// The expected texts come from RabbitMQ 3.10.8.
 
 // refusal is one thing that a client does and the error that it gets.
 type refusal struct {
@@ -18,8 +18,8 @@ type refusal struct {
 	text string
 }
 
-// run does each in a connection of its own. fatal tells which of the two kinds
-// of error is expected.
+// runRefusals runs each refusal on its own connection. It expects a connection error if fatal is
+// set, and otherwise a channel error.
 func runRefusals(t *testing.T, address string, fatal bool, refusals []refusal) {
 	t.Helper()
 	for _, r := range refusals {
@@ -32,12 +32,12 @@ func runRefusals(t *testing.T, address string, fatal bool, refusals []refusal) {
 				return
 			}
 			c.channelError(r.code, r.text)
-			c.openChannel(1) // The connection and the number go on.
+			c.openChannel(1) // The connection and the channel number are still usable.
 		})
 	}
 }
 
-// sends returns what sends methods on channel 1.
+// sends returns a function that sends the methods on channel 1.
 func sends(methods ...amqp.Method) func(*rawClient) {
 	return func(c *rawClient) { c.send(1, methods...) }
 }
@@ -71,7 +71,7 @@ func TestBehaviour02DeletingWhatIsMissingIsOk(t *testing.T) {
 	}
 	call[*amqp.ExchangeDeleteOk](c, &amqp.ExchangeDelete{Exchange: "nope"})
 	if ok := call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "nope"}); ok.ConsumerTag != "nope" {
-		t.Errorf("cancel-ok for %q", ok.ConsumerTag)
+		t.Errorf("cancel-ok for %q, want nope", ok.ConsumerTag)
 	}
 	call[*amqp.QueueUnbindOk](c, &amqp.QueueUnbind{Queue: "nope", Exchange: "amq.direct"})
 	call[*amqp.ExchangeUnbindOk](c, &amqp.ExchangeUnbind{Source: "nope", Destination: "amq.direct"})
@@ -110,7 +110,7 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 	} {
 		c.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true, Arguments: arguments})
 		if _, m := c.method(); m.ID() != amqp.IDQueueDeclareOk {
-			t.Errorf("%s: %+v", name, m)
+			t.Errorf("%s: got %+v, want declare-ok", name, m)
 		}
 	}
 }
@@ -132,13 +132,13 @@ func TestBehaviour04ResourceLocked(t *testing.T) {
 		{"basic.get", sends(&amqp.BasicGet{Queue: "q"}), 405, lockedText},
 		{"basic.consume", sends(&amqp.BasicConsume{Queue: "q"}), 405, lockedText},
 	})
-	// Publishing to it is everyone's right.
+	// Any connection may publish to an exclusive queue.
 	other := openChannelRaw(t, address)
 	call[*amqp.ConfirmSelectOk](other, &amqp.ConfirmSelect{})
 	other.publish("", "q", "hello")
 	receive[*amqp.BasicAck](other, 1)
 	if _, _, body := owner.get("q"); body != "hello" {
-		t.Errorf("got %q", body)
+		t.Errorf("the body is %q, want hello", body)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestBehaviour05ExclusiveConsumer(t *testing.T) {
 		{"a second consumer", sends(&amqp.BasicConsume{Queue: "q"}), 403, text},
 		{"a second exclusive one", sends(&amqp.BasicConsume{Queue: "q", Exclusive: true}), 403, text},
 	})
-	// An exclusive one beside another.
+	// An exclusive consumer can't join an existing consumer.
 	d := openChannelRaw(t, address)
 	d.declare("r", durableQueue)
 	call[*amqp.BasicConsumeOk](d, &amqp.BasicConsume{Queue: "r"})
@@ -247,6 +247,6 @@ func TestBehaviour21PublishChecks(t *testing.T) {
 		p.UserID, p.Expiration = "guest", "315360000000"
 	})
 	if _, _, body := c.get("q"); len(body) != 100_000 {
-		t.Errorf("got %d bytes", len(body))
+		t.Errorf("the body has %d bytes, want 100000", len(body))
 	}
 }

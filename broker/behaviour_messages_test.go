@@ -70,7 +70,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 		}
 		_, m := c.method()
 		if e, ok := m.(*amqp.ChannelClose); ok != (test.text != "") || ok && (e.ReplyCode != 403 || e.ReplyText != test.text) {
-			t.Errorf("%T %+v is answered with %+v", test.do, test.do, m)
+			t.Errorf("%T %+v is answered with %+v, want the refusal %q (empty for none)", test.do, test.do, m, test.text)
 		}
 	}
 }
@@ -93,11 +93,11 @@ func TestBehaviour08Names(t *testing.T) {
 	_, address := startBroker(t)
 	c := openChannelRaw(t, address)
 	if ok := call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "a\r\nb", Exclusive: true}); ok.Queue != "ab" {
-		t.Errorf("declared %q", ok.Queue)
+		t.Errorf("declared %q, want ab", ok.Queue)
 	}
 	ok := call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Exclusive: true})
 	if !strings.HasPrefix(ok.Queue, "amq.gen-") || len(ok.Queue) != len("amq.gen-")+22 {
-		t.Errorf("made %q", ok.Queue)
+		t.Errorf("the generated name is %q, want amq.gen- and 22 characters", ok.Queue)
 	}
 	// From here on an empty name means that queue.
 	call[*amqp.QueueBindOk](c, &amqp.QueueBind{Exchange: "amq.direct"})
@@ -106,11 +106,11 @@ func TestBehaviour08Names(t *testing.T) {
 	c.content()
 	consumed := call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{})
 	if !strings.HasPrefix(consumed.ConsumerTag, "amq.ctag-") {
-		t.Errorf("made tag %q", consumed.ConsumerTag)
+		t.Errorf("the generated tag is %q, want the prefix amq.ctag-", consumed.ConsumerTag)
 	}
 	call[*amqp.QueueUnbindOk](c, &amqp.QueueUnbind{Exchange: "amq.direct"})
 	call[*amqp.QueuePurgeOk](c, &amqp.QueuePurge{})
-	// Without one it is an error.
+	// Without a declared queue, an empty name is an error.
 	const text = "NOT_FOUND - no previously declared queue"
 	runRefusals(t, address, false, []refusal{
 		{"basic.get", sends(&amqp.BasicGet{}), 404, text},
@@ -144,7 +144,7 @@ func TestBehaviour10PassiveDeclareComparesNothing(t *testing.T) {
 		Queue: "q", Passive: true, AutoDelete: true, Arguments: amqp.Table{"x-expires": int32(1)},
 	})
 	if ok.Queue != "q" || ok.MessageCount != 2 || ok.ConsumerCount != 0 {
-		t.Errorf("%+v", ok)
+		t.Errorf("declare-ok is %+v, want q with 2 messages and no consumers", ok)
 	}
 	call[*amqp.ExchangeDeclareOk](c, &amqp.ExchangeDeclare{Exchange: "amq.topic", Type: "nonsense", Passive: true})
 }
@@ -172,12 +172,12 @@ func TestBehaviour11UnknownDeliveryTag(t *testing.T) {
 		{"multiple beyond the last", held(&amqp.BasicAck{DeliveryTag: 9, Multiple: true}), 406, text + "9"},
 	})
 	c := openChannelRaw(t, address)
-	c.send(1, &amqp.BasicAck{Multiple: true}, &amqp.BasicNack{Multiple: true}) // All, which is none.
+	c.send(1, &amqp.BasicAck{Multiple: true}, &amqp.BasicNack{Multiple: true}) // Settling all is valid with nothing unacked.
 	c.silent()
 	held(&amqp.BasicAck{DeliveryTag: 2, Multiple: true})(c)
 	c.send(1, &amqp.BasicAck{Multiple: true})
 	if ok := call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{}); ok.MessageCount != 0 {
-		t.Errorf("%d messages are left", ok.MessageCount)
+		t.Errorf("%d messages are left, want 0", ok.MessageCount)
 	}
 }
 
@@ -208,7 +208,7 @@ func TestBehaviour12RecoverRequeues(t *testing.T) {
 	for i := range 3 {
 		ok, _, body := c.get("q")
 		if body != fmt.Sprint(i) || !ok.Redelivered || ok.DeliveryTag != uint64(i+4) {
-			t.Errorf("%d: %q, %+v", i, body, ok)
+			t.Errorf("get %d returned %q, %+v; want it in order, redelivered, with a new tag", i, body, ok)
 		}
 	}
 }
@@ -222,17 +222,17 @@ func TestBehaviour15ReturnComesBeforeItsConfirm(t *testing.T) {
 		c.publish("", "nowhere", "lost", mandatory)
 		returned := receive[*amqp.BasicReturn](c, 1)
 		if returned.ReplyCode != 312 || returned.ReplyText != "NO_ROUTE" || returned.RoutingKey != "nowhere" {
-			t.Fatalf("%+v", returned)
+			t.Fatalf("basic.return is %+v, want 312 NO_ROUTE for the key nowhere", returned)
 		}
 		if _, body := c.content(); body != "lost" {
-			t.Fatalf("returned %q", body)
+			t.Fatalf("the returned body is %q, want lost", body)
 		}
 		if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != 2*i-1 {
-			t.Fatalf("%d: %+v", i, ack)
+			t.Fatalf("round %d: got %+v, want the confirm of the returned message", i, ack)
 		}
 		c.publish("", "nowhere", "dropped and confirmed")
 		if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != 2*i {
-			t.Fatalf("%d: %+v", i, ack)
+			t.Fatalf("round %d: got %+v, want the confirm of the second publish", i, ack)
 		}
 	}
 	// A message of several frames that goes nowhere.
@@ -240,7 +240,7 @@ func TestBehaviour15ReturnComesBeforeItsConfirm(t *testing.T) {
 	c.publish("", "nowhere", large, mandatory)
 	receive[*amqp.BasicReturn](c, 1)
 	if _, body := c.content(); body != large {
-		t.Errorf("returned %d bytes", len(body))
+		t.Errorf("returned %d bytes, want the 20000 that were published", len(body))
 	}
 	receive[*amqp.BasicAck](c, 1)
 	c.publish("", "nowhere", large)
@@ -257,7 +257,7 @@ func TestBehaviour15PublishToADeletedQueueIsConfirmed(t *testing.T) {
 		other := openChannelRaw(t, address)
 		call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: "q"})
 		if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != uint64(i+1) {
-			t.Fatalf("%d: %+v", i, ack)
+			t.Fatalf("publish %d: got %+v, want its confirm", i, ack)
 		}
 	}
 }
@@ -274,10 +274,10 @@ func TestBehaviour24DeliveryCount(t *testing.T) {
 			ok, p, body := c.get(kind)
 			count, counted := p.Headers["x-delivery-count"]
 			if ok.Redelivered != (i > 0) || counted != (i > 0 && kind == "quorum") || counted && count != int64(i) {
-				t.Errorf("%s, delivery %d: redelivered %v, headers %v", kind, i, ok.Redelivered, p.Headers)
+				t.Errorf("%s, delivery %d: redelivered %v, headers %v; want redeliveries marked, and counted only by quorum queues", kind, i, ok.Redelivered, p.Headers)
 			}
 			if body != "body" || p.Headers["a"] != "b" || p.ContentType != "text/plain" {
-				t.Errorf("%s, delivery %d: %q, %+v", kind, i, body, p)
+				t.Errorf("%s, delivery %d: got %q, %+v; want the body and properties unchanged", kind, i, body, p)
 			}
 			c.send(1, &amqp.BasicNack{DeliveryTag: ok.DeliveryTag, Requeue: true})
 		}
@@ -295,7 +295,7 @@ func TestBehaviour26ConsumerCancelNotify(t *testing.T) {
 	other := openChannelRaw(t, address)
 	call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: "q"})
 	if m := receive[*amqp.BasicCancel](c, 1); m.ConsumerTag != "one" || !m.NoWait {
-		t.Errorf("%+v", m)
+		t.Errorf("basic.cancel is %+v, want the tag one with no-wait", m)
 	}
 	old.silent()
 	// The tag is free again.
@@ -320,19 +320,19 @@ func TestBehaviour26Blocked(t *testing.T) {
 
 	f.Block("low on disk")
 	if m := receive[*amqp.ConnectionBlocked](c, 0); m.Reason != "low on disk" {
-		t.Errorf("%+v", m)
+		t.Errorf("connection.blocked is %+v, want the reason 'low on disk'", m)
 	}
-	idle.silent() // Whoever doesn't publish goes on, and hears nothing.
+	idle.silent() // A connection that doesn't publish is neither blocked nor notified.
 	c.send(1, &amqp.ChannelFlow{Active: true})
 	old.send(1, &amqp.ChannelFlow{Active: true})
 	idle.publish("", "nowhere", "body")
 	if m := receive[*amqp.ConnectionBlocked](idle, 0); m.Reason != "low on disk" {
-		t.Errorf("%+v", m)
+		t.Errorf("connection.blocked is %+v, want the reason 'low on disk'", m)
 	}
 	f.Block("")
 	receive[*amqp.ConnectionUnblocked](c, 0)
 	receive[*amqp.ConnectionUnblocked](idle, 0)
-	// What was not read meanwhile is read now.
+	// The frames sent while blocked are read now.
 	receive[*amqp.ChannelFlowOk](c, 1)
 	receive[*amqp.ChannelFlowOk](old, 1)
 	c.silent()
@@ -355,7 +355,7 @@ func TestBehaviour28RoundRobin(t *testing.T) {
 		_, first := a.delivery()
 		_, second := b.delivery()
 		if got := []string{first, second}; fmt.Sprint(got) != fmt.Sprint([]int{2 * i, 2*i + 1}) {
-			t.Errorf("turn %d: %v", i, got)
+			t.Errorf("round %d delivered %v, want the next two messages, one to each consumer", i, got)
 		}
 	}
 }
@@ -374,9 +374,9 @@ func TestBehaviour28PrefetchPerConsumer(t *testing.T) {
 	c.silent()
 	c.send(1, &amqp.BasicAck{DeliveryTag: d.DeliveryTag})
 	if d, _ := c.delivery(); d.DeliveryTag != 3 {
-		t.Errorf("%+v", d)
+		t.Errorf("got %+v, want delivery tag 3", d)
 	}
-	// A second consumer has its own two.
+	// A second consumer has its own prefetch of two.
 	c.send(1, &amqp.BasicConsume{Queue: "q"})
 	receive[*amqp.BasicConsumeOk](c, 1)
 	c.delivery()
@@ -410,10 +410,10 @@ func TestBehaviour29TransientQueuesAreAccepted(t *testing.T) {
 	c := openChannelRaw(t, address)
 	call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q"})
 	c.publish("", "q", "body")
-	// Another connection finds what this one's publish has made by its answer.
+	// Once the declare is answered, other connections see the earlier publish.
 	call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q", Passive: true})
 	other := openChannelRaw(t, address)
 	if _, _, body := other.get("q"); body != "body" {
-		t.Errorf("got %q", body)
+		t.Errorf("got the message %q, want body", body)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// frame encodes a frame as it is, valid or not.
+// rawFrame encodes a frame, valid or not.
 func rawFrame(kind byte, channel uint16, payload []byte, end byte) []byte {
 	b := binary.BigEndian.AppendUint16([]byte{kind}, channel)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)))
@@ -31,7 +31,7 @@ func TestBehaviour16ChannelsMustBeOpened(t *testing.T) {
 
 	c = openRaw(t, address, rawOptions{channelMax: 2})
 	c.openChannel(1)
-	c.openChannel(9) // Numbers may be any; it is their count that is limited.
+	c.openChannel(9) // The limit is on the count of channels, not on their numbers.
 	c.send(4, &amqp.ChannelOpen{})
 	c.connectionError(530, "NOT_ALLOWED - number of channels opened (2) has reached the negotiated channel_max (2)")
 }
@@ -109,12 +109,12 @@ func TestBehaviour18Tune(t *testing.T) {
 	if want := (amqp.ConnectionTune{ChannelMax: 2047, FrameMax: 131072, Heartbeat: 60}); *tune != want {
 		t.Errorf("tune %+v, want %+v", *tune, want)
 	}
-	// A client's 0 is no limit of its own: the broker's holds.
+	// If the client sends 0, the broker's limit applies.
 	c.send(0, &amqp.ConnectionTuneOk{}, &amqp.ConnectionOpen{VirtualHost: "/"})
 	receive[*amqp.ConnectionOpenOk](c, 0)
 	c.write(rawFrame(3, 1, make([]byte, 131073), 0xce)[:7])
 	if m := receive[*amqp.ConnectionClose](c, 0); m.ReplyCode != 501 {
-		t.Errorf("oversized frame: %+v", m)
+		t.Errorf("oversized frame: got %+v, want code 501", m)
 	}
 	for _, test := range []struct {
 		ok   amqp.ConnectionTuneOk
@@ -132,7 +132,7 @@ func TestBehaviour18Tune(t *testing.T) {
 		if test.text == "" {
 			receive[*amqp.ConnectionOpenOk](c, 0)
 		} else if m := receive[*amqp.ConnectionClose](c, 0); m.ReplyText != test.text {
-			t.Errorf("%+v: %q", test.ok, m.ReplyText)
+			t.Errorf("tune-ok %+v is refused with %q, want %q", test.ok, m.ReplyText, test.text)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestBehaviour18SmallFramesAreKept(t *testing.T) {
 	for got := 0; got < len(body); {
 		f := c.frame()
 		if len(f.Payload)+8 > 4096 {
-			t.Fatalf("a frame of %d bytes", len(f.Payload)+8)
+			t.Fatalf("a frame of %d bytes, want at most 4096", len(f.Payload)+8)
 		}
 		got += len(f.Payload)
 	}
@@ -172,7 +172,7 @@ func TestBehaviour19Login(t *testing.T) {
 		m := receive[*amqp.ConnectionClose](c, 0)
 		want := "ACCESS_REFUSED - Login was refused using authentication mechanism " + mechanism + ". For details see the broker logfile."
 		if m.ReplyCode != 403 || m.ReplyText != want {
-			t.Errorf("%s: %d %q", mechanism, m.ReplyCode, m.ReplyText)
+			t.Errorf("login with %s: got %d %q, want 403 %q", mechanism, m.ReplyCode, m.ReplyText, want)
 		}
 		c = dialRaw(t, address)
 		c.login(rawOptions{mechanism: mechanism, response: response})
@@ -203,7 +203,7 @@ func TestBehaviour19UnknownVhost(t *testing.T) {
 	receive[*amqp.ConnectionTune](c, 0)
 	c.send(0, &amqp.ConnectionTuneOk{}, &amqp.ConnectionOpen{VirtualHost: "X"})
 	if m := receive[*amqp.ConnectionClose](c, 0); m.ReplyCode != 530 || m.ReplyText != "NOT_ALLOWED - vhost X not found" {
-		t.Errorf("%+v", m)
+		t.Errorf("got %+v, want 530 for the unknown vhost", m)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestBehaviour20WrongProtocolHeader(t *testing.T) {
 		}
 		answer, err := io.ReadAll(socket)
 		if err != nil || string(answer) != amqp.ProtocolHeader {
-			t.Errorf("%q is answered with %q, %v", header, answer, err)
+			t.Errorf("%q is answered with %q, %v; want the protocol header", header, answer, err)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestBehaviour25ServerProperties(t *testing.T) {
 	c.write([]byte(amqp.ProtocolHeader))
 	start := receive[*amqp.ConnectionStart](c, 0)
 	if start.VersionMajor != 0 || start.VersionMinor != 9 || start.Mechanisms != "PLAIN AMQPLAIN" || start.Locales != "en_US" {
-		t.Errorf("%+v", start)
+		t.Errorf("connection.start is %+v, want version 0-9, PLAIN AMQPLAIN and en_US", start)
 	}
 	can, _ := start.ServerProperties["capabilities"].(amqp.Table)
 	for _, name := range []string{
@@ -252,12 +252,12 @@ func TestBehaviour25ServerProperties(t *testing.T) {
 		"consumer_priorities", "authentication_failure_close", "per_consumer_qos", "direct_reply_to",
 	} {
 		if can[name] != true {
-			t.Errorf("capability %s is %v", name, can[name])
+			t.Errorf("capability %s is %v, want true", name, can[name])
 		}
 	}
 	for _, name := range []string{"product", "version", "cluster_name"} {
 		if s, ok := start.ServerProperties[name].(string); !ok || s == "" {
-			t.Errorf("server property %s is %v", name, start.ServerProperties[name])
+			t.Errorf("server property %s is %v, want a non-empty string", name, start.ServerProperties[name])
 		}
 	}
 }
@@ -274,8 +274,8 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 	_, address := serveFront(t, memoryBroker(t, 1))
 	c := openRaw(t, address, rawOptions{heartbeat: 1})
 	quiet := time.Now()
-	// The client says nothing: it hears heartbeats, and after two intervals and
-	// a half the end.
+	// The client stays silent. It receives heartbeats, and is disconnected after two and a half
+	// intervals.
 	beats := 0
 	for {
 		f, err := c.reader.Next()
@@ -283,12 +283,12 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 			break
 		}
 		if f.Type != amqp.FrameHeartbeat || f.Channel != 0 || len(f.Payload) != 0 {
-			t.Fatalf("frame %+v", f)
+			t.Fatalf("got frame %+v, want a heartbeat", f)
 		}
 		beats++
 	}
 	if took := time.Since(quiet); beats < 2 || took < 2*time.Second || took > 6*time.Second {
-		t.Errorf("%d heartbeats and the end after %v", beats, took)
+		t.Errorf("%d heartbeats and a disconnect after %v, want at least 2 and 2s to 6s", beats, took)
 	}
 }
 
@@ -297,7 +297,7 @@ func TestBehaviour27AnyTrafficCounts(t *testing.T) {
 	_, address := serveFront(t, memoryBroker(t, 1))
 	c := openRaw(t, address, rawOptions{heartbeat: 1})
 	c.openChannel(1)
-	// Four seconds of methods, no heartbeat of ours.
+	// Send methods but no heartbeats for four seconds.
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
 	for range 8 {

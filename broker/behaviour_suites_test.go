@@ -10,7 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// What test suites of client libraries rely on. RabbitMQ 3.10 was seen to answer so.
+// The test suites of client libraries rely on these behaviours, which were observed in RabbitMQ
+// 3.10.
 
 func TestBehaviourTheAnswerToADeleteComesBeforeTheCancel(t *testing.T) {
 	_, address := startBroker(t)
@@ -20,7 +21,7 @@ func TestBehaviourTheAnswerToADeleteComesBeforeTheCancel(t *testing.T) {
 	call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "one"})
 	call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: "q"})
 	if m := receive[*amqp.BasicCancel](c, 1); m.ConsumerTag != "one" {
-		t.Errorf("cancelled: %q", m.ConsumerTag)
+		t.Errorf("the cancelled consumer is %q, want one", m.ConsumerTag)
 	}
 }
 
@@ -43,7 +44,7 @@ func TestBehaviourAWaitingConsumerIsBeforeAGet(t *testing.T) {
 			case *amqp.BasicGetEmpty:
 				empty = true
 			default:
-				t.Fatalf("%T", m)
+				t.Fatalf("got %T, want a delivery or get-empty", m)
 			}
 		}
 		call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "one"})
@@ -60,7 +61,7 @@ func TestBehaviourAFullQueueDropsWhatWasRequeuedAtItsHead(t *testing.T) {
 		c.publish("", "q", "second")
 		c.send(1, &amqp.BasicNack{DeliveryTag: ok.DeliveryTag, Requeue: true})
 		if _, _, body := c.get("q"); body != "second" {
-			t.Fatalf("got the %s", body)
+			t.Fatalf("got the %s message, want the second", body)
 		}
 	}
 }
@@ -68,7 +69,7 @@ func TestBehaviourAFullQueueDropsWhatWasRequeuedAtItsHead(t *testing.T) {
 func TestBehaviourAccessRequest(t *testing.T) {
 	_, address := startBroker(t)
 	if ok := call[*amqp.AccessRequestOk](openChannelRaw(t, address), &amqp.AccessRequest{Realm: "/data", Active: true}); ok.Ticket != 1 {
-		t.Errorf("ticket %d", ok.Ticket)
+		t.Errorf("the ticket is %d, want 1", ok.Ticket)
 	}
 }
 
@@ -108,26 +109,26 @@ func TestBehaviourCCAndBCC(t *testing.T) {
 	confirm, err := ch.PublishWithDeferredConfirmWithContext(t.Context(), "", "a", true, false, amqp091.Publishing{Headers: headers, Body: []byte("m")})
 	must(t, err)
 	if ok, err := confirm.WaitContext(t.Context()); !ok || err != nil {
-		t.Fatal(ok, err)
+		t.Fatalf("publish confirmed: %v, error %v; want a confirm", ok, err)
 	}
 	for _, q := range []string{"a", "b", "c"} {
 		d, ok, err := ch.Get(q, true)
 		if _, seen := d.Headers["BCC"]; !ok || err != nil || seen || d.Headers["x"] != "y" || len(d.Headers["CC"].([]any)) != 3 {
-			t.Errorf("%s has %t, %v, %v", q, ok, err, d.Headers)
+			t.Errorf("get from %s: found %t, error %v, headers %v; want CC and x but no BCC", q, ok, err, d.Headers)
 		}
 		if _, again, _ := ch.Get(q, true); again {
-			t.Errorf("%s has it twice", q)
+			t.Errorf("%s has the message twice", q)
 		}
 	}
 	closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
 	must(t, ch.PublishWithContext(t.Context(), "", "a", false, false, amqp091.Publishing{Headers: amqp091.Table{"CC": "b"}}))
 	if e, want := <-closed, `PRECONDITION_FAILED - invalid message: {unacceptable_type_in_header,"CC",longstr}`; e == nil || e.Reason != want {
-		t.Errorf("%v, want %s", e, want)
+		t.Errorf("the channel closed with %v, want %s", e, want)
 	}
 }
 
-// d1 expires to d0, which goes on to w by its own expiry. Who takes it there publishes it to d1
-// again, with the headers that it came with.
+// A message expires from d1 to d0, and from d0 to w. The consumer of w republishes it to d1 with
+// the headers that it arrived with.
 func TestBehaviourAMessageThatIsPublishedAgainHasNotDied(t *testing.T) {
 	_, address := startBroker(t)
 	ch := openChannel(t, dial(t, address))
@@ -154,7 +155,7 @@ func TestBehaviourAMessageThatIsPublishedAgainHasNotDied(t *testing.T) {
 	}
 	deaths := m.Headers["x-death"].([]any)
 	if count := deaths[0].(amqp091.Table)["count"]; len(deaths) != 2 || count != int64(4) {
-		t.Errorf("x-death: %v", deaths)
+		t.Errorf("x-death is %v, want 2 entries, the first with count 4", deaths)
 	}
 }
 
@@ -177,6 +178,6 @@ func TestExchangesThatAreNotDurableAreGoneAfterARestart(t *testing.T) {
 	err := openChannel(t, conn).ExchangeDeclarePassive("gone", "fanout", false, false, false, false, nil)
 	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != amqp091.NotFound {
-		t.Errorf("an exchange that is not durable: %v", err)
+		t.Errorf("looking up a transient exchange after a restart returned %v, want 404", err)
 	}
 }

@@ -27,8 +27,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// ErrNewcomer ends a broker that finds out that it has lost its data. The owner
-// is to start it again: it is another member then.
+// ErrNewcomer is the failure of a broker that discovers that it has lost its data. The caller
+// should restart the broker, which then comes back as a new member.
 var ErrNewcomer = cluster.ErrDataLost
 
 // Broker is one running MirrorMQ broker.
@@ -44,51 +44,52 @@ type Broker struct {
 	metadata *metadata.Store
 	// groups are the queue groups that this broker has a copy of, and the volatile one.
 	groups base.Table[entry.GroupID, *queuegroup.Group]
-	// running says that the loops of all groups run.
+	// running is true once the groups' loops have been started.
 	running bool
-	// gateways are the ways to all groups.
+	// gateways holds a client for every group, local or remote.
 	gateways base.Table[entry.GroupID, *gateway.Client]
-	// servers are where the groups on this broker serve gateways.
+	// servers holds the gateway server of each local group.
 	servers base.Table[entry.GroupID, *gateway.Server]
 	layout  *cluster.Layout
-	// members keeps the cluster's members for the next start.
+	// members persists the cluster's members for the next start.
 	members *cluster.MembersKeeper
-	// membersChanged has a token when they have changed, aligning while copies of groups are opened and
-	// closed.
+	// membersChanged holds a token after the members change. aligning holds a token while copies of
+	// groups are being opened or closed.
 	membersChanged chan struct{}
 	aligning       chan struct{}
 	copies         copyKeeper
-	// promises are how far the copies reached that were given up.
+	// promises records the last log position of each copy that this broker has dropped.
 	promises *cluster.Promises
 	pause    *pause.Detector
-	hurry    chan struct{} // has gateways tick soon
-	// cluster are the other brokers; there are none as long as it is Alone.
+	hurry    chan struct{} // requests an early tick of the gateways
+	// cluster tracks the other brokers. There are none while cluster.Alone is true.
 	cluster *cluster.Cluster
 	// given is Config.Cluster as the operator wrote it. config has the members of the data directory instead.
 	given map[string]string
-	// opened is how others reach this broker if it has been alone until then.
+	// opened holds the backbone settings of a broker that started alone and was then opened to
+	// others.
 	opened atomic.Pointer[admin.Opening]
-	// joined is cluster once it is started, for who asks while the broker starts.
+	// joined is set to cluster once the cluster has started. It is safe to read during startup.
 	joined atomic.Pointer[cluster.Cluster]
-	// keeps bounds what the groups keep of their logs for mirrors: see
-	// replicate.Config. Zero for the usual.
+	// keeps limits how much log the groups retain for mirrors: see replicate.Config. Zero means the
+	// default.
 	keeps struct{ live, absent, tail uint64 }
-	// recent bounds what all groups keep in memory of their recent entries.
+	// recent limits the memory that all groups use to cache recent entries.
 	recent  *replicate.Budget
 	metrics *admin.Metrics
 	http    *admin.Server
-	// management is what the HTTP API shows.
+	// management supplies the data for the HTTP API.
 	management *management.Source
 	server     *amqpserver.Server
 	alarms     *alarms
 	bodies     *bodies.Source
 	// deadLetters is the worker that dead-letters messages of all groups.
 	deadLetters *deadletter.Worker
-	// mover brings the messages of queues that have gone to another group.
+	// mover transfers the messages of queues that have moved to another group.
 	mover    *queuemove.Worker
 	counters *queuegroup.Counters
 	ready    atomic.Bool
-	// waits is what clients have to wait for unless the broker is ready.
+	// waits is the reason why the broker is not ready.
 	waits atomic.Pointer[string]
 
 	amqpListener, amqpsListener, httpListener, httpsListener net.Listener
@@ -96,17 +97,17 @@ type Broker struct {
 	sockets                                                  socketShares
 	refusing                                                 bool // see refuseClients
 
-	// certificates are those of the listeners, and clusterCertificates those of the links
-	// to other brokers; nil without TLS.
+	// certificates are used by the listeners, and clusterCertificates by the links to other brokers.
+	// Each is nil without TLS.
 	certificates, clusterCertificates *certificates.Source
 	nextSecret                        atomic.Pointer[string]
 
 	largestMessage int64 // Config.MaxMessageSize, or less if memory is short
 
-	diskProbe chan struct{} // CheckProgress's: closed when its last change is on disk
+	diskProbe chan struct{} // closed when CheckProgress's last test write has finished
 
-	// context ends when the broker stops; background joins its goroutines.
-	// joining keeps spawn from adding one while they are waited for.
+	// context ends when the broker stops; background joins its goroutines. joining prevents spawn
+	// from adding a goroutine while stop waits for them.
 	context    context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
@@ -120,9 +121,8 @@ type Broker struct {
 	stopError     error
 }
 
-// Start opens the data directory, applies its log, and serves. It returns when
-// clients can connect. Errors name what is wrong and where; nothing is left
-// running then.
+// Start opens the data directory, applies its log, and serves. It returns when clients can connect.
+// An error says what is wrong and where, and leaves nothing running.
 func Start(ctx context.Context, c Config) (*Broker, error) {
 	c, err := c.withDefaults().withOpened()
 	if err != nil {
@@ -154,7 +154,7 @@ func Start(ctx context.Context, c Config) (*Broker, error) {
 
 func (b *Broker) start(ctx context.Context) error {
 	b.waitsFor("the log is being applied")
-	// Addresses first: that one is taken is the most common mistake.
+	// Listen first: an address in use is the most common mistake.
 	if err := b.listen(); err != nil {
 		return err
 	}
@@ -170,16 +170,16 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	b.cluster.WarnIfNotMember()
-	// Before the loops, which speak through it.
+	// Join before starting the loops, which send through the cluster.
 	if err := b.joinCluster(ctx); err != nil {
 		return err
 	}
 	b.background.Go(b.cluster.Run)
-	// Others copy to this disk from now on.
+	// From now on other brokers replicate to this disk.
 	b.background.Go(func() { b.alarms.watch(b.context) })
 	b.running = true
 	opened := b.groups.All()
-	go b.metadata.Loop().Run() // It may add others.
+	go b.metadata.Loop().Run() // It may add more groups.
 	for _, g := range opened {
 		go g.Loop().Run()
 	}
@@ -190,7 +190,7 @@ func (b *Broker) start(ctx context.Context) error {
 	b.management.Open(b.components())
 	if err := b.awaitReady(ctx); err != nil {
 		if failed := b.whyFailed(); failed != nil && errors.Is(err, context.Canceled) {
-			return failed // That has ended the wait.
+			return failed // The failure cancelled the wait.
 		}
 		return errors.Join(err, b.whyFailed())
 	}
@@ -204,14 +204,14 @@ func (b *Broker) start(ctx context.Context) error {
 	b.background.Go(b.metadata.Spread)
 	b.background.Go(b.addAskedGroups)
 	b.ready.Store(true)
-	if err := b.whyFailed(); err != nil { // It may have just then.
+	if err := b.whyFailed(); err != nil { // The broker may have failed just before it became ready.
 		b.ready.Store(false)
 		return err
 	}
-	b.metadata.Loop().Call(func() { b.server.SetCopies(b.layout.PresentCopies()) }) // They may have changed since it was made.
-	b.cluster.ApplyAlarms()                                                         // Alarms were heard of before there were publishers.
+	b.metadata.Loop().Call(func() { b.server.SetCopies(b.layout.PresentCopies()) }) // The number may have changed since startAMQP.
+	b.cluster.ApplyAlarms()                                                         // Apply the alarms that arrived before the server existed.
 	for _, p := range b.cluster.Peers() {
-		if !p.Up { // Of one that was never met nobody says that it is lost.
+		if !p.Up { // A peer that never connected is never reported as down.
 			b.spawn(func() { b.deleteMemoryQueues(p.Name) })
 		}
 	}
@@ -222,8 +222,8 @@ func (b *Broker) start(ctx context.Context) error {
 	return nil
 }
 
-// watchLog ends the broker when its log has failed: what is on disk is no
-// longer what was promised.
+// watchLog fails the broker when its log fails, because the disk may no longer hold the confirmed
+// data.
 func (b *Broker) watchLog() {
 	select {
 	case <-b.log.Failed():
@@ -232,8 +232,8 @@ func (b *Broker) watchLog() {
 	}
 }
 
-// fail is told of an error that the broker cannot go on after. It stops
-// confirming at once; Failed tells the owner, who stops it.
+// fail records a fatal error. The broker stops confirming at once. Its owner receives the error
+// from Failed and calls Stop.
 func (b *Broker) fail(err error) {
 	b.failOnce.Do(func() {
 		b.failure = err
@@ -244,25 +244,24 @@ func (b *Broker) fail(err error) {
 	})
 }
 
-// readFailed is told of an error of reading what is in the log. In a cluster, a
-// log that is damaged ends the broker: the others have what it lacks, and it must
-// neither serve nor lead with what is left. A broker that has the only copy of a group,
-// as one alone and one that others are just joining, has nobody to leave its messages
-// to, and goes on with those that it can read.
+// readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
+// brokers have the missing data, and this one must neither serve nor lead without it. A broker with
+// the only copy of a group (it is alone, or others are still joining) keeps running and serves the
+// messages that it can read.
 func (b *Broker) readFailed(err error) {
 	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.fail(err)
 	}
 }
 
-// closeOrphans is told of users and vhosts that were deleted.
+// closeOrphans closes the connections of deleted users and vhosts.
 func (b *Broker) closeOrphans(users, vhosts []string) {
-	if b.ready.Load() { // Else start does it before anybody is told that the broker is ready.
+	if b.ready.Load() { // Otherwise start closes them before it returns.
 		b.server.CloseOrphans(users, vhosts)
 	}
 }
 
-// whyFailed is the error that the broker can't go on after, nil while it can.
+// whyFailed returns the broker's fatal error, or nil if it has not failed.
 func (b *Broker) whyFailed() error {
 	if base.IsClosed(b.failedChannel) {
 		return b.failure
@@ -270,8 +269,7 @@ func (b *Broker) whyFailed() error {
 	return nil
 }
 
-// Failed receives the error that the broker cannot go on after: the owner is to
-// call Stop.
+// Failed returns a channel that receives the broker's fatal error. The caller must then call Stop.
 func (b *Broker) Failed() <-chan error { return b.failed }
 
 // AMQPAddr is the address of the AMQP listener, nil for none.
@@ -301,8 +299,8 @@ func address(l net.Listener) net.Addr {
 	return l.Addr()
 }
 
-// spawn runs f beside the broker, which waits for it when it stops; false when it
-// does already. It is for those who do not know whether the broker runs.
+// spawn runs f in a goroutine that Stop waits for. If the broker is already stopping, it returns
+// false without running f, so it is safe to call at any time.
 func (b *Broker) spawn(f func()) bool {
 	b.joining.RLock()
 	defer b.joining.RUnlock()
@@ -313,7 +311,7 @@ func (b *Broker) spawn(f func()) bool {
 	return true
 }
 
-// living are the brokers that can be reached, this one among them, in order.
+// living returns the reachable brokers in order, including this one.
 func (b *Broker) living() []string {
 	if b.cluster == nil {
 		return []string{b.config.Name}
@@ -321,7 +319,7 @@ func (b *Broker) living() []string {
 	return b.cluster.Living()
 }
 
-// serving are the living brokers and those that were removed and still have clients.
+// serving returns the living brokers, plus removed brokers that still have clients.
 func (b *Broker) serving() []string {
 	if b.cluster == nil {
 		return []string{b.config.Name}
@@ -329,8 +327,8 @@ func (b *Broker) serving() []string {
 	return b.cluster.Serving()
 }
 
-// withQuorum returns a context that ends with ctx, or when nothing can be committed in
-// one of the groups: see cluster.
+// withQuorum returns a context that ends with ctx, or when one of the groups loses its majority:
+// see cluster.UntilMinority.
 func (b *Broker) withQuorum(ctx context.Context, groups ...entry.GroupID) (context.Context, context.CancelFunc) {
 	if b.cluster == nil {
 		return context.WithCancel(ctx)

@@ -9,8 +9,8 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// catchupTest is a cluster of which a mirror missed more than the kept log,
-// with messages that wait in a queue from before, during and after that.
+// catchupTest is a cluster in which one mirror misses more than the log retains. A queue holds
+// messages from before, during and after the gap.
 type catchupTest struct {
 	*testCluster
 	leader, away, third string
@@ -78,8 +78,7 @@ func (c *catchupTest) publish(queue string, bodies ...[]byte) {
 	}
 }
 
-// miss has the mirror miss what the others do, though it lives, until it hears
-// them again.
+// miss cuts the running mirror off from raft until it has missed more than the log retains.
 func (c *catchupTest) miss() (missed uint64) {
 	c.t.Helper()
 	c.dropRaftFrom(c.leader, c.away)
@@ -94,7 +93,7 @@ func (c *catchupTest) miss() (missed uint64) {
 	return missed
 }
 
-// wait publishes messages that stay.
+// wait publishes messages that stay in their queue.
 func (c *catchupTest) wait(n, size int) {
 	c.t.Helper()
 	first := len(c.waiting)
@@ -104,7 +103,8 @@ func (c *catchupTest) wait(n, size int) {
 	c.publish("waiting", c.waiting[first:]...)
 }
 
-// pass lets more pass than is kept for a mirror, until the floor is beyond it.
+// pass publishes and consumes messages until the log no longer has the entries that the mirror
+// missed.
 func (c *catchupTest) pass(missed uint64) {
 	c.t.Helper()
 	piece := make([][]byte, 10)
@@ -128,7 +128,7 @@ func (c *catchupTest) pass(missed uint64) {
 	})
 }
 
-// last is the last index that the mirror's log has of the group.
+// last returns the group's last index in the mirror's log.
 func (c *catchupTest) last() uint64 {
 	_, last, _ := c.brokers[c.away].log.Bounds(1)
 	return last.Index
@@ -140,13 +140,13 @@ func (c *catchupTest) arriving() {
 	c.eventually("a transfer", func() bool { return c.brokers[c.away].cluster.Transfers().Receiving(1) })
 }
 
-// installed waits until the mirror's log has a checkpoint beyond what it missed.
+// installed waits until the mirror's log has a checkpoint beyond the missed index.
 func (c *catchupTest) installed(missed uint64) {
 	c.t.Helper()
 	c.eventually("a checkpoint", func() bool { return c.brokers[c.away].log.Floor(1).Index > missed })
 }
 
-// lead has the mirror lead.
+// lead makes the mirror the leader.
 func (c *catchupTest) lead() {
 	c.t.Helper()
 	c.eventually("the mirror to lead", func() bool {
@@ -155,12 +155,12 @@ func (c *catchupTest) lead() {
 			return true
 		}
 		b := c.brokers[leader]
-		b.servers.Get(1).OnLoop(func() { _ = b.cluster.TransferLeader(1, c.away) }) // Refused while one is under way.
+		b.servers.Get(1).OnLoop(func() { _ = b.cluster.TransferLeader(1, c.away) }) // Refused while another transfer is in progress.
 		return false
 	})
 }
 
-// serve has the mirror lead and hand out all that waits.
+// serve makes the mirror the leader and checks that it delivers all waiting messages.
 func (c *catchupTest) serve() {
 	c.t.Helper()
 	c.lead()
@@ -185,12 +185,12 @@ func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
 	c.start(c.away)
 	c.installed(missed)
 	c.wait(30, 100)
-	for _, name := range []string{c.leader, c.third} { // Each of them leaves the rest to the mirror once.
+	for _, name := range []string{c.leader, c.third} { // The mirror takes over from each of the other two.
 		c.stop(name)
 		c.lead()
 		c.start(name)
 	}
-	c.stop(c.away) // What it got outlives a restart.
+	c.stop(c.away) // The checkpoint survives a restart.
 	c.start(c.away)
 	c.serve()
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/certificates"
 )
 
-// openCertificates reads the certificate files of the listeners and of the links to other
-// brokers, and follows them until the broker stops.
+// openCertificates reads the certificate files for the listeners and for the links to other
+// brokers, and watches them for changes until the broker stops.
 func (b *Broker) openCertificates() (err error) {
 	c := b.config
 	if c.TLSCert != "" {
@@ -31,7 +31,7 @@ func (b *Broker) openCertificates() (err error) {
 	return nil
 }
 
-// certificateEnds is when the first certificate of the listeners expires, zero without TLS.
+// certificateEnds returns the earliest expiry of the listeners' certificates, or zero without TLS.
 func (b *Broker) certificateEnds() (first time.Time) {
 	if b.certificates == nil {
 		return first
@@ -61,7 +61,7 @@ func (c Config) clusterCertificates() certificates.Config {
 	return config
 }
 
-// joinedHosts are those by which the cluster's brokers are reached, as it knows them.
+// joinedHosts returns the backbone hosts of the cluster's current members.
 func (b *Broker) joinedHosts() (hosts []string) {
 	if c := b.joined.Load(); c != nil {
 		for _, name := range c.Layout.Names() {
@@ -73,7 +73,7 @@ func (b *Broker) joinedHosts() (hosts []string) {
 	return hosts
 }
 
-// hosts are those by which the brokers reach one another: this one's, and all.
+// hosts returns this broker's backbone host and the hosts of all configured brokers.
 func hosts(c Config) (own string, all []string) {
 	for name, address := range c.Cluster {
 		host, _, err := net.SplitHostPort(address)
@@ -97,8 +97,8 @@ func hosts(c Config) (own string, all []string) {
 	return own, slices.Compact(all)
 }
 
-// ReloadCertificates takes up the certificates, if their files have changed. After an error those
-// in use before stay.
+// ReloadCertificates reloads the certificates if their files have changed. On error the previous
+// certificates stay in use.
 func (b *Broker) ReloadCertificates() error {
 	var errs []error
 	for _, source := range []*certificates.Source{b.certificates, b.clusterCertificates} {
@@ -109,10 +109,10 @@ func (b *Broker) ReloadCertificates() error {
 	return errors.Join(errs...)
 }
 
-// Reload takes up what can change while the broker runs: the certificates, if their files have
-// changed, and c's ClusterSecret. Brokers that log in with a new secret are let in beside those
-// with the old one, which this broker goes on using until it is started again. Nothing else of c
-// counts. After an error what was in use before stays.
+// Reload applies the settings that can change at run time: changed certificate files and
+// c.ClusterSecret. It ignores the rest of c. The broker then accepts both the old and the new
+// secret, and logs in with the old one until it restarts. On error the previous certificates stay
+// in use.
 func (b *Broker) Reload(c Config) error {
 	err := b.ReloadCertificates()
 	if b.cluster.Alone() {
@@ -123,12 +123,12 @@ func (b *Broker) Reload(c Config) error {
 		next = ""
 	}
 	if before := b.nextSecret.Swap(&next); next != "" && (before == nil || *before != next) {
-		b.logger.Info("brokers with the new cluster secret are let in; start this one again to have it use the new one itself")
+		b.logger.Info("brokers with the new cluster secret are now accepted; restart this broker so that it uses the new secret too")
 	}
 	return err
 }
 
-// loadNextSecret is the cluster's secret since the last Reload, "" if it is the same.
+// loadNextSecret returns the new cluster secret from the last Reload, or "" if it is unchanged.
 func (b *Broker) loadNextSecret() string {
 	if next := b.nextSecret.Load(); next != nil {
 		return *next

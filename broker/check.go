@@ -20,42 +20,43 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// Outlook is what a broker would do, as Check finds it.
+// Outlook is the result of Check. It describes how a broker would run.
 type Outlook struct {
-	// Config is what it would run with, defaults filled in.
+	// Config is the configuration with defaults filled in.
 	Config Config
-	// HasData says that a broker has used the data directory, and InUse that one does now.
+	// HasData is true if a broker has used the data directory, and InUse if a broker is using it now.
 	HasData, InUse bool
-	// DataBytes is the size of the log, and FreeDisk what may still be written to its file
-	// system, -1 if that is unknown.
+	// DataBytes is the size of the log. FreeDisk is the free space of its file system, or -1 if
+	// unknown.
 	DataBytes, FreeDisk int64
 	// Copies is how many brokers have a copy of each queue, and Groups the number of queue
 	// groups.
 	Copies, Groups int
-	// Backbone is where it would listen for other brokers, "" for a broker alone or with NATS.
-	// Awaited says that the name there doesn't lead to this machine yet: the broker waits until it
-	// does.
+	// Backbone is the address on which the broker would listen for other brokers; "" if it is alone
+	// or uses NATS. Awaited is true if that host name doesn't resolve to this machine yet, in which
+	// case the broker waits until it does.
 	Backbone string
 	Awaited  bool
 	// MaxConnections is how many AMQP connections can be open.
 	MaxConnections int
 	Certificates   []Certificate
-	// LargestMessage is the largest body that it would accept, in bytes. That is less than
+	// LargestMessage is the largest body that the broker would accept, in bytes. It is less than
 	// Config.MaxMessageSize if the machine has less than MemoryNeeded bytes.
 	LargestMessage, MemoryNeeded int64
 }
 
-// Certificate is one that a broker shows, or an authority that it trusts.
+// Certificate describes a certificate that a broker presents, or an authority that it trusts.
 type Certificate struct {
 	File          string
 	Start, Expiry time.Time
 }
 
-// Check says what Start would do with c, and joins all that it would refuse into one error. It
-// changes nothing; each address to listen on is taken for an instant.
+// Check reports what Start would do with c, and joins all problems into one error. It changes
+// nothing, but briefly binds each listen address.
 //
-// Of the log it reads next to nothing: whether that is damaged, log.Verify tells. That a broker
-// uses the data directory, and its addresses, is no error: c may be for its next start.
+// Check reads very little of the log; use log.Verify to detect damage. It is not an error if a
+// running broker holds the data directory and its addresses, since c may be meant for its next
+// start.
 func Check(c Config) (Outlook, error) {
 	c, err := c.withDefaults().withOpened()
 	o := Outlook{Config: c, FreeDisk: -1}
@@ -80,7 +81,7 @@ func (o *Outlook) checkData() error {
 	if free, err := machine.FreeDisk(there); err == nil {
 		o.FreeDisk = free
 	}
-	logger := slog.New(slog.DiscardHandler) // It would warn of what the outlook tells.
+	logger := slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
 	if c.Cluster, err = c.peers(logger); err != nil {
 		return err
 	}
@@ -91,7 +92,7 @@ func (o *Outlook) checkData() error {
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if len(c.Join) > 0 && len(c.Cluster) == 0 {
-		return nil // The cluster says the rest.
+		return nil // The rest comes from the cluster when the broker joins.
 	}
 	layout, _, err := cluster.ReadLayout(c.Data, c.layout(), found.Incarnation, found.Group, logger)
 	if err != nil {
@@ -104,8 +105,8 @@ func (o *Outlook) checkData() error {
 	return nil
 }
 
-// usableDirectory looks whether the broker can use a directory, or make it. It returns what there
-// is of its path.
+// usableDirectory checks that the broker can use or create a directory. It returns the longest
+// prefix of the path that exists.
 func usableDirectory(path string) (string, error) {
 	there, err := filepath.Abs(path)
 	if err != nil {
@@ -129,7 +130,7 @@ func usableDirectory(path string) (string, error) {
 	}
 }
 
-// checkAddresses takes the addresses, all at once: two may be the same.
+// checkAddresses binds all addresses at the same time, so that it detects duplicates.
 func (o *Outlook) checkAddresses() error {
 	c := o.Config
 	o.Backbone = c.backboneAddress()
@@ -145,7 +146,7 @@ func (o *Outlook) checkAddresses() error {
 		switch {
 		case err == nil:
 			defer taken.Close()
-		case o.InUse && errors.Is(err, syscall.EADDRINUSE) && !slices.Contains(tried, l.address): // By that broker.
+		case o.InUse && errors.Is(err, syscall.EADDRINUSE) && !slices.Contains(tried, l.address): // The running broker holds it.
 		case l.flag == "backbone" && backbone.Awaits(l.address, err):
 			o.Awaited = true
 		default:
@@ -167,12 +168,12 @@ func (c Config) backboneAddress() string {
 	return c.Cluster[c.Name]
 }
 
-// checkCertificates reads all certificate files, and looks whether the cluster's links are safe.
+// checkCertificates reads all certificate files, and checks that the cluster's links are secure.
 func (o *Outlook) checkCertificates() error {
 	c := o.Config
 	var errs []error
 	open := func(config certificates.Config) *certificates.Source {
-		config.Logger = slog.New(slog.DiscardHandler) // It would warn of what is told here.
+		config.Logger = slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
 		source, err := certificates.Open(config)
 		if err != nil {
 			errs = append(errs, err)

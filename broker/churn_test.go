@@ -12,7 +12,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// ledger knows what was confirmed and what was acked.
+// ledger records which messages were confirmed and which were acked.
 type ledger struct {
 	mu        sync.Mutex
 	confirmed map[string]bool
@@ -42,11 +42,9 @@ func (l *ledger) confirm(body string) {
 	l.confirmed[body] = true
 }
 
-// TestChurnLosesAndDoublesNothing lets consumers do everything that they may
-// (ack one or many, requeue, recover, cancel, close the channel, drop the
-// connection) while publishers publish to queues of several groups. In the end
-// every confirmed message was acked, and none twice but where an ack was lost
-// with its connection.
+// TestChurnLosesAndDoublesNothing lets consumers do everything that they may (ack one or many,
+// requeue, recover, cancel, close the channel, drop the connection) while publishers publish to
+// queues of several groups. In the end every confirmed message must have been acked exactly once.
 func TestChurnLosesAndDoublesNothing(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	if s := testSeed; s != 0 {
@@ -102,7 +100,7 @@ func TestChurnLosesAndDoublesNothing(t *testing.T) {
 	}
 	for body := range l.confirmed {
 		if l.acked[body] != 1 {
-			t.Errorf("%s was acked %d times", body, l.acked[body])
+			t.Errorf("%s was acked %d times, want once", body, l.acked[body])
 		}
 	}
 	if len(l.fresh) > 0 {
@@ -130,7 +128,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 	}
 	for i, confirm := range confirms {
 		if ok, err := confirm.WaitContext(ctx); !ok || err != nil {
-			return fmt.Errorf("%s: %v, %w", body(i), ok, err)
+			return fmt.Errorf("publish %s: confirmed %v, error %w", body(i), ok, err)
 		}
 		l.confirm(body(i))
 	}
@@ -140,7 +138,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 // testSeed replays a run when it isn't 0.
 var testSeed uint64
 
-// drain consumes what is left, to the last message.
+// drain consumes all remaining messages.
 func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
 	t.Helper()
 	for q := range queues {
@@ -161,8 +159,8 @@ func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
 	}
 }
 
-// consumeForAWhile is the life of one consumer's connection. It acks only what
-// it will not take back, and ends in one of the ways in which clients end.
+// consumeForAWhile runs one consumer's connection. It acks only messages that it will not requeue,
+// and ends in a random way.
 func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) error {
 	c, err := amqp091.Dial(url)
 	if err != nil {
@@ -214,9 +212,9 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 	}
 }
 
-// endConsumer leaves in one of several ways. Each makes sure that the acks that
-// were sent have arrived: what is on its way when a connection drops may count
-// or not, and then nobody can say how often a message should come.
+// endConsumer disconnects in one of several ways. It first makes sure that its acks have arrived.
+// An ack in flight on a dropped connection may or may not count, which would make the expected
+// result unknown.
 func endConsumer(c *amqp091.Connection, ch *amqp091.Channel, random *rand.Rand) error {
 	if err := ch.Qos(1, 0, false); err != nil {
 		return err
@@ -232,7 +230,7 @@ func endConsumer(c *amqp091.Connection, ch *amqp091.Channel, random *rand.Rand) 
 	case 2:
 		return c.Close()
 	}
-	// No word of farewell: the deadline has passed before it can be said.
+	// Drop the connection: the deadline passes before connection.close is sent.
 	_ = c.CloseDeadline(time.Now())
 	return nil
 }

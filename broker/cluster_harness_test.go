@@ -23,8 +23,8 @@ type testCluster struct {
 	t       testing.TB
 	names   []string
 	configs map[string]Config
-	brokers map[string]*Broker // those that run
-	alone   map[string]bool    // those that were cut off
+	brokers map[string]*Broker // the running brokers
+	alone   map[string]bool    // the brokers that were cut off
 }
 
 // startCluster starts n brokers, which are stopped when the test ends.
@@ -57,7 +57,7 @@ func startCluster(t testing.TB, n int, change ...func(*Config)) *testCluster {
 	return c
 }
 
-// freeAddress is an address that nobody listens on, and none of those taken.
+// freeAddress returns an unused address that is not in taken.
 func freeAddress(t testing.TB, taken map[string]string) string {
 	t.Helper()
 	for {
@@ -71,7 +71,7 @@ func freeAddress(t testing.TB, taken map[string]string) string {
 	}
 }
 
-// start starts brokers at the same time: alone, one would wait for the others.
+// start starts brokers concurrently, because each waits for the others.
 func (c *testCluster) start(names ...string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
@@ -88,7 +88,7 @@ func (c *testCluster) start(names ...string) {
 	})
 }
 
-// startAgain starts a broker, and once more if it finds that it is a replacement.
+// startAgain starts a broker, and restarts it if it discovers that it is a replacement.
 func startAgain(ctx context.Context, config Config) (*Broker, error) {
 	b, err := Start(ctx, config)
 	if errors.Is(err, ErrNewcomer) {
@@ -97,8 +97,8 @@ func startAgain(ctx context.Context, config Config) (*Broker, error) {
 	return b, err
 }
 
-// stop stops brokers as SIGTERM does, and waits: not for long where one was cut
-// off, which can't finish what it has begun.
+// stop stops brokers as SIGTERM does, and waits. A cut-off broker gets a short timeout, since it
+// can't finish its pending work.
 func (c *testCluster) stop(names ...string) {
 	c.t.Helper()
 	stopping := make(map[string]*Broker)
@@ -124,7 +124,7 @@ func (c *testCluster) all(names []string, f func(name string) error) {
 	for _, name := range names {
 		wait.Go(func() {
 			if err := f(name); err != nil {
-				c.t.Errorf("%s: %v", name, err)
+				c.t.Errorf("broker %s: %v", name, err)
 			}
 		})
 	}
@@ -143,15 +143,15 @@ func (c *testCluster) running() (names []string) {
 	return names
 }
 
-// others is the running brokers but for some.
+// others returns the running brokers except the given ones.
 func (c *testCluster) others(but ...string) []string {
 	return slices.DeleteFunc(c.running(), func(name string) bool { return slices.Contains(but, name) })
 }
 
 func (c *testCluster) address(name string) string { return c.brokers[name].AMQPAddr().String() }
 
-// cut takes a broker off the backbone for good, at once, as if it were killed as
-// far as the others can see. It goes on running and serving its clients.
+// cut disconnects a broker from the backbone for good. To the others it looks killed, but it keeps
+// running and serving its clients.
 func (c *testCluster) cut(name string) {
 	c.t.Helper()
 	c.alone[name] = true
@@ -160,8 +160,8 @@ func (c *testCluster) cut(name string) {
 	}
 }
 
-// dropRaftFrom has brokers lose what another's raft sends them: of the groups that it
-// leads they get nothing more, though they hear that it lives.
+// dropRaftFrom makes the named brokers drop all raft messages from one broker. They still see that
+// it is alive.
 func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	for _, name := range names {
 		c.brokers[name].cluster.SetTrusted(from, false)
@@ -175,8 +175,8 @@ func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	}
 }
 
-// leader waits until every running broker but some knows the same leader of a
-// group, which is none of those, and returns it.
+// leader waits until all running brokers agree on a group's leader, and returns it. The brokers in
+// but are neither asked nor accepted as the leader.
 func (c *testCluster) leader(g entry.GroupID, but ...string) string {
 	c.t.Helper()
 	names := c.others(but...)
@@ -194,7 +194,8 @@ func (c *testCluster) leader(g entry.GroupID, but ...string) string {
 	return leader
 }
 
-// lasting waits until the group's preferred broker leads it: on a slow machine another one is followed by that.
+// lasting waits until the group's preferred broker leads it. On a slow machine another broker may
+// lead first.
 func (c *testCluster) lasting(g entry.GroupID) string {
 	c.t.Helper()
 	preferred := c.brokers[c.names[0]].layout.BrokersOf(g)[0]
@@ -202,7 +203,7 @@ func (c *testCluster) lasting(g entry.GroupID) string {
 	return preferred
 }
 
-// applied waits until brokers have applied all that another has of a group.
+// applied waits until the named brokers have applied as much of a group as the broker "from".
 func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	c.t.Helper()
 	index := c.brokers[from].groups.Get(g).Applied()
@@ -211,14 +212,14 @@ func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	})
 }
 
-// term is a group's as a broker knows it.
+// term returns a group's term as the named broker knows it.
 func (c *testCluster) term(name string, g entry.GroupID) uint64 {
 	_, term := c.brokers[name].gateways.Get(g).Known()
 	return term
 }
 
-// promotion waits until a broker knows who followed the leader of a term, and
-// returns the account of it.
+// promotion waits until a broker knows the successor of a term's leader, and returns the record of
+// that promotion.
 func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (next elect.Promotion) {
 	c.t.Helper()
 	cluster := c.brokers[name].cluster
@@ -241,7 +242,7 @@ func (c *testCluster) eventually(what string, holds func() bool) {
 	defer ticker.Stop()
 	for deadline := time.Now().Add(5 * patience); !holds(); <-ticker.C {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("waited in vain for %s", what)
+			c.t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// Limits of what can be configured.
+// Configuration limits.
 const (
 	// MaxMessageSizeLimit is the largest value of Config.MaxMessageSize.
 	MaxMessageSizeLimit = 512 << 20
@@ -29,27 +29,26 @@ const (
 	MinClusterSecret = 16
 )
 
-// Config says how a broker is to run. The zero value of a field means its
-// default; Start validates the whole before it touches anything.
+// Config configures a broker. The zero value of a field means its default. Start validates all
+// fields before it changes anything.
 type Config struct {
 	// Name is the broker's name in its cluster: letters, digits, '-', '_', '.'
 	// and '@'. Default: the host's name.
 	Name string
-	// Data is the directory of the write-ahead log and all else that the
-	// broker keeps. Made when absent. Required.
+	// Data is the directory for the write-ahead log and the broker's other files. It is created if
+	// absent. Required.
 	Data string
 	// AMQP is the address of the AMQP listener. Default 127.0.0.1:5672; "-" for none.
 	AMQP string
 	// AMQPS is the address of the AMQP listener with TLS. Default none.
 	AMQPS string
-	// AdvertiseAMQP and AdvertiseAMQPS are where clients reach the two listeners,
-	// HOST or HOST:PORT: what the brokers of a cluster tell them, so that they find
-	// the others when theirs is lost. Default: AMQP and AMQPS; where those are all
-	// of the machine's addresses, with the host of the backbone. AMQPS has
-	// AdvertiseAMQP's host if only that is given. "-" tells none.
+	// AdvertiseAMQP and AdvertiseAMQPS are the addresses (HOST or HOST:PORT) at which clients reach
+	// the two listeners. A cluster sends them to clients, so that a client can fail over to another
+	// broker. Default: AMQP and AMQPS, with a wildcard host replaced by the backbone's host. If only
+	// AdvertiseAMQP is set, its host is used for AMQPS too. "-" advertises nothing.
 	AdvertiseAMQP, AdvertiseAMQPS string
-	// TLSCert and TLSKey are PEM files, required with AMQPS and HTTPS. Changed files,
-	// these and those below, are taken up while the broker runs.
+	// TLSCert and TLSKey are PEM files, required with AMQPS and HTTPS. A running broker reloads these
+	// and all other certificate files when they change.
 	TLSCert, TLSKey string
 	// TLSClientCA is a PEM file: when set, clients of AMQPS must show a certificate
 	// that it signed.
@@ -57,36 +56,36 @@ type Config struct {
 	// HTTP is the address of metrics, health and the management API. Default
 	// 127.0.0.1:15672; "-" for none.
 	HTTP string
-	// HTTPS is the address of the same with TLS. Default none.
+	// HTTPS is like HTTP, but with TLS. Default none.
 	HTTPS string
-	// Prometheus is the address of metrics under RabbitMQ's names, which anybody may read. Where it is taken the
-	// broker does without, and says so. Default none.
+	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If it is
+	// in use, the broker logs a warning and runs without it. Default none.
 	Prometheus string
-	// Fsync is always (default), interval or never: when a write counts as
-	// durable. Interval loses up to FsyncInterval, never loses what the
-	// operating system had not written, when the machine loses power.
+	// Fsync sets when a write counts as durable: "always" (default), "interval" or "never". On power
+	// loss, "interval" loses up to FsyncInterval of writes, and "never" loses all that the operating
+	// system had not flushed.
 	Fsync         string
 	FsyncInterval time.Duration
-	// AckQuorum is the ack quorum of queues that have none: leader, majority, all
-	// or a number, at most of Copies. The same on all brokers.
+	// AckQuorum is the default ack quorum of queues: leader, majority, all, or a number up to Copies.
+	// It must be the same on all brokers.
 	AckQuorum string
-	// Groups is the number of queue groups. Default: that of the data directory; a
-	// new one's is 3 in a cluster, 1 for a broker alone.
+	// Groups is the number of queue groups. Default: 3 in a cluster, 1 for a broker alone. An
+	// existing data directory keeps its number.
 	Groups int
-	// Copies is how many brokers of the cluster have a copy of each queue. Default:
-	// that of the data directory, a new one's is 3, or all if they are fewer.
+	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
+	// fewer. An existing data directory keeps its number.
 	Copies int
 	// MaxMessageSize is the largest body that a publisher may send, in bytes.
 	// Default 16 MiB, at most 512 MiB. A broker refuses bodies above a sixteenth of its
 	// machine's memory in any case.
 	MaxMessageSize int64
-	// MemoryLimit is the memory in bytes from which publishers are blocked.
-	// Default: 40 % of the machine's.
+	// MemoryLimit is the memory use in bytes above which publishers are blocked. Default: 40 % of the
+	// machine's memory.
 	MemoryLimit int64
 	// DiskFreeLimit is the free space in bytes below which publishers are
 	// blocked. Default 512 MiB.
 	DiskFreeLimit int64
-	// Heartbeat is what the broker proposes at tune. Default 60 s.
+	// Heartbeat is the interval that the broker proposes in connection.tune. Default 60 s.
 	Heartbeat time.Duration
 	// FrameMax is the largest frame in bytes that is proposed at tune. Default
 	// 131072, at least 4096.
@@ -96,43 +95,40 @@ type Config struct {
 	// MaxConnections is how many AMQP connections can be open. Default: as many as the
 	// process's open files and MemoryLimit have room for.
 	MaxConnections int
-	// PublishTimeout is how long a publish waits for a leader, while none ends what
-	// came before it, and for its ack quorum before it is nacked. Default 30 s.
+	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
+	// nacked. The wait for a leader counts only while no earlier publish completes. Default 30 s.
 	PublishTimeout time.Duration
-	// CommitDelay is how long a publish may wait for others, after those before it, to
-	// be written and synced with them. Default 0: not at all.
+	// CommitDelay is how long after the previous batch a publish may wait, so that more publishes
+	// share its write and fsync. Default 0: no delay.
 	CommitDelay time.Duration
-	// Cluster has the names of all brokers of the cluster, this one's too, and
-	// the addresses of their backbones. Empty for a broker alone.
+	// Cluster maps the name of every broker, including this one, to its backbone address. Empty for a
+	// broker alone.
 	Cluster map[string]string
-	// Join has backbone addresses of a running cluster's brokers: with an empty data directory this
-	// broker joins it, and later it comes back to it. Cluster is empty then.
+	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
+	// that cluster, and reconnects to it on later starts. Cluster must be empty if Join is set.
 	Join []string
-	// Backbone is the address to listen on for the other brokers. Default: the
-	// own one in Cluster; with Join 0.0.0.0:6222.
+	// Backbone is the address to listen on for the other brokers. Default: this broker's address in
+	// Cluster, or 0.0.0.0:6222 with Join.
 	Backbone string
-	// ClusterSecret is shared by the brokers: who does not know it is kept out.
+	// ClusterSecret is shared by the brokers. A broker without it can't connect.
 	ClusterSecret string
-	// ClusterTLSCert, ClusterTLSKey and ClusterTLSCA are PEM files, for TLS between
-	// the brokers: all show a certificate that the CA has signed, each one for its host
-	// in Cluster. With NATS they are for its servers: the CA alone, the others, or all.
+	// ClusterTLSCert, ClusterTLSKey and ClusterTLSCA are PEM files for TLS between brokers. Each
+	// broker presents a certificate for its host in Cluster, signed by the CA. With NATS they secure
+	// the connection to the NATS servers: set the CA, the certificate and key, or all three.
 	ClusterTLSCert, ClusterTLSKey, ClusterTLSCA string
 	// NATS is the URL of an external NATS cluster to be used as the backbone.
 	NATS string
-	// AdminUser and AdminPassword are an administrator to be made while there are
-	// no users but guest, for brokers that nobody can reach from loopback. They mean
-	// nothing later. Default: none.
+	// AdminUser and AdminPassword create a first administrator, for brokers that can't be reached
+	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
-	// LoadDefinitions is a file as RabbitMQ exports it. What it says is made before clients are
-	// served, unless the cluster has applied that file last. Default: none.
+	// LoadDefinitions is a definitions file in RabbitMQ's export format. It is applied before clients
+	// are served, unless it is the file that the cluster applied last. Default: none.
 	LoadDefinitions string
-	// OnCutOff is told that Start has to wait until most brokers of the cluster can be reached,
-	// which may take long. Of the broker it may use Condition and CheckProgress, from then on.
-	// Default: nobody is told.
+	// OnCutOff is called when Start has to wait for a majority of the cluster, which may take long.
+	// From then on the broker's Condition and CheckProgress may be called. Default: none.
 	OnCutOff func(*Broker)
-	// Clock is the wall clock, by which messages expire and producers are forgotten that
-	// waited while no broker ran. While one runs, the time that passes counts. Default: the
-	// machine's.
+	// Clock is the wall clock. It measures the time during which no broker ran, for the expiry of
+	// messages and producers. A running broker uses elapsed time instead. Default: time.Now.
 	Clock func() time.Time
 	// Logger takes the broker's events. Default: none.
 	Logger *slog.Logger
@@ -174,14 +170,13 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// layout says which broker of which cluster c asks for.
+// layout returns the part of c that describes the cluster and this broker's place in it.
 func (c Config) layout() cluster.LayoutConfig {
 	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Copies: c.Copies, Groups: c.Groups}
 }
 
-// Validate reports everything in c that makes no sense, joined into one error.
-// Start does so too; it is for callers who want to tell a wrong configuration
-// from one that does not work.
+// Validate returns all problems in c, joined into one error. Start validates too; call Validate
+// first to distinguish an invalid configuration from a failure to start.
 func (c Config) Validate() error {
 	c, err := c.withDefaults().withOpened()
 	if err != nil {
@@ -222,7 +217,7 @@ func (c Config) validate() error {
 	if err := validAckQuorum(c.AckQuorum); err != nil {
 		errs = append(errs, err)
 	} else if n, _ := strconv.Atoi(c.AckQuorum); n > max(len(c.Cluster), 1) && len(c.Join) == 0 {
-		refuse("ack quorum %d: above the %d brokers that there are", n, max(len(c.Cluster), 1))
+		refuse("ack quorum %d: above the %d brokers of the cluster", n, max(len(c.Cluster), 1))
 	}
 	if _, in := c.Cluster[c.Name]; len(c.Cluster) > 0 && !in {
 		refuse("cluster: this broker, %q, is not in it", c.Name)
@@ -235,11 +230,11 @@ func (c Config) validate() error {
 		refuse("groups %d: from 1 to %d", c.Groups, maxGroups)
 	}
 	switch brokers := len(c.Cluster); {
-	case len(c.Join) > 0: // The cluster has decided.
+	case len(c.Join) > 0: // The cluster determines the number of copies.
 	case brokers == 0 && c.Copies > 1:
 		refuse("copies %d: a broker alone has one", c.Copies)
 	case c.Copies < 0 || c.Copies > max(brokers, 1):
-		refuse("copies %d: from 1 to the %d brokers that there are", c.Copies, brokers)
+		refuse("copies %d: from 1 to the %d brokers of the cluster", c.Copies, brokers)
 	}
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
 		refuse("max message size %d: from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
@@ -262,7 +257,7 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// clustered says whether the broker is to be one of a cluster.
+// clustered reports whether the broker is configured as part of a cluster.
 func (c Config) clustered() bool { return len(c.Cluster)+len(c.Join) > 0 }
 
 func (c Config) validateJoin(refuse func(format string, args ...any)) {
@@ -274,7 +269,7 @@ func (c Config) validateJoin(refuse func(format string, args ...any)) {
 	}
 	for _, address := range append([]string{c.Backbone}, c.Join...) {
 		if _, _, err := net.SplitHostPort(address); err != nil {
-			refuse("join: address %q: write HOST:PORT, the backbone's of a broker of the cluster", address)
+			refuse("join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", address)
 		}
 	}
 }
@@ -300,7 +295,7 @@ func (c Config) validateTLS(refuse func(format string, args ...any)) {
 	case !c.clustered():
 		refuse("cluster tls: certificate files are given, but no cluster")
 	case c.NATS == "" && (c.ClusterTLSCert == "" || c.ClusterTLSKey == "" || c.ClusterTLSCA == ""):
-		refuse("cluster tls: needs a certificate, its key and the CA that signs those of all brokers")
+		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
 	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
 		refuse("cluster tls: a certificate needs its key, and a key its certificate")
 	}
@@ -373,8 +368,8 @@ func fsyncPolicy(name string) (log.Policy, error) {
 	return 0, fmt.Errorf("fsync %q: always, interval or never", name)
 }
 
-// machineMemory is the memory in bytes that there is for the broker, or what the runtime has from
-// the operating system times eight where the machine doesn't tell.
+// machineMemory returns the bytes of memory available to the broker. If that is unknown, it returns
+// eight times the memory that the runtime has obtained from the operating system.
 func machineMemory() int64 {
 	if n := machine.Memory(); n > 0 {
 		return n
@@ -384,7 +379,7 @@ func machineMemory() int64 {
 	return int64(stats.Sys) * 8
 }
 
-// validFirstUser checks what Config says of the first administrator.
+// validFirstUser checks the name and password of the first administrator.
 func validFirstUser(name, password string) error {
 	switch {
 	case name == "" && password == "":
@@ -394,7 +389,7 @@ func validFirstUser(name, password string) error {
 	case password == "":
 		return fmt.Errorf("admin user %q: no password", name)
 	case name == topology.Guest:
-		return errors.New("admin user guest: it is there already, and let in from loopback only; choose another name")
+		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
 	case len(name) > 255:
 		return errors.New("admin user: a name of more than 255 bytes")
 	}

@@ -10,15 +10,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// copyKeeper is what copies of queue groups need of the broker's disk and processor.
+// copyKeeper holds the disk and scheduling operations needed to manage copies of queue groups.
 type copyKeeper struct {
-	// open makes a group of what the log has of it, and run has its loop run.
+	// open restores a group from the log, and run starts its loop.
 	open func(entry.GroupID) error
 	run  func(*raftgroup.Loop)
-	// forget removes a group from the log, and keeps how far that has reached: see
+	// forget removes a group from the log and records its last position: see
 	// replicate.Config.Promised.
 	forget func(g entry.GroupID, reached entry.Position) error
-	// keepMembers keeps who has which copy, for the next start.
+	// keepMembers persists which broker has which copy, for the next start.
 	keepMembers func(*topology.Members) error
 }
 
@@ -35,9 +35,9 @@ func (b *Broker) newCopyKeeper() copyKeeper {
 	}
 }
 
-// alignCopies opens the copies of queue groups that this broker is to have and has not, and closes those
-// that it is to have no more. An error says which of them are still there. The broker ends if it can't open
-// one.
+// alignCopies opens the copies of queue groups that are newly assigned to this broker, and closes
+// the copies that no longer are. The error names the copies that could not be closed. If a copy
+// can't be opened, the broker fails.
 func (b *Broker) alignCopies(ctx context.Context) error {
 	select {
 	case b.aligning <- struct{}{}:
@@ -72,11 +72,12 @@ func (b *Broker) openCopy(id entry.GroupID) error {
 	return err
 }
 
-// closeCopy gives up this broker's copy of a group that has moved. The group must not count on it any
-// more: what it has acked is forgotten here. So it first ceases to ack, and then the group's leader has to
-// say that it is no member. If not, the copy goes on.
+// closeCopy drops this broker's copy of a group after the copy has moved. This discards acked
+// entries, so the group must no longer count on the copy. closeCopy therefore stops acking first,
+// and then asks the leader to confirm that this broker is not a member. Otherwise it reopens the
+// copy.
 func (b *Broker) closeCopy(ctx context.Context, id entry.GroupID) error {
-	if err := b.keepMembers(); err != nil { // The next start would have it.
+	if err := b.keepMembers(); err != nil { // Otherwise the next start would reopen the copy.
 		return err
 	}
 	if err := b.checkRemoved(ctx, id); err != nil {
@@ -93,7 +94,7 @@ func (b *Broker) closeCopy(ctx context.Context, id entry.GroupID) error {
 	if err == nil {
 		err = b.copies.forget(id, g.Node().Status().Last)
 	}
-	if err != nil { // It is tried again.
+	if err != nil { // The caller retries.
 		if again := b.openCopy(id); again != nil {
 			b.fail(again)
 		}

@@ -36,7 +36,7 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 	leader := c.leader(firstGroup)
 	outsider := c.outsider(firstGroup)
 	if c.brokers[outsider].groups.Get(firstGroup) != nil {
-		t.Fatal("it has the group")
+		t.Fatal("the outsider has a copy of the group")
 	}
 	p := confirming(t, c.address(outsider))
 	p.declare("q", durableQueue)
@@ -46,10 +46,10 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 	}
 	p.acks(1, publishes)
 	if got := p.drain("q"); len(got) != publishes || got[publishes-1] != fmt.Sprint(publishes-1) {
-		t.Errorf("got %d", len(got))
+		t.Errorf("got %d messages, want %d in order", len(got), publishes)
 	}
 
-	// The leader goes; who has no copy hears of the next, and nothing is lost.
+	// The leader stops. The broker without a copy finds the next leader, and nothing is lost.
 	call[*amqp.BasicConsumeOk](p, &amqp.BasicConsume{Queue: "q", ConsumerTag: "all"})
 	for i := range publishes {
 		if i == publishes/2 {
@@ -59,12 +59,11 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 	}
 	expectAll(p, publishes, func(i int) string { return fmt.Sprint("again ", i) })
 	if next := c.leader(firstGroup, leader); !c.brokers[next].layout.HasCopy(next, firstGroup) {
-		t.Errorf("%s leads", next)
+		t.Errorf("%s leads without a copy of the group", next)
 	}
 }
 
-// expectAll takes deliveries and acks them, in order, until it has them all, with
-// confirms in between.
+// expectAll receives and acks n deliveries in order. It skips confirms.
 func expectAll(p *rawClient, n int, body func(int) string) {
 	p.t.Helper()
 	for i := 0; i < n; {
@@ -77,12 +76,12 @@ func expectAll(p *rawClient, n int, body func(int) string) {
 			i++
 		case *amqp.BasicAck:
 		default:
-			p.t.Fatalf("%T", m)
+			p.t.Fatalf("got %T, want a delivery or a confirm", m)
 		}
 	}
 }
 
-// forgetful has of a group's entries only one in three in memory.
+// forgetful keeps only one in three of a group's entries in memory.
 type forgetful struct{ queuegroup.Bodies }
 
 func (f forgetful) Recent(index uint64) ([]byte, bool) {
@@ -92,7 +91,7 @@ func (f forgetful) Recent(index uint64) ([]byte, bool) {
 	return f.Bodies.Recent(index)
 }
 
-// What is no longer in the leader's memory, or too large to come along, is fetched.
+// A body is fetched if it has left the leader's memory or is too large to go with its delivery.
 func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	c := threeOfFive(t)
 	leader := c.leader(firstGroup)
@@ -120,8 +119,8 @@ func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	expectAll(p, publishes, body)
 }
 
-// The group's own members count: a number above them is refused, and a majority of
-// them is enough.
+// Quorums count only the group's members: a larger number is refused, and a majority of the members
+// is enough.
 func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 	c := threeOfFive(t)
 	leader := c.leader(firstGroup)
@@ -138,7 +137,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 
 	err := sourceOf(c.brokers[outsider]).Transfer(t.Context(), uint32(firstGroup), outsider)
 	if !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "has no copy") {
-		t.Errorf("transfer to %s: %v", outsider, err)
+		t.Errorf("transfer to %s returned %v, want a refusal because it has no copy", outsider, err)
 	}
 	var heir string
 	for _, name := range c.brokers[leader].layout.BrokersOf(firstGroup) {
@@ -151,10 +150,10 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 	}
 	for _, g := range (sourceOf(c.brokers[outsider])).Groups() {
 		if g.ID == uint32(firstGroup) && (g.Role != admin.RoleNone || len(g.Members) != 3 || g.Leader != heir) {
-			t.Errorf("%+v", g)
+			t.Errorf("the group is %+v, want no role, 3 members and the leader %s", g, heir)
 		}
 	}
-	// All others that have no copy may go.
+	// The other brokers without a copy are not needed.
 	for _, name := range c.others() {
 		if name != outsider && !c.brokers[name].layout.HasCopy(name, firstGroup) {
 			c.stop(name)
@@ -163,7 +162,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 	p.publish("", "all", "1")
 	p.acked(2)
 	if got := p.drain("all"); len(got) != 2 {
-		t.Errorf("%q", got)
+		t.Errorf("the queue has %q, want 2 messages", got)
 	}
 }
 
@@ -187,9 +186,9 @@ func TestABrokerThatStartsWithOtherCopiesSaysSo(t *testing.T) {
 			if err == nil {
 				t.Cleanup(func() { _ = b.Stop(context.Background()) })
 			}
-			if name == "b3" { // The others may be there, or wait, or say so too.
+			if name == "b3" { // The others may start, wait, or report the same error.
 				if err == nil || !strings.Contains(err.Error(), "give all brokers the same --copies") {
-					t.Error(err)
+					t.Errorf("Start returned %v, want an error about --copies", err)
 				}
 				cancel()
 			}
@@ -198,8 +197,8 @@ func TestABrokerThatStartsWithOtherCopiesSaysSo(t *testing.T) {
 	wait.Wait()
 }
 
-// Two of the three brokers that have a group are gone: the others serve what else
-// there is, also when they start again.
+// Two of a group's three brokers are gone. The remaining brokers serve the other groups, even after
+// a restart.
 func TestAGroupWithoutALeaderKeepsNoBrokerFromServing(t *testing.T) {
 	c := threeOfFive(t)
 	c.leader(firstGroup)

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// crashCopy is the data directory of a living broker as a kill would leave it. The broker writes some
-// files under another name first: where one has got its own meanwhile, all is copied again.
+// crashCopy copies a running broker's data directory, as a kill would leave it. If the broker
+// renames a temporary file during the copy, the copy starts over.
 func crashCopy(t *testing.T, data string) string {
 	t.Helper()
 	for {

@@ -12,14 +12,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// cutOffPatience is how long a client's method waits at a broker that can't reach most of
-// the others: they may be back in a moment.
+// cutOffPatience is how long a client's method waits at a broker that has lost the majority. The
+// other brokers may be back in a moment.
 const cutOffPatience = 3 * time.Second
 
 var errTooLong = fmt.Errorf("no answer within %v", gateway.CallTimeout)
 
-// cutOff says that most brokers can't be reached, so that nothing can be changed, and which
-// are missing; nil while they can.
+// cutOff returns an error that names the unreachable brokers if this broker has no majority, and so
+// can't change anything. Otherwise it returns nil.
 func (b *Broker) cutOff() error {
 	c := b.joined.Load()
 	if c == nil || !c.LacksMajority(entry.Topology) {
@@ -59,7 +59,7 @@ func (b *Broker) callContext(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// readiness says what clients have to wait for, nil if they are served.
+// readiness returns the reason why clients have to wait, or nil if they are served.
 func (b *Broker) readiness() error {
 	waits := b.waits.Load()
 	if err := b.cutOff(); err != nil || b.ready.Load() || waits == nil {
@@ -68,11 +68,11 @@ func (b *Broker) readiness() error {
 	return errors.New(*waits)
 }
 
-// waitsFor notes what clients have to wait for.
+// waitsFor records the reason why clients have to wait.
 func (b *Broker) waitsFor(what string) { b.waits.Store(&what) }
 
-// confirmed does what needs a majority, and again if that went meanwhile: it may come and go
-// while a broker starts.
+// confirmed runs an operation that needs a majority, and retries it on timeout. The majority may
+// come and go while a broker starts.
 func confirmed(do func() error) error {
 	for {
 		if err := do(); !errors.Is(err, raftgroup.ErrPublishTimeout) {

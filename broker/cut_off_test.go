@@ -14,8 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A broker without a majority answered right passwords with 401, a declare after 30 seconds,
-// and was ready. One that started alone let clients wait for ever.
+// Regression: a broker without a majority rejected correct passwords with 401, took 30 seconds to
+// answer a declare, and reported that it was ready. A broker that started alone let clients wait
+// for ever.
 func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
 	taken := make(map[string]string)
 	address := func(name string) string {
@@ -82,7 +83,7 @@ func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
 	})
 	waiting := <-alone
 	if condition := waiting.Condition(); condition != "clients have to wait: "+missing {
-		t.Errorf("its owner is told %q", condition)
+		t.Errorf("Condition is %q, want it to name the missing brokers", condition)
 	}
 	must(t, waiting.CheckProgress(t.Context()))
 	expect("guest", "/api/cluster", 200, "")
@@ -94,8 +95,8 @@ func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
 	openChannelRaw(t, taken["b1 amqp"])
 }
 
-// A broker that was stopped while it waited for the others warned of work undone, once for each
-// group, though it never had clients.
+// Regression: a broker that was stopped while waiting for the others warned of unfinished work in
+// every group, although it never had clients.
 func TestABrokerThatHadNoClientsLeavesNothingUndone(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -110,9 +111,9 @@ func TestABrokerThatHadNoClientsLeavesNothingUndone(t *testing.T) {
 		OnCutOff: func(*Broker) { stop() },
 	})
 	if err == nil {
-		t.Fatal("it was ready alone")
+		t.Fatal("Start succeeded without a majority")
 	}
 	if said := warnings.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "clients are refused") {
-		t.Errorf("it warns:\n%s", said)
+		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
 	}
 }

@@ -95,7 +95,7 @@ func (c deadLetterClient) messages(queue string) int {
 	return q.Messages
 }
 
-// bodies are those of all messages that are ready in a queue.
+// bodies returns the bodies of a queue's ready messages.
 func (c deadLetterClient) bodies(queue string) map[string]bool {
 	c.t.Helper()
 	found := make(map[string]bool)
@@ -181,11 +181,11 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	must(t, next(t, c.consume("work")).Reject(false))
 	d := next(t, c.consume("dead.old"))
 	if d.Exchange != "dlx" || d.RoutingKey != "old.key" || string(d.Body) != "a" || d.Redelivered {
-		t.Errorf("got %q from %q with %q, redelivered %v", d.Body, d.Exchange, d.RoutingKey, d.Redelivered)
+		t.Errorf("got %q from %q with %q, redelivered %v; want a from dlx with old.key, not redelivered", d.Body, d.Exchange, d.RoutingKey, d.Redelivered)
 	}
 	if d.ContentType != "text/plain" || d.DeliveryMode != 2 || d.Priority != 3 || d.CorrelationId != "c" ||
 		d.MessageId != "m" || d.Timestamp.Unix() != 1700000000 || d.Headers["mine"] != "yes" {
-		t.Errorf("its properties changed: %+v", d)
+		t.Errorf("the dead letter's properties changed: %+v", d)
 	}
 	if d.Expiration != "" {
 		t.Errorf("expiration %q is still there", d.Expiration)
@@ -194,7 +194,7 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	death := deaths[0].(amqp091.Table)
 	at, _ := death["time"].(time.Time)
 	if age := time.Since(at); age < -time.Second || age > time.Minute {
-		t.Errorf("time is %v", at)
+		t.Errorf("the time of death is %v, want about now", at)
 	}
 	delete(death, "time")
 	want := "map[count:1 exchange:in original-expiration:60000 queue:work reason:rejected routing-keys:[old.key]]"
@@ -205,14 +205,14 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	c.publish("in", "other.key", amqp091.Publishing{Body: []byte("b")})
 	must(t, next(t, c.consume("rekeyed")).Nack(false, false))
 	if d := next(t, c.consume("dead.new")); d.RoutingKey != "new.key" || string(d.Body) != "b" {
-		t.Errorf("got %q with key %q", d.Body, d.RoutingKey)
+		t.Errorf("got %q with key %q, want b with new.key", d.Body, d.RoutingKey)
 	}
 	emptied(t, b, "work")
 	emptied(t, b, "rekeyed")
 }
 
-// Where source and target are in different groups, or one of them in memory,
-// the way of a dead letter is another one.
+// A dead letter takes a different path if source and target are in different groups, or one of them
+// is in memory.
 func TestBehaviour23DeadLettersCrossGroups(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -267,7 +267,7 @@ func TestBehaviour23DeadLettersKeepTheOrderOfRejections(t *testing.T) {
 	var last amqp091.Delivery
 	for i := range n {
 		if last = next(t, work); i%3 == 0 {
-			must(t, last.Reject(false)) // One by one, and the rest together.
+			must(t, last.Reject(false)) // Reject some one by one, and the rest together.
 		}
 	}
 	must(t, last.Nack(true, false))
@@ -302,17 +302,17 @@ func TestBehaviour23OnlyRejectionDeadLetters(t *testing.T) {
 	must(t, next(t, work).Nack(false, true))
 	rejected := next(t, work)
 	if d := next(t, work); string(d.Body) != "requeued" || !d.Redelivered || d.Headers["x-death"] != nil {
-		t.Errorf("got %q, redelivered %v, headers %v", d.Body, d.Redelivered, d.Headers)
+		t.Errorf("got %q, redelivered %v, headers %v; want the requeued message, redelivered, without x-death", d.Body, d.Redelivered, d.Headers)
 	} else {
 		must(t, d.Ack(false))
 	}
 	must(t, rejected.Reject(false))
 	if d := next(t, c.consume("dead")); string(d.Body) != "rejected" {
-		t.Errorf("got %q", d.Body)
+		t.Errorf("the dead letter is %q, want rejected", d.Body)
 	}
 	emptied(t, b, "work")
 	if n := c.messages("dead"); n != 0 {
-		t.Errorf("%d more dead letters", n)
+		t.Errorf("%d more dead letters, want 0", n)
 	}
 }
 
@@ -342,10 +342,10 @@ func TestBehaviour23RejectedMessagesMayCycle(t *testing.T) {
 	}
 	d := next(t, a)
 	if got := deathCounts(d); !slices.Equal(got, []string{"b rejected 5", "a rejected 5"}) {
-		t.Errorf("deaths are %q", got)
+		t.Errorf("deaths are %q, want 5 rejections in b and 5 in a", got)
 	}
 	if d.Headers["x-first-death-queue"] != "a" || d.Headers["x-last-death-queue"] != "b" {
-		t.Errorf("first and last death in %v, %v", d.Headers["x-first-death-queue"], d.Headers["x-last-death-queue"])
+		t.Errorf("first and last death in %v and %v, want a and b", d.Headers["x-first-death-queue"], d.Headers["x-last-death-queue"])
 	}
 }
 
@@ -372,7 +372,7 @@ func TestBehaviour23RejectInATransactionTakesEffectAtCommit(t *testing.T) {
 	must(t, c.TxCommit())
 	bodies := []string{string(next(t, dead).Body), string(next(t, dead).Body)}
 	if slices.Sort(bodies); !slices.Equal(bodies, []string{"committed", "rejected"}) {
-		t.Errorf("got %q", bodies)
+		t.Errorf("the dead letters are %q, want committed and rejected", bodies)
 	}
 	emptied(t, b, "work")
 }
@@ -400,7 +400,7 @@ func TestBehaviour23DeadLettersOutliveStopAndCrash(t *testing.T) {
 	}
 	emptied(t, b, "work")
 
-	// What a crash at this moment leaves is what is in the files.
+	// Copy the files as a crash would leave them now.
 	crashed := crashCopy(t, data)
 	stopBroker(t, b)
 	for name, data := range map[string]string{"stop": data, "crash": crashed} {
@@ -413,15 +413,15 @@ func TestBehaviour23DeadLettersOutliveStopAndCrash(t *testing.T) {
 			for i := range n {
 				d := next(t, dead)
 				if string(d.Body) != strconv.Itoa(i) || !slices.Equal(deathCounts(d), []string{"work rejected 1"}) {
-					t.Fatalf("dead letter %d is %q, %q", i, d.Body, deathCounts(d))
+					t.Fatalf("dead letter %d is %q with the deaths %q, want them in order, each rejected once", i, d.Body, deathCounts(d))
 				}
 			}
 		})
 	}
 }
 
-// A broker that stops while it dead-letters loses nothing: each message is in
-// the one queue or in the other, also where the stop waits for nothing.
+// A broker that stops while it dead-letters loses nothing. Each message is in the source or the
+// target queue, even after a stop without grace.
 func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
 	for _, patience := range []time.Duration{0, 10 * time.Second} {
 		t.Run(patience.String(), func(t *testing.T) {
@@ -444,7 +444,7 @@ func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
 				last = next(t, work)
 			}
 			must(t, last.Nack(true, false))
-			must(t, c.Qos(1, 0, false)) // Answered when the nack was read.
+			must(t, c.Qos(1, 0, false)) // The answer shows that the nack was read.
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			defer cancel()
 			if err := b.Stop(ctx); err != nil && patience > 0 {
@@ -454,7 +454,7 @@ func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
 			b = deadLetterBroker(t, data)
 			c = deadLetterChannel(t, b)
 			left := c.bodies("work")
-			b.groups.Get(b.metadata.Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The broker goes on with them.
+			b.groups.Get(b.metadata.Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
 			if patience > 0 && len(left) > 0 {
 				t.Errorf("%d messages are in their queue again", len(left))
 			}
@@ -462,14 +462,15 @@ func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
 				found := c.bodies(fmt.Sprint("dead", i))
 				maps.Copy(found, left)
 				if len(found) != n {
-					t.Errorf("of %d messages for dead%d %d are left", n, i, len(found))
+					t.Errorf("want %d messages for dead%d, found %d", n, i, len(found))
 				}
 			}
 		})
 	}
 }
 
-// An exclusive queue goes with its connection, what was rejected before does not.
+// An exclusive queue is deleted with its connection, but messages rejected before that are still
+// dead-lettered.
 func TestBehaviour23DeletedQueueLosesNoDeadLetter(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)

@@ -15,19 +15,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrDefinitions is that of a file with definitions which can't be applied.
+// ErrDefinitions is returned when a definitions file can't be applied.
 var ErrDefinitions = errors.New("definitions")
 
 const (
-	// formatPatience is how long a start waits until all brokers can read what definitions write, and
-	// formatInterval how often it looks.
+	// formatPatience is how long a start waits for all brokers to support the format that the
+	// definitions need. formatInterval is the polling interval.
 	formatPatience = 3 * time.Second
 	formatInterval = 10 * time.Millisecond
-	// laterInterval is how often definitions are tried that could not take effect yet.
+	// laterInterval is the retry interval for definitions that could not be applied yet.
 	laterInterval = 5 * time.Second
 )
 
-// openDefinitions makes what imports definitions.
+// openDefinitions returns the store that imports definitions.
 func (b *Broker) openDefinitions() *definitions.Store {
 	return definitions.New(definitions.Config{Metadata: b.metadata, Copies: b.layout.PresentCopies, Logger: b.logger})
 }
@@ -45,9 +45,10 @@ func readDefinitions(path string) (d *admin.Definitions, hash string, err error)
 	return d, hex.EncodeToString(sum[:]), nil
 }
 
-// loadDefinitions applies the configured file, unless the cluster has taken it up already. While a broker is of a
-// release that can't read what it says, that waits, and clients don't. madeAdmin says that the first administrator
-// was made just now: the file may have another password for him.
+// loadDefinitions applies the configured file, unless the cluster has already applied it. If some
+// broker's release is too old for the file, it is applied later and clients are served meanwhile.
+// madeAdmin is true if the first administrator was just created; the file may then give that user
+// another password.
 func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 	path := b.config.LoadDefinitions
 	if path == "" {
@@ -69,7 +70,7 @@ func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 	b.waitsFor("definitions are being applied")
 	for waited := time.Duration(0); b.metadata.FormatLevel() < level; waited += formatInterval {
 		if waited >= formatPatience {
-			b.logger.Warn("definitions wait until all brokers of the cluster have started, and none is of a release that is too old for them", "file", path)
+			b.logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", path)
 			b.spawn(func() { b.applyLater(level, apply) })
 			return nil
 		}
@@ -80,7 +81,8 @@ func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 	return confirmed(func() error { return apply(ctx) })
 }
 
-// applyDefinitions applies a file with a hash, or of the one that was applied last what a restart takes away.
+// applyDefinitions applies a file. If its hash matches the file applied last, only the transient
+// objects are applied, since a restart removes them.
 func (b *Broker) applyDefinitions(ctx context.Context, path string, d *admin.Definitions, o definitions.Options) error {
 	if err := b.metadata.Learn(ctx); err != nil {
 		return err
@@ -105,7 +107,7 @@ func (b *Broker) applyDefinitions(ctx context.Context, path string, d *admin.Def
 	return err
 }
 
-// applyLater applies definitions once all brokers can read what they say.
+// applyLater applies definitions once all brokers support the given format level.
 func (b *Broker) applyLater(level uint64, apply func(context.Context) error) {
 	for base.Sleep(b.context, laterInterval) == nil {
 		if b.metadata.FormatLevel() < level {

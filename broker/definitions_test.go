@@ -74,7 +74,7 @@ func TestDefinitionsAsPeopleHaveThem(t *testing.T) {
 	order(t, b, "old:example", "GET", "whoami", "", 200)
 }
 
-// Both hashes are of a salt and "example", as RabbitMQ makes them.
+// Both are salted hashes of "example", in RabbitMQ's format.
 func TestPasswordsComeWithTheirHashes(t *testing.T) {
 	b, _ := startBroker(t, overHTTP)
 	for algorithm, hash := range map[string]string{
@@ -84,7 +84,7 @@ func TestPasswordsComeWithTheirHashes(t *testing.T) {
 		text := fmt.Sprintf(`{"users":[{"name":%q,"password_hash":%q,"hashing_algorithm":"rabbit_password_hashing_%s","tags":"administrator"}]}`, algorithm, hash, algorithm)
 		order(t, b, asGuest, "POST", "definitions", text, 204)
 		if exported := order(t, b, algorithm+":example", "GET", "definitions", "", 200); !strings.Contains(exported, hash) || !strings.Contains(exported, "_"+algorithm) {
-			t.Error(exported)
+			t.Errorf("the export is %s, want the imported hash and its algorithm", exported)
 		}
 	}
 }
@@ -125,25 +125,25 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 	}
 	order(t, c.brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	c.stop(names...)
-	c.start(names...) // What a restart takes away is made again, and nothing else.
+	c.start(names...) // Only transient objects are recreated after a restart.
 	order(t, c.brokers[names[1]], "guest:ours", "GET", "exchanges/%2f/fleeting", "", 200)
 	if ask("app:second", "GET", "queues/%2f/b", "", 200); has("a") {
-		t.Error("definitions that had been applied were so again")
+		t.Error("unchanged definitions were applied again")
 	}
 	definitionsFile(t, path, "a", "c")
 	restart()
 	c.eventually("the new queue is there", func() bool { return has("c") && has("a") })
 	if ask("app:second", "GET", "queues/%2f/b", "", 200); !has("b") {
-		t.Error("a queue has gone that is in no definitions")
+		t.Error("a queue was deleted because the definitions don't list it")
 	}
 	definitionsFile(t, path, strings.Repeat("q", 300))
 	c.stop(names[0])
 	if b, err := Start(t.Context(), c.configs[names[0]]); err == nil || !strings.Contains(err.Error(), "queues[0]") {
-		t.Errorf("%v, %v", b, err)
+		t.Errorf("Start returned %v, %v; want an error that names queues[0]", b, err)
 	}
 }
 
-// Definitions come in one piece, or not at all, whoever leads meanwhile.
+// An import is atomic, even if the leader changes.
 func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 	const n = 3000
 	queues := make([]string, n)
@@ -174,7 +174,7 @@ func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 			_, vhost = s.Vhost("new")
 		})
 		if count > 0 && count < n || vhost != (count == n) {
-			t.Fatalf("%d queues of %d, vhost %v", count, n, vhost)
+			t.Fatalf("%d of %d queues exist, vhost exists: %v; want all or nothing", count, n, vhost)
 		}
 		return true
 	})

@@ -18,8 +18,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// deleteWatcher tells of the entries that delete queues: before each is applied, and with
-// how many messages they went.
+// deleteWatcher watches for entries that delete queues. It calls before ahead of applying one, and
+// after with the number of deleted messages.
 type deleteWatcher struct {
 	raftgroup.StateMachine
 	model  *queue.Machine // with the same entries applied
@@ -80,8 +80,8 @@ func refused(t *testing.T, err error, code int) bool {
 	return err != nil
 }
 
-// besideDeletes plays rounds with a new queue each, at one broker and in a cluster. Two
-// clients, of different brokers where there are any, act at the same time.
+// besideDeletes runs rounds with a new queue each, on a single broker and on a cluster. Two clients
+// act concurrently; in the cluster they use different brokers.
 func besideDeletes(t *testing.T, round func(t *testing.T, leader *Broker, name string, one, other deadLetterClient)) {
 	play := func(t *testing.T, leader, b1, b2 *Broker) {
 		one, other := dial(t, b1.AMQPAddr().String()), dial(t, b2.AMQPAddr().String())
@@ -106,8 +106,8 @@ func besideDeletes(t *testing.T, round func(t *testing.T, leader *Broker, name s
 	})
 }
 
-// Whether a queue was empty was asked before it was deleted: what was published in
-// between was confirmed, and went with it.
+// Regression: the if-empty check ran before the deletion. Messages published in between were
+// confirmed, and then deleted with the queue.
 func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
 	var taken atomic.Uint64
 	var watched *Broker
@@ -132,8 +132,8 @@ func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
 	})
 }
 
-// Whether a queue was used was asked before it was deleted: a client that was told
-// that it consumes lost its queue, with what it was about to get.
+// Regression: the if-unused check ran before the deletion. A client that got consume-ok in between
+// lost its queue and the messages in it.
 func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
 	besideDeletes(t, func(t *testing.T, _ *Broker, name string, consumer, deleter deadLetterClient) {
 		var consumed, deleted error
@@ -148,18 +148,18 @@ func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
 		both.Wait()
 		missing, used := refused(t, consumed, amqp091.NotFound), refused(t, deleted, amqp091.PreconditionFailed)
 		if missing == used {
-			t.Fatalf("%s: consume: %v, delete: %v", name, consumed, deleted)
+			t.Fatalf("%s: consume: %v, delete: %v; want exactly one to succeed", name, consumed, deleted)
 		}
 		if used {
 			if d := next(t, deliveries); string(d.Body) != "mine" {
-				t.Errorf("%s: got %q", name, d.Body)
+				t.Errorf("%s: got %q, want mine", name, d.Body)
 			}
 		}
 	})
 }
 
-// A client was gone when its queue was deleted, which stayed registered: what was
-// published to it was confirmed, and dropped, until a sweep found that.
+// Regression: a queue stayed registered if its client disconnected during the deletion. Publishes
+// to it were confirmed and dropped until the next sweep.
 func TestADeletionWhoseClientIsGoneIsFinished(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	deadLetterChannel(t, b).declare("q", nil)
@@ -173,8 +173,8 @@ func TestADeletionWhoseClientIsGoneIsFinished(t *testing.T) {
 	until(t, "it is registered no more", func() bool { return b.metadata.Queue("/", "q") == nil })
 }
 
-// The cancel of an auto-delete queue's last consumer was answered when the queue's dead
-// letters were where they go, however long that took.
+// Regression: cancelling an auto-delete queue's last consumer waited for the queue's dead letters
+// without a time limit.
 func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 	b := memoryBroker(t, 1)
 	_, address := serveFront(t, b)
@@ -197,12 +197,12 @@ func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 	c.send(1, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
 	call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "last"})
 	if b.metadata.Queue("/", "q") == nil {
-		t.Error("the queue is deleted before its dead letters are where they go")
+		t.Error("the queue is deleted before its dead letters have reached their target")
 	}
 	connect(there)
 	w.LinkRestored(b.config.Name)
 	until(t, "the queue is deleted", func() bool { return b.metadata.Queue("/", "q") == nil })
 	if _, _, body := c.get("dead"); body != "dies" {
-		t.Errorf("got %q", body)
+		t.Errorf("the dead letter is %q, want dies", body)
 	}
 }

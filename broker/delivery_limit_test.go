@@ -7,7 +7,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// limited are a quorum queue's arguments, whose dead letters go to the queue dead.
+// limited returns the arguments of a quorum queue that dead-letters to the queue "dead".
 func limited(arguments amqp091.Table) amqp091.Table {
 	table := amqp091.Table{
 		"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
@@ -18,7 +18,7 @@ func limited(arguments amqp091.Table) amqp091.Table {
 	return table
 }
 
-// died tells a message's latest death.
+// died describes a message's latest death.
 func died(d amqp091.Delivery) string {
 	deaths, _ := d.Headers["x-death"].([]any)
 	if len(deaths) == 0 {
@@ -37,7 +37,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 	c.confirmed("q", amqp091.Publishing{Body: []byte("poison"), Headers: amqp091.Table{"a": "b"}}, amqp091.Publishing{Body: []byte("behind")})
 	c.confirmed("plain", amqp091.Publishing{Body: []byte("dropped")})
 
-	// Returned by a nack, by a reject, and by a connection that is lost.
+	// The message is requeued by a nack, by a reject, and by a lost connection.
 	give := []func(*amqp091.Connection, amqp091.Delivery){
 		func(_ *amqp091.Connection, d amqp091.Delivery) { must(t, d.Nack(false, true)) },
 		func(_ *amqp091.Connection, d amqp091.Delivery) { must(t, d.Reject(true)) },
@@ -50,20 +50,20 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		must(t, err)
 		count, counted := d.Headers["x-delivery-count"]
 		if !ok || string(d.Body) != "poison" || d.Redelivered != (i > 0) || counted != (i > 0) || counted && count != int64(i) {
-			t.Fatalf("delivery %d: %q, redelivered %v, headers %v", i, d.Body, d.Redelivered, d.Headers)
+			t.Fatalf("delivery %d: %q, redelivered %v, headers %v; want poison, with redeliveries marked and counted", i, d.Body, d.Redelivered, d.Headers)
 		}
 		back(connection, d)
 		if i < 2 {
-			// What was given back is there before the next step.
-			until(t, "it is given back", func() bool { return c.messages("q") == 2 })
+			// Wait for the requeue before the next step.
+			until(t, "the message is requeued", func() bool { return c.messages("q") == 2 })
 		}
 	}
 	d := next(t, c.consume("dead"))
 	if string(d.Body) != "poison" || died(d) != "q delivery_limit 1" || d.Headers["x-first-death-reason"] != "delivery_limit" || d.Headers["a"] != "b" {
-		t.Errorf("%q with %v", d.Body, d.Headers)
+		t.Errorf("the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
 	}
 	if d := next(t, c.consume("q")); string(d.Body) != "behind" || d.Redelivered {
-		t.Errorf("%q, redelivered %v", d.Body, d.Redelivered)
+		t.Errorf("got %q, redelivered %v; want behind, not redelivered", d.Body, d.Redelivered)
 	}
 
 	// Without a dead-letter exchange it is dropped.
@@ -71,7 +71,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 	emptied(t, b, "plain")
 }
 
-// The leader that counted the returns is gone, and so is what it knew.
+// The delivery count survives the leader that counted the requeues.
 func TestADeliveryLimitOutlivesALeader(t *testing.T) {
 	cluster := startCluster(t, 3)
 	leader := cluster.leader(firstGroup)
@@ -86,11 +86,11 @@ func TestADeliveryLimitOutlivesALeader(t *testing.T) {
 	cluster.cut(leader)
 	cluster.leader(firstGroup, leader)
 	if again.Headers["x-delivery-count"] != int64(1) {
-		t.Errorf("headers %v", again.Headers)
+		t.Errorf("the headers are %v, want x-delivery-count 1", again.Headers)
 	}
 	must(t, again.Nack(false, true))
 	if d := next(t, c.consume("dead")); string(d.Body) != "poison" || died(d) != "q delivery_limit 1" {
-		t.Errorf("%q with %v", d.Body, d.Headers)
+		t.Errorf("the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
 	}
 	select {
 	case d := <-deliveries:

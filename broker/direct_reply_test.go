@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// replyTo is what requesters consume from, and name as their reply_to.
+// replyTo is the pseudo-queue that requesters consume from and set as their reply_to.
 const replyTo = "amq.rabbitmq.reply-to"
 
 func asking(_ *amqp.BasicPublish, p *amqp.Properties) { p.ReplyTo = replyTo }
@@ -20,18 +20,18 @@ func requester(t testing.TB, address string) *rawClient {
 	t.Helper()
 	c := openChannelRaw(t, address)
 	if ok := call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: replyTo, ConsumerTag: "answers", NoAck: true}); ok.ConsumerTag != "answers" {
-		t.Fatalf("%+v", ok)
+		t.Fatalf("consume-ok is %+v, want the tag answers", ok)
 	}
 	return c
 }
 
-// asked receives a request and returns the name that it is to be answered to.
+// asked receives a request and returns its reply_to.
 func (c *rawClient) asked(body string) string {
 	c.t.Helper()
 	receive[*amqp.BasicDeliver](c, 1)
 	p, got := c.content()
 	if got != body || !strings.HasPrefix(p.ReplyTo, (replyTo+".")) || len(p.ReplyTo) != len((replyTo+"."))+22 {
-		c.t.Fatalf("asked %q, to be answered to %q", got, p.ReplyTo)
+		c.t.Fatalf("the request is %q with reply_to %q, want %q with a generated name", got, p.ReplyTo, body)
 	}
 	return p.ReplyTo
 }
@@ -39,7 +39,7 @@ func (c *rawClient) asked(body string) string {
 func (c *rawClient) answered(body, name string) {
 	c.t.Helper()
 	if d, got := c.delivery(); got != body || d.ConsumerTag != "answers" || d.RoutingKey != name || d.Exchange != "" || d.Redelivered {
-		c.t.Fatalf("answered %q by %+v", got, d)
+		c.t.Fatalf("the reply is %q in %+v, want %q routed to %s", got, d, body, name)
 	}
 }
 
@@ -59,19 +59,19 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	name := server.asked("")
 	server.asked(strings.Repeat("x", 300_000))
 	if p.ReplyTo != name {
-		t.Errorf("%q and %q", p.ReplyTo, name)
+		t.Errorf("reply_to is %q, want %q again", p.ReplyTo, name)
 	}
-	// Another reply_to is the client's own affair.
+	// Any other reply_to is left unchanged.
 	client.publish("", "rpc", "own", func(_ *amqp.BasicPublish, p *amqp.Properties) { p.ReplyTo = "mine" })
 	receive[*amqp.BasicDeliver](server, 1)
 	if p, _ = server.content(); p.ReplyTo != "mine" {
-		t.Errorf("reply_to became %q", p.ReplyTo)
+		t.Errorf("reply_to became %q, want mine", p.ReplyTo)
 	}
 
 	for _, passive := range []bool{false, true} {
 		ok := call[*amqp.QueueDeclareOk](server, &amqp.QueueDeclare{Queue: name, Passive: passive})
 		if ok.Queue != name || ok.MessageCount != 0 || ok.ConsumerCount != 1 {
-			t.Errorf("%+v", ok)
+			t.Errorf("declare-ok is %+v, want the reply name with no messages and 1 consumer", ok)
 		}
 	}
 	call[*amqp.ConfirmSelectOk](server, &amqp.ConfirmSelect{})
@@ -88,7 +88,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	nobodyWaits(t, address, name)
 	server.publish("", name, "late", mandatory)
 	if r := receive[*amqp.BasicReturn](server, 1); r.ReplyCode != 312 {
-		t.Errorf("%+v", r)
+		t.Errorf("basic.return is %+v, want code 312", r)
 	}
 	server.content()
 	server.acked(3)
@@ -98,12 +98,12 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	if again == name {
 		t.Error("a second consumer has the first one's name")
 	}
-	// With the channel it goes too.
+	// Closing the channel also removes the name.
 	call[*amqp.ChannelCloseOk](client, &amqp.ChannelClose{})
 	nobodyWaits(t, address, again)
 }
 
-// nobodyWaits asks until nobody consumes what is answered to a name.
+// nobodyWaits polls until a reply name no longer exists.
 func nobodyWaits(t testing.TB, address, name string) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
@@ -111,7 +111,7 @@ func nobodyWaits(t testing.TB, address, name string) {
 		c.send(1, &amqp.QueueDeclare{Queue: name, Passive: true})
 		if _, m := c.method(); m.ID() == amqp.IDChannelClose {
 			if e := m.(*amqp.ChannelClose); e.ReplyCode != 404 || e.ReplyText != "NOT_FOUND - no queue '"+name+"' in vhost '/'" {
-				t.Errorf("%+v", e)
+				t.Errorf("got %+v, want 404 for the reply name", e)
 			}
 			return
 		}
@@ -119,7 +119,7 @@ func nobodyWaits(t testing.TB, address, name string) {
 	t.Fatalf("%s is still there", name)
 }
 
-// What RabbitMQ 3.10.8 answers.
+// The expected answers come from RabbitMQ 3.10.8.
 func TestBehaviour22WhatIsRefused(t *testing.T) {
 	_, address := startBroker(t)
 	client := requester(t, address)
@@ -158,7 +158,7 @@ func TestBehaviour22WhatIsRefused(t *testing.T) {
 	other := openChannelRaw(t, address)
 	for range 2 {
 		if ok := call[*amqp.QueueDeclareOk](other, &amqp.QueueDeclare{Queue: replyTo}); ok.ConsumerCount != 1 || ok.Queue != replyTo {
-			t.Errorf("%+v", ok)
+			t.Errorf("declare-ok is %+v, want the pseudo-queue with 1 consumer", ok)
 		}
 	}
 	call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: replyTo})
@@ -172,7 +172,7 @@ func TestBehaviour22WhatIsRefused(t *testing.T) {
 	client.connectionError(530, "NOT_ALLOWED - attempt to reuse consumer tag 'answers'")
 }
 
-// The others remove the queues of a broker that they don't hear from for long.
+// Other brokers delete the in-memory queues of a broker that is silent for too long.
 func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 	b, address := startBroker(t)
 	client := requester(t, address)
@@ -180,7 +180,7 @@ func TestDirectReplyToIsSetUpAgainAfterItsQueueWasLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := receive[*amqp.BasicCancel](client, 1); m.ConsumerTag != "answers" {
-		t.Errorf("%+v", m)
+		t.Errorf("basic.cancel is %+v, want the tag answers", m)
 	}
 	call[*amqp.BasicConsumeOk](client, &amqp.BasicConsume{Queue: replyTo, ConsumerTag: "answers", NoAck: true})
 	client.declare("rpc")
@@ -204,12 +204,12 @@ func TestDirectReplyToNeedsNoPermissionOfItsOwn(t *testing.T) {
 	client.answered("answer", name)
 	for _, path := range []string{"queues", "bindings", "overview"} {
 		if got := order(t, b, asGuest, "GET", path, "", 200); strings.Contains(got, replyTo) || path == "overview" && !strings.Contains(got, `"queues":1}`) {
-			t.Errorf("%s shows it: %s", path, got)
+			t.Errorf("%s shows the reply queue: %s", path, got)
 		}
 	}
 }
 
-// The requester, the queue's leader and who answers are on three brokers.
+// The requester, the queue's leader and the responder are on three different brokers.
 func TestDirectReplyToInACluster(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader(firstGroup)

@@ -4,10 +4,9 @@
 //
 // # Overload
 //
-// When there is more to do than the processors can, the order of the work decides. If it were
-// that of arrival, a beat, a vote or a group's loop would wait for hundreds of connections at
-// each of its steps, and other brokers would take this one for lost. So connections are held
-// back in three places:
+// When the processors can't keep up, the order of the work matters. In order of arrival, a
+// heartbeat, a vote or a group's loop would wait for hundreds of connections at each step, and
+// other brokers would consider this one lost. So connections are throttled in three places:
 //
 //	slots        two connections for each processor work at a time
 //	raftgroup    in each round a group's loop handles what raft and elections need, and then

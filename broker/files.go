@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// filesOfLog are the file descriptors that the log, the directory and the listeners use at
-	// most, and filesOfPeer those of the links to one other broker.
+	// filesOfLog is the most file descriptors that the log, the directory and the listeners use.
+	// filesOfPeer is the most that the links to one other broker use.
 	filesOfLog, filesOfPeer = 192, 32
-	// connectionBytes is the memory that a connection takes with a channel that does nothing.
+	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
-	// fewestByMemory is what memory doesn't bound.
+	// fewestByMemory is the number of connections allowed however little memory there is.
 	fewestByMemory = 1024
-	// maxHTTPSockets is more than the HTTP server keeps open, so that it can choose.
+	// maxHTTPSockets is more than the HTTP server keeps open, so that it can choose which to close.
 	maxHTTPSockets = 272
 )
 
 // socketShares is how many sockets clients may have open.
 type socketShares struct {
-	connections int // over which a client has logged in
-	amqp        int // those, and others that are being opened or closed
+	connections int // AMQP connections that have logged in
+	amqp        int // connections, plus AMQP sockets that are opening or closing
 	http        int
 }
 
@@ -51,5 +51,5 @@ func openFileLimit() uint64 {
 	if n := machine.FileLimit(); n > 0 {
 		return uint64(n)
 	}
-	return 1024 // The usual, where the system doesn't say.
+	return 1024 // The usual limit, for systems that don't report one.
 }

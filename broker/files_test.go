@@ -25,7 +25,7 @@ func TestFilesAreShared(t *testing.T) {
 	} {
 		got, err := shareFiles(test.files, test.peers, test.memory, test.wanted)
 		if (err != nil) != test.tooManyWanted || err == nil && got != test.want {
-			t.Errorf("%+v: %+v, %v", test, got, err)
+			t.Errorf("case %+v: shareFiles returned %+v, %v", test, got, err)
 		}
 		if own := uint64(got.amqp + got.http); own >= test.files {
 			t.Errorf("%+v: nothing is left for the log", test)

@@ -40,10 +40,10 @@ func TestBodiesOfAllSizesComeThrough(t *testing.T) {
 			}
 			go c.socket.Write(amqp.AppendContent(b, 1, frameMax, []byte{0, 0}, []byte(body)))
 			if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != uint64(i+1) {
-				t.Fatalf("%d bytes: %+v", size, ack)
+				t.Fatalf("publish of %d bytes: got %+v, want its confirm", size, ack)
 			}
 			if _, _, got := c.get(""); got != body {
-				t.Errorf("%d bytes in frames of %d: %d come back", size, frameMax, len(got))
+				t.Errorf("%d bytes in frames of %d: got a different body of %d bytes", size, frameMax, len(got))
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func TestChannelsThatInterleaveTheirBodiesDoNotMix(t *testing.T) {
 			want = append(want, part(ch, i)...)
 		}
 		if _, _, got := c.get(fmt.Sprint("q", ch)); got != string(want) {
-			t.Errorf("channel %d: %d bytes that differ", ch+1, len(got))
+			t.Errorf("channel %d: got %d bytes that differ from the published body", ch+1, len(got))
 		}
 	}
 }
@@ -156,22 +156,21 @@ func TestFailedChannelAndLostConnectionRequeueToo(t *testing.T) {
 		c := openChannelRaw(t, address)
 		c.send(1, &amqp.BasicConsume{Queue: "q"})
 		receive[*amqp.BasicConsumeOk](c, 1)
-		// Hand it over: the other consumer is gone before it is requeued.
+		// Close the other consumer first, so that it doesn't get the requeued message.
 		call[*amqp.ChannelCloseOk](other, &amqp.ChannelClose{})
 		if d, body := c.delivery(); body != "body" || !d.Redelivered {
-			t.Errorf("%s: %q, %+v after %+v", name, body, d, first)
+			t.Errorf("%s: got %q, %+v after %+v; want the message redelivered", name, body, d, first)
 		}
 		other.openChannel(1)
 		call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
 		end(c)
 		if d, body := other.delivery(); body != "body" || !d.Redelivered {
-			t.Errorf("%s: %q, %+v", name, body, d)
+			t.Errorf("%s: got %q, %+v; want the message redelivered", name, body, d)
 		}
 	}
 }
 
-// callOrder is a group that notes in which order it is told of acks and of the end of
-// a channel.
+// callOrder is a group that records the order of acks and channel closes.
 type callOrder struct {
 	amqpserver.Group
 	calls chan string
@@ -210,7 +209,7 @@ func TestAcksBeforeAChannelErrorCount(t *testing.T) {
 			t.Errorf("%s: the channel's end came before its ack", name)
 		}
 		c.send(1, &amqp.ChannelCloseOk{})
-		<-calls // The other of the two.
+		<-calls // Discard the second call.
 	}
 }
 
@@ -220,8 +219,8 @@ func TestCancelOkComesAfterTheLastDelivery(t *testing.T) {
 	p.declare("q", durableQueue)
 	stop := make(chan struct{})
 	done := make(chan struct{})
-	// As many as are consumed, and some in front of that: without an end a slow
-	// machine was busy with nothing else.
+	// Publish only a little ahead of the consumer. Unlimited publishing starved everything else on a
+	// slow machine.
 	room := make(chan struct{}, 300)
 	go func() {
 		defer close(done)
@@ -244,7 +243,7 @@ func TestCancelOkComesAfterTheLastDelivery(t *testing.T) {
 		for range 10 {
 			d, _ := c.delivery()
 			if d.DeliveryTag != last+1 {
-				t.Fatalf("tag %d after %d", d.DeliveryTag, last)
+				t.Fatalf("tag %d after %d, want consecutive tags", d.DeliveryTag, last)
 			}
 			last = d.DeliveryTag
 			<-room
@@ -259,7 +258,7 @@ func TestCancelOkComesAfterTheLastDelivery(t *testing.T) {
 			case *amqp.BasicCancelOk:
 				cancelled = true
 			default:
-				t.Fatalf("%T", m)
+				t.Fatalf("got %T, want a delivery or cancel-ok", m)
 			}
 		}
 		c.silent()
@@ -302,7 +301,7 @@ func TestTransactions(t *testing.T) {
 	call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "in"})
 	c.send(1, &amqp.TxCommit{})
 	if r := receive[*amqp.BasicReturn](c, 1); r.RoutingKey != "nowhere" {
-		t.Errorf("%+v", r)
+		t.Errorf("basic.return is %+v, want the key nowhere", r)
 	}
 	c.content()
 	receive[*amqp.TxCommitOk](c, 1)
@@ -312,7 +311,7 @@ func TestTransactions(t *testing.T) {
 		}
 	}
 	if ok, _, body := other.get("in"); body != "1" || !ok.Redelivered {
-		t.Errorf("%q came back", body)
+		t.Errorf("got %q, want message 1 redelivered", body)
 	}
 	call[*amqp.BasicGetEmpty](other, &amqp.BasicGet{Queue: "in"})
 	call[*amqp.TxCommitOk](c, &amqp.TxCommit{})
@@ -339,7 +338,7 @@ func TestClientThatDoesNotReadCostsBoundedMemory(t *testing.T) {
 					return
 				}
 			}
-			t.Error("everything was read")
+			t.Error("the broker read all publishes, want backpressure")
 		},
 	} {
 		var before, after runtime.MemStats
@@ -373,7 +372,7 @@ func TestPublisherIsHeldBackByItsGroup(t *testing.T) {
 		}
 	}
 	if n := stuck.bytes.Load(); n > gateway.MaxInFlightBytes+1<<20 {
-		t.Errorf("%d bytes are on their way", n)
+		t.Errorf("%d bytes are in flight, want at most about MaxInFlightBytes", n)
 	}
 	c.socket.Close()
 }
@@ -387,15 +386,15 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 	}
 	told := reading.NotifyClose(make(chan *amqp091.Error, 1))
 	rude := openChannelRaw(t, address) // never answers
-	strange := dialRaw(t, address)     // never says a word
+	strange := dialRaw(t, address)     // never sends anything
 	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 	defer cancel()
 	f.Stop(ctx, "shutdown")
 	if e := <-told; e == nil || e.Code != 320 || e.Reason != "CONNECTION_FORCED - shutdown" {
-		t.Errorf("told %v", e)
+		t.Errorf("the connection closed with %v, want 320 shutdown", e)
 	}
 	if m := receive[*amqp.ConnectionClose](rude, 0); m.ReplyCode != 320 {
-		t.Errorf("told %+v", m)
+		t.Errorf("got %+v, want code 320", m)
 	}
 	rude.ended()
 	strange.ended()
@@ -419,25 +418,25 @@ func TestConnectionsAreListedAndCanBeClosed(t *testing.T) {
 	list := f.ListConnections()
 	if len(list) != 1 || list[0].Name != name || list[0].User != "guest" || list[0].Vhost != "/" ||
 		list[0].State != "running" || list[0].Channels != 1 || list[0].BytesIn == 0 || list[0].BytesOut == 0 {
-		t.Errorf("%+v", list)
+		t.Errorf("the connections are %+v, want one running connection with 1 channel and some traffic", list)
 	}
 	channels := f.ListChannels()
 	if len(channels) != 1 || channels[0].Name != name+" (1)" || channels[0].Consumers != 1 || channels[0].Prefetch != 7 {
-		t.Errorf("%+v", channels)
+		t.Errorf("the channels are %+v, want one with 1 consumer and prefetch 7", channels)
 	}
 	c.declare("exclusive")
 	if got := f.ConnectionNames()[b.metadata.Queue("/", "exclusive").Owner]; got != name {
-		t.Errorf("owner %q", got)
+		t.Errorf("the queue's owner is %q, want %q", got, name)
 	}
 	consumers := f.ConsumersOf(b.metadata.Queue("/", "q").ID)
 	if len(consumers) != 1 || consumers[0].Tag != "t" || consumers[0].Connection != name || consumers[0].Prefetch != 7 {
-		t.Errorf("%+v", consumers)
+		t.Errorf("the consumers are %+v, want one with tag t and prefetch 7", consumers)
 	}
 	if f.CloseConnection("nobody", "x") {
-		t.Error("nobody was closed")
+		t.Error("closing an unknown connection succeeded")
 	}
 	if !f.CloseConnection(name, "by an administrator") {
-		t.Error("it was not closed")
+		t.Error("the connection was not closed")
 	}
 	c.connectionError(320, "CONNECTION_FORCED - by an administrator")
 }
@@ -451,7 +450,7 @@ func TestConnectionLimit(t *testing.T) {
 	c.send(0, &amqp.ConnectionTuneOk{}, &amqp.ConnectionOpen{VirtualHost: "/"})
 	m := receive[*amqp.ConnectionClose](c, 0)
 	if m.ReplyCode != 530 || !strings.HasSuffix(m.ReplyText, "connection limit (1) is reached") {
-		t.Errorf("%+v", m)
+		t.Errorf("got %+v, want 530 for the connection limit", m)
 	}
 }
 
@@ -491,7 +490,7 @@ func TestPrefetchSharedAcrossGroups(t *testing.T) {
 		c.silent()
 	}
 	if !slices.IsSorted(got) {
-		t.Errorf("%v", got)
+		t.Errorf("the deliveries are %v, want them in order", got)
 	}
 }
 
@@ -519,7 +518,7 @@ func TestWithoutAcksTheSharedPrefetchIsThatOfAGroup(t *testing.T) {
 	c.delivery()
 }
 
-// damagedContents are bodies whose disk has gone bad.
+// damagedContents fails every read, like a damaged disk.
 type damagedContents struct{}
 
 func (damagedContents) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
@@ -549,7 +548,7 @@ func TestClientIsToldOfAMessageThatCannotBeRead(t *testing.T) {
 		c.ended()
 		other := openChannelRaw(t, address)
 		if ok := call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: "q"}); ok.MessageCount != 1 {
-			t.Errorf("%s: %d messages are left", name, ok.MessageCount)
+			t.Errorf("%s: %d messages are left, want 1", name, ok.MessageCount)
 		}
 	}
 }

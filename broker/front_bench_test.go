@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// BenchmarkFront is a message's whole way through the front: published with a
-// confirm on one connection, delivered and acked on another, 1 KiB, windows of
-// 500, over a group in memory. The clients take part of the time.
+// BenchmarkFront measures a message's whole path through the AMQP server. One connection publishes
+// with confirms, and another consumes and acks. It uses 1 KiB bodies, windows of 500 and an
+// in-memory group. The time includes the clients.
 func BenchmarkFront(b *testing.B) {
 	_, address := serveFront(b, memoryBroker(b, 1))
 	const window = 500

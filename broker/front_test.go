@@ -62,7 +62,7 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 		select {
 		case d := <-deliveries:
 			if string(d.Body) != fmt.Sprint(i) {
-				t.Fatalf("delivery %d is %q", i, d.Body)
+				t.Fatalf("delivery %d is %q, want them in order", i, d.Body)
 			}
 			if err := d.Ack(false); err != nil {
 				t.Fatal(err)

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// Clients of a mirror's broker may have far more on its way to the leader than
-// the link between the two takes: it waits its turn. When it was sent as it came,
-// the link refused it, the gateway began anew with all of it, and so on forever.
+// Clients of a mirror may have far more in flight than the link to the leader holds, so submissions
+// must wait for room. Regression: the link refused them, the gateway resent them all, and this
+// repeated for ever.
 func TestMessagesWaitWhileALinkIsFull(t *testing.T) {
 	const clients, publishes = 3, 30
 	body := strings.Repeat("y", 270<<10)
@@ -30,6 +30,6 @@ func TestMessagesWaitWhileALinkIsFull(t *testing.T) {
 	wait.Wait()
 	got := confirming(t, c.address(leader)).drain("q")
 	if len(got) != clients*publishes || slices.ContainsFunc(got, func(b string) bool { return b != body }) {
-		t.Errorf("%d messages", len(got))
+		t.Errorf("got %d messages, want %d with the published body", len(got), clients*publishes)
 	}
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// pipeEnd is an end of a net.Pipe that says it comes from loopback, as guest has to.
+// pipeEnd is an end of a net.Pipe with a loopback address, which the user guest requires.
 type pipeEnd struct{ net.Conn }
 
 func (pipeEnd) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
 func (pipeEnd) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50000} }
 
-// opening is what a client sends to get a connection with channel 1 open.
+// opening returns the bytes that open a connection and channel 1.
 func opening() []byte {
 	b := []byte(amqp.ProtocolHeader)
 	for _, m := range []amqp.Method{
@@ -31,8 +31,8 @@ func opening() []byte {
 	return amqp.AppendMethod(b, 1, &amqp.ChannelOpen{})
 }
 
-// wrapped takes bytes as pieces, a type and a length before each, and puts each
-// into a valid frame on channel 1: so a fuzzer gets beyond the framing.
+// wrapped splits input into pieces, each prefixed by a type and a length, and wraps each in a valid
+// frame on channel 1. This lets the fuzzer get past the framing.
 func wrapped(input []byte) (out []byte) {
 	for len(input) > 2 {
 		kind, n := 1+input[0]%3, min(int(input[1]), len(input)-2)
@@ -42,9 +42,9 @@ func wrapped(input []byte) (out []byte) {
 	return out
 }
 
-// FuzzConnection sends any bytes to the port, from the start or once channel 1
-// is open, there as they are or put into frames. Whatever they are, the connection ends when the client goes, and
-// the next client is served.
+// FuzzConnection sends arbitrary bytes, either from the start or after opening channel 1 (raw or
+// wrapped in frames). The connection must end when the client leaves, and the next client must be
+// served.
 func FuzzConnection(f *testing.F) {
 	b := memoryBroker(f, 2)
 	server := amqpserver.New(b.metadata, testFrontConfig(b))

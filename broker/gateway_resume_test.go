@@ -8,9 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A gateway greets a leader again that was slow to answer, or when something
-// was lost on the way. Everything that its consumers held was returned then and
-// came twice, and a queue that goes with its last consumer was gone.
+// A gateway resumes when its leader was slow to answer or a message was lost. Regression: that
+// requeued and redelivered all its unacked messages, and deleted auto-delete queues.
 func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	b, address := startBroker(t)
 	c := openChannelRaw(t, address)
@@ -35,7 +34,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	}
 	for _, consumer := range []*rawClient{c, other} {
 		if d, body := consumer.delivery(); d.Redelivered || body != "10" && body != "11" {
-			t.Errorf("got message %q, redelivered %t", body, d.Redelivered)
+			t.Errorf("got message %q, redelivered %t; want 10 or 11, not redelivered", body, d.Redelivered)
 		}
 	}
 	c.send(1, &amqp.BasicAck{DeliveryTag: held + 1, Multiple: true})
@@ -43,6 +42,6 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	call[*amqp.ChannelCloseOk](other, &amqp.ChannelClose{})
 	call[*amqp.ChannelCloseOk](c, &amqp.ChannelClose{})
 	if ok := call[*amqp.QueueDeclareOk](openChannelRaw(t, address), &amqp.QueueDeclare{Queue: "q", Passive: true}); ok.MessageCount != 0 {
-		t.Errorf("%d messages are left", ok.MessageCount)
+		t.Errorf("%d messages are left, want 0", ok.MessageCount)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// memoryBroker is a broker whose groups live in memory: what a connection does
-// can be tested without a log. Nothing of it is stubbed but the order.
+// memoryBroker returns a broker with in-memory groups, for testing connections without a log. Only
+// the consensus is stubbed.
 func memoryBroker(t testing.TB, groups int) *Broker {
 	t.Helper()
 	var out io.Writer = io.Discard
@@ -40,7 +40,7 @@ func memoryBroker(t testing.TB, groups int) *Broker {
 	b.makeTopology(b.loopConfig(entry.Volatile, "topology"), topology.New())
 	b.metadata.Loop().SetConsensus(raftgroup.NewMemoryLog())
 	b.metadata.Join(nil, raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{Logger: b.logger}), nil)
-	b.metadata.OnDeleted = func(_, _ []string) {} // It has no front.
+	b.metadata.OnDeleted = func(_, _ []string) {} // The broker has no AMQP server.
 	b.metadata.OnMembers = func(*topology.Members) {}
 	b.deadLetters.TopologyReady()
 	b.background.Go(func() { b.deadLetters.Run(b.context) })
@@ -71,18 +71,18 @@ func memoryBroker(t testing.TB, groups int) *Broker {
 	return b
 }
 
-// testFrontConfig is a front's configuration with what most tests want.
+// testFrontConfig returns the AMQP server configuration that most tests use.
 func testFrontConfig(b *Broker) amqpserver.Config {
 	c := b.amqpConfig()
 	c.Name, c.Version, c.Copies = "test", "0", 1
 	c.MaxMessageSize, c.ChannelMax, c.FrameMax, c.Heartbeat = 16<<20, 2047, 131072, time.Minute
-	c.Slots = 1     // A goroutine that waits without giving up its slot stops everybody.
+	c.Slots = 1     // With one slot, a goroutine that waits without releasing it blocks all others.
 	c.Sockets = nil // Only Start knows how many there can be.
 	return c
 }
 
-// serveFront serves a front over the broker on a port of its own and returns
-// it with its address.
+// serveFront starts an AMQP server for the broker on a free port, and returns the server and its
+// address.
 func serveFront(t testing.TB, b *Broker, change ...func(*amqpserver.Config)) (*amqpserver.Server, string) {
 	t.Helper()
 	config := testFrontConfig(b)
@@ -92,7 +92,7 @@ func serveFront(t testing.TB, b *Broker, change ...func(*amqpserver.Config)) (*a
 	return serveMetadata(t, b.metadata, config)
 }
 
-// serveMetadata is serveFront for a broker of which the test replaces a part.
+// serveMetadata is like serveFront, but lets the test replace the metadata and the configuration.
 func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config) (*amqpserver.Server, string) {
 	t.Helper()
 	f := amqpserver.New(m, config)
@@ -121,7 +121,7 @@ func listenLoopback(t testing.TB) net.Listener {
 
 type groupID = entry.GroupID
 
-// wrapGroups has connections use what wrap returns in the place of each group.
+// wrapGroups makes connections use wrap's result in place of each group.
 func wrapGroups(wrap func(groupID, amqpserver.Group) amqpserver.Group) func(*amqpserver.Config) {
 	return func(c *amqpserver.Config) {
 		group := c.Group
@@ -145,15 +145,14 @@ type stuckOver struct {
 
 func (s stuckOver) Submit(sub *raftgroup.Submission) { s.stuck.bytes.Add(int64(len(sub.Ops))) }
 
-// refusingOver is a group that refuses every submission, as one does whose log
-// has failed.
+// refusingOver refuses every submission, like a group whose log has failed.
 type refusingOver struct{ amqpserver.Group }
 
 func (refusingOver) Submit(sub *raftgroup.Submission) {
 	go sub.Complete(raftgroup.Outcome{Err: raftgroup.ErrStopping})
 }
 
-// sourceOf is what the HTTP API shows of a broker, started as it may be.
+// sourceOf returns an HTTP API source for a broker, however that was started.
 func sourceOf(b *Broker) *management.Source {
 	s := management.New(b.managementConfig())
 	s.Open(b.components())

@@ -18,40 +18,41 @@ import (
 const (
 	// defaultBackbone is where a broker that joins listens for the others.
 	defaultBackbone = "0.0.0.0:6222"
-	// joinTimeout bounds how long the brokers of a cluster take to let another in.
+	// joinTimeout limits how long a cluster may take to admit a broker.
 	joinTimeout = 20 * time.Second
 )
 
-// joinRequest is what a broker tells a cluster that it wants to join, and joinAnswer what it is told. Both
-// travel as JSON.
+// joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both
+// are encoded as JSON.
 type joinRequest struct {
 	Name string `json:"name"`
-	// Backbone is the address at which the others reach it.
+	// Backbone is the address at which other brokers reach the sender.
 	Backbone string `json:"backbone"`
-	// Identity is that of its data directory.
+	// Identity is the incarnation of the sender's data directory.
 	Identity uint64 `json:"identity"`
-	// Level is the highest format level that it reads.
+	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
-	// At are the addresses at which it looks for the cluster. They tell clusters apart that share external
-	// NATS servers.
+	// At lists the addresses at which the sender looks for the cluster. They distinguish clusters
+	// that share external NATS servers.
 	At []string `json:"at"`
-	// Member is the raft id of a broker that only asks whether it was removed; then nothing else but
-	// its name counts.
+	// Member is the raft id of a broker that only asks whether it was removed. If it is set, all
+	// other fields except Name are ignored.
 	Member uint64 `json:"member,omitempty"`
 }
 
 type joinAnswer struct {
-	// Members are those with the one that has joined, or without the one that was removed.
+	// Members are the cluster's members after the join or the removal.
 	Members *topology.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
-	// Removed says that the one which asks was removed from the cluster, Lost that this has gone on without
-	// it.
+	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
+	// recovered without it.
 	Removed bool `json:"removed,omitempty"`
 	Lost    bool `json:"lost,omitempty"`
 }
 
-// join has a cluster take this broker in, whose data directory is new. It returns once the others know it.
+// join asks a cluster to admit this broker, which has a new data directory. It returns once the
+// broker is a member.
 func (b *Broker) join(ctx context.Context) error {
 	b.waitsFor("the cluster has yet to let this broker in")
 	own, err := backboneTowards(b.config.Backbone, b.config.Join[0])
@@ -83,8 +84,8 @@ func (b *Broker) join(ctx context.Context) error {
 	return err
 }
 
-// answerJoin lets a broker into the cluster that has proved to know its secret. nil leaves the answer to
-// others.
+// answerJoin handles the join request of a broker that has proved that it knows the cluster's
+// secret. It returns nil to let another broker answer.
 func (b *Broker) answerJoin(ctx context.Context, request []byte) []byte {
 	var r joinRequest
 	var answer joinAnswer
@@ -101,11 +102,11 @@ func (b *Broker) answerJoin(ctx context.Context, request []byte) []byte {
 		b.logger.Warn("a broker was not let into the cluster", "request", string(request), "err", err)
 		answer.Refusal = err.Error()
 	}
-	reply, _ := json.Marshal(answer) // There is nothing in it that can't be written.
+	reply, _ := json.Marshal(answer) // A joinAnswer always encodes.
 	return reply
 }
 
-// errNotMeant leaves a request to other brokers.
+// errNotMeant means that another broker should answer the request.
 var errNotMeant = errors.New("the request is for others, or comes too early")
 
 func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
@@ -116,7 +117,7 @@ func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 		return nil, fmt.Errorf("it reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
 	}
 	if !validName(r.Name) || r.Identity == 0 {
-		return nil, fmt.Errorf("name %q, identity %d", r.Name, r.Identity)
+		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
 	}
 	if _, _, err := net.SplitHostPort(r.Backbone); err != nil {
 		return nil, fmt.Errorf("its backbone: %w", err)
@@ -124,9 +125,9 @@ func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for r.Name == b.config.Name || b.cluster.Trusted(r.Name) {
-		// One that was removed ends soon.
+		// A removed broker with the same name will stop soon, so wait for it.
 		if slices.Contains(b.layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
-			return nil, fmt.Errorf("the cluster has a broker called %s, which is there: give this one another --name", r.Name)
+			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 		}
 	}
 	err := b.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
@@ -134,14 +135,14 @@ func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	})
 	switch {
 	case errors.Is(err, cluster.ErrNameTaken):
-		// Who has lost its data comes back as another member, once an operator says that they are gone.
+		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
 		b.logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
 	case err != nil:
 		return nil, err
 	default:
 		b.logger.Info("a broker joins the cluster", "broker", r.Name, "at", r.Backbone)
 	}
-	for b.metadata.Members() == nil { // It is there by now.
+	for b.metadata.Members() == nil { // Normally they are already set.
 		if err := base.Sleep(ctx, time.Millisecond); err != nil {
 			return nil, err
 		}

@@ -29,7 +29,7 @@ func (c *testCluster) joinAt(name, secret string, at ...string) {
 	c.start(name)
 }
 
-// enter has the others let a broker in that does not come.
+// enter adds a member to the cluster without starting its broker.
 func (c *testCluster) enter(name string) {
 	c.t.Helper()
 	err := c.brokers["b1"].metadata.ChangeMembers(c.t.Context(), func(m *topology.Members) (*topology.Members, error) {
@@ -62,7 +62,7 @@ func TestBrokersJoinWhileClientsGoOn(t *testing.T) {
 	c.join("b4")
 	publish()
 	c.join("b5")
-	c.eventually("everybody's share", func() bool {
+	c.eventually("every broker's share", func() bool {
 		return !slices.ContainsFunc(c.names, func(name string) bool {
 			b, copies, leads := c.brokers[name], 0, 0
 			for id := range b.layout.QueueGroups() {
@@ -122,10 +122,10 @@ func TestWhoCanNotJoinIsToldWhy(t *testing.T) {
 			_ = b.Stop(t.Context())
 		}
 		if err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s: %v", test.what, err)
+			t.Errorf("%s: got %v, want an error with %q", test.what, err, test.want)
 		}
 	}
 	if m := c.brokers["b1"].metadata.Members(); len(m.Brokers) != 3 || slices.ContainsFunc(m.Brokers, func(b topology.Member) bool { return b.State != topology.Active }) {
-		t.Errorf("the members are %+v", m.Brokers)
+		t.Errorf("the members are %+v, want the 3 active founders", m.Brokers)
 	}
 }

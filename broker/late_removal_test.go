@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Queues in memory of clients that left while most brokers were away for longer than
-// --publish-timeout stayed until their broker restarted.
+// Regression: if clients left while the majority was away for longer than --publish-timeout, their
+// in-memory queues stayed until the broker restarted.
 func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
 	const timeout = 200 * time.Millisecond
 	c := startCluster(t, 3, func(c *Config) { c.PublishTimeout = timeout })
@@ -27,14 +27,14 @@ func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
 	consumer.declare("auto-delete", func(m *amqp.QueueDeclare) { m.Exclusive, m.AutoDelete = false, true })
 	call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "auto-delete"})
 	c.stop("b2", "b3")
-	c.eventually("the last broker to lead no more", func() bool { // What it had begun would be finished later.
+	c.eventually("the last broker to lead no more", func() bool { // Otherwise its proposals would commit later.
 		loop := c.brokers["b1"].metadata.Loop()
 		leads, err := raftgroup.Ask(t.Context(), loop, func() bool { return loop.Term() != 0 })
 		return err == nil && !leads
 	})
 	owner.socket.Close()
 	consumer.socket.Close()
-	c.eventually("the queue to be locked by nobody", func() bool {
+	c.eventually("the queue to be unlocked", func() bool {
 		_, err := openChannel(t, dial(t, c.address("b1"))).QueueDeclare("exclusive", false, false, true, false, nil)
 		refusal, ok := errors.AsType[*amqp091.Error](err)
 		return ok && refusal.Code == amqp091.InternalError
@@ -47,7 +47,7 @@ func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
 	})
 }
 
-// frontStore is what connections use of a store.
+// frontStore is the part of the metadata store that connections use.
 type frontStore interface {
 	Version() uint64
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
@@ -56,8 +56,8 @@ type frontStore interface {
 	DeleteOwned(ctx context.Context, owner string) error
 }
 
-// A client was told that its broker can't reach the others. Hours later its queue went, with all
-// that had been confirmed since.
+// Regression: a client's delete failed because its broker was cut off. Hours later the queue was
+// deleted anyway, with all messages confirmed since.
 func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 	b := memoryBroker(t, 1)
 	_, address := serveFront(t, b)
@@ -83,18 +83,18 @@ func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 		"delete a vhost":     change(topology.AppendDeleteVhost(raftgroup.TakeOps(), "/")),
 	} {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s returned %v, want context.Canceled", what, err)
 		}
 	}
 	version := front.Version()
 	reachAll()
 	must(t, m.Learn(t.Context()))
 	if n, _, err := front.QueueCounts(t.Context(), q); n != 1 || err != nil || front.Version() != version {
-		t.Errorf("the queue has %d messages, %v; version %d of the topology, was %d", n, err, front.Version(), version)
+		t.Errorf("the queue has %d messages, %v; the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
 	}
 }
 
-// cutOffFromLeaders takes a broker's ways to the leaders of groups, until reach is called.
+// cutOffFromLeaders disconnects a broker's gateways from the groups' leaders until reach is called.
 func cutOffFromLeaders(b *Broker, groups ...entry.GroupID) (reach func()) {
 	ways := make(map[*gateway.Client]func(string) func(*gateway.Message) bool)
 	for _, g := range groups {
@@ -111,8 +111,9 @@ func cutOffFromLeaders(b *Broker, groups ...entry.GroupID) (reach func()) {
 	}
 }
 
-// A broker had deleted a queue from its group and was cut off. Another made the queue again, since
-// it was registered still, and clients filled it. Then the first one was back, and unregistered it.
+// Regression: a broker deleted a queue from its group and was cut off. The queue was still
+// registered, so another broker recreated it, and clients filled it. Then the first broker came
+// back and unregistered it.
 func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 	b := memoryBroker(t, 1)
 	_, address := serveFront(t, b)
@@ -129,7 +130,7 @@ func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 		}
 		cancel()
 		if _, _, err := front.QueueCounts(t.Context(), q); !errors.Is(err, queue.ErrNoQueue) {
-			t.Errorf("%s: %v", q.Name, err)
+			t.Errorf("counting %s returned %v, want ErrNoQueue", q.Name, err)
 		}
 	}
 	_, err := b.gateways.Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
@@ -143,8 +144,8 @@ func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 	}
 }
 
-// Each client that came back, and tried to declare its queue, left one more removal with the
-// gateway.
+// Regression: each client that reconnected and tried to declare its queue added another pending
+// removal to the gateway.
 func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
 	b := memoryBroker(t, 1)
 	m, front := b.metadata, frontStore(b.metadata)
@@ -161,14 +162,14 @@ func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
 		_ = front.DeleteOwned(told, fmt.Sprint(i))
 	}
 	if submissions, _ := b.gateways.Get(entry.Topology).Pending(); submissions > 1 {
-		t.Errorf("%d wait", submissions)
+		t.Errorf("%d submissions are pending, want at most 1", submissions)
 	}
 	reach()
 	until(t, "the queue is registered no more", func() bool { return m.Queue("/", "q") == nil })
 }
 
-// A broker that was cut off when it had deleted a queue left it registered for a minute: publishes
-// were confirmed, and dropped.
+// Regression: a broker that was cut off right after deleting a queue left it registered for a
+// minute. Publishes were confirmed and dropped.
 func TestTheLeaderFinishesTheDeletionOfABrokerThatIsCutOff(t *testing.T) {
 	b := memoryBroker(t, 1)
 	q, _, err := b.metadata.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})

@@ -39,7 +39,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 	if err := <-served; err != nil {
 		t.Error(err)
 	}
-	// The broker itself goes on, and may have begun this one later.
+	// The broker keeps running, and may have started this goroutine late.
 	worker := goleak.IgnoreAnyFunction("github.com/mirrormq/mirrormq/broker/internal/deadletter.(*Worker).refreshTopology")
 	goleak.VerifyNone(t, before, worker)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A broker is drained under publishers, stopped, started and given its share again; then it is removed, its
-// data are refused, and it joins again without them.
+// While clients publish, a broker is drained, stopped, started and given its share again. Then it
+// is removed. It can't start with its old data, and joins again with an empty directory.
 func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
 	c := startCluster(t, 3, func(c *Config) { c.Groups = 5 })
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
@@ -29,7 +29,7 @@ func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
 			sent++
 		}
 	}
-	// under does something between publishes, and waits for what is to come of it and for all confirms.
+	// under runs do between publishes, and waits until done holds and all publishes are confirmed.
 	under := func(what string, do func() error, done func(admin.Shares) bool) {
 		t.Helper()
 		first := uint64(sent + 1)
@@ -65,14 +65,14 @@ func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
 	removed := c.brokers["b4"]
 	under("removed", change(source.Remove), func(s admin.Shares) bool { return len(s.Brokers) == 3 })
 	if err := <-removed.Failed(); !errors.Is(err, ErrRemoved) {
-		t.Errorf("the removed broker ends with %v", err)
+		t.Errorf("the removed broker ends with %v, want ErrRemoved", err)
 	}
 	c.stop("b4")
 	if b, err := Start(t.Context(), c.configs["b4"]); err == nil || !strings.Contains(err.Error(), "removed from") {
-		t.Errorf("with the data of a removed broker: %v, %v", b, err)
+		t.Errorf("starting a removed broker returned %v, %v; want a refusal", b, err)
 	}
 	if err := source.Remove(t.Context(), "b4"); !errors.Is(err, admin.ErrNotFound) {
-		t.Errorf("removed twice: %v", err)
+		t.Errorf("a second removal returned %v, want ErrNotFound", err)
 	}
 	config := c.configs["b4"]
 	config.Data = t.TempDir()
@@ -81,7 +81,7 @@ func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
 	c.stop("b4")
 	under("removed while away", change(source.Remove), func(s admin.Shares) bool { return len(s.Brokers) == 3 })
 	if b, err := Start(t.Context(), c.configs["b4"]); !errors.Is(err, ErrRemoved) {
-		t.Errorf("with the data of a broker that was removed while it was away: %v, %v", b, err)
+		t.Errorf("starting a broker that was removed while away returned %v, %v; want ErrRemoved", b, err)
 	}
 
 	reader := confirming(t, c.address("b3"))
@@ -113,7 +113,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 	c.eventually("b3 to be away", func() bool { return !c.brokers["b1"].cluster.Trusted("b3") })
 	err := source.Remove(t.Context(), "b3")
 	if !errors.Is(err, admin.ErrRefused) || len(lost) == 0 || !strings.Contains(err.Error(), strings.Join(lost[:min(len(lost), 10)], ", ")) {
-		t.Errorf("%v; it has %q", err, lost)
+		t.Errorf("the removal returned %v, want a refusal that names the queues %q", err, lost)
 	}
 }
 

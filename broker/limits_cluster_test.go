@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// The limits of a vhost and a user are the cluster's: connections and channels of all brokers count.
+// Vhost and user limits apply to the whole cluster: connections and channels of all brokers count.
 func TestLimitsCountWhatIsAtAllBrokers(t *testing.T) {
 	c := startCluster(t, 3)
 	c.leader(1)
@@ -19,10 +19,10 @@ func TestLimitsCountWhatIsAtAllBrokers(t *testing.T) {
 		t.Helper()
 		results, err := c.brokers["b1"].metadata.Change(t.Context(), topology.AppendPutLimit(raftgroup.TakeOps(), of, name, most))
 		if err != nil || len(results) > 0 && results[0].Code != topology.OK {
-			t.Fatal(results, err)
+			t.Fatalf("the topology change returned %v, %v; want OK", results, err)
 		}
 	}
-	// enters reports whether one more may come to a broker.
+	// enters reports whether a broker accepts one more connection.
 	enters := func(broker string) bool {
 		t.Helper()
 		conn, err := amqp091.Dial("amqp://guest:guest@" + c.address(broker) + "/")

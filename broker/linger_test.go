@@ -34,7 +34,7 @@ func overBothTransports(t *testing.T, test func(t *testing.T, dial func() (net.C
 	})
 }
 
-// publishes are so many messages to a queue on channel 1.
+// publishes returns the frames of count publishes to a queue on channel 1.
 func publishes(count int, queue, body string) (frames []byte) {
 	for range count {
 		frames = amqp.AppendMethod(frames, 1, &amqp.BasicPublish{RoutingKey: queue})
@@ -43,8 +43,8 @@ func publishes(count int, queue, body string) (frames []byte) {
 	return frames
 }
 
-// manyPublishes are more than the broker reads at a time: where it stops reading,
-// some are left.
+// manyPublishes returns more than the broker reads at a time, so some bytes are unread when it
+// stops reading.
 func manyPublishes() []byte { return publishes(1000, "q", strings.Repeat("x", 1000)) }
 
 // endsInOrder expects the end of the stream, and no reset.
@@ -69,14 +69,13 @@ func TestOrderlyClosesGiveNoError(t *testing.T) {
 				t.Errorf("close %d: %v", i, err)
 			}
 			if err, is := <-told; is {
-				t.Errorf("close %d: told %v", i, err)
+				t.Errorf("close %d: the client got the error %v, want none", i, err)
 			}
 		}
 	})
 }
 
-// A client that publishes and closes without a pause, and whose other threads still
-// publish meanwhile.
+// A client closes right after publishing, while its other threads still publish.
 func TestCloseAmongPublishesIsAnswered(t *testing.T) {
 	overBothTransports(t, func(t *testing.T, dial func() (net.Conn, error)) {
 		open := func() *rawClient {
@@ -134,8 +133,8 @@ func TestClientThatIsClosedWhilePublishingIsToldWhy(t *testing.T) {
 	}
 }
 
-// What a connection held is free when its client hears close-ok, though the client
-// keeps the socket.
+// A connection's resources are free by the time of close-ok, even if the client keeps the socket
+// open.
 func TestClosedConnectionHoldsNothing(t *testing.T) {
 	b := memoryBroker(t, 1)
 	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.MaxConnections = 1 })
@@ -145,7 +144,7 @@ func TestClosedConnectionHoldsNothing(t *testing.T) {
 		c.send(0, &amqp.ConnectionClose{ReplyCode: 200})
 		receive[*amqp.ConnectionCloseOk](c, 0)
 		if n := len(f.ListConnections()); n != 0 {
-			t.Errorf("%d connections are listed", n)
+			t.Errorf("%d connections are listed, want 0", n)
 		}
 		if b.metadata.Queue("/", "exclusive") != nil {
 			t.Error("its exclusive queue is still there")
@@ -153,7 +152,7 @@ func TestClosedConnectionHoldsNothing(t *testing.T) {
 	}
 }
 
-// The end of a client that isn't read is noticed, though it has no heartbeats.
+// The broker notices that a blocked client has died, even without heartbeats.
 func TestClientThatDiesWhileItIsBlockedGivesItsMessagesBack(t *testing.T) {
 	f, address := serveFront(t, memoryBroker(t, 1))
 	c, other := openChannelRaw(t, address), openChannelRaw(t, address)
@@ -167,6 +166,6 @@ func TestClientThatDiesWhileItIsBlockedGivesItsMessagesBack(t *testing.T) {
 	c.socket.Close()
 	call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
 	if d, body := other.delivery(); body != "held" || !d.Redelivered {
-		t.Errorf("%q, %+v", body, d)
+		t.Errorf("got %q, %+v; want held, redelivered", body, d)
 	}
 }

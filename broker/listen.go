@@ -18,8 +18,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// listen takes all addresses, so that a taken one is told before anything else
-// is done. Nothing is accepted until the broker serves.
+// listen binds all addresses, so that an address in use is reported before any other work. No
+// connection is accepted until the broker serves.
 func (b *Broker) listen() error {
 	var err error
 	if b.sockets, err = shareFiles(openFileLimit(), max(len(b.config.Cluster)-1, 0), b.config.MemoryLimit, b.config.MaxConnections); err != nil {
@@ -56,7 +56,8 @@ func (b *Broker) listen() error {
 	return nil
 }
 
-// listenForPrometheus does without where the address is taken: another broker of this machine has it, often.
+// listenForPrometheus only warns if the address is in use, since another broker on this machine
+// often holds it.
 func (b *Broker) listenForPrometheus() {
 	address := b.config.Prometheus
 	if address == "" || address == "-" {
@@ -64,13 +65,14 @@ func (b *Broker) listenForPrometheus() {
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		b.logger.Warn("there are no metrics under RabbitMQ's names: give them another address, or none (-)", "prometheus", address, "err", err)
+		b.logger.Warn("can't serve metrics under RabbitMQ's names: set another address, or - to turn them off", "prometheus", address, "err", err)
 		return
 	}
 	b.prometheusListener = l
 }
 
-// giveAccess has those who may read the data directory manage the broker. It does without where that can't be written.
+// giveAccess writes an access file that lets any reader of the data directory manage the broker. It
+// only warns if the write fails.
 func (b *Broker) giveAccess() *localaccess.Access {
 	access := localaccess.New(b.config.Name, address(b.httpListener))
 	if err := access.Write(b.config.Data); err != nil {
@@ -79,7 +81,8 @@ func (b *Broker) giveAccess() *localaccess.Access {
 	return access
 }
 
-// stopHTTP deletes the access before another program can take the port. REQUIRES: the data directory is still locked.
+// stopHTTP deletes the access file before another program can take the port. REQUIRES: the data
+// directory is still locked.
 func (b *Broker) stopHTTP(ctx context.Context) error {
 	if err := localaccess.Remove(b.config.Data); err != nil {
 		b.logger.Warn("the file for rabbitmqctl can't be deleted", "err", err)
@@ -100,7 +103,7 @@ func (b *Broker) startHTTP() {
 			listeners = append(listeners, l)
 		}
 	}
-	b.http.Start(listeners...) // Without any it answers other brokers.
+	b.http.Start(listeners...) // Even without listeners it answers other brokers.
 	if b.prometheusListener != nil {
 		b.http.StartOpen(b.prometheusListener, rabbitmetrics.Handler(b.management, BuildVersion))
 	}
@@ -123,7 +126,7 @@ func (b *Broker) managementConfig() management.Config {
 	return c
 }
 
-// components are what the HTTP API shows of a broker whose log is applied.
+// components returns the parts that the HTTP API uses once the log is applied.
 func (b *Broker) components() management.Components {
 	return management.Components{
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,
@@ -134,7 +137,7 @@ func (b *Broker) components() management.Components {
 	}
 }
 
-// amqpConfig is what the AMQP side needs of the rest.
+// amqpConfig returns the configuration of the AMQP server.
 func (b *Broker) amqpConfig() amqpserver.Config {
 	config := amqpserver.Config{
 		Name: b.config.Name, Version: BuildVersion, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
@@ -163,7 +166,7 @@ func (b *Broker) amqpConfig() amqpserver.Config {
 	return config
 }
 
-// limitedUse is what vhosts and users with limits have at this broker.
+// limitedUse returns this broker's usage counts for the vhosts and users that have limits.
 func (b *Broker) limitedUse() map[topology.LimitOf]topology.Use {
 	if !b.ready.Load() {
 		return nil
@@ -171,8 +174,8 @@ func (b *Broker) limitedUse() map[topology.LimitOf]topology.Use {
 	return b.server.LimitedUses()
 }
 
-// refuseClients stops listening for AMQP: who connects is refused, and can go to another
-// broker, in place of waiting for an answer.
+// refuseClients closes the AMQP listeners, so that clients try another broker instead of waiting
+// for an answer.
 func (b *Broker) refuseClients() {
 	for _, l := range []net.Listener{b.amqpListener, b.amqpsListener} {
 		if l != nil {
@@ -182,7 +185,7 @@ func (b *Broker) refuseClients() {
 	b.refusing = true
 }
 
-// listenAgain takes the addresses that refuseClients has left.
+// listenAgain reopens the listeners that refuseClients closed.
 func (b *Broker) listenAgain() error {
 	for _, l := range []*net.Listener{&b.amqpListener, &b.amqpsListener} {
 		if *l == nil {

@@ -12,28 +12,28 @@ import (
 )
 
 const (
-	// memoryQueueGrace is how long a broker may be away before its in-memory queues are
-	// deleted, unless it is known to have ended.
+	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are
+	// deleted. There is no grace if its process is known to have exited.
 	memoryQueueGrace = 2 * time.Second
-	// deletePatience is how long the topology's leader waits for such a deletion before it
-	// looks whether the broker is back.
+	// deletePatience is how long the topology's leader waits for such a deletion before it checks
+	// whether the broker is back.
 	deletePatience = time.Second
-	// refusalTimeout bounds the question whether a broker has ended.
+	// refusalTimeout is the dial timeout of hasEnded.
 	refusalTimeout = 200 * time.Millisecond
 )
 
-// deleteMemoryQueues has the in-memory queues of a broker deleted that can't be reached, and
-// answers those who wait for them. It gives up when the broker is back: one that was cut off
-// for a moment keeps its queues.
+// deleteMemoryQueues deletes the in-memory queues of an unreachable broker, and ends the pending
+// requests for them. It stops if the broker comes back, so a broker that was briefly cut off keeps
+// its queues.
 //
-// The topology's leader deletes them. The others may have lost their own link alone. Nobody
-// does while others reach the broker, nor while most brokers can't be reached: the deletion
-// would be committed when all are back, with their queues.
+// Only the topology's leader deletes, because another broker may merely have lost its own link.
+// Nothing is deleted while some broker still reaches the lost one. Nothing is deleted without a
+// majority either: the deletion would commit just when the brokers are back with their queues.
 func (b *Broker) deleteMemoryQueues(name string) {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for lost, gone := time.Now(), false; !b.cluster.Trusted(name); {
-		if b.cluster.LacksMajority(entry.Topology) { // When the others are back, this one may be a moment later.
+		if b.cluster.LacksMajority(entry.Topology) { // Restart the grace: the broker may reconnect just after the others.
 			lost, gone = time.Now(), false
 		}
 		gone = gone || time.Since(lost) >= memoryQueueGrace || b.hasEnded(name)
@@ -44,7 +44,7 @@ func (b *Broker) deleteMemoryQueues(name string) {
 			}
 			if leader, _ := b.gateways.Get(entry.Topology).Known(); leader == b.config.Name {
 				ctx, cancel := context.WithTimeout(b.context, deletePatience)
-				_ = b.metadata.DeleteMemoryQueues(ctx, name, 0) // It is tried again.
+				_ = b.metadata.DeleteMemoryQueues(ctx, name, 0) // The loop retries.
 				cancel()
 			}
 		}
@@ -56,8 +56,8 @@ func (b *Broker) deleteMemoryQueues(name string) {
 	}
 }
 
-// hasEnded reports whether nobody listens where a broker did for the others: its process has
-// ended, as one that can't be reached, or is paused, need not have.
+// hasEnded reports whether a broker's backbone address refuses connections. A refusal shows that
+// the process has exited, rather than being unreachable or paused.
 func (b *Broker) hasEnded(name string) bool {
 	if b.config.NATS != "" {
 		return false

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// What a client asked about an in-memory queue of a broker that was killed was answered
-// after 9 to 60 seconds, and what it published to the queue and a durable one was nacked.
+// Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. A publish to
+// both that queue and a durable one was nacked.
 func TestNobodyWaitsForTheQueuesOfAKilledBroker(t *testing.T) {
 	for _, victim := range []string{"b1", "b2"} {
 		t.Run(victim, func(t *testing.T) {
@@ -63,14 +63,14 @@ func TestNobodyWaitsForTheQueuesOfAKilledBroker(t *testing.T) {
 			publisher.acked(1)
 			receive[*amqp.ChannelCloseOk](closing, 1)
 			if m := receive[*amqp.BasicCancel](watcher, 1); m.ConsumerTag != "watcher" {
-				t.Errorf("%+v", m)
+				t.Errorf("basic.cancel is %+v, want the tag watcher", m)
 			}
 			for i, a := range asked {
 				t.Log(a.queue)
 				a.expect(clients[i])
 			}
 			if _, _, body := publisher.get("keep"); body != "kept" {
-				t.Errorf("keep has %q", body)
+				t.Errorf("queue keep has %q, want kept", body)
 			}
 		})
 	}

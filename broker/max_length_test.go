@@ -9,8 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// published publishes bodies at once, to an exchange with a key, and returns which
-// of them were acked.
+// published publishes all messages at once, and reports which of them were acked.
 func (c deadLetterClient) published(exchange, key string, messages ...amqp091.Publishing) (acked []bool) {
 	c.t.Helper()
 	must(c.t, c.Confirm(false))
@@ -28,7 +27,7 @@ func (c deadLetterClient) published(exchange, key string, messages ...amqp091.Pu
 	return acked
 }
 
-// texts are messages with these bodies.
+// texts returns one message for each word in bodies.
 func texts(bodies string) (messages []amqp091.Publishing) {
 	for body := range strings.FieldsSeq(bodies) {
 		messages = append(messages, amqp091.Publishing{Body: []byte(body), ContentType: "text/plain"})
@@ -36,7 +35,7 @@ func texts(bodies string) (messages []amqp091.Publishing) {
 	return messages
 }
 
-// takes expects messages in a queue, which it empties.
+// takes empties a queue and checks its messages.
 func (c deadLetterClient) takes(queue, bodies string) {
 	c.t.Helper()
 	var got []string
@@ -77,11 +76,11 @@ func TestBehaviourMaxLengthDropsTheHead(t *testing.T) {
 		}
 		emptied(t, b, q)
 	}
-	// Without any length a message is for who can take it.
+	// With a limit of 0, a message survives only if a consumer takes it at once.
 	deliveries := c.consume("none")
 	c.confirmed("none", texts("taken")...)
 	if d := next(t, deliveries); string(d.Body) != "taken" {
-		t.Errorf("%q", d.Body)
+		t.Errorf("got %q, want taken", d.Body)
 	}
 }
 
@@ -97,9 +96,9 @@ func TestBehaviourMaxLengthCountsWhatIsReady(t *testing.T) {
 	c.confirmed("q", texts("3 4")...)
 	d := next(t, c.consume("dead"))
 	if string(d.Body) != "3" || died(d) != "q maxlen 1" || d.Headers["x-first-death-reason"] != "maxlen" {
-		t.Errorf("%q with %v", d.Body, d.Headers)
+		t.Errorf("the dead letter is %q with %v, want 3 with one maxlen death", d.Body, d.Headers)
 	}
-	// What is given back is ready again, and the oldest.
+	// A requeued message counts as ready again, and is the oldest.
 	must(t, c.Cancel(first.ConsumerTag, false))
 	must(t, second.Nack(false, true))
 	until(t, "it has left", func() bool { return waiting(t, b, "q") == 2 })
@@ -115,22 +114,22 @@ func TestBehaviourRejectPublish(t *testing.T) {
 	c.declareTransient("memory", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"})
 	for _, q := range []string{"length", "bytes", "memory"} {
 		if acked := c.published("", q, texts("aaa bbb ccc ddd")...); fmt.Sprint(acked) != "[true true false false]" {
-			t.Errorf("%s: %v", q, acked)
+			t.Errorf("%s: acked %v, want only the first two", q, acked)
 		}
-		// What a client has does not count; what it gives back does.
+		// Unacked messages don't count; requeued messages do.
 		d, _, err := c.Get(q, false)
 		must(t, err)
 		if acked := c.published("", q, texts("eee fff")...); fmt.Sprint(acked) != "[true false]" {
-			t.Errorf("%s: %v", q, acked)
+			t.Errorf("%s: acked %v, want only the first", q, acked)
 		}
 		must(t, d.Nack(false, true))
 		until(t, "it is there again", func() bool { return c.messages(q) == 3 })
 		if acked := c.published("", q, texts("ggg")...); fmt.Sprint(acked) != "[false]" {
-			t.Errorf("%s: %v", q, acked)
+			t.Errorf("%s: acked %v, want a nack", q, acked)
 		}
 		c.takes(q, "aaa bbb eee")
 		if acked := c.published("", q, texts("hhh")...); fmt.Sprint(acked) != "[true]" {
-			t.Errorf("%s: %v", q, acked)
+			t.Errorf("%s: acked %v, want an ack", q, acked)
 		}
 		c.takes(q, "hhh")
 	}
@@ -152,19 +151,19 @@ func TestBehaviourRejectPublishOfOneQueue(t *testing.T) {
 		groups[b.metadata.Queue("/", name).Group] = true
 	}
 	if acked := c.published("all", "", texts("a b c")...); fmt.Sprint(acked) != "[true false false]" {
-		t.Errorf("%v", acked)
+		t.Errorf("acked %v, want only the first", acked)
 	}
 	c.takes("full", "a")
 	c.takes("plain-0", "a b c")
 
-	// A transaction that is refused in part says so, as in RabbitMQ.
+	// As in RabbitMQ, the commit fails if part of a transaction is refused.
 	tx := deadLetterChannel(t, b)
 	must(t, tx.Tx())
 	for _, m := range texts("d e") {
 		tx.publish("", "full", m)
 	}
 	if err := tx.TxCommit(); err == nil || !strings.Contains(err.Error(), "partial tx completion") {
-		t.Errorf("got %v", err)
+		t.Errorf("the commit returned %v, want 'partial tx completion'", err)
 	}
 	c.takes("full", "d")
 }
@@ -177,21 +176,20 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 	delete(arguments, "x-queue-type")
 	c.declare("q", arguments)
 	if acked := c.published("", "q", texts("a b c")...); fmt.Sprint(acked) != "[true false false]" {
-		t.Errorf("%v", acked)
+		t.Errorf("acked %v, want only the first", acked)
 	}
 	deliveries := c.consume("dead")
 	for _, want := range []string{"b", "c"} {
 		if d := next(t, deliveries); string(d.Body) != want || died(d) != "q maxlen 1" {
-			t.Errorf("%q with %v", d.Body, d.Headers)
+			t.Errorf("the dead letter is %q with %v, want %q with one maxlen death", d.Body, d.Headers, want)
 		}
 	}
 	c.takes("q", "a")
 	emptied(t, b, "q")
 }
 
-// Nobody waits for what becomes of a dead letter: a full queue has not got it, and
-// its source has it no more, as with RabbitMQ's strategy at-most-once. Where that
-// queue dead-letters what it refuses, it goes on.
+// A dead letter that a full queue refuses is lost, as with RabbitMQ's at-most-once strategy. If
+// that queue dead-letters refused messages, the dead letter is forwarded.
 func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -214,12 +212,12 @@ func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 		c.takes(to, "a")
 	}
 	if d := next(t, c.consume("last")); string(d.Body) != "b" || d.Headers["x-last-death-reason"] != "maxlen" {
-		t.Errorf("%q with %v", d.Body, d.Headers)
+		t.Errorf("the dead letter is %q with %v, want b with the last reason maxlen", d.Body, d.Headers)
 	}
 }
 
-// A producer's publish that is refused was not enqueued: the same number may come
-// again, and its other queues have not got it either.
+// A producer's refused publish is enqueued in none of its queues, so the same sequence may be used
+// again.
 func TestARejectedSequenceMayBePublishedAgain(t *testing.T) {
 	_, address := startBroker(t)
 	p := newProducer(t, address, "p")
@@ -231,13 +229,13 @@ func TestARejectedSequenceMayBePublishedAgain(t *testing.T) {
 	for i, want := range []bool{true, false, false} {
 		acked := p.published("all", "", p.numbered(int64(min(i, 1)+1)))
 		if acked[0] != want {
-			t.Errorf("%d: %v", i, acked)
+			t.Errorf("publish %d: acked %v, want %v", i, acked, want)
 		}
 	}
 	p.takes("full", "1")
 	for range 2 {
 		if acked := p.published("all", "", p.numbered(2)); !acked[0] {
-			t.Error("refused though there is room, or though it is there")
+			t.Error("the repeated publish was nacked, want an ack")
 		}
 	}
 	p.takes("full", "2")
@@ -253,14 +251,14 @@ func TestLimitsOutliveALeader(t *testing.T) {
 	c.declare("reject", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish", "x-ack-quorum": "leader"})
 	c.confirmed("drop", texts("1 2 3")...)
 	if acked := c.published("", "reject", texts("1 2 3")...); fmt.Sprint(acked) != "[true true false]" {
-		t.Errorf("%v", acked)
+		t.Errorf("acked %v, want only the first two", acked)
 	}
 	held, _, err := c.Get("reject", false)
 	must(t, err)
 	cluster.cut(leader)
 	cluster.leader(firstGroup, leader)
 	if acked := c.published("", "reject", texts("4 5")...); fmt.Sprint(acked) != "[true false]" {
-		t.Errorf("%v", acked)
+		t.Errorf("acked %v, want only the first", acked)
 	}
 	must(t, held.Ack(false))
 	c.takes("reject", "2 4")
@@ -268,7 +266,7 @@ func TestLimitsOutliveALeader(t *testing.T) {
 	for _, want := range []string{"1", "2"} {
 		d, err := one(c, "dead")
 		if err != nil || string(d.Body) != want || died(d) != "drop maxlen 1" {
-			t.Errorf("%q with %v, %v", d.Body, d.Headers, err)
+			t.Errorf("the dead letter is %q with %v (error: %v), want %q with one maxlen death", d.Body, d.Headers, err, want)
 		}
 	}
 	c.takes("drop", "3 4 5")

@@ -11,16 +11,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrRemoved ends a broker that was removed from its cluster. It can't start again with its data.
+// ErrRemoved is the failure of a broker that was removed from its cluster. The broker can't restart
+// with its data.
 var ErrRemoved = cluster.ErrRemoved
 
 // changeTimeout is how long a change of the members may take before it is tried again.
 const changeTimeout = 5 * time.Second
 
-// setMembers is told of the cluster's members when the topology here has others. Queues may be in
-// groups that are new from now on.
+// setMembers is called when the members in the local topology change. From then on, queues may be
+// in new groups.
 func (b *Broker) setMembers(m *topology.Members) {
-	b.openGateways(m) // Before anybody learns from the layout that there are more groups.
+	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	if b.cluster != nil {
 		b.cluster.SetMembers(m)
 	} else {
@@ -35,7 +36,7 @@ func (b *Broker) setMembers(m *topology.Members) {
 	b.signalMembers()
 }
 
-// awaitRemoval ends this broker, which was removed, once the topology's group does without it: until then its
+// awaitRemoval ends this removed broker once it has left the topology's raft group. Until then its
 // vote may be needed.
 func (b *Broker) awaitRemoval() {
 	for base.Sleep(b.context, time.Second) == nil {
@@ -49,7 +50,7 @@ func (b *Broker) awaitRemoval() {
 	}
 }
 
-// signalMembers has followMembers look at them.
+// signalMembers wakes followMembers.
 func (b *Broker) signalMembers() {
 	select {
 	case b.membersChanged <- struct{}{}:
@@ -57,11 +58,12 @@ func (b *Broker) signalMembers() {
 	}
 }
 
-// errParting puts off what would keep a broker that was removed from being reached after a restart.
+// errParting postpones persisting the members, which would make a removed broker unreachable after
+// a restart.
 var errParting = errors.New("the vote of a broker that was removed may still be needed")
 
-// keepMembers keeps who the members are, for the next start. As long as the vote of one that was removed may be
-// needed they stay as they were: it has to start again, and the others have to reach it.
+// keepMembers persists the members for the next start. It keeps the old list while a removed
+// broker's vote may be needed, because that broker must still be able to restart and be reached.
 func (b *Broker) keepMembers() error {
 	members := b.layout.Members()
 	if b.cluster != nil && b.cluster.Parting() {
@@ -70,8 +72,7 @@ func (b *Broker) keepMembers() error {
 	return b.copies.keepMembers(members)
 }
 
-// followMembers brings what this broker has in line with the cluster's members whenever they have
-// changed.
+// followMembers persists the members and aligns this broker's copies whenever the members change.
 func (b *Broker) followMembers() {
 	var retry <-chan time.Time
 	for {
@@ -84,19 +85,19 @@ func (b *Broker) followMembers() {
 		retry = nil
 		kept := b.keepMembers()
 		if kept != nil && !errors.Is(kept, errParting) {
-			b.logger.Error("can't write down who the cluster's members are", "err", kept)
+			b.logger.Error("can't save the cluster's members", "err", kept)
 		}
 		ctx, cancel := context.WithTimeout(b.context, changeTimeout)
 		err := errors.Join(kept, b.alignCopies(ctx))
 		cancel()
 		if err != nil {
-			b.logger.Debug("the members have changed, and not everything here has followed", "err", err)
+			b.logger.Debug("a change of the members is not fully applied yet; retrying", "err", err)
 			retry = time.After(time.Second)
 		}
 	}
 }
 
-// addAskedGroups has the cluster add queue groups if this broker was asked for more than there are.
+// addAskedGroups adds queue groups to the cluster if Config.Groups is more than the cluster has.
 func (b *Broker) addAskedGroups() {
 	for asked := b.config.Groups; asked > b.layout.Groups(); {
 		ctx, cancel := context.WithTimeout(b.context, changeTimeout)
@@ -105,7 +106,7 @@ func (b *Broker) addAskedGroups() {
 		})
 		cancel()
 		if err != nil {
-			b.logger.Debug("queue groups are yet to be added", "groups", asked, "err", err)
+			b.logger.Debug("can't add queue groups yet; retrying", "groups", asked, "err", err)
 			if base.Sleep(b.context, time.Second) != nil {
 				return
 			}

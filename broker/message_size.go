@@ -10,8 +10,8 @@ import (
 // above the default watermark of 40 %.
 const memoryPerMessage = 16
 
-// largestMessage returns the largest body that a broker with so many bytes of memory accepts. A
-// memory of 0 is unknown.
+// largestMessage returns the largest body that a broker accepts, given its bytes of memory. 0 means
+// that the memory is unknown.
 func (c Config) largestMessage(memory int64) int64 {
 	if memory <= 0 {
 		return c.MaxMessageSize

@@ -34,7 +34,7 @@ func (c deadLetterClient) confirmed(queue string, messages ...amqp091.Publishing
 func (c deadLetterClient) getsNothing(queue string) {
 	c.t.Helper()
 	if d, ok, err := c.Get(queue, true); ok || err != nil {
-		c.t.Fatalf("got %q, %v", d.Body, err)
+		c.t.Fatalf("got %q, %v; want an empty queue", d.Body, err)
 	}
 }
 
@@ -48,7 +48,7 @@ func until(t *testing.T, what string, holds func() bool) {
 		select {
 		case <-again.C:
 		case <-deadline:
-			t.Fatalf("not so in time: %s", what)
+			t.Fatalf("timed out waiting until: %s", what)
 		}
 	}
 }
@@ -67,11 +67,11 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 		c.confirmed(name, amqp091.Publishing{}, expiring("", "60000"))
 		emptied(t, b, name)
 		if took := time.Since(published); took < ttl {
-			t.Errorf("expired after %v", took)
+			t.Errorf("expired after %v, want at least %v", took, ttl)
 		}
 		c.getsNothing(name)
 	}
-	// A queue that is in memory, as the suite of RabbitMQ's Go client has it.
+	// An in-memory queue, as in the test suite of RabbitMQ's Go client.
 	_, err := c.QueueDeclare("memory", true, true, false, false, amqp091.Table{"x-message-ttl": int32(100)})
 	must(t, err)
 	published := time.Now()
@@ -80,7 +80,7 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 	c.getsNothing("memory")
 }
 
-// What a consumer holds stays its own, what waits behind it expires.
+// An unacked message stays with its consumer, while the ready messages behind it expire.
 func TestMessagesExpireBehindAConsumer(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -91,12 +91,12 @@ func TestMessagesExpireBehindAConsumer(t *testing.T) {
 	held := next(t, deliveries)
 	until(t, "only what is held is left", func() bool { return waiting(t, b, "q") == 1 })
 	if c.messages("q") != 0 {
-		t.Errorf("%d messages are ready", c.messages("q"))
+		t.Errorf("%d messages are ready, want 0", c.messages("q"))
 	}
 	c.confirmed("q", amqp091.Publishing{Body: []byte("new")})
 	must(t, held.Ack(false))
 	if d := next(t, deliveries); string(d.Body) != "new" || d.Redelivered {
-		t.Errorf("%q, redelivered %v", d.Body, d.Redelivered)
+		t.Errorf("got %q, redelivered %v; want new, not redelivered", d.Body, d.Redelivered)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestMessagesExpireFromTheHead(t *testing.T) {
 	confirmed := time.Now()
 	until(t, "the time has passed", func() bool { return time.Since(confirmed) > 100*time.Millisecond })
 	if n := c.messages("q"); n != 3 {
-		t.Errorf("%d messages, those behind the first must wait", n)
+		t.Errorf("%d messages, want 3: messages expire only at the head", n)
 	}
 	var got []string
 	for {
@@ -135,7 +135,7 @@ func TestMessagesExpireFromTheHead(t *testing.T) {
 		got = append(got, string(d.Body))
 	}
 	if !slices.Equal(got, []string{"first", "third"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want first and third", got)
 	}
 	emptied(t, b, "q")
 }
@@ -152,18 +152,18 @@ func TestMessagesReturnedAfterTheirTimeAreGone(t *testing.T) {
 	emptied(t, b, "q")
 	c.confirmed("q", amqp091.Publishing{Body: []byte("new")})
 	if d := next(t, deliveries); string(d.Body) != "new" {
-		t.Errorf("%q", d.Body)
+		t.Errorf("got %q, want new", d.Body)
 	}
 }
 
-// expiredBy tells whether the time of a queue's first message is over.
+// expiredBy reports whether a queue's first message has expired.
 func expiredBy(t *testing.T, b *Broker, name string) bool {
 	t.Helper()
 	at := expiries(t, b, name)
 	return len(at) > 0 && at[0] <= time.Now().UnixNano()
 }
 
-// expiries are when a queue's messages expire.
+// expiries returns the expiry times of a queue's messages.
 func expiries(t *testing.T, b *Broker, name string) []int64 {
 	t.Helper()
 	q := b.metadata.Queue("/", name)
@@ -182,7 +182,7 @@ func expiries(t *testing.T, b *Broker, name string) []int64 {
 	return times
 }
 
-// Without any time a message is for who can take it at once.
+// With a TTL of 0, a message survives only if a consumer takes it at once.
 func TestMessagesWithoutAnyTime(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -194,7 +194,7 @@ func TestMessagesWithoutAnyTime(t *testing.T) {
 		deliveries := c.consume(q)
 		c.confirmed(q, expiring("taken", "0"))
 		if d := next(t, deliveries); string(d.Body) != "taken" {
-			t.Errorf("%s: %q", q, d.Body)
+			t.Errorf("%s: got %q, want taken", q, d.Body)
 		}
 	}
 }
@@ -211,21 +211,21 @@ func TestExpiryOutlivesARestart(t *testing.T) {
 	ttl, soon := expiries(t, b, "ttl"), expiries(t, b, "soon")
 	for i, want := range []time.Duration{time.Minute, 30 * time.Second, time.Minute} {
 		if at := time.Unix(0, ttl[i]); at.Before(before.Add(want)) || at.After(time.Now().Add(want)) {
-			t.Errorf("message %d expires %v after it was published", i, at.Sub(before))
+			t.Errorf("message %d expires %v after it was published, want %v", i, at.Sub(before), want)
 		}
 	}
 	stopBroker(t, b)
 
 	b = deadLetterBroker(t, data)
 	if again := expiries(t, b, "ttl"); !slices.Equal(again, ttl) {
-		t.Errorf("after the restart they expire at %v, before it was %v", again, ttl)
+		t.Errorf("after the restart the messages expire at %v, want %v", again, ttl)
 	}
 	until(t, "the first has expired", func() bool { return waiting(t, b, "soon") == 1 })
 	if time.Now().UnixNano() < soon[0] {
-		t.Error("it expired too early")
+		t.Error("the message expired too early")
 	}
 	if again := expiries(t, b, "soon"); again[0] != soon[1] {
-		t.Errorf("the second expires at %v, before it was %v", again[0], soon[1])
+		t.Errorf("the second message expires at %v, want %v", again[0], soon[1])
 	}
 }
 
@@ -246,21 +246,21 @@ func TestBehaviour23ExpiredMessagesAreDeadLettered(t *testing.T) {
 		d := next(t, deliveries)
 		must(t, d.Ack(false))
 		if deaths := deathCounts(d); !slices.Equal(deaths, []string{test.queue + " expired 1"}) {
-			t.Errorf("deaths %v", deaths)
+			t.Errorf("the deaths are %v, want one expiry", deaths)
 		}
 		death := d.Headers["x-death"].([]any)[0].(amqp091.Table)
 		if string(d.Body) != test.queue || d.Expiration != "" || death["original-expiration"] != test.original {
-			t.Errorf("%+v: %q with expiration %q, death %v", test, d.Body, d.Expiration, death)
+			t.Errorf("%+v: %q with expiration %q, death %v; want the expiration only in x-death", test, d.Body, d.Expiration, death)
 		}
 		if d.Headers["x-first-death-reason"] != "expired" || d.RoutingKey != test.queue {
-			t.Errorf("%+v: key %q, headers %v", test, d.RoutingKey, d.Headers)
+			t.Errorf("%+v: key %q, headers %v; want the original key and the reason expired", test, d.RoutingKey, d.Headers)
 		}
 		emptied(t, b, test.queue)
 	}
 }
 
-// A queue of retries: what is rejected waits there and comes back, as often as
-// it is rejected. What nobody rejects goes round once.
+// A rejected message waits in a retry queue and comes back, as often as it is rejected. A message
+// that only expires goes round once.
 func TestBehaviour23ExpiredMessagesDontCycle(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)

@@ -16,11 +16,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// decodeAnswer is the JSON of an answer.
+// decodeAnswer decodes a JSON answer.
 func decodeAnswer[T any](t testing.TB, text string) (v T) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		t.Fatal(err, text)
+		t.Fatalf("decoding %s: %v", text, err)
 	}
 	return v
 }
@@ -30,12 +30,12 @@ func publishAll(t testing.TB, ch *amqp091.Channel, exchange, key string, bodies 
 	for _, body := range bodies {
 		confirm, err := ch.PublishWithDeferredConfirm(exchange, key, true, false, amqp091.Publishing{DeliveryMode: 2, Body: []byte(body), Headers: amqp091.Table{"to": "be " + body}})
 		if err != nil || !confirm.Wait() {
-			t.Fatal(body, err)
+			t.Fatalf("publish %q was not confirmed: %v", body, err)
 		}
 	}
 }
 
-// Who looks at messages, at whatever broker, changes nothing: consumers get them as if nobody had.
+// Browsing messages at any broker has no effect on their delivery.
 func TestMessagesAreLookedAtWithoutBeingDelivered(t *testing.T) {
 	c := startCluster(t, 3, overHTTP)
 	leader := c.lasting(firstGroup)
@@ -45,7 +45,7 @@ func TestMessagesAreLookedAtWithoutBeingDelivered(t *testing.T) {
 	publishAll(t, ch, "", "q", "a", "b", "\xff\x00", strings.Repeat("é", 100))
 	held, ok, err := ch.Get("q", false)
 	if err != nil || !ok {
-		t.Fatal(ok, err)
+		t.Fatalf("get: found %v, error %v; want a message", ok, err)
 	}
 	for _, name := range []string{leader, c.others(leader)[0]} {
 		look := func(query string) httpapi.Browsed {
@@ -62,29 +62,30 @@ func TestMessagesAreLookedAtWithoutBeingDelivered(t *testing.T) {
 		}
 		first := look("?count=2")
 		if len(first.Messages) != 2 || first.Next == nil {
-			t.Fatalf("the first two: %+v", first)
+			t.Fatalf("the first page is %+v, want 2 messages and a next page", first)
 		}
 		if rest := look("?after=" + *first.Next); len(rest.Messages) != 2 || rest.Messages[0].ID != all.Messages[2].ID {
-			t.Errorf("the others: %+v", rest)
+			t.Errorf("the second page is %+v, want the other 2 messages", rest)
 		}
 		if found := look("?match=BE%20B"); len(found.Messages) != 1 || found.Messages[0].Payload != "b" {
-			t.Errorf("by a header: %+v", found)
+			t.Errorf("matching a header found %+v, want only b", found)
 		}
 	}
 	must(t, held.Nack(false, true))
 	if got := drainQueue(t, ch, "q"); fmt.Sprint(bodiesOf(got[:2]), got[0].redelivered, got[1].redelivered) != "[a b] true false" {
-		t.Errorf("%v", got)
+		t.Errorf("the queue has %v, want a (redelivered) and then b", got)
 	}
 	b := c.brokers[leader]
 	order(t, b, asGuest, "PUT", "users/m", `{"password":"m","tags":"monitoring"}`, 201)
 	order(t, b, "m:m", "GET", "queues/%2f/q/messages", "", 401)
 	order(t, b, asGuest, "PUT", "permissions/%2f/m", `{"configure":"","write":"","read":"^other"}`, 201)
 	if text := order(t, b, "m:m", "GET", "queues/%2f/q/messages", "", 401); !strings.Contains(text, "read access") {
-		t.Error(text)
+		t.Errorf("the answer is %s, want it to mention read access", text)
 	}
 }
 
-// Dead letters go back to where they died, with what they had there, and those without a way back stay.
+// Dead letters go back to the queue where they died, with their original routing. Messages without
+// such a queue stay.
 func TestDeadLettersGoBack(t *testing.T) {
 	c := startCluster(t, 3, overHTTP, func(c *Config) { c.Groups = 2 })
 	ch := openChannel(t, dial(t, c.address("b1")))
@@ -114,28 +115,28 @@ func TestDeadLettersGoBack(t *testing.T) {
 		return decodeAnswer[httpapi.Moved](t, order(t, c.brokers["b2"], asGuest, "POST", "queues/%2f/dead/messages/"+path, body, 200))
 	}
 	if done := retry("retry", `{"match":"ONE 2"}`); done.Moved != 1 || done.Homeless != 0 || done.Next != nil {
-		t.Errorf("one that matches: %+v", done)
+		t.Errorf("retrying one match returned %+v, want 1 moved", done)
 	}
 	if done := retry("retry", `{}`); done.Moved != 3 || done.Homeless != 3 || done.Next != nil {
-		t.Errorf("all: %+v", done)
+		t.Errorf("retrying all returned %+v, want 3 moved and 3 homeless", done)
 	}
 	for _, name := range []string{"one", "two"} {
 		all := drainQueue(t, ch, name)
 		slices.SortFunc(all, func(a, b got) int { return strings.Compare(string(a.Body), string(b.Body)) })
 		if fmt.Sprint(bodiesOf(all)) != fmt.Sprintf("[%s 1 %s 2]", name, name) || all[0].exchange != "amq.topic" || all[0].key != "to."+name || all[0].redelivered || all[0].Headers["to"] != "be "+name+" 1" {
-			t.Errorf("%s: %v", name, all)
+			t.Errorf("queue %s has %v, want its 2 messages with their original routing and headers", name, all)
 		}
 	}
 	left := decodeAnswer[httpapi.Browsed](t, order(t, c.brokers["b2"], asGuest, "GET", "queues/%2f/dead/messages", "", 200))
 	never := slices.IndexFunc(left.Messages, func(m httpapi.BrowsedMessage) bool { return m.Payload == "never died" })
 	if len(left.Messages) != 3 || never < 0 {
-		t.Fatalf("left: %+v", left)
+		t.Fatalf("the remaining messages are %+v, want 3, including the one that never died", left)
 	}
 	if done := retry("move", fmt.Sprintf(`{"to":"two","ids":[%q]}`, left.Messages[never].ID)); done.Moved != 1 {
-		t.Errorf("one by its id: %+v", done)
+		t.Errorf("moving a message by id returned %+v, want 1 moved", done)
 	}
 	if got := drainQueue(t, ch, "two"); len(got) != 1 || got[0].key != "dead" || string(got[0].Body) != "never died" {
-		t.Errorf("%v", got)
+		t.Errorf("queue two has %v, want only the moved message, with its key", got)
 	}
 	for body, code := range map[string]int{`{}`: 400, `{"to":"none"}`: 404, `{"to":"dead"}`: 400, `{"to":"two","ids":["x"]}`: 400} {
 		order(t, c.brokers["b2"], asGuest, "POST", "queues/%2f/dead/messages/move", body, code)
@@ -175,7 +176,7 @@ func TestRetryingNeedsTheRightToPublish(t *testing.T) {
 	}
 }
 
-// What can't go to a queue stays where it is, and nothing is there twice.
+// A message that its target refuses stays in its queue, and is not duplicated.
 func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 	c := startCluster(t, 1, overHTTP)
 	b := c.brokers["b1"]
@@ -194,10 +195,10 @@ func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 		return decodeAnswer[httpapi.Moved](t, order(t, b, asGuest, "POST", "queues/%2f/from/messages/move", fmt.Sprintf(`{"to":%q}`, to), 200))
 	}
 	if done := move("full"); done.Moved != 2 || done.Refused != 3 {
-		t.Errorf("to a full queue: %+v", done)
+		t.Errorf("moving messages to a full queue returned %+v, want 2 moved and 3 refused", done)
 	}
 	if done := move("dying"); done.Moved != 1 || done.Refused != 2 {
-		t.Errorf("to a full one that makes dead letters: %+v", done)
+		t.Errorf("moving messages to a full dead-lettering queue returned %+v, want 1 moved and 2 refused", done)
 	}
 	count := func(name string) uint64 {
 		return decodeAnswer[httpapi.Queue](t, order(t, b, asGuest, "GET", "queues/%2f/"+name, "", 200)).Messages
@@ -208,7 +209,7 @@ func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 	order(t, b, asGuest, "POST", "queues/%2f/from/messages/move", `{"to":"mine"}`, 409)
 }
 
-// Who moves messages goes on whatever happens to the leaders. Each message is there once in the end, and in its order.
+// Moving messages survives changes of leader. Each message arrives once, and in order.
 func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 	c := startCluster(t, 3, overHTTP, func(c *Config) { c.Groups = 2 })
 	ch := openChannel(t, dial(t, c.address("b1")))
@@ -225,7 +226,7 @@ func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 	})
 	moved := make(chan int, 1)
 	go func() { moved <- moveAll(t, c.brokers["b1"], "from", "to") }()
-	for i := range 12 { // Two groups have new leaders all the time.
+	for i := range 12 { // Keep changing the leaders of both groups.
 		for group := range entry.GroupID(2) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			_ = sourceOf(c.brokers["b1"]).Transfer(ctx, uint32(group+1), c.names[(i+int(group))%3]) // It may lead already.
@@ -235,14 +236,14 @@ func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 	<-moved
 	got := bodiesOf(drainQueue(t, ch, "to"))
 	if len(got) != messages || !slices.IsSorted(got) {
-		t.Errorf("%d of %d messages, sorted: %v", len(got), messages, slices.IsSorted(got))
+		t.Errorf("%d of %d messages, sorted: %v; want all, in order", len(got), messages, slices.IsSorted(got))
 	}
 	if left := drainQueue(t, ch, "from"); len(left) > 0 {
-		t.Errorf("%d are still there", len(left))
+		t.Errorf("%d messages are still in the source queue, want 0", len(left))
 	}
 }
 
-// moveAll moves all messages as the command line does: it begins anew where a part has failed.
+// moveAll moves all messages as the command line does, starting over when a part fails.
 func moveAll(t *testing.T, b *Broker, from, to string) (moved int) {
 	for after := "0"; t.Context().Err() == nil; {
 		r, err := http.NewRequestWithContext(t.Context(), "POST", "http://"+b.HTTPAddr().String()+"/api/queues/%2f/"+from+"/messages/move", strings.NewReader(fmt.Sprintf(`{"to":%q,"after":%q}`, to, after)))
@@ -274,7 +275,7 @@ func moveAll(t *testing.T, b *Broker, from, to string) (moved int) {
 	return moved
 }
 
-// A broker that is cut off stops though the others can't confirm what it moves.
+// A cut-off broker can stop even though the messages that it is moving can't be confirmed.
 func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
 	c := startCluster(t, 3, overHTTP)
 	leader := c.lasting(firstGroup)
@@ -292,7 +293,7 @@ func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
 	go func() {
 		defer close(ended)
 		for source := admin.Messages(sourceOf(b)); ctx.Err() == nil; {
-			_, _ = source.MoveMessages(ctx, admin.MessageMove{Vhost: "/", Queue: "from", To: "to"}) // The last one can't come to its end.
+			_, _ = source.MoveMessages(ctx, admin.MessageMove{Vhost: "/", Queue: "from", To: "to"}) // The last call can't complete.
 		}
 	}()
 	c.eventually("the first of them", func() bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// moveTest is a cluster with one group of queues, whose copies are put where the test wants them.
+// moveTest is a cluster with one queue group, whose copies the test places.
 type moveTest struct {
 	*testCluster
 	p    *rawClient
@@ -24,7 +24,7 @@ func newMoveTest(t *testing.T, brokers, copies int) *moveTest {
 	return c
 }
 
-// placed are the brokers that have the group, and those that have not.
+// placed returns the brokers with a copy of the group, and the brokers without.
 func (c *moveTest) placed() (has, free []uint64) {
 	m := c.brokers[c.running()[0]].layout.Members()
 	for _, b := range m.Brokers {
@@ -37,7 +37,7 @@ func (c *moveTest) placed() (has, free []uint64) {
 
 func numbered(number uint64) string { return fmt.Sprint("b", number) }
 
-// place has the group go to these brokers.
+// place moves the group's copies to these brokers.
 func (c *moveTest) place(brokers ...uint64) {
 	c.t.Helper()
 	c.changeMembers(c.running()[0], func(m *topology.Members) {
@@ -46,10 +46,10 @@ func (c *moveTest) place(brokers ...uint64) {
 	})
 }
 
-// connect has the next messages go by way of a broker.
+// connect sends later publishes through the named broker.
 func (c *moveTest) connect(name string) { c.p = confirming(c.t, c.address(name)) }
 
-// publish has some more messages confirmed, the first of a connection being number first.
+// publish publishes n messages and waits for their confirms, whose tags start at first.
 func (c *moveTest) publish(first, n uint64) {
 	c.t.Helper()
 	for range n {
@@ -59,7 +59,7 @@ func (c *moveTest) publish(first, n uint64) {
 	c.p.acks(first, first+n-1)
 }
 
-// allThere expects all messages in order, by way of a broker.
+// allThere consumes through the named broker and expects all messages in order.
 func (c *moveTest) allThere(name string) {
 	c.t.Helper()
 	got := confirming(c.t, c.address(name)).drain("q")
@@ -72,8 +72,8 @@ func (c *moveTest) allThere(name string) {
 	}
 }
 
-// The only copy goes away and comes back to the broker that founded the group. Its log is empty then, and
-// must not count as the group's.
+// The only copy moves away from the group's founder and back. The founder's log is then empty, and
+// must not be mistaken for the group's log.
 func TestTheOnlyCopyComesBack(t *testing.T) {
 	c := newMoveTest(t, 3, 1)
 	has, free := c.placed()
@@ -89,8 +89,8 @@ func TestTheOnlyCopyComesBack(t *testing.T) {
 	c.allThere(numbered(free[1]))
 }
 
-// A broker was away while the group moved, and comes back with its old copy when the group lacks its majority
-// and one of its old fellows begins anew. The two must not take themselves for the group.
+// A broker is away while the group's copies move. It comes back with its stale copy while the group
+// has no majority and another former member starts an empty copy. The two must not elect a leader.
 func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 	c := newMoveTest(t, 5, 3)
 	has, free := c.placed()
@@ -117,7 +117,7 @@ func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 			looks = false
 		}
 		if leader, _ := c.brokers[numbered(z)].gateways.Get(firstGroup).Known(); leader == numbered(z) || leader == numbered(y) {
-			t.Fatalf("%s leads with what it had long ago", leader)
+			t.Fatalf("%s leads with a stale copy", leader)
 		}
 	}
 	c.start(numbered(v), numbered(w))
@@ -127,7 +127,8 @@ func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 	c.allThere(numbered(y))
 }
 
-// Who is to get a copy is cut off as soon as it votes: nobody else gives up its own for that.
+// The broker that receives a copy is cut off as soon as it can vote. No other broker drops its copy
+// in exchange.
 func TestNoCopyIsGivenUpForOneThatIsLost(t *testing.T) {
 	c := newMoveTest(t, 4, 3)
 	has, free := c.placed()
@@ -140,7 +141,7 @@ func TestNoCopyIsGivenUpForOneThatIsLost(t *testing.T) {
 	c.place(append(stay, free[0])...)
 	c.eventually("the new copy", func() bool { return c.brokers[numbered(free[0])].groups.Get(firstGroup) != nil })
 	c.cut(numbered(free[0]))
-	<-time.After(2 * time.Second) // What must not come can't be waited for.
+	<-time.After(2 * time.Second) // There is no event to wait for: the test checks that nothing happens.
 	if c.brokers[leader].layout.HasCopy(numbered(goes), firstGroup) != (c.brokers[numbered(goes)].groups.Get(firstGroup) != nil) {
 		t.Errorf("%s has given its copy up", numbered(goes))
 	}
@@ -148,7 +149,7 @@ func TestNoCopyIsGivenUpForOneThatIsLost(t *testing.T) {
 	c.allThere(leader)
 }
 
-// A broker that was replaced has a raft id that says so, and gives up copies like any other.
+// A replaced broker has a different raft id, but drops copies like any other.
 func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
 	c := &catchupTest{testCluster: startCluster(t, 4)}
 	m := &moveTest{testCluster: c.testCluster}
@@ -166,7 +167,8 @@ func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
 	}
 }
 
-// A broker that was let in and never comes costs the others nothing: two of three are enough for a change.
+// An admitted broker that never starts doesn't raise the quorum: two of three are still enough for
+// a change.
 func TestABrokerThatNeverComesHasNoVote(t *testing.T) {
 	c := newMoveTest(t, 3, 3)
 	c.enter("a0")
@@ -174,7 +176,7 @@ func TestABrokerThatNeverComesHasNoVote(t *testing.T) {
 	c.connect("b1")
 	c.p.declare("q", durableQueue)
 	c.publish(1, 10)
-	c.start("b3") // The newcomer's name comes before the founders'.
+	c.start("b3") // The newcomer's name sorts before the founders' names.
 	c.allThere("b3")
 	c.leader(entry.Topology)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// changeMembers has a broker change the cluster's members.
+// changeMembers changes the cluster's members through a broker.
 func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	c.t.Helper()
 	err := c.brokers[by].metadata.ChangeMembers(c.t.Context(), func(m *topology.Members) (*topology.Members, error) {
@@ -22,7 +22,8 @@ func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	}
 }
 
-// settles waits until each group is where the topology has it, with so many copies.
+// settles waits until each group has the given number of copies, on the brokers that the topology
+// names.
 func (c *testCluster) settles(copies int) {
 	c.t.Helper()
 	c.eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
@@ -39,7 +40,8 @@ func (c *testCluster) settles(copies int) {
 	})
 }
 
-// Copies are given up and made again under publishers and consumers at all brokers, who notice nothing.
+// Copies are dropped and recreated while clients of all brokers publish and consume. The clients
+// notice nothing.
 func TestCopiesMoveUnderLoad(t *testing.T) {
 	c := startCluster(t, 3, func(c *Config) { c.Groups = 3 })
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })

@@ -15,21 +15,22 @@ import (
 // keepMoved is Config.Keep of the mover. Shorter in tests.
 var keepMoved = time.Minute
 
-// newMover makes the worker that brings the messages of queues that have gone to another group.
+// newMover returns the worker that transfers the messages of queues that have moved to another
+// group.
 func (b *Broker) newMover() *queuemove.Worker {
 	return queuemove.New(queuemove.Config{
 		Self: b.config.Name, View: b.metadata.View, Gateway: func(id entry.GroupID) *gateway.Client { return b.gateways.Get(id) },
 		Bodies: func(ctx context.Context) queuemove.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 		Quorum: func(q *topology.Queue) replicate.Quorum {
 			quorums := b.metadata.AckQuorums()
-			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // Nobody publishes them again.
+			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // No publisher would resend a lost message.
 		},
 		IsSettled: b.metadata.IsSettled, Finish: b.metadata.FinishMove, Keep: keepMoved, Logger: b.logger,
 	})
 }
 
-// queuesMoved is told of queues that go to another group, or are there. It returns when nothing that this broker
-// publishes, for clients or as dead letters, is left for where they were.
+// queuesMoved is called when queues start or finish moving to another group. It returns when this
+// broker has no publishes or dead letters in flight to their former groups.
 func (b *Broker) queuesMoved(moves uint64, queues []topology.MovedQueue) {
 	if b.ready.Load() {
 		b.server.SettleMoves(b.context, moves, queues)

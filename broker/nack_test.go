@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A group that refuses what it is handed has its publishers hear a nack.
+// Publishers get a nack when a group refuses their submission.
 func TestRefusedPublishesAreNacked(t *testing.T) {
 	b := memoryBroker(t, 2)
 	f, address := serveFront(t, b, wrapGroups(func(id groupID, g amqpserver.Group) amqpserver.Group {
@@ -19,7 +19,7 @@ func TestRefusedPublishesAreNacked(t *testing.T) {
 		return g
 	}))
 	c := openChannelRaw(t, address)
-	// Names until there is a queue in each group.
+	// Try names until there is a queue in each group.
 	var refusing, taking string
 	for name := 'a'; refusing == "" || taking == ""; name++ {
 		c.declare(string(name), durableQueue)
@@ -33,27 +33,27 @@ func TestRefusedPublishesAreNacked(t *testing.T) {
 	call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
 	c.publish("", taking, "body")
 	if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != 1 {
-		t.Errorf("%+v", ack)
+		t.Errorf("got %+v, want the ack of publish 1", ack)
 	}
 	c.publish("", refusing, "body")
 	if nack := receive[*amqp.BasicNack](c, 1); nack.DeliveryTag != 2 || nack.Multiple {
-		t.Errorf("%+v", nack)
+		t.Errorf("got %+v, want the nack of publish 2 only", nack)
 	}
-	c.publish("", refusing, strings.Repeat("x", 300_000)) // By itself.
+	c.publish("", refusing, strings.Repeat("x", 300_000)) // A large message is submitted alone.
 	if nack := receive[*amqp.BasicNack](c, 1); nack.DeliveryTag != 3 {
-		t.Errorf("%+v", nack)
+		t.Errorf("got %+v, want the nack of publish 3", nack)
 	}
-	// Of two groups one refuses: nacked, once both have said so.
+	// If one of two groups refuses, the publish is nacked once both have answered.
 	c.publish("amq.fanout", "", "body")
 	if nack := receive[*amqp.BasicNack](c, 1); nack.DeliveryTag != 4 {
-		t.Errorf("%+v", nack)
+		t.Errorf("got %+v, want the nack of publish 4", nack)
 	}
 	c.publish("", taking, "body")
 	if ack := receive[*amqp.BasicAck](c, 1); ack.DeliveryTag != 5 {
-		t.Errorf("%+v", ack)
+		t.Errorf("got %+v, want the ack of publish 5", ack)
 	}
 	if list := f.ListChannels(); len(list) != 1 || list[0].Unconfirmed != 0 || !list[0].Confirm {
-		t.Errorf("%+v", list)
+		t.Errorf("the channels are %+v, want one in confirm mode with nothing unconfirmed", list)
 	}
 
 	d := openChannelRaw(t, address)

@@ -12,8 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// The bodies are those that RabbitMQ's tools send: rabbitmqadmin writes booleans and numbers as
-// text.
+// The request bodies come from RabbitMQ's tools. rabbitmqadmin writes booleans and numbers as text.
 func TestQueuesAreDeclaredAndFilledOverHTTP(t *testing.T) {
 	b, _ := startBroker(t, overHTTP)
 	order(t, b, asGuest, "PUT", "users/reader", `{"password":"reader","tags":"management"}`, 201)
@@ -24,7 +23,7 @@ func TestQueuesAreDeclaredAndFilledOverHTTP(t *testing.T) {
 	for _, c := range []struct {
 		as, method, path, body string
 		code                   int
-		answer                 string // a part of it
+		answer                 string // a substring of the expected answer
 	}{
 		{asGuest, "PUT", "queues/%2f/q", `{"durable":"true","auto_delete":"false","arguments":{"x-max-length":3,"x-overflow":"reject-publish"}}`, 201, ""},
 		{asGuest, "PUT", "queues/%2f/q", `{"arguments":{"x-max-length":3,"x-overflow":"reject-publish"}}`, 204, ""},
@@ -71,7 +70,7 @@ func TestAVhostIsAlive(t *testing.T) {
 	b, _ := startBroker(t, overHTTP)
 	for range 2 {
 		if got := order(t, b, asGuest, "GET", "aliveness-test/%2f", "", 200); got != `{"status":"ok"}` {
-			t.Error(got)
+			t.Errorf("the aliveness test answered %s, want status ok", got)
 		}
 	}
 	emptied(t, b, "aliveness-test")
@@ -83,7 +82,7 @@ func TestAVhostThatConfirmsNothingIsNotAlive(t *testing.T) {
 	order(t, c.brokers[leader], asGuest, "GET", "aliveness-test/%2f", "", 200)
 	c.stop(c.others(leader)[1])
 	if got := order(t, c.brokers[leader], asGuest, "GET", "aliveness-test/%2f", "", 503); !strings.Contains(got, "not confirmed") {
-		t.Error(got)
+		t.Errorf("the aliveness test answered %s, want 'not confirmed'", got)
 	}
 }
 
@@ -97,11 +96,11 @@ func TestLargeHeadersBoundWhatIsGotOverHTTP(t *testing.T) {
 	}
 	got := order(t, b, asGuest, "POST", "queues/%2f/q/get", fmt.Sprintf(`{"count":%d,"encoding":"auto","ackmode":"ack_requeue_true"}`, n), 200)
 	if len(got) < 4<<20 || len(got) > 4<<20+2*large {
-		t.Errorf("an answer of %d bytes", len(got))
+		t.Errorf("the answer has %d bytes, want a little over 4 MiB", len(got))
 	}
 }
 
-// What of a vhost is in definitions.
+// A vhost's objects as they appear in definitions.
 const (
 	ordersQueue     = `{"name":"orders","vhost":"shop","durable":true,"auto_delete":false,"arguments":{"x-max-length":5,"x-queue-type":"quorum"}}`
 	eventsExchange  = `{"name":"events","vhost":"shop","type":"topic","durable":true,"auto_delete":false,"internal":false,"arguments":{}}`
@@ -109,13 +108,13 @@ const (
 	guestPermission = `{"user":"guest","vhost":"shop","configure":"","write":".*","read":".*"}`
 )
 
-// The usual policy, and an operator's as RabbitMQ exports it.
+// A normal policy and an operator policy, as RabbitMQ exports them.
 const (
 	shortPolicy    = `{"vhost":"shop","name":"short","pattern":"^(?!amq\\.).*","definition":{"max-length":3},"priority":1,"apply-to":"queues"}`
 	operatorPolicy = `{"value":{"pattern":"^orders","definition":{"max-length":2},"priority":0,"apply-to":"queues"},"vhost":"shop","component":"operator_policy","name":"cap"}`
 )
 
-// What is kept, limits and a topic permission.
+// A parameter that is only stored, limits, and a topic permission.
 const (
 	shovel          = `{"value":{"src-uri":"amqp://","src-queue":"orders"},"vhost":"shop","component":"shovel","name":"away"}`
 	shopLimits      = `{"value":{"max-queues":1},"vhost":"shop","component":"vhost-limits","name":"limits"}`
@@ -124,7 +123,8 @@ const (
 	guestLimits     = `"limits":{"max-channels":1000}`
 )
 
-// rabbitDefinitions is what a RabbitMQ exports, with policies, parameters and another password for guest.
+// rabbitDefinitions returns a RabbitMQ export with policies, parameters and a changed password for
+// guest.
 func rabbitDefinitions(policies, parameters string) string {
 	return `{"rabbit_version":"3.10.8","rabbitmq_version":"3.10.8","product_name":"RabbitMQ","product_version":"3.10.8",
 "users":[{"name":"guest","password_hash":"tYtYTgJq5nxlHzUmN1FXSbvBVMF+a65Rp8D+cqoRXXGiA57B","hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],` + guestLimits + `}],
@@ -141,7 +141,7 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 		{"", `{"vhost":"none","component":"shovel","name":"s","value":{}}`, "parameters[0] 's' in 'none': no_such_vhost: none"},
 	} {
 		if got := order(t, b, asGuest, "POST", "definitions", rabbitDefinitions(refused.policies, refused.parameters), 400); !strings.Contains(got, refused.want) {
-			t.Errorf("%s, want %s", got, refused.want)
+			t.Errorf("the import answered %s, want %s", got, refused.want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -169,16 +169,16 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 			t.Errorf("%s is not in %s", want, exported)
 		}
 	}
-	// Once more, and into another vhost, whose name is in no object.
+	// Import again, and then into another vhost that no object names.
 	order(t, b, guest, "POST", "definitions", exported, 204)
 	order(t, b, guest, "PUT", "vhosts/copy", "", 201)
 	shop := order(t, b, guest, "GET", "definitions/shop", "", 200)
 	order(t, b, guest, "POST", "definitions/copy", shop, 204)
 	order(t, b, guest, "POST", "definitions/copy", shop, 204)
 	if got := order(t, b, guest, "GET", "definitions/copy", "", 200); got != shop {
-		t.Errorf("%s, want %s", got, shop)
+		t.Errorf("the copy's definitions are %s, want %s", got, shop)
 	}
-	// Limits are raised before the queues that need it, and none keeps an administrator out.
+	// An import raises limits before it creates queues. No limit locks out an administrator.
 	order(t, b, guest, "PUT", "vhost-limits/copy/max-connections", `{"value":0}`, 204)
 	larger := strings.Replace(strings.Replace(shop, `"queues":[`, `"queues":[{"name":"more","durable":true},`, 1), `"max-queues":1`, `"max-queues":2`, 1)
 	order(t, b, guest, "POST", "definitions/copy", larger, 204)
@@ -218,19 +218,19 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 		return len(overview.Brokers) == 3
 	})
 	if o := overview; o.Totals.Connections != 3 || o.Totals.Channels != 3 || o.Totals.Consumers != 3 || o.Stats.Publish != 3 {
-		t.Errorf("%+v", o)
+		t.Errorf("the overview is %+v, want 3 each of connections, channels, consumers and publishes", o)
 	}
 	read("connections", &connections)
 	if len(connections) != 3 || connections[0].Node == connections[1].Node {
-		t.Fatalf("%+v", connections)
+		t.Fatalf("the connections are %+v, want 3 on different brokers", connections)
 	}
 	var own []struct{ Name, Node string }
 	if read("connections?own=true", &own); len(own) != 1 || own[0].Node != names[2] {
-		t.Errorf("%+v", own)
+		t.Errorf("own=true lists %+v, want only this broker's connection", own)
 	}
 	var page struct{ Items []struct{ Node string } }
 	if read("channels?page=1&page_size=2&sort=node&sort_reverse=true", &page); len(page.Items) != 2 || page.Items[0].Node != names[2] {
-		t.Errorf("%+v", page)
+		t.Errorf("the page is %+v, want 2 channels in reverse order of brokers", page)
 	}
 	var queue struct {
 		Details []struct {
@@ -238,10 +238,10 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 		} `json:"consumer_details"`
 	}
 	if read("queues/%2f/q0", &queue); len(queue.Details) != 3 {
-		t.Errorf("%+v", queue)
+		t.Errorf("the queue is %+v, want details of 3 consumers", queue)
 	}
 	if node := order(t, at, asGuest, "GET", "nodes/"+names[0], "", 200); !strings.Contains(node, `"goroutines"`) {
-		t.Error(node)
+		t.Errorf("the other node is %s, want it to include goroutines", node)
 	}
 	for _, one := range connections {
 		path := "connections/" + url.PathEscape(one.Name)
@@ -262,10 +262,10 @@ func TestAProtectedVhostStays(t *testing.T) {
 		order(t, b, asGuest, "POST", "vhosts/kept/deletion/protection", "", 204)
 	}
 	if got := order(t, b, asGuest, "DELETE", "vhosts/kept", "", 412); !strings.Contains(got, "protected from deletion") {
-		t.Error(got)
+		t.Errorf("the delete answered %s, want 'protected from deletion'", got)
 	}
 	if got := order(t, b, asGuest, "GET", "vhosts/kept", "", 200); !strings.Contains(got, `"protected_from_deletion":true`) {
-		t.Error(got)
+		t.Errorf("the vhost is %s, want protected_from_deletion", got)
 	}
 	for range 2 {
 		order(t, b, asGuest, "DELETE", "vhosts/kept/deletion/protection", "", 204)
@@ -274,7 +274,7 @@ func TestAProtectedVhostStays(t *testing.T) {
 	order(t, b, asGuest, "POST", "vhosts/none/deletion/protection", "", 404)
 }
 
-// Others ask a broker as soon as there is a link, and it may still be starting.
+// Other brokers send requests as soon as there is a link, even to a broker that is still starting.
 func TestAStartingBrokerIsAskedForQueues(t *testing.T) {
 	b, address := startBroker(t, overHTTP)
 	if _, err := openChannel(t, dial(t, address)).QueueDeclare("mine", false, false, true, false, nil); err != nil {
@@ -287,6 +287,6 @@ func TestAStartingBrokerIsAskedForQueues(t *testing.T) {
 	starting := admin.Source(source)
 	q, consumers, err := starting.Queue("/", "mine")
 	if err != nil || !q.Exclusive || len(consumers) > 0 || len(starting.Queues()) != 1 {
-		t.Errorf("%+v, %v", q, err)
+		t.Errorf("got the queue %+v, %v; want one exclusive queue without consumers", q, err)
 	}
 }

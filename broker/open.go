@@ -27,14 +27,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The topology may take a topologyShare-th of the memory from which publishers are blocked, and
-// leastTopology bytes in any case.
+// The topology may use 1/topologyShare of Config.MemoryLimit, but at least leastTopology bytes.
 const (
 	topologyShare = 4
 	leastTopology = 16 << 20
 )
 
-// loopConfig configures the loop of a group that is called name in logs.
+// loopConfig returns the configuration of a group's loop. name appears in log lines.
 func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 	c := raftgroup.Config{Name: name, Logger: b.logger, OnFailure: b.fail}
 	if g != entry.Topology {
@@ -49,7 +48,7 @@ func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 	return c
 }
 
-// groupLog is the log as a group's raft node and its checkpoints need it.
+// groupLog holds the views of the log that a group's raft node and checkpointer use.
 type groupLog struct {
 	entries     replicate.Log
 	checkpoints raftgroup.CheckpointLog
@@ -57,12 +56,12 @@ type groupLog struct {
 
 func (b *Broker) groupLog() groupLog { return groupLog{raftgroup.Storage{Log: b.log}, b.log} }
 
-// openRaft makes a durable group's raft node, and what writes its checkpoints.
+// openRaft creates a durable group's raft node and checkpointer.
 func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, log groupLog, from raftgroup.CheckpointInfo) (*replicate.Node, *raftgroup.Checkpointer, error) {
 	config := replicate.Config{
 		Group: g, ID: b.layout.ID(), Promised: b.promises.Of(g), Voters: b.layout.InitialVoters(g), Copies: len(b.layout.BrokersOf(g)), Members: from.Members, Log: log.entries, Notify: l.Notify,
 		Applied: from.At, Logger: b.logger,
-		// Whoever changes the topology waits until all brokers have applied it.
+		// The topology sends at once, because each change waits until all brokers have applied it.
 		PiggybackCommits: g != entry.Topology, LazyAppends: g != entry.Topology,
 		RetainReachable: b.keeps.live, RetainUnreachable: b.keeps.absent, RetainFollower: b.keeps.tail,
 	}
@@ -87,7 +86,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, log groupLog, from
 
 func (b *Broker) openCluster() (err error) {
 	if secret := b.config.ClusterSecret; secret != "" && len(secret) < MinClusterSecret && b.config.NATS == "" {
-		b.logger.Warn("the cluster's secret is short: who reads what brokers send one another can try it out",
+		b.logger.Warn("the cluster's secret is short: an eavesdropper on the brokers' traffic could guess it",
 			"characters", len(secret), "better", MinClusterSecret)
 	}
 	b.pause = pause.New(time.Now)
@@ -138,8 +137,8 @@ func (b *Broker) clusterConfig() cluster.Config {
 	}
 }
 
-// openGateways makes the ways to all groups of a cluster that there are none to, led here or elsewhere, and
-// tells the others how many copies there are.
+// openGateways creates the missing gateways to the cluster's groups, local or remote, and updates
+// the number of voters in the existing ones.
 func (b *Broker) openGateways(m *topology.Members) {
 	open := func(id entry.GroupID, voters int) {
 		if w := b.gateways.Get(id); w != nil {
@@ -165,7 +164,8 @@ func (b *Broker) openGateways(m *topology.Members) {
 	}
 }
 
-// connect is the way of a gateway to a broker's group.
+// connect returns the function that sends a gateway's messages to its group on the named broker, or
+// nil if there is no route.
 func (b *Broker) connect(w *gateway.Client, name string) func(*gateway.Message) bool {
 	if name == b.config.Name {
 		t := b.servers.Get(w.Group)
@@ -239,7 +239,7 @@ func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgr
 	return l
 }
 
-// addGroup makes a queue group of what c says it consists of.
+// addGroup completes c, and creates and registers the queue group.
 func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
 	c.Server = b.servers.Get(id)
@@ -290,12 +290,12 @@ func (b *Broker) openGroups(ctx context.Context) (err error) {
 	if err := b.openTopology(); err != nil {
 		return err
 	}
-	if m := b.metadata.Members(); m != nil { // A crash may have kept the directory's behind.
+	if m := b.metadata.Members(); m != nil { // After a crash the members in the data directory may be stale.
 		b.setMembers(m)
 	}
 	left := b.log.Groups()
 	for id := range b.layout.QueueGroups() {
-		if !b.layout.HasCopy(b.config.Name, id) && !slices.Contains(left, id) { // What is left of a copy is given up later.
+		if !b.layout.HasCopy(b.config.Name, id) && !slices.Contains(left, id) { // A leftover copy is opened now and dropped later.
 			continue
 		}
 		if err := b.openGroup(id); err != nil {
@@ -308,7 +308,7 @@ func (b *Broker) openGroups(ctx context.Context) (err error) {
 }
 
 func aboveCopies(quorum, copies int) error {
-	return fmt.Errorf("ack quorum %d: above the %d copies that there are", quorum, copies)
+	return fmt.Errorf("ack quorum %d: above the %d copies of each queue", quorum, copies)
 }
 
 func (b *Broker) openLog() error {
@@ -335,7 +335,7 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 	})
 }
 
-// openBodies makes the source of messages' bodies: the cluster's, if there is one.
+// openBodies sets the source of message bodies. It uses the cluster's source if there is a cluster.
 func (b *Broker) openBodies() {
 	if b.cluster != nil {
 		b.bodies = b.cluster.Bodies()
@@ -344,7 +344,7 @@ func (b *Broker) openBodies() {
 	}
 }
 
-// runtime is what the broker's parts share of it.
+// runtime returns the services that all parts of the broker share.
 func (b *Broker) runtime() base.Runtime {
 	return base.Runtime{Context: b.context, Spawn: b.spawn, ReadFailed: b.readFailed, Logger: b.logger}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// withOpened returns the configuration of a broker that was started alone, and that others have been able to
-// reach since: as one that has joined its cluster.
+// withOpened adjusts the configuration of a broker that started alone and was later opened to
+// others. Such a broker restarts as if it had joined its cluster.
 func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil
@@ -29,8 +29,8 @@ func (c Config) withOpened() (Config, error) {
 	return c, nil
 }
 
-// openBackbone has others be able to join this broker, which is alone, and keeps how for its next start. Clients
-// notice nothing.
+// openBackbone lets other brokers join this single broker, and persists the settings for the next
+// start. Clients notice nothing.
 func (b *Broker) openBackbone(ctx context.Context, o admin.Opening) error {
 	host, _, err := net.SplitHostPort(o.Backbone)
 	switch {
@@ -49,7 +49,7 @@ func (b *Broker) openBackbone(ctx context.Context, o admin.Opening) error {
 		return err
 	}
 	before := b.opened.Swap(&o)
-	reached := b.config // Where clients reach all of the machine's addresses, they do so as other brokers.
+	reached := b.config // Listeners on a wildcard address advertise the backbone's host.
 	reached.Cluster = map[string]string{reached.Name: o.Backbone}
 	clients := advertised(reached, b.amqpListener, b.amqpsListener)
 	err = b.cluster.Open(ctx, b.linkConfig(), clients, func() error {

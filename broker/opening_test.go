@@ -20,8 +20,8 @@ func startAlone(t *testing.T) *testCluster {
 	return c
 }
 
-// A broker alone has messages and clients when others join it. These go on over the same connections, and
-// the broker is started again as before.
+// A single broker has messages and clients when others join it. The clients keep their connections,
+// and the broker restarts with its old flags.
 func TestABrokerAloneBecomesACluster(t *testing.T) {
 	const secret, each = "of what was one broker", 300
 	c := startAlone(t)
@@ -52,7 +52,7 @@ func TestABrokerAloneBecomesACluster(t *testing.T) {
 	c.settles(3)
 	publish()
 	if groups := c.brokers["b3"].layout.Groups(); groups != 3 {
-		t.Errorf("there are %d groups", groups)
+		t.Errorf("there are %d groups, want 3", groups)
 	}
 
 	c.stop("b1")
@@ -92,26 +92,26 @@ func TestABrokerIsOpenedOnceAndWhereOthersReachIt(t *testing.T) {
 	} {
 		err := source.OpenCluster(t.Context(), r.o)
 		if r.says == "" && err != nil || r.says != "" && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), r.says)) {
-			t.Errorf("%+v: %v", r.o, err)
+			t.Errorf("opening with %+v returned %v, want the refusal %q (empty for none)", r.o, err, r.says)
 		}
 	}
 	if m := c.brokers["b1"].metadata.Members(); m.Copies != 1 || len(m.Groups) != 3 || m.Brokers[0].Backbone != at {
-		t.Errorf("%+v", m)
+		t.Errorf("the members are %+v, want 1 copy, 3 groups and the new backbone address", m)
 	}
 	c.stop("b1")
-	c.start("b1") // With the flags of before.
+	c.start("b1") // With its old flags.
 	if c.brokers["b1"].cluster.Alone() {
-		t.Error("nobody can join any more")
+		t.Error("the broker is alone again after a restart, want it open")
 	}
 	c.stop("b1")
 	config := c.configs["b1"]
 	config.Name = "of-another-host"
 	if b, err := Start(t.Context(), config); err == nil || !strings.Contains(err.Error(), "--name") {
-		t.Errorf("with another name: %v, %v", b, err)
+		t.Errorf("starting with another name returned %v, %v; want an error about --name", b, err)
 	}
 }
 
-// Until others have joined there is nobody who has what a damaged log lacks, and there is one copy.
+// Until others have joined there is only one copy, so no other broker could replace a damaged log.
 func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
 	c := startAlone(t)
 	b := c.brokers["b1"]
@@ -121,14 +121,14 @@ func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
 	}
 	b.readFailed(fmt.Errorf("one message: %w", log.ErrDamaged))
 	if err := b.whyFailed(); err != nil {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("the broker failed with %v, want it to keep running", err)
 	}
 	if copies := b.layout.PresentCopies(); copies != 1 {
-		t.Errorf("ack quorums are those of %d copies", copies)
+		t.Errorf("ack quorums assume %d copies, want 1", copies)
 	}
 }
 
-// A queue may want more disks than there are brokers once some have been removed.
+// After a removal, a queue's ack quorum may exceed the number of brokers.
 func TestWhoWantsAllBrokersIsConfirmedWhenOneIsRemoved(t *testing.T) {
 	c := startMembers(t, 3)
 	p := confirming(t, c.address("b1"))

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// What waits for a client when its broker is stopped is written once its leader
-// has said that it is still that client's.
+// After a broker was paused, buffered deliveries are written only once the leader confirms that
+// they still belong to the client.
 func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	b := memoryBroker(t, 1)
 	var clock atomic.Int64
@@ -28,7 +28,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	for i := range 20 {
 		clock.Add(int64(pause.Threshold) + 1)
 		c.publish("", "q", fmt.Sprint(i))
-		// Other answers do not wait for it.
+		// Other replies are not held back.
 		call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: "q", Passive: true})
 		for _, w := range b.gateways.All() {
 			w.Tick()

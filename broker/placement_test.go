@@ -34,7 +34,7 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 	}
 	even(queues / groups)
 
-	// What is deleted makes room where it was.
+	// Deleting queues makes room in their group.
 	emptied := b.metadata.Queue("/", "q0").Group
 	deleted := 0
 	for i := range queues {

@@ -9,8 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// prioritized are messages with the priorities given, named by those and by their
-// order.
+// prioritized returns messages with the given priorities. Each body is "PRIORITY-POSITION".
 func prioritized(priorities ...uint8) (messages []amqp091.Publishing) {
 	for i, p := range priorities {
 		messages = append(messages, amqp091.Publishing{Priority: p, Body: fmt.Appendf(nil, "%d-%d", p, i)})
@@ -18,8 +17,7 @@ func prioritized(priorities ...uint8) (messages []amqp091.Publishing) {
 	return messages
 }
 
-// gotten are the bodies of n messages that a queue gives out, settled; those that
-// are redelivered have a star.
+// gotten takes up to n messages from a queue and returns their bodies. A star marks a redelivery.
 func (c deadLetterClient) gotten(queue string, n int) string {
 	c.t.Helper()
 	var bodies []string
@@ -52,10 +50,10 @@ func TestBehaviourPriorities(t *testing.T) {
 			must(t, err)
 			c.confirmed(name, prioritized(0, 3, 5, 0, 200, 3, 6)...)
 			if got := c.gotten(name, 3); got != "5-2 200-4 6-6" {
-				t.Fatalf("got %s", got)
+				t.Fatalf("got %s, want 5-2 200-4 6-6", got)
 			}
 
-			// What is returned goes back to its place.
+			// A requeued message goes back to its position.
 			first, _, err := c.Get(name, false)
 			must(t, err)
 			second, _, err := c.Get(name, false)
@@ -64,27 +62,27 @@ func TestBehaviourPriorities(t *testing.T) {
 			must(t, second.Nack(false, true))
 			must(t, first.Nack(false, true))
 			if got := c.gotten(name, 4); got != "4-0 3-1* 3-5* 3-1" {
-				t.Fatalf("got %s", got)
+				t.Fatalf("got %s, want 4-0 3-1* 3-5* 3-1", got)
 			}
 			if n := c.messages(name); n != 2 {
-				t.Errorf("%d messages are left", n)
+				t.Errorf("%d messages are left, want 2", n)
 			}
 
-			// A purge takes what is ready.
+			// A purge removes only ready messages.
 			held, _, err := c.Get(name, false)
 			must(t, err)
 			c.confirmed(name, prioritized(5, 1)...)
 			if n, err := c.QueuePurge(name, false); n != 3 || err != nil {
-				t.Errorf("purged %d, %v", n, err)
+				t.Errorf("purged %d, %v; want 3", n, err)
 			}
 			must(t, held.Nack(false, true))
 			if got := c.gotten(name, 2); got != "0-0*" {
-				t.Errorf("got %s", got)
+				t.Errorf("got %s, want 0-0*", got)
 			}
 		})
 	}
 
-	// Without priorities, or with 0 for the highest, the order is that of publishing.
+	// Without x-max-priority, or with a maximum of 0, messages keep their publish order.
 	c.t = t
 	c.declare("plain", nil)
 	c.declare("zero", highest(int64(0)))
@@ -92,7 +90,7 @@ func TestBehaviourPriorities(t *testing.T) {
 	for queue, want := range map[string]string{"plain": "1-0 9-1 0-2", "zero": "1-0 9-1 0-2", "most": "9-1 1-0 0-2"} {
 		c.confirmed(queue, prioritized(1, 9, 0)...)
 		if got := c.gotten(queue, 3); got != want {
-			t.Errorf("%s: got %s", queue, got)
+			t.Errorf("%s: got %s, want %s", queue, got, want)
 		}
 	}
 
@@ -106,12 +104,12 @@ func TestBehaviourPriorities(t *testing.T) {
 	}
 	for queue, want := range map[string]string{"plain": "1-0 9-1", "zero": "1-0 9-1", "most": "9-1 1-0"} {
 		if got := c.gotten(queue, 2); got != want {
-			t.Errorf("%s: got %s", queue, got)
+			t.Errorf("%s: got %s, want %s", queue, got, want)
 		}
 	}
 }
 
-// A consumer with little prefetch gets what is urgent before what waits.
+// With a small prefetch, messages of high priority overtake waiting ones.
 func TestBehaviourPrioritiesOvertake(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -133,11 +131,11 @@ func TestBehaviourPrioritiesOvertake(t *testing.T) {
 	}
 	take()
 	if got := strings.Join(got, " "); got != "1-0 9-0 9-2 2-1 1-1" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want 1-0 9-0 9-2 2-1 1-1", got)
 	}
 }
 
-// Dead letters have the priority that they had.
+// Dead letters keep their priority.
 func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
@@ -148,11 +146,11 @@ func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 	c.confirmed("q", prioritized(0, 2, 1, 2)...)
 	until(t, "they expire", func() bool { return c.messages("dead") == 4 })
 	if got := c.gotten("dead", 4); got != "2-1 2-3 1-2 0-0" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want 2-1 2-3 1-2 0-0", got)
 	}
 }
 
-// After a planned stop it is known what was delivered, and the order is the same.
+// A clean restart keeps the order and marks no message as redelivered by mistake.
 func TestPrioritiesOutliveARestart(t *testing.T) {
 	data := t.TempDir()
 	b, err := Start(t.Context(), Config{Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "-", Groups: 2})
@@ -161,18 +159,18 @@ func TestPrioritiesOutliveARestart(t *testing.T) {
 	c.declare("q", amqp091.Table{"x-max-priority": int32(3)})
 	c.confirmed("q", prioritized(0, 2, 1, 2, 0, 3)...)
 	if got := c.gotten("q", 2); got != "3-5 2-1" {
-		t.Fatalf("got %s", got)
+		t.Fatalf("got %s, want 3-5 2-1", got)
 	}
 	stopBroker(t, b)
 	c = deadLetterChannel(t, deadLetterBroker(t, data))
 	c.confirmed("q", prioritized(1)...)
 	if got := c.gotten("q", 9); got != "2-3 1-2 1-0 0-0 0-4" {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want 2-3 1-2 1-0 0-0 0-4", got)
 	}
 }
 
-// A leader is lost: what a consumer of a living broker holds is its own, of whatever
-// priority, and the rest comes in the order of each priority.
+// When a leader is lost, a consumer on a living broker keeps its unacked messages of all
+// priorities. The other messages arrive in order within each priority.
 func TestPrioritiesOutliveALeader(t *testing.T) {
 	cluster := startCluster(t, 3)
 	leader := cluster.leader(firstGroup)
@@ -204,14 +202,14 @@ func TestPrioritiesOutliveALeader(t *testing.T) {
 		var p uint8
 		var n int
 		if _, err := fmt.Sscanf(string(d.Body), "%d-%d", &p, &n); err != nil || p != d.Priority || d.Redelivered {
-			t.Fatalf("delivery %d is %s of priority %d, %v", i, marked(d), d.Priority, err)
+			t.Fatalf("delivery %d is %s of priority %d, %v; want its published priority and no redelivery", i, marked(d), d.Priority, err)
 		}
 		if before, any := last[p]; any && n <= before {
-			t.Fatalf("%s comes behind %d-%d", d.Body, p, before)
+			t.Fatalf("%s arrived after %d-%d, want publish order", d.Body, p, before)
 		}
 		last[p] = n
 	}
 	if string(got[50].Body) != "4-200" {
-		t.Errorf("%s comes first after the change of leader", got[50].Body)
+		t.Errorf("%s comes first after the change of leader, want 4-200", got[50].Body)
 	}
 }

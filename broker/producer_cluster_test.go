@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// by makes a publish a producer's, with what other headers ask for.
+// by sets a publish's producer and sequence headers, plus any other headers.
 func by(producer string, sequence int64, others ...amqp.Table) func(*amqp.BasicPublish, *amqp.Properties) {
 	return func(_ *amqp.BasicPublish, p *amqp.Properties) {
 		p.Headers = amqp.Table{"x-producer": producer, "x-producer-sequence": sequence}
@@ -23,8 +23,8 @@ func by(producer string, sequence int64, others ...amqp.Table) func(*amqp.BasicP
 	}
 }
 
-// The leader dies with publishes that only it has. Its producer publishes all
-// that it has no confirm of over the others, and more than it needs.
+// The leader dies with unreplicated publishes. The producer republishes all unconfirmed messages
+// through the other brokers, and some confirmed ones too.
 func TestAProducerGoesOnOverOtherBrokers(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader(firstGroup)
@@ -48,8 +48,8 @@ func TestAProducerGoesOnOverOtherBrokers(t *testing.T) {
 	third.has("q", 1, 2, 3, 4, 5, 6, 7)
 }
 
-// A broker stands still with what a client gave it, and comes to life when the
-// client has published it again over another one.
+// A broker freezes while it holds a client's publishes. It wakes up after the client has
+// republished them through another broker.
 func TestALateDuplicateIsIgnored(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader(firstGroup)
@@ -60,7 +60,7 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 
 	still := c.brokers[mirrors[0]].gateways.Get(firstGroup)
 	var late []*amqp091.DeferredConfirmation
-	still.Configure(func(*gateway.Config) { // Meanwhile it is locked.
+	still.Configure(func(*gateway.Config) { // The gateway is locked during this call.
 		for n := int64(2); n <= 5; n++ {
 			d, err := slow.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, slow.numbered(n))
 			must(t, err)
@@ -71,7 +71,7 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	})
 	for _, d := range late {
 		if acked, err := d.WaitContext(t.Context()); err != nil || !acked {
-			t.Errorf("a late copy: %v, %v", acked, err)
+			t.Errorf("a late duplicate: acked %v, error %v; want an ack", acked, err)
 		}
 	}
 	other.has("q")
@@ -92,9 +92,9 @@ func TestAClusterRemembersProducersOverARestart(t *testing.T) {
 	p.has("q", 1, 3, 4, 2, 5)
 }
 
-// Whether a publish is a producer's first, only its commit tells: so it waits for
-// that also where the queue's quorum is weaker. A copy is later in the log than
-// the first, so what holds for its entry holds for the first.
+// Only the commit shows whether a producer's publish is a duplicate, so its confirm waits for the
+// commit even with a weaker quorum. A duplicate follows the original in the log, so the original is
+// at least as durable.
 func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader(firstGroup)
@@ -112,12 +112,11 @@ func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
 	c.acceptRaftFrom(leader, mirrors...)
 	p.acks(2, 4)
 	if got := p.drain("weak"); !slices.Equal(got, []string{"1", "2", "plain"}) {
-		t.Errorf("the queue has %q", got)
+		t.Errorf("the queue has %q, want 1, 2 and plain", got)
 	}
 }
 
-// A copy that asks for more disks than the first did is confirmed when the
-// message is on them.
+// A duplicate with a stronger quorum than the original is confirmed only when that quorum is met.
 func TestADuplicateWaitsForItsOwnQuorum(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader(firstGroup)
@@ -133,6 +132,6 @@ func TestADuplicateWaitsForItsOwnQuorum(t *testing.T) {
 	c.acceptRaftFrom(leader, mirror)
 	p.acked(2)
 	if got := p.drain("q"); !slices.Equal(got, []string{"1"}) {
-		t.Errorf("the queue has %q", got)
+		t.Errorf("the queue has %q, want only 1", got)
 	}
 }

@@ -27,7 +27,7 @@ func newProducer(t *testing.T, address, name string) producerClient {
 	return producerClient{deadLetterClient{ch, t}, name}
 }
 
-// numbered is the producer's publish with that sequence, whose body it is.
+// numbered returns the producer's publish with the given sequence, which is also its body.
 func (p producerClient) numbered(sequence any) amqp091.Publishing {
 	return amqp091.Publishing{
 		Body:    fmt.Append(nil, sequence),
@@ -35,8 +35,7 @@ func (p producerClient) numbered(sequence any) amqp091.Publishing {
 	}
 }
 
-// put publishes all before it waits for the confirms, and returns those that
-// were nacked.
+// put publishes all messages, waits for their confirms, and returns the nacked ones.
 func (p producerClient) put(exchange, key string, publishes ...amqp091.Publishing) (nacked []string) {
 	p.t.Helper()
 	var confirms []*amqp091.DeferredConfirmation
@@ -55,7 +54,7 @@ func (p producerClient) put(exchange, key string, publishes ...amqp091.Publishin
 	return nacked
 }
 
-// publishes puts messages with these sequences, which have to be confirmed.
+// publishes publishes messages with these sequences and expects acks.
 func (p producerClient) publishes(queue string, sequences ...int64) {
 	p.t.Helper()
 	var all []amqp091.Publishing
@@ -63,11 +62,11 @@ func (p producerClient) publishes(queue string, sequences ...int64) {
 		all = append(all, p.numbered(n))
 	}
 	if nacked := p.put("", queue, all...); nacked != nil {
-		p.t.Fatalf("nacked: %v", nacked)
+		p.t.Fatalf("nacked %v, want none", nacked)
 	}
 }
 
-// has expects just these messages in a queue, and takes them out.
+// has empties a queue and expects exactly these messages.
 func (c deadLetterClient) has(queue string, want ...int64) {
 	c.t.Helper()
 	var bodies, wanted []string
@@ -87,7 +86,7 @@ func (c deadLetterClient) has(queue string, want ...int64) {
 	}
 }
 
-// queueIn declares a queue that lies in a group.
+// queueIn declares a queue in the given group.
 func (c deadLetterClient) queueIn(b *Broker, g entry.GroupID) string {
 	c.t.Helper()
 	for i := range 100 {
@@ -97,7 +96,7 @@ func (c deadLetterClient) queueIn(b *Broker, g entry.GroupID) string {
 			return name
 		}
 	}
-	c.t.Fatalf("no queue comes to group %d", g)
+	c.t.Fatalf("no queue was placed in group %d", g)
 	return ""
 }
 
@@ -111,14 +110,14 @@ func TestWhatAProducerPublishesAgainIsThereOnce(t *testing.T) {
 	first.publishes("q", 6, 4)
 	other.publishes("q", 1)
 	first.has("q", 1, 2, 3, 5, 4, 6, 1)
-	second.publishes("q", 1) // Though it is consumed.
+	second.publishes("q", 1) // It is a duplicate even after the original was consumed.
 	first.has("q")
 	if totals := (sourceOf(b)).Totals(nil); totals.Duplicates != 6 || totals.TooOld != 0 {
-		t.Errorf("%d duplicates and %d too old", totals.Duplicates, totals.TooOld)
+		t.Errorf("%d duplicates and %d too old, want 6 and 0", totals.Duplicates, totals.TooOld)
 	}
 }
 
-// A producer is known by its user too: nobody else can use up its numbers.
+// A producer's identity includes its user, so another user can't use up its sequences.
 func TestProducersOfTwoUsersAreDistinct(t *testing.T) {
 	b, address := startBroker(t)
 	addUser(t, b, ".*", ".*", ".*")
@@ -135,7 +134,7 @@ func TestProducersOfTwoUsersAreDistinct(t *testing.T) {
 	shop.has("q", 1, 1<<40, 1, 2)
 }
 
-// Others in the same submission are confirmed.
+// Other publishes in the same submission are confirmed.
 func TestAPublishBelowTheWindowIsNackedAlone(t *testing.T) {
 	_, address := serveFront(t, memoryBroker(t, 1))
 	p := newProducer(t, address, "p")
@@ -145,7 +144,7 @@ func TestAPublishBelowTheWindowIsNackedAlone(t *testing.T) {
 		all = append(all, p.numbered(n), amqp091.Publishing{Body: []byte("0")})
 	}
 	if nacked := p.put("", "q", all...); !slices.Equal(nacked, []string{"10", "9", "1"}) {
-		t.Errorf("nacked: %v", nacked)
+		t.Errorf("nacked %v, want 10, 9 and 1", nacked)
 	}
 	p.has("q", queue.ProducerWindow+10, 0, 11, 0, 0, 0, 12, 0, 0, 0)
 }
@@ -178,16 +177,15 @@ func TestANackReachesTheChannelThatPublished(t *testing.T) {
 			}
 		}
 		if acks[0].Wait() || !acks[1].Wait() || acks[2].Wait() {
-			t.Fatalf("round %d: %v, %v, %v", round, acks[0].Acked(), acks[1].Acked(), acks[2].Acked())
+			t.Fatalf("round %d: acked %v, %v, %v; want only the second", round, acks[0].Acked(), acks[1].Acked(), acks[2].Acked())
 		}
 	}
 	if n := p.messages("q"); n != 101 {
-		t.Errorf("%d messages", n)
+		t.Errorf("%d messages, want 101", n)
 	}
 }
 
-// What a crash leaves is a checkpoint and the log behind it, what a stop leaves a
-// checkpoint of all.
+// A crash leaves a checkpoint and the log after it. A clean stop leaves a complete checkpoint.
 func TestProducersAreRememberedOverARestart(t *testing.T) {
 	data := t.TempDir()
 	b, err := Start(t.Context(), Config{Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "-"})
@@ -221,7 +219,7 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 	p = newProducer(t, address, strings.Repeat("p", 255))
 	for i, sequence := range []any{int64(1), int32(2), int16(3), byte(4), int8(5), int64(1<<63 - 1)} {
 		if nacked := p.put("", "q", p.numbered(sequence), p.numbered(sequence)); nacked != nil {
-			t.Errorf("%T: nacked", sequence)
+			t.Errorf("a sequence of type %T was nacked", sequence)
 		}
 		if n := p.messages("q"); n != i+1 {
 			t.Errorf("%T: %d messages, want %d", sequence, n, i+1)
@@ -229,7 +227,7 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 	}
 }
 
-// A dead letter is the message that its producer published, and no second copy.
+// A dead letter keeps its producer's headers, but doesn't count as a duplicate.
 func TestADeadLetterIsNoDuplicateOfItself(t *testing.T) {
 	_, address := serveFront(t, memoryBroker(t, 1))
 	p := newProducer(t, address, "p")
@@ -244,11 +242,11 @@ func TestADeadLetterIsNoDuplicateOfItself(t *testing.T) {
 	dead := p.consume("dead")
 	bodies := []string{string(next(t, dead).Body), string(next(t, dead).Body)}
 	if slices.Sort(bodies); !slices.Equal(bodies, []string{"1", "2"}) {
-		t.Errorf("dead: %v", bodies)
+		t.Errorf("the dead letters are %v, want 1 and 2", bodies)
 	}
 	p.publishes("dead", 1)
 	if n := p.messages("dead"); n != 0 {
-		t.Errorf("%d more", n)
+		t.Errorf("%d more dead letters, want 0", n)
 	}
 }
 
@@ -269,7 +267,7 @@ func TestATransactionOfAProducerIsEnqueuedOnce(t *testing.T) {
 	p.has("q", 1, 2, 9000)
 	err := transact(9001, 3)
 	if e, ok := err.(*amqp091.Error); !ok || e.Code != 406 || !strings.Contains(e.Reason, "partial tx completion") {
-		t.Errorf("a transaction with what is too old: %v", err)
+		t.Errorf("committing a too old sequence returned %v, want 406 partial tx completion", err)
 	}
 	p.has("q", 9001)
 }
@@ -282,24 +280,24 @@ func TestAMandatoryPublishComesAgain(t *testing.T) {
 		d, err := p.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", true, false, p.numbered(int64(1)))
 		must(t, err)
 		if !d.Wait() {
-			t.Error("nacked")
+			t.Error("the mandatory publish was nacked")
 		}
 	}
 	put()
 	put()
 	if n := len(returns); n != 2 {
-		t.Errorf("%d returns", n)
+		t.Errorf("%d returns, want 2", n)
 	}
 	p.declare("q", nil)
 	put()
 	put()
 	if n := len(returns); n != 2 {
-		t.Errorf("%d returns", n)
+		t.Errorf("%d returns, want still 2", n)
 	}
 	p.has("q", 1)
 }
 
-// Each group takes what it has not.
+// Each group deduplicates on its own.
 func TestAProducersPublishToSeveralGroups(t *testing.T) {
 	b := memoryBroker(t, 2)
 	_, address := serveFront(t, b)
@@ -311,7 +309,7 @@ func TestAProducersPublishToSeveralGroups(t *testing.T) {
 	p.publishes(one, 1)
 	p.publishes(two, queue.ProducerWindow+2)
 	if nacked := p.put("both", "", p.numbered(int64(1)), p.numbered(int64(2)), p.numbered(int64(3))); !slices.Equal(nacked, []string{"1", "2"}) {
-		t.Errorf("nacked: %v", nacked)
+		t.Errorf("nacked %v, want 1 and 2", nacked)
 	}
 	p.has(one, 1, 2, 3)
 	p.has(two, queue.ProducerWindow+2, 3)
@@ -327,7 +325,7 @@ func TestInMemoryQueuesKnowProducersToo(t *testing.T) {
 	p.has("q", 1, 2)
 }
 
-// Bodies of several frames, and so large that they go alone.
+// The bodies span several frames, or are large enough to be submitted alone.
 func TestLargeMessagesOfAProducerAreThereOnce(t *testing.T) {
 	_, address := serveFront(t, memoryBroker(t, 1), func(c *amqpserver.Config) { c.FrameMax = 4096 })
 	p := newProducer(t, address, "p")
@@ -338,10 +336,10 @@ func TestLargeMessagesOfAProducerAreThereOnce(t *testing.T) {
 		m.Body, old.Body = make([]byte, size), make([]byte, size)
 		plain := amqp091.Publishing{Body: make([]byte, size)}
 		if nacked := p.put("", "q", plain, m, old, plain, m); len(nacked) != 1 {
-			t.Errorf("size %d: %d nacked", size, len(nacked))
+			t.Errorf("size %d: %d nacked, want 1", size, len(nacked))
 		}
 		if n := p.messages("q"); n != 1+3*(i+1) {
-			t.Errorf("size %d: %d messages", size, n)
+			t.Errorf("size %d: %d messages, want %d", size, n, 1+3*(i+1))
 		}
 	}
 }

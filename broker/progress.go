@@ -14,14 +14,15 @@ import (
 const (
 	// logPatience is how long the log may take for a batch before it counts as stuck.
 	logPatience = 10 * time.Second
-	// diskPatience is how long a disk that works takes at most for a small write.
+	// diskPatience is the longest that a healthy disk takes for a small write.
 	diskPatience = time.Second
 )
 
-// CheckProgress says what in the broker has come to a halt, nil if nothing has: whether the
-// loop of every group answers, which it has until ctx ends for, and whether the log writes what
-// waits. A disk that doesn't answer is no such halt: to start the broker again doesn't help it.
-// It is for a watchdog, which asks every few seconds; one goroutine at a time.
+// CheckProgress returns an error if part of the broker is stuck. It checks that every group's loop
+// answers before ctx ends, and that the log writes its pending entries. A hung disk is not
+// reported, because restarting the broker would not help.
+//
+// It is meant for a watchdog that calls it every few seconds. It is not safe for concurrent use.
 func (b *Broker) CheckProgress(ctx context.Context) error {
 	err := b.halted(ctx)
 	if err != nil && !b.diskAnswers() {
@@ -36,10 +37,10 @@ func (b *Broker) halted(ctx context.Context) error {
 		loops = append(loops, g.Loop())
 	}
 	answers := make([]chan struct{}, len(loops))
-	for k, l := range loops { // All are asked before the first is waited for.
+	for k, l := range loops { // Ask all loops before waiting for any.
 		answers[k] = make(chan struct{})
 		if !l.CallUrgent(func() { close(answers[k]) }) {
-			close(answers[k]) // It has ended: Failed tells, or the broker stops.
+			close(answers[k]) // The loop has ended: Failed reports it, or the broker is stopping.
 		}
 	}
 	for k, l := range loops {
@@ -59,9 +60,8 @@ func (b *Broker) halted(ctx context.Context) error {
 	return nil
 }
 
-// diskAnswers reports whether the data directory's disk takes a small change in time, or
-// refuses it: only a disk that hangs answers nothing. While an earlier change hangs no other
-// is tried.
+// diskAnswers reports whether a small write to the data directory finishes in time. A write error
+// counts as an answer. No new write starts while an earlier one hangs.
 func (b *Broker) diskAnswers() bool {
 	if b.diskProbe == nil || base.IsClosed(b.diskProbe) {
 		done := make(chan struct{})
@@ -78,7 +78,7 @@ func (b *Broker) diskAnswers() bool {
 	}
 }
 
-// touch sets a directory's time, and waits until that is on disk. It takes no room.
+// touch sets a directory's time and syncs it. It needs no disk space.
 func touch(dir string) error {
 	now := time.Now()
 	if err := os.Chtimes(dir, now, now); err != nil {
@@ -87,8 +87,8 @@ func touch(dir string) error {
 	return base.SyncDirectory(dir)
 }
 
-// Condition says in a line how the broker stands: whether it serves clients and publishers, and
-// if not why.
+// Condition returns a one-line status: whether the broker serves clients and publishers, and if
+// not, why.
 func (b *Broker) Condition() string {
 	if err := b.readiness(); err != nil {
 		return "clients have to wait: " + err.Error()

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// progressConn gives up when nothing moves for as long as patience says. How long all of
-// it may take depends on the machine: a deadline for that would fail on a busy one.
+// progressConn times out when it makes no progress for the duration of patience. An overall
+// deadline would fail on a busy machine.
 type progressConn struct {
 	net.Conn
-	patience time.Duration // 0 for ever
+	patience time.Duration // 0 means no timeout
 }
 
-// progressPiece is how much is written at a time: what moves in a second anywhere.
+// progressPiece is the size of one write. Any machine can transfer it in a second.
 const progressPiece = 64 << 10
 
 func (c *progressConn) Read(b []byte) (int, error) {

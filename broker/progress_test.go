@@ -25,12 +25,12 @@ func TestALoopThatStandsStillIsToldOf(t *testing.T) {
 	b.groups.Get(1).Loop().Call(func() { close(halted); <-release })
 	<-halted
 	if err := check(); err == nil || !strings.Contains(err.Error(), "the loop of queues does not answer") {
-		t.Errorf("%v", err)
+		t.Errorf("CheckProgress returned %v, want an error about the stuck loop", err)
 	}
 	works := b.diskProbe
-	b.diskProbe = make(chan struct{}) // A change of the disk's hangs.
+	b.diskProbe = make(chan struct{}) // Simulate a hung disk write.
 	if err := check(); err != nil {
-		t.Errorf("%v, though it is the disk's fault", err)
+		t.Errorf("CheckProgress returned %v, want nil while the disk hangs", err)
 	}
 	b.diskProbe = works
 	close(release)
@@ -52,11 +52,11 @@ func TestALogThatStandsStillIsToldOf(t *testing.T) {
 		b.log.Append(log.Append{Group: 1, HardState: &log.HardState{Term: 1}, Done: func(error) { <-release }})
 		<-time.After(logPatience - time.Second)
 		if err := b.CheckProgress(t.Context()); err != nil {
-			t.Errorf("after %v: %v", logPatience-time.Second, err)
+			t.Errorf("after %v CheckProgress returned %v, want nil", logPatience-time.Second, err)
 		}
 		<-time.After(2 * time.Second)
 		if err := b.CheckProgress(t.Context()); err == nil || !strings.Contains(err.Error(), "the log has written nothing since") {
-			t.Errorf("%v", err)
+			t.Errorf("CheckProgress returned %v, want an error about the stuck log", err)
 		}
 		close(release)
 		synctest.Wait()

@@ -63,12 +63,12 @@ func TestMetricsUnderRabbitMQsNames(t *testing.T) {
 		}
 		for _, text := range c.other {
 			if strings.Contains(got, text) {
-				t.Errorf("%s has %s", c.path, text)
+				t.Errorf("%s contains %s, want it absent", c.path, text)
 			}
 		}
 	}
 	if got := get("/api/overview"); !strings.HasPrefix(got, "404") {
-		t.Error(got)
+		t.Errorf("/api/overview on the metrics port answered %s, want 404", got)
 	}
 }
 
@@ -80,6 +80,6 @@ func TestABrokerDoesWithoutATakenMetricsPort(t *testing.T) {
 	defer taken.Close()
 	b, address := startBroker(t, func(c *Config) { c.Prometheus = taken.Addr().String() })
 	if openChannel(t, dial(t, address)); b.prometheusListener != nil {
-		t.Error("it listens")
+		t.Error("the broker has a metrics listener although the port is in use")
 	}
 }

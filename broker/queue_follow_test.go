@@ -34,7 +34,7 @@ func awaitLevel(t *testing.T, b *Broker) {
 	t.Helper()
 	for end := time.Now().Add(patience); b.metadata.FormatLevel() < topology.FormatLevel; {
 		if time.Now().After(end) {
-			t.Fatal("the format level stays")
+			t.Fatal("timed out waiting for the newest format level")
 		}
 		<-time.After(time.Millisecond)
 	}
@@ -51,7 +51,7 @@ func (c *twoGroups) move() {
 
 func TestAMessageThatArrivesWhileItsQueueMovesGoesThere(t *testing.T) {
 	c := startTwoGroups(t, nil)
-	for _, size := range []int{10, 200 << 10} { // One is copied behind others, one is submitted alone.
+	for _, size := range []int{10, 200 << 10} { // The small message shares a submission; the large one is submitted alone.
 		body := []byte(strings.Repeat("x", size))
 		frames := amqp.AppendContent(amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"}), 1, 4096, []byte{0, 0}, body)
 		half := len(frames) - 9
@@ -63,7 +63,7 @@ func TestAMessageThatArrivesWhileItsQueueMovesGoesThere(t *testing.T) {
 		c.write(frames[half:])
 		receive[*amqp.BasicAck](c.rawClient, 1)
 		if got := other.drain("q"); !slices.Equal(got, []string{"between", string(body)}) {
-			t.Errorf("%d messages, or others", len(got))
+			t.Errorf("the queue has %d messages, want 'between' and then the split message", len(got))
 		}
 		c.finish()
 	}
@@ -73,7 +73,7 @@ func (c *twoGroups) eventually(what string, holds func() bool) {
 	c.t.Helper()
 	for end := time.Now().Add(patience); !holds(); <-time.After(time.Millisecond) {
 		if time.Now().After(end) {
-			c.t.Fatalf("never came: %s", what)
+			c.t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (c *twoGroups) ready() uint64 {
 	return uint64(call[*amqp.QueueDeclareOk](c.watcher, &amqp.QueueDeclare{Queue: "q", Passive: true}).MessageCount)
 }
 
-// finish waits until the queue's former group has given it up.
+// finish waits until the queue's former group has dropped the queue.
 func (c *twoGroups) finish() {
 	c.t.Helper()
 	c.eventually("the end of the move", func() bool { return c.broker.metadata.Queue("/", "q").Home().IsSettled() })
@@ -104,7 +104,7 @@ func TestATransactionFollowsItsQueue(t *testing.T) {
 	call[*amqp.TxCommitOk](tx, &amqp.TxCommit{})
 	for _, name := range []string{"q", "stays"} {
 		if got := openChannelRaw(t, c.address).drain(name); !slices.Equal(got, []string{"0", "1", "2"}) {
-			t.Errorf("queue %s has %v", name, got)
+			t.Errorf("queue %s has %v, want 0 1 2", name, got)
 		}
 	}
 }
@@ -127,11 +127,12 @@ func TestATransactionKeepsItsOrder(t *testing.T) {
 	tx.publish("", "q", "2")
 	call[*amqp.TxCommitOk](tx, &amqp.TxCommit{})
 	if got := openChannelRaw(t, c.address).drain("q"); !slices.Equal(got, []string{"1", "2"}) {
-		t.Errorf("the queue has %v", got)
+		t.Errorf("the queue has %v, want 1 2", got)
 	}
 }
 
-// A client may take many messages before it settles them: it gets more though it has some of the former group.
+// A client may take many messages before it acks any. So it must get more while it holds messages
+// of the former group.
 func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
 	c := startTwoGroups(t, amqp.Table{"x-single-active-consumer": true})
 	consumer := openChannelRaw(t, c.address)
@@ -142,14 +143,15 @@ func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
 		}
 		c.publish("", "q", fmt.Sprint(n))
 		if _, body := consumer.delivery(); body != fmt.Sprint(n) {
-			t.Fatalf("%s comes, want %d", body, n)
+			t.Fatalf("got message %s, want %d", body, n)
 		}
 	}
 	consumer.send(1, &amqp.BasicAck{DeliveryTag: 6, Multiple: true})
 	c.finish()
 }
 
-// What a client has of a queue stays its own when the queue moves, and goes back to its place there.
+// A client keeps its unacked messages when the queue moves. If requeued, they take their old
+// positions in the new group.
 func TestUnackedMessagesGoBackToTheirPlace(t *testing.T) {
 	c := startTwoGroups(t, nil)
 	for n := range 6 {
@@ -161,7 +163,7 @@ func TestUnackedMessagesGoBackToTheirPlace(t *testing.T) {
 	call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "q", ConsumerTag: "t"})
 	for n := range 3 {
 		if d, body := consumer.delivery(); body != fmt.Sprint(n) || d.Redelivered {
-			t.Fatalf("%+v %s", d, body)
+			t.Fatalf("got %+v with body %s, want message %d, not redelivered", d, body, n)
 		}
 	}
 	c.move()
@@ -170,7 +172,7 @@ func TestUnackedMessagesGoBackToTheirPlace(t *testing.T) {
 	for range 5 {
 		d, body := consumer.delivery()
 		if d.ConsumerTag != "t" || d.Redelivered != (body == "1") {
-			t.Errorf("%+v %s", d, body)
+			t.Errorf("got %+v with body %s, want tag t and only message 1 redelivered", d, body)
 		}
 		got = append(got, body)
 		consumer.send(1, &amqp.BasicAck{DeliveryTag: d.DeliveryTag})
@@ -180,10 +182,10 @@ func TestUnackedMessagesGoBackToTheirPlace(t *testing.T) {
 	}
 	slices.Sort(got)
 	if !slices.Equal(got, []string{"1", "3", "4", "5"}) {
-		t.Errorf("%v", got)
+		t.Errorf("got the messages %v, want 1 3 4 5", got)
 	}
 	if c.ready() != 0 || c.broker.metadata.Queue("/", "q").Home().IsSettled() {
-		t.Error("the former group has given the queue up, and a client has a message of it")
+		t.Error("the former group dropped the queue while a client still holds one of its messages")
 	}
 	consumer.send(1, &amqp.BasicAck{DeliveryTag: 3})
 	c.finish()
@@ -203,11 +205,11 @@ func TestMessagesKeepTheirPriorityAndTheirTimeToLive(t *testing.T) {
 	c.finish()
 	c.eventually("the end of a message", func() bool { return c.ready() == 4 })
 	if got := openChannelRaw(t, c.address).drain("q"); !slices.Equal(got, []string{"3", "2", "1", "0"}) {
-		t.Errorf("%v", got)
+		t.Errorf("the queue has %v, want 3 2 1 0", got)
 	}
 }
 
-// Counts, a purge and a deletion know of both groups.
+// Counts, a purge and a deletion cover both groups.
 func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
 	c := startTwoGroups(t, nil)
 	reader := openChannelRaw(t, c.address)
@@ -228,11 +230,11 @@ func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
 		return err == nil && q.Ready == 3 && q.Unacked == 2
 	})
 	if ok := call[*amqp.QueuePurgeOk](c.rawClient, &amqp.QueuePurge{Queue: "q"}); ok.MessageCount != 3 {
-		t.Errorf("%d purged", ok.MessageCount)
+		t.Errorf("%d messages purged, want 3", ok.MessageCount)
 	}
-	// The other message keeps the former group.
+	// The other unacked message keeps the queue in its former group.
 	reader.send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
-	c.eventually("what was given back, in its new group", func() bool {
+	c.eventually("the requeued message to reach its new group", func() bool {
 		q := c.broker.metadata.Queue("/", "q")
 		counts, err := c.broker.gateways.Get(q.Group).Count(t.Context(), q.ID)
 		return err == nil && counts.Ready == 1
@@ -240,7 +242,7 @@ func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
 	c.send(1, &amqp.QueueDelete{Queue: "q", IfEmpty: true})
 	c.channelError(amqp.CodePreconditionFailed, "PRECONDITION_FAILED - queue 'q' in vhost '/' not empty")
 	if ok := call[*amqp.QueueDeleteOk](openChannelRaw(t, c.address), &amqp.QueueDelete{Queue: "q"}); ok.MessageCount != 1 {
-		t.Errorf("%d deleted", ok.MessageCount)
+		t.Errorf("%d messages deleted, want 1", ok.MessageCount)
 	}
 	for _, g := range c.broker.groups.All() {
 		c.eventually(fmt.Sprint("nothing left in group ", g.ID()), func() bool {

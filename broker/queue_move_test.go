@@ -16,7 +16,7 @@ import (
 
 func init() { keepMoved = 50 * time.Millisecond }
 
-// moveQueue has a broker move a queue, and waits until its former group has given it up.
+// moveQueue moves a queue through a broker, and waits until the former group has dropped the queue.
 func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.t.Helper()
 	b := c.brokers[by]
@@ -28,12 +28,12 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.eventually(fmt.Sprint("queue in group ", to), func() bool { return b.metadata.Queue("/", name).Home() == topology.Home{Group: to} })
 }
 
-// moveLoad is clients at all brokers, who publish to a queue and consume from it.
+// moveLoad runs clients on all brokers that publish to a queue and consume from it.
 type moveLoad struct {
 	t         *testing.T
 	mu        sync.Mutex
-	published map[string]int // by publisher: confirmed
-	got       map[string]int // times that each message came
+	published map[string]int // confirmed publishes, by publisher
+	got       map[string]int // how often each message was delivered
 	problems  []string
 	done      chan struct{}
 	working   sync.WaitGroup
@@ -77,11 +77,11 @@ func (l *moveLoad) publish(ch *amqp091.Channel, name string) {
 		}
 		if n%20 == 0 {
 			if ok, err := confirm.WaitContext(l.t.Context()); !ok || err != nil {
-				l.problem("%s/%d: confirmed %v, %v", name, n, ok, err)
+				l.problem("%s/%d: confirmed %v, error %v; want a confirm", name, n, ok, err)
 			}
 		}
 		if took := time.Since(began); took > patience/2 {
-			l.problem("%s/%d took %v", name, n, took)
+			l.problem("the confirm of %s/%d took too long: %v", name, n, took)
 		}
 		l.mu.Lock()
 		l.published[name] = n
@@ -104,7 +104,7 @@ func (l *moveLoad) consume(ch *amqp091.Channel) {
 		publisher, number, _ := strings.Cut(string(d.Body), "/")
 		n, _ := strconv.Atoi(number)
 		if n <= last[publisher] || d.Redelivered {
-			l.problem("%s comes after %d, redelivered %v", d.Body, last[publisher], d.Redelivered)
+			l.problem("%s arrived after %d, redelivered %v; want publish order and no redelivery", d.Body, last[publisher], d.Redelivered)
 		}
 		last[publisher] = n
 		l.mu.Lock()

@@ -14,17 +14,17 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// brief has a queue go that nobody has used for so many milliseconds.
+// brief returns the arguments of a queue that expires when unused for the given time.
 func brief(milliseconds int32) amqp091.Table { return amqp091.Table{"x-expires": milliseconds} }
 
-// gone waits until a queue is in no registry and in no group of a broker.
+// gone waits until a queue has left a broker's registry and groups.
 func gone(t *testing.T, b *Broker, name string) {
 	t.Helper()
 	until(t, name+" is gone", func() bool { return b.metadata.Queue("/", name) == nil })
 	_, err := openChannel(t, dial(t, b.AMQPAddr().String())).QueueDeclarePassive(name, false, false, false, false, nil)
 	var refusal *amqp091.Error
 	if !errors.As(err, &refusal) || refusal.Code != 404 {
-		t.Errorf("%s: %v", name, err)
+		t.Errorf("looking up %s returned %v, want 404", name, err)
 	}
 }
 
@@ -41,15 +41,15 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	must(t, err)
 	c.declare("never", nil)
 	for _, q := range []string{"classic", "quorum", "memory", "never"} {
-		c.confirmed(q, texts("lost")...) // Publishing is no use.
+		c.confirmed(q, texts("lost")...) // Publishing doesn't count as use.
 	}
 	for _, q := range []string{"classic", "quorum", "memory"} {
 		gone(t, b, q)
 	}
 	if took := time.Since(declared); took < 100*time.Millisecond {
-		t.Errorf("gone after %v", took)
+		t.Errorf("the queues expired after %v, want at least 100ms", took)
 	}
-	// What it had is not dead-lettered.
+	// An expired queue's messages are not dead-lettered.
 	c.getsNothing("dead")
 	c.takes("never", "lost")
 	// It may be declared again, and is empty.
@@ -57,11 +57,11 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	c.getsNothing("classic")
 }
 
-// Consumers, gets and declares are uses.
+// Consumers, gets and declares count as use.
 func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	c := deadLetterChannel(t, b)
-	const life = 1000 // The machine may stand still for half of it.
+	const life = 1000 // This tolerates a machine that stalls for half as long.
 	uses := map[string]func(){
 		"get":     func() { c.getsNothing("get") },
 		"passive": func() { c.messages("passive") },
@@ -82,18 +82,18 @@ func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	gone(t, b, "unused")
 	for q := range uses {
 		if b.metadata.Queue("/", q) == nil {
-			t.Errorf("%s is gone", q)
+			t.Errorf("queue %s expired although it is in use", q)
 		}
 	}
 	c.confirmed("consumed", texts("there")...)
 	d := next(t, deliveries)
 	must(t, d.Ack(false))
-	// Its time runs from its last consumer's end on.
+	// The timer starts when the last consumer leaves.
 	ended := time.Now()
 	must(t, c.Cancel(d.ConsumerTag, false))
 	gone(t, b, "consumed")
 	if took := time.Since(ended); took < life*time.Millisecond {
-		t.Errorf("gone %v after its last consumer", took)
+		t.Errorf("the queue expired %v after its last consumer left, want at least 1s", took)
 	}
 }
 
@@ -103,8 +103,8 @@ func (c deadLetterClient) quietly(name string, arguments amqp091.Table) error {
 	return err
 }
 
-// Clients use a queue just when its time is over: either it is deleted before, and
-// they are told or get a new one, or it stays.
+// Clients use a queue just as it expires. Either the deletion wins, and they get an error or a new
+// queue, or the queue stays.
 func TestAQueueIsNotDeletedUnderItsUsers(t *testing.T) {
 	b := deadLetterBroker(t, t.TempDir())
 	for i := range 40 {
@@ -125,7 +125,7 @@ func TestAQueueIsNotDeletedUnderItsUsers(t *testing.T) {
 		select {
 		case d := <-deliveries:
 			if string(d.Body) != "there" {
-				t.Errorf("got %q", d.Body)
+				t.Errorf("got %q, want 'there'", d.Body)
 			}
 		case tag := <-cancelled:
 			t.Fatalf("%s was cancelled", tag)
@@ -144,19 +144,19 @@ func TestUnusedQueuesExpireUnderALaterLeader(t *testing.T) {
 	changed := time.Now()
 	cluster.cut(leader)
 	cluster.leader(firstGroup, leader)
-	// The time begins anew.
+	// The timer restarts.
 	gone(t, cluster.brokers[mirrors[1]], "unused")
 	if took := time.Since(changed); took < time.Second {
-		t.Errorf("gone %v after the leader", took)
+		t.Errorf("the queue expired %v after the change of leader, want at least 1s", took)
 	}
 	c.confirmed("consumed", texts("there")...)
 	if d := next(t, deliveries); string(d.Body) != "there" {
-		t.Errorf("got %q", d.Body)
+		t.Errorf("got %q, want 'there'", d.Body)
 	}
 }
 
-// A leader deleted a queue from its group and did not come to unregister it: the
-// next one does, or who declares it again.
+// A leader deletes a queue from its group but fails to unregister it. The next leader or the next
+// declare finishes the deletion.
 func TestADeletionIsFinished(t *testing.T) {
 	cluster := startCluster(t, 3)
 	leader := cluster.leader(firstGroup)
@@ -176,7 +176,7 @@ func TestADeletionIsFinished(t *testing.T) {
 	c.takes("declared", "there")
 	remove("looked at")
 	if _, err := c.QueueDeclarePassive("looked at", true, false, false, false, nil); err == nil {
-		t.Error("it is there")
+		t.Error("a passive declare found the deleted queue")
 	}
 	c = deadLetterChannel(t, b)
 	remove("inherited")

@@ -15,9 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The ack quorums, each with what it waits for and, where it is weak, what it does not survive.
+// These tests show what each ack quorum waits for, and which failures the weak quorums don't
+// survive.
 
-// firstGroup is the group of a cluster's only queue group.
+// firstGroup is the id of a cluster's first queue group.
 const firstGroup entry.GroupID = 1
 
 func ackQuorum(q any) func(*amqp.QueueDeclare) {
@@ -35,7 +36,7 @@ func atLeast(q any) func(*amqp.BasicPublish, *amqp.Properties) {
 func confirming(t testing.TB, address string) *rawClient {
 	t.Helper()
 	c := openChannelRaw(t, address)
-	c.socket.patience = 3 * patience // Somebody may have to be elected.
+	c.socket.patience = 3 * patience // Allow time for an election.
 	call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
 	return c
 }
@@ -44,12 +45,12 @@ func confirming(t testing.TB, address string) *rawClient {
 func (c *rawClient) acked(tag uint64) {
 	c.t.Helper()
 	if m := receive[*amqp.BasicAck](c, 1); m.DeliveryTag != tag || m.Multiple {
-		c.t.Fatalf("%+v, want the ack of %d", m, tag)
+		c.t.Fatalf("got %+v, want the ack of %d", m, tag)
 	}
 }
 
-// acks receives the confirms of some publishes, in whatever frames. Those of several queues come in
-// any order.
+// acks receives the confirms from first to last, single or multiple. Confirms for different queues
+// may arrive in any order.
 func (c *rawClient) acks(first, last uint64) {
 	c.t.Helper()
 	waiting := make(map[uint64]bool)
@@ -59,7 +60,7 @@ func (c *rawClient) acks(first, last uint64) {
 	for len(waiting) > 0 {
 		m := receive[*amqp.BasicAck](c, 1)
 		if !waiting[m.DeliveryTag] {
-			c.t.Fatalf("%+v, want acks of %v", m, slices.Sorted(maps.Keys(waiting)))
+			c.t.Fatalf("got %+v, want acks of %v", m, slices.Sorted(maps.Keys(waiting)))
 		}
 		maps.DeleteFunc(waiting, func(tag uint64, _ bool) bool {
 			return tag == m.DeliveryTag || m.Multiple && tag < m.DeliveryTag
@@ -67,7 +68,7 @@ func (c *rawClient) acks(first, last uint64) {
 	}
 }
 
-// drain gets all that a queue has.
+// drain gets all messages of a queue.
 func (c *rawClient) drain(queue string) (bodies []string) {
 	c.t.Helper()
 	for {
@@ -79,7 +80,7 @@ func (c *rawClient) drain(queue string) (bodies []string) {
 		case *amqp.BasicGetEmpty:
 			return bodies
 		default:
-			c.t.Fatalf("%T", m)
+			c.t.Fatalf("got %T, want get-ok or get-empty", m)
 		}
 	}
 }
@@ -105,10 +106,10 @@ func TestTheLeadersQuorumNeedsNoMirrorAndLosesWhatOnlyTheLeaderHad(t *testing.T)
 	next := c.leader(firstGroup, leader)
 	q := openChannelRaw(t, c.address(next))
 	if got := q.drain("weak"); !slices.Equal(got, []string{"kept"}) {
-		t.Errorf("the next leader's queue has %q", got)
+		t.Errorf("the next leader's queue has %q, want only kept", got)
 	}
 	if got := q.drain("usual"); !slices.Equal(got, []string{"kept"}) {
-		t.Errorf("the next leader's queue has %q", got)
+		t.Errorf("the next leader's queue has %q, want only kept", got)
 	}
 }
 
@@ -119,7 +120,7 @@ func TestTheLeadersQuorumEndsWithItsMajority(t *testing.T) {
 	p := confirming(t, c.address(leader))
 	p.declare("weak", ackQuorum("leader"))
 	c.dropRaftFrom(leader, mirrors...)
-	c.dropRaftFrom(mirrors[0], mirrors[1]) // Or they elect a leader, who confirms.
+	c.dropRaftFrom(mirrors[0], mirrors[1]) // Otherwise they would elect a leader, which would confirm.
 	c.dropRaftFrom(mirrors[1], mirrors[0])
 	c.eventually("the leader to miss its mirrors", func() bool {
 		hears := make(chan bool, 1)
@@ -134,13 +135,12 @@ func TestTheLeadersQuorumEndsWithItsMajority(t *testing.T) {
 	c.acceptRaftFrom(mirrors[1], mirrors[0])
 	p.acked(1)
 	if got := p.drain("weak"); !slices.Equal(got, []string{"waits"}) {
-		t.Errorf("the queue has %q", got)
+		t.Errorf("the queue has %q, want only waits", got)
 	}
 }
 
-// A quorum of 2 among 5: the leader and one mirror have what is confirmed. When
-// the leader is gone, that mirror has to be the one that is promoted, which a
-// majority of the votes alone would not see to.
+// With a quorum of 2 among 5, only the leader and one mirror may have a confirmed message. When the
+// leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
 func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
@@ -165,20 +165,20 @@ func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
 
 			promotion := c.promotion(keeps, firstGroup, term)
 			if promotion.To != keeps || !promotion.Clean || promotion.Positions[0].Broker != keeps {
-				t.Errorf("%s had all: %+v", keeps, promotion)
+				t.Errorf("want a clean promotion of %s, which had all entries; got %+v", keeps, promotion)
 			}
 			if len(promotion.Positions) < 4 {
 				t.Errorf("too few positions: %+v", promotion.Positions)
 			}
 			for _, s := range promotion.Positions[1:] {
 				if s.Position.Compare(promotion.Positions[0].Position) >= 0 {
-					t.Errorf("no lower position: %+v", promotion.Positions)
+					t.Errorf("the positions are %+v, want all others below the first", promotion.Positions)
 				}
 			}
 			c.leader(firstGroup, leader)
 			other := c.others(leader, keeps)[0]
 			if got := openChannelRaw(t, c.address(other)).drain("q"); !slices.Equal(got, want) {
-				t.Errorf("the next leader has %q", got)
+				t.Errorf("the next leader has %q, want %q", got, want)
 			}
 		})
 	}
@@ -220,9 +220,9 @@ func TestAllWaitForABrokerThatIsDown(t *testing.T) {
 	p.publish("", "three", "1")
 	p.publish("", "usual", "1", atLeast("all"))
 	p.publish("", "usual", "2")
-	p.acked(6) // It waits for none of the others.
+	p.acked(6) // This confirm doesn't wait for the earlier ones.
 
-	// What waits also waits under the next leader, and is there once.
+	// Pending publishes keep waiting under the next leader, and are enqueued once.
 	g := c.brokers[leader].groups.Get(firstGroup)
 	g.Loop().Call(func() {
 		for _, m := range g.Node().Mirrors(nil) {
@@ -240,10 +240,10 @@ func TestAllWaitForABrokerThatIsDown(t *testing.T) {
 	c.start(mirrors[1])
 	p.acks(3, 5)
 	if got := p.drain("all"); !slices.Equal(got, []string{"0", "1"}) {
-		t.Errorf("all: %q", got)
+		t.Errorf("queue all has %q, want 0 1", got)
 	}
 	if got := p.drain("usual"); !slices.Equal(got, []string{"0", "1", "2", "3"}) {
-		t.Errorf("usual: %q", got)
+		t.Errorf("queue usual has %q, want 0 1 2 3", got)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestPublishesThatWaitForAllAreNackedAfterTheTimeout(t *testing.T) {
 	there.publish("", "q", "there")
 	for _, p := range []*rawClient{here, there} {
 		if m := receive[*amqp.BasicNack](p, 1); m.DeliveryTag != 1 {
-			t.Errorf("%+v", m)
+			t.Errorf("got %+v, want the nack of publish 1", m)
 		}
 	}
 	g := c.brokers[leader].groups.Get(firstGroup)
@@ -283,7 +283,7 @@ func TestAPausedLeaderStepsDownBeforeItHandlesRequests(t *testing.T) {
 		l.Call(func() { l.Call(func() { roles <- g.Node().Status().Role }) })
 	})
 	if role := <-roles; role == replicate.Leader {
-		t.Error("it leads still")
+		t.Error("the broker still leads after its pause")
 	}
 	c.leader(firstGroup)
 }

@@ -17,7 +17,7 @@ const (
 	atAll      = replicate.QuorumAll
 )
 
-// fiveCopies has a front over memory believe that there are five copies.
+// fiveCopies makes an AMQP server assume five copies.
 func fiveCopies(c *amqpserver.Config) { c.Copies = 5 }
 
 func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
@@ -36,7 +36,7 @@ func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
 	c.openChannel(1)
 	declare("most")
 	if m := receive[*amqp.ChannelClose](c, 1); m.ReplyCode != 406 || !strings.Contains(m.ReplyText, "x-ack-quorum") {
-		t.Errorf("%+v", m)
+		t.Errorf("got %+v, want 406 about x-ack-quorum", m)
 	}
 	c.send(1, &amqp.ChannelCloseOk{})
 	c.openChannel(1)
@@ -51,7 +51,7 @@ func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
 	c.channelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5")
 }
 
-// quorumRecorder notes the quorums of what a group is handed.
+// quorumRecorder records the quorum of each submission to a group.
 type quorumRecorder struct {
 	amqpserver.Group
 	mu      *sync.Mutex
@@ -65,8 +65,8 @@ func (r quorumRecorder) Submit(s *raftgroup.Submission) {
 	r.Group.Submit(s)
 }
 
-// What has another quorum is submitted apart, and the rest together; what nobody
-// waits for, acks among it, goes along at the majority.
+// Publishes share a submission only if they have the same quorum. Ops that need no confirm, such as
+// acks, use the majority.
 func TestASubmissionHasOneQuorum(t *testing.T) {
 	var mu sync.Mutex
 	var quorums []replicate.Quorum
@@ -84,12 +84,12 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(quorums) != len(want) {
-			t.Errorf("%s: %v, want %v", what, quorums, want)
+			t.Errorf("%s: the quorums are %v, want %v", what, quorums, want)
 			return
 		}
 		for i := range want {
 			if quorums[i] != want[i] {
-				t.Errorf("%s: %v, want %v", what, quorums, want)
+				t.Errorf("%s: the quorums are %v, want %v", what, quorums, want)
 			}
 		}
 		quorums = quorums[:0]
@@ -153,6 +153,6 @@ func TestEachQueueDeletionIsCountedOnce(t *testing.T) {
 		call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: name})
 	}
 	if n := b.counters.QueuesDeleted.Load(); n != 3 {
-		t.Errorf("%d deletions were told", n)
+		t.Errorf("%d deletions were counted, want 3", n)
 	}
 }

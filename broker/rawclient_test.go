@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// patience is how long a test waits for what must come next.
+// patience is how long a test waits for an expected event.
 const patience = 10 * time.Second
 
 // startBroker starts a real broker in a directory of its own, without HTTP, and
@@ -45,7 +45,7 @@ type rawClient struct {
 	reader *amqp.Reader
 }
 
-// dialRaw connects and says nothing.
+// dialRaw connects without sending anything.
 func dialRaw(t testing.TB, address string) *rawClient {
 	t.Helper()
 	socket, err := net.Dial("tcp", address)
@@ -62,8 +62,7 @@ func newRaw(t testing.TB, socket net.Conn) *rawClient {
 	return &rawClient{t, patient, amqp.NewReader(patient, 0)}
 }
 
-// rawOptions are what a client says in its handshake; zero values mean the
-// usual.
+// rawOptions are a client's handshake parameters. Zero values mean the defaults.
 type rawOptions struct {
 	user, password, vhost string
 	mechanism, response   string
@@ -90,8 +89,8 @@ func (c *rawClient) login(o rawOptions) {
 	})
 }
 
-// openRaw returns a client with an open connection. Its capabilities are all
-// that there are unless o says otherwise.
+// openRaw returns a client with an open connection. It announces all capabilities unless o says
+// otherwise.
 func openRaw(t testing.TB, address string, o rawOptions) *rawClient {
 	t.Helper()
 	c := dialRaw(t, address)
@@ -255,8 +254,8 @@ func (c *rawClient) get(queue string) (*amqp.BasicGetOk, amqp.Properties, string
 	return ok, p, body
 }
 
-// silent proves that nothing came: the answer to a method that changes nothing
-// is the next frame on channel 1.
+// silent checks that no frame is pending: it sends a harmless method and expects its answer as the
+// next frame on channel 1.
 func (c *rawClient) silent() {
 	c.t.Helper()
 	call[*amqp.ChannelFlowOk](c, &amqp.ChannelFlow{Active: true})
@@ -305,7 +304,7 @@ func (c *rawClient) ended() {
 	}
 }
 
-// declare declares a queue that goes with the connection.
+// declare declares a queue, which is exclusive by default.
 func (c *rawClient) declare(queue string, change ...func(*amqp.QueueDeclare)) {
 	c.t.Helper()
 	m := &amqp.QueueDeclare{Queue: queue, Exclusive: true}
@@ -315,5 +314,5 @@ func (c *rawClient) declare(queue string, change ...func(*amqp.QueueDeclare)) {
 	call[*amqp.QueueDeclareOk](c, m)
 }
 
-// durable makes a declared queue a replicated one.
+// durableQueue makes a declared queue durable, and so replicated.
 func durableQueue(m *amqp.QueueDeclare) { m.Exclusive, m.Durable = false, true }

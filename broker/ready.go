@@ -11,14 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// leaderPatience is how long a start waits for the leader of a queue group most of
-// whose brokers can't be reached: time enough for them to be heard of.
+// leaderPatience is how long a start waits for the leader of a queue group that has no majority. It
+// is long enough for running brokers to connect.
 const leaderPatience = 3 * time.Second
 
-// awaitReady waits until every group is led, here or elsewhere, and brings the
-// registry and the groups that are led here in line. Nothing can be done without
-// the topology. A queue group that has lost too many brokers to be led is no
-// reason to keep the others' queues from clients: its own wait in their gateway.
+// awaitReady waits until every group has a leader, and reconciles the registry with the groups that
+// this broker leads. The topology must have a leader. A queue group without a majority doesn't hold
+// up the start: its requests wait in its gateway while the other queues are served.
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -33,7 +32,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitTopology(ctx); err != nil {
 		return err
 	}
-	b.waitsFor("most brokers have yet to confirm what this one knows")
+	b.waitsFor("a majority has yet to confirm that this broker's topology is current")
 	if err := confirmed(func() error { return b.metadata.Learn(ctx) }); err != nil {
 		return err
 	}
@@ -41,13 +40,12 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	brief, cancelAlign := context.WithTimeout(ctx, leaderPatience)
 	defer cancelAlign()
 	if err := b.alignCopies(brief); err != nil && b.whyFailed() == nil {
-		b.signalMembers() // It is tried again.
+		b.signalMembers() // followMembers retries.
 	}
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
 	}
-	// In-memory queues of this broker's earlier lives, and of connections
-	// that ended with them.
+	// Delete the in-memory queues left by this broker's earlier runs and their connections.
 	if err := confirmed(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.boot) }); err != nil {
 		return err
 	}
@@ -66,8 +64,8 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	if !b.cluster.Alone() {
-		b.waitsFor("what other brokers have is on its way here")
-		// The sweeper brings them in line: others may be declaring queues.
+		b.waitsFor("this broker is catching up with the others")
+		// Leave reconciling to the sweeper, since other brokers may be declaring queues.
 		if err := b.awaitMirrors(ctx); err != nil {
 			return err
 		}
@@ -83,8 +81,8 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-// awaitLeaders waits until all groups are led that can be, and this broker's
-// in-memory queues are there.
+// awaitLeaders waits until every group with a majority has a leader, and this broker's in-memory
+// group is ready.
 func (b *Broker) awaitLeaders(ctx context.Context) error {
 	b.waitsFor("the brokers have yet to agree on leaders")
 	brief, cancel := context.WithTimeout(ctx, leaderPatience)
@@ -116,8 +114,8 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 	return nil
 }
 
-// awaitTopology waits until the topology is led. Clients are refused meanwhile if most
-// brokers can't be reached for long.
+// awaitTopology waits until the topology has a leader. If there is no majority after
+// leaderPatience, it refuses clients while it waits.
 func (b *Broker) awaitTopology(ctx context.Context) error {
 	for {
 		brief, cancel := context.WithTimeout(ctx, leaderPatience)
@@ -136,13 +134,12 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 	}
 }
 
-// awaitMirrors waits until the groups' copies here have all that their leaders
-// have, where there can be one: clients would wait for bodies that are still on
-// their way.
+// awaitMirrors waits until the local copies have caught up with their leaders, skipping groups
+// without a majority. Otherwise clients would wait for bodies that are still being replicated.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
 		if g.Node() == nil || !b.cluster.HasWhole(g.ID()) {
-			continue // What a new copy lacks is read from others.
+			continue // A new copy reads missing bodies from other brokers.
 		}
 		quorate, cancel := b.withQuorum(ctx, g.ID())
 		var o raftgroup.Outcome
@@ -153,12 +150,12 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 		noQuorum := quorate.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err != nil && noQuorum {
-			continue // awaitLeaders has said so.
+			continue // awaitLeaders has logged a warning.
 		}
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.ID(), err)
 		}
-		for b.groups.Get(g.ID()) == g && g.AwaitApplied(o.Index) != nil { // It may be given up meanwhile.
+		for b.groups.Get(g.ID()) == g && g.AwaitApplied(o.Index) != nil { // The copy may be dropped meanwhile.
 			if ctx.Err() != nil {
 				return fmt.Errorf("group %d: %w", g.ID(), context.Cause(ctx))
 			}
@@ -167,10 +164,10 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 	return nil
 }
 
-// calmTicks is how often gateways tick while they wait for nothing, unless publishes time out sooner.
+// calmTicks is the tick interval of idle gateways. A short publish timeout lowers it.
 const calmTicks = time.Second
 
-// hurryGateways has them tick soon.
+// hurryGateways requests an early tick of the gateways.
 func (b *Broker) hurryGateways() {
 	select {
 	case b.hurry <- struct{}{}:
@@ -178,7 +175,7 @@ func (b *Broker) hurryGateways() {
 	}
 }
 
-// tickGateways lets gateways try again, and gives up what waited for too long.
+// tickGateways drives the gateways' retries and timeouts.
 func (b *Broker) tickGateways() {
 	ticker := pulse.New(raftgroup.TickInterval)
 	defer ticker.Stop()
@@ -207,7 +204,7 @@ func (b *Broker) tickGateways() {
 	}
 }
 
-// recheckStale has connections look again at deliveries that were doubtful.
+// recheckStale asks the connections to recheck deliveries whose ownership was in doubt.
 func (b *Broker) recheckStale() {
 	if b.ready.Load() {
 		b.server.RecheckStale()

@@ -8,26 +8,25 @@ import (
 )
 
 const (
-	// recentBytes is how much of its recent entries a group keeps in memory: enough that
-	// consumers who keep up never read the disk. Where there is little memory it is a
-	// recentShare-th of that from which publishers are blocked. All groups together keep
-	// recentGroups times as much.
+	// recentBytes is the size of a group's cache of recent entries. It is large enough that consumers
+	// that keep up never read the disk. With little memory the size is 1/recentShare of
+	// Config.MemoryLimit. All groups together cache at most recentGroups times that size.
 	recentBytes  = 20 << 20
 	recentShare  = 16
 	recentGroups = 3
-	// recentTime is how long they stay at least. None stays twice as long after its group
-	// was busy.
+	// recentTime is the minimum age at which cached entries expire. An idle group's cache is empty
+	// after twice that time.
 	recentTime = 2 * time.Second
 )
 
-// recentBudget is for a broker that blocks publishers from so much memory.
+// recentBudget returns the cache budget of a broker with the given memory limit.
 func recentBudget(memoryLimit int64) *replicate.Budget {
 	each := min(recentBytes, memoryLimit/recentShare)
 	return replicate.NewBudget(recentGroups*each, each)
 }
 
-// keepRecent has a group's node keep its recent entries in memory for a while, within the
-// broker's budget.
+// keepRecent configures a group's node to cache its recent entries for a while, within the broker's
+// budget.
 func (b *Broker) keepRecent(l *raftgroup.Loop, c *replicate.Config, node func() *replicate.Node) {
 	var forget func()
 	later := func() { l.CallLater(recentTime, forget) }

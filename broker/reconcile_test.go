@@ -10,9 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A group's leader that can't reach the topology's does not know of the newest
-// queues: they may be registered, and are not removed with all that was confirmed in
-// them.
+// A group's leader that can't reach the topology's leader doesn't know the newest queues. They may
+// be registered and hold confirmed messages, so it must not remove them.
 func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
 	b := memoryBroker(t, 1)
 	g, ctx := b.groups.Get(1), t.Context()
@@ -36,11 +35,11 @@ func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
 	unregistered := map[entry.QueueID]bool{stray: true}
 	left, err := b.metadata.Reconcile(soon, g, unregistered)
 	if err == nil || !left[stray] || !there() {
-		t.Errorf("%v; left %v, there %v", err, left, there())
+		t.Errorf("Reconcile returned %v, left %v, queue exists: %v; want an error and the queue kept", err, left, there())
 	}
 	set(way)
 	w.LinkRestored(name)
 	if _, err := b.metadata.Reconcile(ctx, g, unregistered); err != nil || there() {
-		t.Errorf("%v; there %v", err, there())
+		t.Errorf("Reconcile returned %v, queue exists: %v; want the queue removed", err, there())
 	}
 }

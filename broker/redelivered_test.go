@@ -18,12 +18,12 @@ func oneHeld(t *testing.T, data string) (*Broker, *rawClient) {
 	}
 	c.acks(1, 10)
 	if ok, _, body := c.get("q"); body != "0" || ok.Redelivered {
-		t.Fatalf("got %q, redelivered %v", body, ok.Redelivered)
+		t.Fatalf("got %q, redelivered %v; want 0, not redelivered", body, ok.Redelivered)
 	}
 	return b, c
 }
 
-// expectGets expects messages from one on, the first so many of them redelivered.
+// expectGets gets a range of messages. Messages numbered below redelivered must be marked.
 func expectGets(c *rawClient, from, to, redelivered int) {
 	c.t.Helper()
 	for i := from; i < to; i++ {
@@ -32,7 +32,7 @@ func expectGets(c *rawClient, from, to, redelivered int) {
 			c.t.Errorf("got %q, redelivered %v, want %d", body, ok.Redelivered, i)
 		}
 		if _, counted := properties.Headers["x-delivery-count"]; counted != (i == 0 && redelivered == 1) {
-			c.t.Errorf("message %d has headers %v", i, properties.Headers)
+			c.t.Errorf("message %d has headers %v, want x-delivery-count only on a requeued message", i, properties.Headers)
 		}
 	}
 }
@@ -45,8 +45,8 @@ func TestAPlannedStopMarksOnlyUnackedMessagesAsRedelivered(t *testing.T) {
 	expectGets(c, 0, 10, 1)
 }
 
-// What a broker leaves that is killed is what its disk has. Nobody can tell which
-// of what was there was delivered, but what comes later was not.
+// A killed broker leaves only its disk. Any stored message may have been delivered, but messages
+// published after the restart were not.
 func TestAKillMarksAllThatMayHaveBeenDeliveredAsRedelivered(t *testing.T) {
 	data := t.TempDir()
 	oneHeld(t, data)
@@ -71,7 +71,7 @@ func TestALeaderTransferMarksNothingAsRedelivered(t *testing.T) {
 	call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "q"})
 	for i := range 20 {
 		if d, body := consumer.delivery(); body != fmt.Sprint(i) || d.Redelivered {
-			t.Fatalf("got %q, redelivered %v", body, d.Redelivered)
+			t.Fatalf("got %q, redelivered %v; want %d, not redelivered", body, d.Redelivered, i)
 		}
 	}
 	to := c.others(leader)[1]

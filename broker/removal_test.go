@@ -21,12 +21,12 @@ func startMembers(t *testing.T, n int, change ...func(*Config)) *testCluster {
 	return c
 }
 
-// isRemoved reports whether one broker knows that another is no member any more.
+// isRemoved reports whether the broker "by" knows that the named broker is no longer a member.
 func (c *testCluster) isRemoved(name, by string) bool {
 	return !slices.Contains(c.brokers[by].layout.Names(), name)
 }
 
-// remove has b1 remove a broker, and waits until that has ended.
+// remove removes a broker through b1, and waits until the broker has ended.
 func (c *testCluster) remove(name string) {
 	c.t.Helper()
 	if err := admin.Source(sourceOf(c.brokers["b1"])).Remove(c.t.Context(), name); err != nil {
@@ -42,12 +42,12 @@ func (c *testCluster) awaitRemoval(name string) {
 		return
 	}
 	if err := <-c.brokers[name].Failed(); !errors.Is(err, ErrRemoved) {
-		c.t.Errorf("%s ends with %v", name, err)
+		c.t.Errorf("%s ends with %v, want ErrRemoved", name, err)
 	}
 	c.stop(name)
 }
 
-// joinAgain has a broker join with another data directory.
+// joinAgain rejoins a broker with a new data directory.
 func (c *testCluster) joinAgain(name string) {
 	c.t.Helper()
 	config := c.configs[name]
@@ -57,8 +57,8 @@ func (c *testCluster) joinAgain(name string) {
 	c.start(name)
 }
 
-// A broker was let in and never came. The others are removed all the same, and the last one has everything when
-// it starts again as it was started before.
+// An admitted broker never starts. Other brokers can still be removed, and the last one has all
+// data when it restarts with its old flags.
 func TestTheLastBrokerGoesOnWithoutOneThatNeverCame(t *testing.T) {
 	c := startMembers(t, 3)
 	p := confirming(t, c.address("b1"))
@@ -79,8 +79,8 @@ func TestTheLastBrokerGoesOnWithoutOneThatNeverCame(t *testing.T) {
 	}
 }
 
-// The vote of a broker that was removed is needed until the others do without it. One that restarts meanwhile
-// has to reach it, and it has to start again itself.
+// A removed broker's vote is needed until it has left the raft group. Until then it must be able to
+// restart, and a restarted peer must be able to reach it.
 func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 	for _, both := range []bool{false, true} {
 		t.Run(fmt.Sprint("both restart: ", both), func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 			if err := source.Remove(t.Context(), "b2"); err != nil {
 				t.Fatal(err)
 			}
-			for !c.isRemoved("b2", "b2") { // The moment is short.
+			for !c.isRemoved("b2", "b2") { // Spin, because this state is brief.
 				runtime.Gosched()
 			}
 			c.cut("b1")
@@ -113,7 +113,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 				c.stop("b2")
 			}
 			if err := <-ended; !errors.Is(err, ErrRemoved) {
-				t.Errorf("b2 ends with %v", err)
+				t.Errorf("b2 ends with %v, want ErrRemoved", err)
 			}
 			p := confirming(t, c.address("b1"))
 			p.declare("q", durableQueue)
@@ -139,10 +139,10 @@ func TestABrokerJoinsByTheNameOfOneThatWasRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.eventually("b3 to be removed", func() bool { return c.isRemoved("b3", "b1") })
-	old := c.brokers["b3"] // It may still be there.
+	old := c.brokers["b3"] // It may still be running.
 	c.joinAgain("b3")
 	if err := <-old.Failed(); !errors.Is(err, ErrRemoved) {
-		t.Errorf("the first b3 ends with %v", err)
+		t.Errorf("the first b3 ends with %v, want ErrRemoved", err)
 	}
 	if err := old.Stop(t.Context()); err != nil {
 		t.Error(err)
@@ -157,14 +157,15 @@ func TestNobodyJoinsByTheNameOfABrokerThatIsThere(t *testing.T) {
 	config.Data, config.Cluster, config.Join = t.TempDir(), nil, []string{c.configs["b1"].Cluster["b1"]}
 	config.Backbone, config.Copies, config.Groups = freeAddress(t, c.configs["b1"].Cluster), 0, 0
 	if b, err := Start(t.Context(), config); err == nil || !strings.Contains(err.Error(), "has a broker called b2") {
-		t.Errorf("%v, %v", b, err)
+		t.Errorf("Start returned %v, %v; want an error that the name is taken", b, err)
 	}
 	if !c.brokers["b1"].cluster.Trusted("b2") {
-		t.Error("b2 is gone")
+		t.Error("b1 no longer trusts the original b2")
 	}
 }
 
-// Brokers end after they have kept that a group is elsewhere, and before they have forgotten their copies.
+// Brokers stop after persisting that a group's copy has moved, but before dropping their own
+// copies.
 func TestACopyThatWasLeftBehindIsGivenUp(t *testing.T) {
 	c := startMembers(t, 3)
 	for _, b := range c.brokers {
@@ -188,7 +189,7 @@ func TestACopyThatWasLeftBehindIsGivenUp(t *testing.T) {
 	})
 }
 
-// With b2 away b1 and b3 are the majority: b3 leaves when b2 is back.
+// While b2 is away, b1 needs b3 for a majority. So b3 leaves only when b2 is back.
 func TestARemovedBrokerStaysWhileTheOthersAreNoMajority(t *testing.T) {
 	c := startMembers(t, 3)
 	c.stop("b2")
@@ -205,7 +206,7 @@ func TestARemovedBrokerStaysWhileTheOthersAreNoMajority(t *testing.T) {
 	}
 	c.start("b2")
 	if err := <-c.brokers["b3"].Failed(); !errors.Is(err, ErrRemoved) {
-		t.Errorf("b3 ends with %v", err)
+		t.Errorf("b3 ends with %v, want ErrRemoved", err)
 	}
 	p.publish("", "q", "m")
 	p.acks(21, 21)
@@ -216,7 +217,7 @@ func TestBrokersAreRemovedBesideOneThatNeverCame(t *testing.T) {
 	c.enter("b4")
 	source := admin.Source(sourceOf(c.brokers["b1"]))
 	if err := source.Drain(t.Context(), "b4"); !errors.Is(err, admin.ErrRefused) {
-		t.Errorf("one that never came is drained: %v", err)
+		t.Errorf("draining a broker that never started returned %v, want ErrRefused", err)
 	}
 	for _, name := range []string{"b3", "b4"} {
 		if err := source.Remove(t.Context(), name); err != nil {
@@ -242,11 +243,11 @@ func TestBrokersAreRemovedBesideAReplacementThatDied(t *testing.T) {
 	})
 	at := c.brokers["b1"].layout.BrokersOf(firstGroup)
 	other := at[slices.IndexFunc(at, func(name string) bool { return name != "b1" && name != "b2" })]
-	c.remove(other) // That has the queues too.
+	c.remove(other) // That broker also has a copy of the queues.
 	c.remove("b2")
 }
 
-// The first b3 died and was removed, and another has joined by its name.
+// The first b3 died and was removed, and another broker has joined under its name.
 func TestTheFirstOfANameIsToldOfItsRemovalAtEachStart(t *testing.T) {
 	c := startMembers(t, 4)
 	first := c.configs["b3"]
@@ -259,13 +260,13 @@ func TestTheFirstOfANameIsToldOfItsRemovalAtEachStart(t *testing.T) {
 			err = errors.Join(<-b.Failed(), b.Stop(t.Context()))
 		}
 		if !errors.Is(err, ErrRemoved) {
-			t.Errorf("it ends with %v", err)
+			t.Errorf("the first b3 ends with %v, want ErrRemoved", err)
 		}
 	}
 	c.eventually("the other b3 to take part", func() bool { return c.brokers["b1"].cluster.Trusted("b3") })
 }
 
-// What fails while a copy is given up is tried again, and nothing of the copy stays on the disk.
+// If dropping a copy fails, it is retried, and nothing of the copy stays on disk.
 func TestACopyIsGivenUpThoughTheDiskFailsOnce(t *testing.T) {
 	c := startMembers(t, 3)
 	for _, b := range c.brokers {

@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// removalInterval is how often a broker that is cut off asks whether it was removed: who was away
-// then has not heard of it, and the others don't answer it any more.
+// removalInterval is how often a cut-off broker asks whether it was removed. A broker that was away
+// during its removal doesn't know about it, and the others no longer talk to it.
 const removalInterval = 3 * time.Second
 
-// watchRemoval ends this broker once it hears that it was removed from its cluster while it was away. It asks at
-// once: most brokers of a cluster that was given up can come back together, and would serve clients again. ask is
-// askWhetherRemoved.
+// watchRemoval ends this broker once it learns that it was removed from its cluster while it was
+// away. It first asks right at the start, because a majority of an abandoned cluster could come
+// back together and serve clients again. In production, ask is askWhetherRemoved.
 func (b *Broker) watchRemoval(ask func() joinAnswer) {
 	for starts := true; starts || base.Sleep(b.context, removalInterval) == nil; starts = false {
 		if !starts && b.cutOff() == nil {
@@ -36,7 +36,8 @@ func (b *Broker) watchRemoval(ask func() joinAnswer) {
 	}
 }
 
-// askWhetherRemoved asks the others as one that is no member. The answer is empty if nobody gives one.
+// askWhetherRemoved asks the other brokers, connecting as a non-member. The answer is empty if no
+// broker replies.
 func (b *Broker) askWhetherRemoved() (answer joinAnswer) {
 	var others []string
 	for _, name := range b.layout.Names() {
@@ -45,7 +46,7 @@ func (b *Broker) askWhetherRemoved() (answer joinAnswer) {
 		}
 	}
 	config := b.linkConfig()
-	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // The own address is in use.
+	config.Listen, config.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler) // This broker's own address is in use.
 	request, _ := json.Marshal(joinRequest{Name: b.config.Name, Member: b.layout.ID()})
 	ctx, cancel := context.WithTimeout(b.context, removalInterval)
 	defer cancel()
@@ -56,8 +57,8 @@ func (b *Broker) askWhetherRemoved() (answer joinAnswer) {
 	return answer
 }
 
-// hasRemoved answers whether a raft id is that of a broker which was removed, and whose vote the topology's
-// group needs no more; errNotMeant if it was never one of this cluster's.
+// hasRemoved answers whether the broker with the given raft id was removed and no longer votes in
+// the topology's group. It returns errNotMeant if the id is unknown or still a member.
 func (b *Broker) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, err error) {
 	m := b.metadata.Members()
 	if m == nil || m.OwnerOf(id) == nil {
@@ -76,12 +77,13 @@ func (b *Broker) hasRemoved(ctx context.Context, id uint64) (answer joinAnswer, 
 	return answer, err
 }
 
-// end ends this broker, which is none of these members any more, and keeps them for who starts it again.
+// end fails this broker with ErrRemoved. It persists the new members, so that the next start knows
+// about the removal.
 func (b *Broker) end(members *topology.Members) {
 	another := members != nil && slices.ContainsFunc(members.Brokers, func(m topology.Member) bool { return m.Name == b.config.Name && m.State != topology.Removed })
-	if members != nil && !another { // With another of this name the next start would take itself for that one.
+	if members != nil && !another { // If the name was reused, the next start would mistake itself for the new broker.
 		if err := b.copies.keepMembers(members); err != nil {
-			b.logger.Warn("can't write down that this broker was removed", "err", err) // The next start asks the others.
+			b.logger.Warn("can't record that this broker was removed", "err", err) // The next start asks the others.
 		}
 	}
 	b.fail(ErrRemoved)

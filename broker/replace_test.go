@@ -14,8 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// loseData starts the mirror again without its data, and returns what receives
-// the end of its start.
+// loseData restarts the mirror without its data. The returned channel receives the result of Start.
 func (c *catchupTest) loseData() <-chan error {
 	c.t.Helper()
 	config := c.configs[c.away]
@@ -25,7 +24,7 @@ func (c *catchupTest) loseData() <-chan error {
 	go func() {
 		b, err := startAgain(c.t.Context(), config)
 		if err == nil {
-			c.t.Cleanup(func() { _ = b.Stop(c.t.Context()) }) // Where the test did not come so far as to stop it.
+			c.t.Cleanup(func() { _ = b.Stop(c.t.Context()) }) // In case the test fails before it stops the broker.
 			c.brokers[c.away] = b
 		}
 		started <- err
@@ -37,8 +36,8 @@ func (c *catchupTest) loseData() <-chan error {
 	return started
 }
 
-// approve has an operator let the mirror in. He is refused while a group has no
-// leader: on a busy machine one may just be elected.
+// approve admits the mirror as an operator would. It retries, because the request is refused during
+// an election, which can happen on a busy machine.
 func (c *catchupTest) approve(started <-chan error) {
 	c.t.Helper()
 	c.eventually("the replacement to be let in", func() bool {
@@ -53,7 +52,7 @@ func (c *catchupTest) approve(started <-chan error) {
 	}
 }
 
-// replace has the mirror let in, and waits until it votes in all groups.
+// replace admits the mirror, and waits until it votes in all groups.
 func (c *catchupTest) replace(started <-chan error) {
 	c.t.Helper()
 	c.approve(started)
@@ -67,7 +66,7 @@ func (c *catchupTest) replace(started <-chan error) {
 	}
 }
 
-// votes has nothing committed without the mirror.
+// votes checks that the mirror votes, by making a commit depend on it.
 func (c *catchupTest) votes() {
 	c.t.Helper()
 	c.stop(c.third)
@@ -83,24 +82,24 @@ func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) 
 	started := c.loseData()
 	select {
 	case err := <-started:
-		t.Fatalf("it serves without data: %v", err)
+		t.Fatalf("Start returned %v before the replacement was approved, want it to wait", err)
 	default:
 	}
 	c.wait(30, 100)
 	c.replace(started)
 	c.lead()
 	c.votes()
-	c.stop(c.away) // What it is outlives a restart.
+	c.stop(c.away) // Its new identity survives a restart.
 	c.start(c.away)
 	c.votes()
 	c.serve()
 	if err := (sourceOf(c.brokers[c.leader])).Replace(t.Context(), c.third); !errors.Is(err, admin.ErrRefused) {
-		t.Errorf("replace a broker that is well: %v", err)
+		t.Errorf("replacing a healthy broker returned %v, want ErrRefused", err)
 	}
 }
 
-// A replacement hears of brokers that it has not met: one of them may have lost its data when
-// they meet.
+// A replacement learns about brokers that it has not met yet, because one of them may have lost its
+// data by the time they meet.
 func TestAReplacementIsToldOfTheOthers(t *testing.T) {
 	c := &catchupTest{testCluster: startCluster(t, 3)}
 	c.leader = c.testCluster.leader(1)
@@ -144,9 +143,9 @@ func TestAReplacementTakesItsClustersCopiesAndGroups(t *testing.T) {
 	started := c.loseData()
 	c.approve(started)
 	if m := c.brokers[c.away].layout; m.Copies() != 5 || m.Groups() != 2 {
-		t.Errorf("%d copies, %d groups", m.Copies(), m.Groups())
+		t.Errorf("%d copies, %d groups; want 5 and 2", m.Copies(), m.Groups())
 	}
-	// It serves again with what it was given, which counts no more.
+	// It restarts with its original flags, which are now ignored.
 	c.stop(c.away)
 	c.start(c.away)
 }

@@ -16,13 +16,13 @@ func (c *rawClient) expectInOrder(what string) {
 	call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q"})
 	for i := range returnsPrefetch {
 		if _, body := c.delivery(); body != fmt.Sprint(i) {
-			c.t.Fatalf("%s: place %d has message %s", what, i, body)
+			c.t.Fatalf("%s: delivery %d is message %s, want them in order", what, i, body)
 		}
 	}
 }
 
-// What was given back is ready again only when the log has that. Until then later
-// messages must not take its place with whoever asks behind.
+// A requeued message is ready only once the requeue is applied. Until then, a later request must
+// not get a later message instead.
 func TestRequeuedMessagesAreDeliveredFirst(t *testing.T) {
 	_, address := startBroker(t)
 	p := openChannelRaw(t, address)
@@ -54,7 +54,7 @@ func TestAConsumerThatRequeuesGetsThatMessageNext(t *testing.T) {
 	for i := range 20 {
 		d, body := c.delivery()
 		if body != "0" || d.Redelivered != (i > 0) {
-			t.Fatalf("round %d: message %s, redelivered %v", i, body, d.Redelivered)
+			t.Fatalf("round %d: message %s, redelivered %v; want message 0, redelivered after the first round", i, body, d.Redelivered)
 		}
 		c.send(1, &amqp.BasicReject{DeliveryTag: d.DeliveryTag, Requeue: true})
 	}
@@ -70,7 +70,7 @@ func TestGetAfterARequeueGetsThatMessage(t *testing.T) {
 	for i := range 20 {
 		ok, _, body := c.get("q")
 		if body != "0" || ok.Redelivered != (i > 0) {
-			t.Fatalf("round %d: message %s, redelivered %v", i, body, ok.Redelivered)
+			t.Fatalf("round %d: message %s, redelivered %v; want message 0, redelivered after the first round", i, body, ok.Redelivered)
 		}
 		c.send(1, &amqp.BasicNack{DeliveryTag: ok.DeliveryTag, Requeue: true})
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A session that one broker has given is good at all, for what is done over AMQP too, and ends at all.
+// A login session from one broker is valid on all brokers, even for requests that run over AMQP. It
+// also ends on all of them.
 func TestASessionIsGoodAtEveryBroker(t *testing.T) {
 	c := startCluster(t, 3, overHTTP)
 	b1, b2 := c.brokers["b1"], c.brokers["b2"]
@@ -29,16 +30,16 @@ func TestASessionIsGoodAtEveryBroker(t *testing.T) {
 	const credentials = `{"username":"anna","password":"before"}`
 	session := request(b1, "POST", "login", credentials).Cookies()
 	if len(session) != 1 {
-		t.Fatal("no session")
+		t.Fatal("the login set no session cookie")
 	}
 	if other := request(b2, "POST", "login", credentials).Cookies(); len(other) != 1 || other[0].Name != session[0].Name {
-		t.Errorf("another broker's session is another: %v, %v", other, session)
+		t.Errorf("another broker set the cookies %v, want the same name as %v", other, session)
 	}
 	if a := request(b2, "PUT", "queues/%2f/own", `{"durable":true}`, session...); a.StatusCode != http.StatusCreated {
-		t.Errorf("a queue that may be made: %s", a.Status)
+		t.Errorf("declaring a permitted queue answered %s, want 201", a.Status)
 	}
 	if a := request(b2, "PUT", "queues/%2f/other", `{"durable":true}`, session...); a.StatusCode != http.StatusUnauthorized {
-		t.Errorf("a queue that may not be made: %s", a.Status)
+		t.Errorf("declaring a forbidden queue answered %s, want 401", a.Status)
 	}
 	c.eventually("session epochs", func() bool { return b2.metadata.FormatLevel() >= topology.SessionEpochLevel })
 	exported := order(t, b1, asGuest, "GET", "definitions", "", 200)
@@ -65,6 +66,6 @@ func TestASessionIsGoodAtEveryBroker(t *testing.T) {
 		everywhere("with the user imported again after", http.StatusUnauthorized)
 	}
 	if text := order(t, b1, asGuest, "GET", "definitions", "", 200); strings.Contains(text, "session") {
-		t.Error("the key leaves the cluster")
+		t.Error("the exported definitions contain the session key")
 	}
 }

@@ -14,8 +14,8 @@ import (
 // stopGrace is how long a stop waits for clients to answer connection.close.
 const stopGrace = 2 * time.Second
 
-// moveGrace is how long a stop waits for messages that are on their way to another group. Those that are not there by
-// then are marked as redelivered.
+// moveGrace is how long a stop waits for messages in flight to another group. Messages that have
+// not arrived by then are marked as redelivered.
 const moveGrace = time.Second
 
 // Stop closes all connections with 320 CONNECTION_FORCED, writes checkpoints
@@ -28,10 +28,10 @@ func (b *Broker) Stop(ctx context.Context) error {
 // stop ends what start began, in the reverse order:
 //
 //  1. Clients and groups (one of three ways below).
-//  2. What runs beside them. From then on spawn starts nothing more: joining keeps it from
-//     adding a goroutine while they are waited for.
+//  2. Background goroutines. From then on spawn starts nothing: joining prevents it from
+//     adding a goroutine while stop waits for them.
 //  3. The groups' loops, with a last checkpoint of each.
-//  4. What waited for a group that was led elsewhere, the links, HTTP, the log.
+//  4. Pending requests to remote leaders, then the links, HTTP, the log.
 func (b *Broker) stop(ctx context.Context) error {
 	b.waitsFor("the broker stops")
 	served := b.ready.Swap(false)
@@ -71,11 +71,11 @@ func (b *Broker) stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// stopReason is what clients are told.
+// stopReason is the text of the connection.close that clients receive.
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
-// stopOrderly hands leadership over, ends the connections, and has all that they handed
-// in committed. served says that there were any.
+// stopOrderly hands leadership over, closes the connections, and waits until their submissions are
+// committed. served is true if the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	moving, cancel := context.WithTimeout(ctx, moveGrace)
 	b.mover.Drain(moving)
@@ -99,8 +99,9 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	b.removeRecipients(ctx)
 }
 
-// stopFailed is for a broker whose log has failed. Its groups hear nothing more, not even
-// who leads them: nobody is to wait for an answer, and clients are to go elsewhere at once.
+// stopFailed stops a broker whose log has failed. Its groups receive nothing more, not even changes
+// of leader. So it fails all pending requests and disconnects clients at once, to let them fail
+// over.
 func (b *Broker) stopFailed(ctx context.Context) {
 	if b.server != nil {
 		b.server.CloseAll(stopReason)
@@ -130,7 +131,8 @@ func (b *Broker) stopLoops() (errs []error) {
 	return errs
 }
 
-// abandon is for a start that failed before its loops ran: nobody waits for them.
+// abandon releases the loops of a start that failed before they ran, so that nothing waits for
+// them.
 func (b *Broker) abandon() {
 	for _, g := range b.groups.All() {
 		g.Loop().Abandon()
@@ -140,15 +142,14 @@ func (b *Broker) abandon() {
 	}
 }
 
-// stopGateways ends all that waits for a group's leader.
+// stopGateways fails all requests that wait for a group's leader.
 func (b *Broker) stopGateways() {
 	for _, w := range b.gateways.All() {
 		w.Stop(raftgroup.ErrStopping)
 	}
 }
 
-// awaitCommits waits until what the groups were handed before is committed, where it can
-// be.
+// awaitCommits waits until earlier submissions are committed in every group that has a majority.
 func (b *Broker) awaitCommits(ctx context.Context) {
 	for id, w := range b.gateways.All() {
 		if id >= entry.Volatile && b.groups.Get(id) == nil {
@@ -162,8 +163,8 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 	}
 }
 
-// removeRecipients tells the groups, where that can be committed, that this broker's
-// clients have nothing any more. Else what they may have had is redelivered.
+// removeRecipients tells each group that has a majority that this broker's clients hold no
+// deliveries. In other groups, messages that the clients may have held are marked as redelivered.
 func (b *Broker) removeRecipients(ctx context.Context) {
 	for id, w := range b.gateways.All() {
 		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {

@@ -28,29 +28,30 @@ type simBroker struct {
 	s           *simulation
 	name        string
 	incarnation int
-	data        string // directory, for the files of checkpoints that come
-	// directories are those of its next lives. Made while others run they would now and then end the process: Go's
-	// runtime fails where a system call in a bubble has to wait for the processor.
+	data        string // directory for the files of incoming checkpoints
+	// directories are created in advance for the broker's later lives. Creating them during a run
+	// would sometimes crash the test: Go's runtime fails if a system call in a bubble has to wait for
+	// the processor.
 	directories []string
 	disk        *simDisk
 	members     *topology.Members // as its last process knew them, nil before format level 1
-	// founder says that it was there from the beginning, joins that it joins the others while they run, asks
-	// that it is doing so.
+	// founder marks an initial member, and joins a broker that joins the running cluster. asks is
+	// true while its join request is pending.
 	founder, joins, asks bool
 	promises             *cluster.Promises
 	process              *simProcess // nil while it is down
-	// upgraded says that it reads newer formats than those of the release before.
+	// upgraded is true if the broker reads newer formats than the previous release.
 	upgraded bool
-	// disturbed is when others last had reason to give up what it holds: one of
-	// them lost it, it stood still, or ways to it were cut. bumpy is when a link
-	// last lost something: that must cost nothing while the leader stays.
+	// disturbed is the last time when other brokers had reason to reassign this broker's deliveries:
+	// it was lost, paused or cut off. bumpy is the last time when a link lost a message, which must
+	// be harmless while the leader stays.
 	disturbed, bumpy time.Duration
 }
 
-// simProcess is one life of a broker: the real thing but for its disk, network
-// and clients.
+// simProcess is one life of a broker. It runs the real code with a simulated disk, network and
+// clients.
 type simProcess struct {
-	channels, consumers uint64 // number those of its clients
+	channels, consumers uint64 // counters for the ids of its clients
 	s                   *simulation
 	of                  *simBroker
 	epoch, incarnation  uint64
@@ -63,13 +64,13 @@ type simProcess struct {
 
 	up    map[string]bool          // peers
 	heard map[string]uint64        // their epochs
-	last  map[string]time.Duration // when they were heard
+	last  map[string]time.Duration // when each was last heard
 
 	paused, stopping, ready, dead bool
-	since, went                   time.Duration // when it was last paused, and went on
-	confirmed, delivered          time.Duration // when its clients last had a confirm, and a message
-	stalled                       []func()      // what happens once it is no longer paused
-	unsent                        []func()      // what leaves it then, before
+	since, went                   time.Duration // start and end of its last pause
+	confirmed, delivered          time.Duration // when its clients last got a confirm and a delivery
+	stalled                       []func()      // events deferred until the pause ends
+	unsent                        []func()      // sends deferred until the pause ends; they run before stalled
 	// files are the checkpoints that are being written.
 	files map[chan error]struct{}
 }
@@ -98,7 +99,7 @@ func newSimBroker(s *simulation, name string) *simBroker {
 	return b
 }
 
-// empty gives it an empty data directory.
+// empty gives the broker an empty data directory.
 func (b *simBroker) empty() {
 	s := b.s
 	b.data, b.directories = b.directories[0], b.directories[1:]
@@ -117,13 +118,13 @@ func (s *simulation) died(name string) bool {
 	return b.process == nil || s.now-b.process.started < 2*simSilence
 }
 
-// stood reports whether a broker's process stands still, or did lately.
+// stood reports whether a broker's process is paused, or was recently.
 func (s *simulation) stood(name string) bool {
 	p := s.broker(name).process
 	return p != nil && (p.paused || p.went > 0 && s.now-p.went < 2*simSilence)
 }
 
-// open wires a broker as Start does, with what is played in the place of what is not.
+// open wires a broker as Start does, but with the simulated parts.
 func (p *simProcess) open() error {
 	s := p.s
 	names := make(map[string]string)
@@ -135,7 +136,7 @@ func (p *simProcess) open() error {
 	b := &Broker{
 		config: Config{Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual, PublishTimeout: s.plan.timeout, Clock: time.Now},
 		logger: s.logger.With("broker", p.of.name), session: entry.SessionID(base.RandomID()), boot: base.RandomID(),
-		counters: &queuegroup.Counters{}, recent: replicate.NewBudget(64<<10, 32<<10), // Less than there is.
+		counters: &queuegroup.Counters{}, recent: replicate.NewBudget(64<<10, 32<<10), // Too small to cache everything.
 		failedChannel: make(chan struct{}), failed: make(chan error, 1), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1),
 	}
 	b.context, b.cancel = context.WithCancel(context.Background())
@@ -153,7 +154,7 @@ func (p *simProcess) open() error {
 	if s.processor.without(func() { b.cluster, err = cluster.New(config) }); err != nil {
 		return err
 	}
-	for i, other := range s.brokers { // Of those that have joined the members say it.
+	for i, other := range s.brokers { // For brokers that joined, the members hold the incarnation.
 		b.cluster.RecordIncarnation(other.name, uint64(i+1))
 	}
 	p.backbone = newSimBackbone(s.network, p)
@@ -215,14 +216,14 @@ func (p *simProcess) openGroup(id entry.GroupID, log groupLog) error {
 	p.bodies[id] = &simBodies{process: p, group: id, ring: node.Ring()}
 	b.config.Clock = p.wallClock(id)
 	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Bodies: p.bodies[id]})
-	b.config.Clock = time.Now // The group in memory is nobody else's.
+	b.config.Clock = time.Now // No other broker shares the in-memory group.
 	p.groups[id] = g
 	p.elects(id, keep)
 	l.SetMachine(&simMachine{Group: g, p: p, model: p.s.model.groups[id]})
 	return nil
 }
 
-// restoreSim is restore.
+// restoreSim is raftgroup.Restore for the simulated disk.
 func restoreSim[T any](p *simProcess, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error)) (T, raftgroup.CheckpointInfo, error) {
 	l := simLogOf(p.of.disk.seen, g)
 	if l.checkpoint == nil {
@@ -237,23 +238,23 @@ func restoreSim[T any](p *simProcess, g entry.GroupID, fresh func() T, read func
 	return state, raftgroup.CheckpointInfo{At: l.floor, Members: members}, err
 }
 
-// loopConfig is the broker's, in virtual time.
+// loopConfig adapts the broker's loop configuration to virtual time.
 func (p *simProcess) loopConfig(id entry.GroupID) raftgroup.Config {
 	c := p.broker.loopConfig(id, fmt.Sprintf("group %d", id))
 	c.AfterFunc = p.later
-	c.Yield = func() {} // Whoever plays holds the processor.
+	c.Yield = func() {} // The driver must keep the processor.
 	if id < entry.Volatile {
 		c.AckLinger = p.s.plan.linger
 	}
 	return c
 }
 
-// drive has the simulation call a loop's rounds.
+// drive registers a loop, so that the simulation runs its rounds.
 func (p *simProcess) drive(l *raftgroup.Loop) {
 	p.loops = append(p.loops, &simLoop{Loop: l})
 }
 
-// simClusterLog is the log as the cluster sees it: its writes are the played disk's.
+// simClusterLog is the log as the cluster sees it. It reports the simulated disk's pending writes.
 type simClusterLog struct {
 	*log.Log
 	disk *simDisk
@@ -276,7 +277,7 @@ func (p *simProcess) newTimer(wake func()) func(time.Duration) bool {
 	}
 }
 
-// elects has a group's checkpoints written as often as the plan says.
+// elects sets a group's checkpoint interval from the plan.
 func (p *simProcess) elects(id entry.GroupID, keep *raftgroup.Checkpointer) {
 	if n := p.s.plan.checkpoint; n > 0 {
 		keep.SetMinBytes(n)
@@ -284,7 +285,7 @@ func (p *simProcess) elects(id entry.GroupID, keep *raftgroup.Checkpointer) {
 	p.broker.servers.Get(id).JoinCluster(gateway.Peers{Heard: p.backbone.Heard})
 }
 
-// handle does something on this process now, or once it is no longer paused.
+// handle runs do on this process now, or once it is no longer paused.
 func (p *simProcess) handle(do func()) {
 	switch {
 	case p.dead:
@@ -296,10 +297,10 @@ func (p *simProcess) handle(do func()) {
 	}
 }
 
-// later does something on this process after a time.
+// later runs do on this process after d.
 func (p *simProcess) later(d time.Duration, do func()) { p.s.after(d, func() { p.handle(do) }) }
 
-// every does something again and again.
+// every runs do repeatedly, at intervals of d.
 func (p *simProcess) every(d time.Duration, do func()) {
 	var again func()
 	again = func() {
@@ -309,7 +310,7 @@ func (p *simProcess) every(d time.Duration, do func()) {
 	p.later(p.s.between(0, d), again)
 }
 
-// rouse schedules a round of each loop that was roused.
+// rouse schedules a round of each loop that was woken.
 func (p *simProcess) rouse() {
 	for _, l := range p.loops {
 		if l.Stopping() {
@@ -343,7 +344,7 @@ func (p *simProcess) round(l *simLoop) {
 	p.s.model.watch(p)
 }
 
-// simMachine holds what a group does against the model.
+// simMachine checks a group's behaviour against the model.
 type simMachine struct {
 	*queuegroup.Group
 	p     *simProcess
@@ -362,7 +363,7 @@ func (m *simMachine) Apply(term, index uint64, payload []byte) error {
 func (m *simMachine) Lead(term uint64) {
 	if term > m.model.newest {
 		m.model.newest, m.model.since = term, m.p.s.now
-		if m.p.s.network.cuts(m.p.of) { // What those hold that it does not reach is given to others.
+		if m.p.s.network.cuts(m.p.of) { // The deliveries of unreachable brokers will be reassigned.
 			m.p.s.troubled = m.p.s.now
 		}
 	}

@@ -26,8 +26,8 @@ type simChannel struct {
 	unacked   int
 	drains    bool
 	closed    bool
-	order     map[string]uint64 // of each consumer, queue and publisher, the last number
-	// first is which consumer it was before its queue moved.
+	order     map[string]uint64 // the last number seen, by consumer, queue and publisher
+	// first maps a consumer's id to the id that it had before its queue moved.
 	first map[queue.ConsumerID]queue.ConsumerID
 }
 
@@ -39,7 +39,7 @@ type simDelivery struct {
 	round uint32
 }
 
-// ownership is what the connection's writer asks before it writes.
+// ownership does the check that a connection's writer does before it writes a delivery.
 func (ch *simChannel) ownership(d *simDelivery) gateway.Ownership {
 	now := ch.p.broker.pause.Epoch()
 	if d.round == now {
@@ -53,7 +53,7 @@ func (ch *simChannel) ownership(d *simDelivery) gateway.Ownership {
 	return v
 }
 
-// gateway is the one that the delivery came from.
+// gateway returns the gateway that the delivery came from.
 func (d *simDelivery) gateway(ch *simChannel) *gateway.Client {
 	return ch.p.broker.gateways.Get(d.group)
 }
@@ -63,10 +63,10 @@ func (d *simDelivery) place() simPlace { return simPlace{d.Queue, d.group} }
 type simConsumer struct {
 	queue.Consumer
 	onAttached                  func()
-	former                      []queue.ConsumerID // in groups that it has yet to leave
+	former                      []queue.ConsumerID // its ids in groups that it has not left yet
 	group                       entry.GroupID
-	attached, leaves, cancelled bool // leaves: it is asked to be cancelled
-	follows                     bool // it is on its way to the next group of its queue
+	attached, leaves, cancelled bool // leaves is true once a cancel was requested
+	follows                     bool // it is following its queue to the next group
 }
 
 func (ch *simChannel) String() string { return ch.name + "@" + ch.p.of.name }
@@ -96,7 +96,7 @@ func (p *simProcess) makeChannel() *simChannel {
 	}
 }
 
-// receiver takes what a group delivers.
+// receiver returns the channel's receiver for a group's deliveries.
 func (ch *simChannel) receiver(g entry.GroupID) *gateway.Receiver {
 	if ch.receivers[g] == nil {
 		ch.receivers[g] = &gateway.Receiver{
@@ -134,7 +134,7 @@ func (ch *simChannel) waits() string {
 	return ""
 }
 
-// disturbed reports whether others may have given up what the broker holds since.
+// disturbed reports whether the broker's deliveries may have been reassigned since the given time.
 func (ch *simChannel) disturbed(since time.Duration) bool {
 	return ch.p.dead || ch.p.of.disturbed >= since
 }
@@ -153,7 +153,7 @@ func (ch *simChannel) consume(q entry.QueueID, noAck bool) {
 	ch.attach(c)
 }
 
-// attach attaches a consumer where its queue is.
+// attach attaches a consumer in its queue's current group.
 func (ch *simChannel) attach(c *simConsumer) {
 	c.group = ch.p.where(c.Queue).Group
 	ch.calls++
@@ -181,7 +181,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 		if !slices.ContainsFunc(ch.consumers, func(c *simConsumer) bool {
 			return !c.cancelled && (c.ID == d.Consumer && (c.attached || c.follows) || slices.Contains(c.former, d.Consumer))
 		}) {
-			s.fatalf("%s gets %d/%d for consumer %d, which it has not", ch, d.Queue, d.Message, d.Consumer)
+			s.fatalf("%s gets %d/%d for consumer %d, which is not its consumer", ch, d.Queue, d.Message, d.Consumer)
 		}
 		_, term := ch.p.broker.gateways.Get(from).Known()
 		if round == ch.p.broker.pause.Epoch() { // Else its ownership is checked.
@@ -192,7 +192,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 	ch.write()
 }
 
-// write has the oldest deliveries written after a time.
+// write schedules the writing of the oldest deliveries.
 func (ch *simChannel) write() {
 	if ch.writing || len(ch.unwritten) == 0 {
 		return
@@ -222,13 +222,13 @@ func (ch *simChannel) write() {
 	})
 }
 
-// readable reports whether the entry of a delivery is here.
+// readable reports whether a delivery's entry can be read yet.
 func (ch *simChannel) readable(d simDelivery) bool {
 	from := ch.p.readsFrom(d.group)
 	return from != nil && from.groups[d.group].Applied() >= d.Ref.Index
 }
 
-// written is what happens when a delivery is in the socket.
+// written handles a delivery that was written to the socket.
 func (ch *simChannel) written(d simDelivery) {
 	ch.p.delivered = ch.p.s.now
 	ch.p.s.model.delivered(ch, d)
@@ -243,13 +243,13 @@ func (ch *simChannel) written(d simDelivery) {
 	ch.process(d)
 }
 
-// check reads the body.
+// check reads a delivery's body and compares it with the model.
 func (ch *simChannel) check(d simDelivery) {
 	s := ch.p.s
 	message := s.model.queues[d.place()].messages[d.Message]
 	from := ch.p.readsFrom(d.group)
 	if from == nil {
-		return // It has gone this moment: the client would wait.
+		return // The copy has just gone; a real client would wait.
 	}
 	bodies := from.bodies[d.group]
 	payload, ok := bodies.Recent(d.Ref.Index)
@@ -257,7 +257,7 @@ func (ch *simChannel) check(d simDelivery) {
 		var err error
 		if payload, err = bodies.Read(d.Ref.Index, nil); err != nil {
 			if message.gone && (!message.settled || ch.disturbed(0) || len(message.holds) > 1) {
-				return // Purged, or given to another too.
+				return // It was purged, or also delivered to another consumer.
 			}
 			s.fatalf("%s can't read %d/%d %s in entry %d: %v", ch, d.Queue, d.Message, message.content, d.Ref.Index, err)
 		}
@@ -268,7 +268,7 @@ func (ch *simChannel) check(d simDelivery) {
 	}
 }
 
-// process acks or returns a message after a time.
+// process acks or requeues a message after a delay.
 func (ch *simChannel) process(d simDelivery) {
 	s := ch.p.s
 	ch.unacked++
@@ -304,7 +304,7 @@ func (ch *simChannel) process(d simDelivery) {
 	})
 }
 
-// act does one of the other things that clients do.
+// act performs a random client action.
 func (ch *simChannel) act() {
 	s := ch.p.s
 	if ch.closed || s.ending {
@@ -379,7 +379,7 @@ func (ch *simChannel) cancel() {
 	for _, c := range ch.consumers {
 		if c.attached && !c.cancelled {
 			ch.calls++
-			c.leaves = true // Another consumer may be the active one before it hears that it has gone.
+			c.leaves = true // Another consumer may become active before the cancel is confirmed.
 			ch.p.broker.gateways.Get(c.group).Detach(c.ID, func() {
 				ch.calls--
 				c.cancelled = true
@@ -389,7 +389,7 @@ func (ch *simChannel) cancel() {
 	}
 }
 
-// close closes the channel, which requeues all that it has unacked.
+// close closes the channel, which requeues its unacked messages.
 func (ch *simChannel) close() {
 	if ch.closed {
 		return

@@ -10,16 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// simClient is something that uses a broker's gateway.
+// simClient is a simulated client that uses a broker's gateway.
 type simClient interface {
 	on() *simProcess
 	close()
 	died()
-	// waits says what it still waits for, "" for nothing.
+	// waits describes the client's pending work, or returns "" if there is none.
 	waits() string
 }
 
-// where is a queue, as the broker knows. One that does not know it yet finds it where it was declared.
+// where returns a queue's home in this broker's topology. For a queue that the broker doesn't know
+// yet, it returns the group in which the queue was declared.
 func (p *simProcess) where(q entry.QueueID) topology.Home {
 	home := topology.Home{Group: p.s.declared[q]}
 	p.broker.metadata.View(func(s *topology.State) {
@@ -30,7 +31,7 @@ func (p *simProcess) where(q entry.QueueID) topology.Home {
 	return home
 }
 
-// gateway is the one of a queue's group.
+// gateway returns the gateway to a queue's group.
 func (p *simProcess) gateway(q entry.QueueID) *gateway.Client {
 	return p.broker.gateways.Get(p.where(q).Group)
 }
@@ -39,7 +40,7 @@ func (p *simProcess) gateway(q entry.QueueID) *gateway.Client {
 func (p *simProcess) populate() {
 	for _, q := range p.s.queues {
 		if !p.knows(q) {
-			p.later(10*time.Millisecond, p.populate) // A client would be told that it is not there.
+			p.later(10*time.Millisecond, p.populate) // A real client would get NOT_FOUND.
 			return
 		}
 	}
@@ -52,13 +53,13 @@ func (p *simProcess) populate() {
 	p.rouse()
 }
 
-// knows reports whether a queue is in the topology as the broker has it.
+// knows reports whether a queue is in this broker's topology.
 func (p *simProcess) knows(id entry.QueueID) (known bool) {
 	p.broker.metadata.View(func(s *topology.State) { known = s.QueueByID(id) != nil })
 	return known
 }
 
-// done has the rest consumed, and says what is not over yet.
+// done makes clients consume the remaining messages, and describes any unfinished work.
 func (s *simulation) done() string {
 	for i, q := range s.queues {
 		p := s.brokers[i%len(s.brokers)].process
@@ -104,7 +105,7 @@ func (s *simulation) done() string {
 	return s.obeys()
 }
 
-// standing tells what a broker's gateway and loop of a group wait for.
+// standing describes the pending work of a group's gateway and loop on this broker.
 func (p *simProcess) standing(g entry.GroupID) string {
 	w := p.broker.gateways.Get(g)
 	if p.groups[g] == nil {
@@ -113,7 +114,7 @@ func (p *simProcess) standing(g entry.GroupID) string {
 	return fmt.Sprintf("%s, group %d: %v; loop %v", p.of.name, g, w, p.groups[g].Loop())
 }
 
-// describe tells how the leader sees a queue.
+// describe returns the leader's view of a queue.
 func (s *simulation) describe(at simPlace) string {
 	leader := s.leader(at.group)
 	if leader == nil || leader.process.groups[at.group].Dispatcher() == nil {

@@ -7,27 +7,27 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Each broker's wall clock is wrong by an hour, or right. Groups must not notice, unless a
-// broker begins to lead one that no other can tell it the time of.
+// Each broker's wall clock is either right or off by an hour. That must not affect a group, unless
+// a new leader has no other broker from which to learn the group's time.
 
-// simClock is a group's time as its entries have it, less the real one.
+// simClock tracks the offset of the time in a group's entries from the true time.
 type simClock struct {
 	ahead int64
 	known bool
-	// asked is how often a leader has asked its wall clock, less how often the time has leapt.
+	// asked counts the leaders' readings of their wall clocks, minus the jumps of the group's time.
 	asked int
 }
 
 const (
-	// simLate bounds how late an entry is committed where nothing is wrong.
+	// simLate is the longest commit delay without faults.
 	simLate = time.Second
-	// simLeap is more than the wall clocks of two brokers differ by.
+	// simLeap exceeds the largest difference between two wall clocks.
 	simLeap = 3 * time.Hour
 	// simSlow bounds how much a group's time falls behind in a run.
 	simSlow = 10 * time.Minute
 )
 
-// wallClock is what a broker's wall clock tells a group.
+// wallClock returns this broker's wall clock for a group.
 func (p *simProcess) wallClock(g entry.GroupID) func() time.Time {
 	s := p.s
 	place := slices.Index(s.brokers, p.of)
@@ -46,7 +46,7 @@ func (p *simProcess) wallClock(g entry.GroupID) func() time.Time {
 	}
 }
 
-// passes expects that a group's time passes as the real one does.
+// passes checks that a group's time advances with the true time.
 func (g *simModelGroup) passes(now int64) {
 	c, ahead := &g.clock, now-int64(g.s.now)
 	switch {
@@ -59,7 +59,7 @@ func (g *simModelGroup) passes(now int64) {
 			g.s.fatalf("group %d: the time leaps by %v", g.id, time.Duration(ahead-c.ahead))
 		}
 		c.ahead = ahead
-		c.asked-- // Others that have asked may lead later, with what they were told.
+		c.asked-- // Other brokers that read their wall clocks may lead later, and jump too.
 	default:
 		c.ahead = max(c.ahead, ahead)
 	}

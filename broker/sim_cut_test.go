@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// While one link is cut, and every broker reaches all others but one, the clients of all go
-// on: the groups are led by who reaches all.
+// With one link cut, the clients of all brokers keep working, because a broker that reaches all
+// others takes the lead.
 func TestOneCutLinkStopsNoClient(t *testing.T) {
 	for seed := range uint64(2) {
 		plan := simPlan{
@@ -26,17 +26,17 @@ func TestOneCutLinkStopsNoClient(t *testing.T) {
 				s.playCut()
 				s.heal()
 				if s.counts.refused > 0 {
-					s.fatalf("%d publishes were refused", s.counts.refused)
+					s.fatalf("%d publishes were refused, want 0", s.counts.refused)
 				}
 			})
 		})
 	}
 }
 
-// playCut cuts a link for a while, one whose ends lead a group if there is one, and mends it.
+// playCut cuts a link for a while and restores it. It prefers a link to a group's leader.
 func (s *simulation) playCut() {
 	const (
-		stands = 1500 * time.Millisecond // how long clients may stand still
+		stands = 1500 * time.Millisecond // how long clients may stall
 		lasts  = 4 * time.Second
 	)
 	s.playFor(3 * time.Second)

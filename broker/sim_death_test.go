@@ -14,8 +14,8 @@ import (
 // simDead is the name of the queue that dead letters go to.
 const simDead = "dead"
 
-// wanted is the nth queue as it is declared. Where the plan has dead letters they
-// go from the first to the last.
+// wanted returns the declaration of the nth queue. If the plan has dead letters, they go from the
+// first queue to the last.
 func (s *simulation) wanted(n int) topology.Queue {
 	q := topology.Queue{Vhost: "/", Name: fmt.Sprintf("q%d", n), Durable: true, Type: "quorum", Arguments: amqp.Table{}}
 	switch {
@@ -41,7 +41,8 @@ func (s *simulation) wanted(n int) topology.Queue {
 	return q
 }
 
-// properties are those of a message, which has a priority where the plan has any.
+// properties returns a message's properties, which may include a priority if the plan has
+// priorities.
 func (s *simulation) properties() []byte {
 	if s.plan.priorities == 0 || s.chance(3) {
 		return []byte{0, 0}
@@ -62,7 +63,7 @@ func (s *simulation) published() []entry.QueueID {
 	return s.queues
 }
 
-// reject rejects a message instead of acking it, if it is to be.
+// reject randomly rejects a message instead of acking it, and reports whether it did.
 func (ch *simChannel) reject(d simDelivery) bool {
 	s := ch.p.s
 	if s.plan.rejects == 0 || d.Queue != s.queues[0] || s.ending || !s.chance(s.plan.rejects) {
@@ -82,29 +83,29 @@ func (ch *simChannel) reject(d simDelivery) bool {
 // simDeaths is the model of dead letters.
 type simDeaths struct {
 	byContent map[string]*simDeath
-	events    int            // numbers rejections, deaths and dead letters
-	reached   map[string]int // the last turn of each order whose dead letter has come
+	events    int            // a counter that orders rejections, deaths and dead letters
+	reached   map[string]int // for each order, the last turn whose dead letter has arrived
 }
 
 // simDeath is the death of one message.
 type simDeath struct {
-	// promised says that the message was published when all brokers numbered deaths.
+	// promised is true if all brokers already numbered deaths when the message was published.
 	promised   bool
 	rejections []simTurn
-	turns      []simTurn // its dead letter has to keep them
+	turns      []simTurn // the positions that its dead letter must respect
 	at         time.Duration
-	letters    []queue.Death // of the numbered dead letters that have come
-	arrived    int           // the event of its dead letter, 0 before that
+	letters    []queue.Death // the numbered dead letters that have arrived
+	arrived    int           // the event number of its dead letter; 0 before it arrives
 }
 
-// simTurn is a place in an order of events.
+// simTurn is a position in one order of events.
 type simTurn struct {
 	order string
 	event int
 }
 
-// simRemovals is the order of the deaths that no client asked for, in whichever group. A queue that
-// moves keeps it for simMovePatience.
+// simRemovals names the order of all deaths other than rejections, across groups. A moving queue
+// keeps that order for up to simMovePatience.
 const (
 	simRemovals     = "the removals"
 	simMovePatience = 10 * time.Second
@@ -184,13 +185,14 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	return true
 }
 
-// acked notes that a client has acked a message, or needs not to.
+// acked records that a client has acked a message, or got it without acks.
 func (m *simModel) acked(d simDelivery) {
 	message := m.held(d)
 	message.seen, message.acked = true, true
 }
 
-// held is a message that a channel has. If its group has given the queue up, another channel has been given it since.
+// held returns the model's message for a delivery. If the delivering group has dropped the queue,
+// the message has since gone to another channel.
 func (m *simModel) held(d simDelivery) *simMessage {
 	if q := m.queues[d.place()]; q != nil {
 		return q.messages[d.Message]
@@ -198,9 +200,9 @@ func (m *simModel) held(d simDelivery) *simMessage {
 	return new(simMessage)
 }
 
-// died reports whether a message that is settled was rejected, has expired, or had
-// to make room, and expects that its dead letter is there by now. It makes room for
-// as many as the queue may have, which came after it.
+// died reports whether a settled message was rejected, expired, or dropped by the length limit, and
+// checks that its dead letter has arrived. The limit explains a death only if at least that many
+// messages came later.
 func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	s := m.s
 	if message.acked || message.at.queue != s.queues[0] {

@@ -12,28 +12,28 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simDisk is a broker's log. What is handed over is seen at once and durable
-// with the next sync; a crash loses what was not synced, or a tail of it.
+// simDisk is a broker's simulated log. An append is visible at once, and durable after the next
+// sync. A crash loses all unsynced appends, or a tail of them.
 type simDisk struct {
 	s       *simulation
 	broker  *simBroker
 	durable map[entry.GroupID]*simLog
-	seen    map[entry.GroupID]*simLog // by the process that runs; nil without
+	seen    map[entry.GroupID]*simLog // the running process's view; nil while the broker is down
 
 	waiting []simAppend // not synced, in order
-	syncing int         // of them
+	syncing int         // how many of waiting are being synced
 	stalled time.Duration
 	broken  bool
 }
 
-// simLog is one group's part.
+// simLog is one group's part of a simDisk.
 type simLog struct {
 	floor   entry.Position
 	entries []replicate.Entry // entries[i] has index floor.Index+1+i
 	state   *replicate.HardState
 	// checkpoint is the state machine at the floor.
 	checkpoint []byte
-	// bodies are entries at or below the floor, refilled those that wait for their
+	// bodies holds the entries at or below the floor. refilled holds the entries that wait for their
 	// checkpoint.
 	bodies, refilled map[uint64]replicate.Entry
 	// released are the entries that no message needs; forgotten by a restart.
@@ -44,8 +44,8 @@ type simAppend struct {
 	group   entry.GroupID
 	entries []replicate.Entry
 	state   *replicate.HardState
-	// refill says that the entries are of a checkpoint to come; waits that a crash
-	// is told, since somebody beside the loops waits for it.
+	// refill is true if the entries belong to an incoming checkpoint. waits is true if a background
+	// goroutine waits for the append, and so must be notified of a crash.
 	refill, waits bool
 	done          func(error)
 	since         time.Duration
@@ -66,7 +66,7 @@ func simLogOf(m map[entry.GroupID]*simLog, g entry.GroupID) *simLog {
 	return l
 }
 
-// open is a restart: what is durable is what there is.
+// open simulates a restart, after which only durable data exists.
 func (d *simDisk) open() {
 	d.waiting, d.syncing, d.broken, d.stalled = nil, 0, false, 0
 	d.seen = make(map[entry.GroupID]*simLog)
@@ -78,7 +78,7 @@ func (d *simDisk) open() {
 	}
 }
 
-// crash loses what is not synced, or keeps the first records of it.
+// crash discards the unsynced records, but may keep a prefix of them.
 func (d *simDisk) crash() {
 	kept, all := 0, 0
 	for _, a := range d.waiting {
@@ -111,7 +111,7 @@ func (d *simDisk) crash() {
 	}
 }
 
-// take appends entries, or keeps them apart for a checkpoint to come.
+// take appends entries, or sets them aside for an incoming checkpoint.
 func (l *simLog) take(entries []replicate.Entry, refill bool) {
 	if !refill {
 		l.put(entries)
@@ -122,7 +122,7 @@ func (l *simLog) take(entries []replicate.Entry, refill bool) {
 	}
 }
 
-// put appends entries, which discard what they replace.
+// put appends entries, truncating any conflicting ones.
 func (l *simLog) put(entries []replicate.Entry) {
 	for _, e := range entries {
 		if e.Index <= l.floor.Index || e.Index > l.floor.Index+uint64(len(l.entries))+1 {
@@ -140,7 +140,7 @@ func (l *simLog) last() entry.Position {
 	return entry.Position{Term: e.Term, Index: e.Index}
 }
 
-// pending is what log.Log.Pending tells.
+// pending simulates log.Log.Pending.
 func (d *simDisk) pending() (time.Time, time.Duration, bool) {
 	if len(d.waiting) == 0 {
 		return time.Time{}, 0, false
@@ -148,7 +148,7 @@ func (d *simDisk) pending() (time.Time, time.Duration, bool) {
 	return simStart.Add(d.waiting[0].since), 0, true
 }
 
-// sync begins to make durable what waits, unless that is under way.
+// sync starts to sync the waiting appends, unless a sync is in progress.
 func (d *simDisk) sync() {
 	if d.syncing > 0 || len(d.waiting) == 0 {
 		return
@@ -168,7 +168,7 @@ func (d *simDisk) synced() {
 	done := slices.Clone(d.waiting[:d.syncing])
 	var err error
 	if d.broken {
-		err, done = errSimDisk, slices.Clone(d.waiting) // It is final.
+		err, done = errSimDisk, slices.Clone(d.waiting) // A disk error is permanent.
 	}
 	d.waiting, d.syncing = slices.Delete(d.waiting, 0, len(done)), 0
 	for _, a := range done {
@@ -184,7 +184,7 @@ func (d *simDisk) synced() {
 	d.sync()
 }
 
-// simGroupLog gives it to replicate.
+// simGroupLog adapts a simDisk to replicate.Log.
 type simGroupLog struct{ disk *simDisk }
 
 func (g simGroupLog) Append(group entry.GroupID, entries []replicate.Entry, state *replicate.HardState, done func(error)) {
@@ -215,7 +215,7 @@ func (g simGroupLog) Term(group entry.GroupID, index uint64) (uint64, error) {
 }
 
 func (g simGroupLog) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]replicate.Entry, error) {
-	// It may be called beside the loops, and by a process that has died.
+	// Background goroutines may call this, even after their process has died.
 	g.disk.s.beside()
 	defer g.disk.s.besides()
 	if g.disk.seen == nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// simModelGroup is what the model knows of a group of queues: its log, as the
-// first broker that applies it has it.
+// simModelGroup is the model of a queue group. It records each entry from the first broker that
+// applies it.
 type simModelGroup struct {
 	s        *simulation
 	model    *simModel
@@ -18,10 +18,10 @@ type simModelGroup struct {
 	log      []simRecord       // by index - 1
 	states   map[uint64]uint64 // hash of the machine by index
 	sessions map[entry.SessionID]uint64
-	time     int64  // of the batch that is applied
-	newest   uint64 // term that the group was led in
+	time     int64  // time of the batch being applied
+	newest   uint64 // latest term in which the group had a leader
 	since    time.Duration
-	elected  uint64 // term that a broker was elected in to lead it
+	elected  uint64 // latest term in which a broker was elected
 	clock    simClock
 }
 
@@ -29,18 +29,18 @@ func newSimModelGroup(m *simModel, id entry.GroupID) *simModelGroup {
 	return &simModelGroup{s: m.s, model: m, id: id, states: make(map[uint64]uint64), sessions: make(map[entry.SessionID]uint64)}
 }
 
-// simRecord is an entry of the one log that all have.
+// simRecord is a committed entry, which must be the same on all brokers.
 type simRecord struct {
 	term, hash uint64
 	by         string
 }
 
-// committed is told of an entry that a broker is about to apply.
+// committed is called before a broker applies an entry.
 func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []byte) {
 	r := simRecord{term, hashOf(payload), p.of.name}
 	switch {
 	case index > uint64(len(g.log))+1:
-		g.s.fatalf("%s applies entry %d, and nobody %d", p.of.name, index, len(g.log)+1)
+		g.s.fatalf("%s applies entry %d before any broker has applied entry %d", p.of.name, index, len(g.log)+1)
 	case index <= uint64(len(g.log)):
 		if was := g.log[index-1]; was.term != r.term || was.hash != r.hash {
 			g.s.fatalf("%s applies %d/%d %x where %s applied %d/%d %x", p.of.name, term, index, r.hash, was.by, was.term, index, was.hash)
@@ -75,7 +75,7 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 	}
 }
 
-// applied holds a broker's machine against others and against the model.
+// applied compares a broker's state machine with the other brokers' and with the model.
 func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint64) {
 	if index == uint64(len(g.log)) {
 		for at, q := range g.model.queues {
@@ -87,7 +87,7 @@ func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint6
 				q.adopted(g.s, at, &info)
 			}
 			if info.Messages != uint64(q.live) || info.Published() != q.newest {
-				g.s.fatalf("queue %d of %s has %d messages of %d at entry %d, not %d of %d", at.queue, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
+				g.s.fatalf("queue %d of %s has %d messages of %d at entry %d, want %d of %d", at.queue, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint6
 	}
 	hash := hashOf(b.Bytes())
 	if was, ok := g.states[index]; ok && was != hash {
-		g.s.fatalf("%s has another state at entry %d", p.of.name, index)
+		g.s.fatalf("%s has a different state from the other brokers at entry %d", p.of.name, index)
 	}
 	g.states[index] = hash
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// leave has a broker ask for one to be removed once others have what it has, or for one that leaves to
-// stay. One leaves at a time.
+// leave asks for a broker to be removed once its copies have moved, or cancels such a request. Only
+// one broker leaves at a time.
 func (s *simulation) leave(by *simProcess, name string) {
 	stays := s.chance(4)
 	if len(s.broker(name).directories) == 0 {
@@ -48,14 +48,14 @@ func (b *simBroker) removed() {
 	b.anew()
 }
 
-// anew has a broker that was removed join by its name, as another one.
+// anew lets a removed broker rejoin under its old name, as a new member.
 func (b *simBroker) anew() {
 	b.s.counts.removed++
 	b.empty()
 	b.joins, b.asks, b.upgraded = true, false, true
 }
 
-// askWhetherRemoved is the broker's, over the played network.
+// askWhetherRemoved is Broker.askWhetherRemoved over the simulated network.
 func (p *simProcess) askWhetherRemoved() joinAnswer {
 	s := p.s
 	for _, other := range s.brokers {

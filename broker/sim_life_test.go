@@ -53,12 +53,12 @@ func (b *simBroker) start() {
 	p.rouse()
 }
 
-// run has a loop tick.
+// run starts a loop's ticks.
 func (p *simProcess) run(l *simLoop) {
 	l.Wake()
 	p.every(raftgroup.TickInterval, func() {
 		if l.Quiescent() && !p.s.chance(4) {
-			if l.Name() != "volatile" { // Nobody needs to be told of that one.
+			if l.Name() != "volatile" { // The in-memory group is not worth counting.
 				p.s.counts.quiescent++
 			}
 		} else if !l.ended {
@@ -68,8 +68,8 @@ func (p *simProcess) run(l *simLoop) {
 	})
 }
 
-// upgrade has a broker read newer formats from now on. Its cluster writes them, and gets its members
-// into the topology, once all do.
+// upgrade makes a broker read the newer formats. Once all brokers do, the cluster writes those
+// formats and stores its members in the topology.
 func (b *simBroker) upgrade() {
 	b.upgraded = true
 	b.s.tell("upgrade %s", b.name)
@@ -78,7 +78,7 @@ func (b *simBroker) upgrade() {
 	}
 }
 
-// asReleased returns a message to another broker as the release before would write it.
+// asReleased returns a message to another broker as the previous release would write it.
 func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 	if b.upgraded || c != backbone.Gateway || payload[0] != gateway.ToGateway || payload[2] != byte(gateway.MsgApplied) {
 		return payload
@@ -91,7 +91,7 @@ func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 	return m.Append([]byte{gateway.ToGateway})
 }
 
-// beside begins what the broker does beside its loops.
+// beside starts the broker's background goroutines.
 func (p *simProcess) beside() {
 	b := p.broker
 	b.background.Go(func() { b.deadLetters.Run(b.context) })
@@ -100,7 +100,7 @@ func (p *simProcess) beside() {
 	b.background.Go(func() { b.watchRemoval(p.askWhetherRemoved) })
 	b.background.Go(func() {
 		if b.awaitReady(b.context) != nil {
-			return // It has died, or stops.
+			return // The process has died or is stopping.
 		}
 		p.s.now = time.Since(simStart)
 		if p.dead || p.stopping {
@@ -125,7 +125,7 @@ func (b *simBroker) crash() {
 	b.end()
 }
 
-// end ends the process and lets the others know, as far as they can.
+// end ends the process and notifies the brokers that can detect it.
 func (b *simBroker) end() {
 	s, p := b.s, b.process
 	p.die()
@@ -140,7 +140,7 @@ func (b *simBroker) end() {
 	for _, other := range s.brokers {
 		q := other.process
 		if q == nil || s.network.cut[[2]string{b.name, other.name}] {
-			continue // It finds out by the silence.
+			continue // That broker finds out by timeout.
 		}
 		q.loses(p)
 	}
@@ -151,7 +151,7 @@ func (b *simBroker) end() {
 	}
 }
 
-// loses has a process find out that its connections to another broke.
+// loses notifies a process that its connections to another process broke.
 func (p *simProcess) loses(other *simProcess) {
 	p.later(p.s.between(time.Millisecond, 30*time.Millisecond), func() {
 		if name := other.of.name; p.heard[name] == other.epoch && p.up[name] {
@@ -182,7 +182,7 @@ func (p *simProcess) resume(d time.Duration) {
 	for _, send := range unsent {
 		send()
 	}
-	// Nobody else is to blame for that time.
+	// The pause doesn't count as silence of the peers.
 	for name := range p.last {
 		p.last[name] += d
 	}
@@ -194,7 +194,7 @@ func (p *simProcess) resume(d time.Duration) {
 	}
 }
 
-// die ends all that the process does.
+// die stops all of the process's activity.
 func (p *simProcess) die() {
 	_, _, unclean := p.broker.cluster.Promotions()
 	p.s.counts.unclean += int(unclean)
@@ -213,8 +213,8 @@ func (p *simProcess) die() {
 // stopTime bounds a planned stop.
 const stopTime = 4 * time.Second
 
-// stop is a planned stop: leadership is handed over first, then the clients are
-// closed, and what they handed in is waited for.
+// stop simulates a planned stop. It hands over leadership, closes the clients, and waits for their
+// submissions.
 func (p *simProcess) stop() {
 	s, b := p.s, p.broker
 	s.tell("stop %s", p.of.name)

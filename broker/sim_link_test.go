@@ -20,10 +20,10 @@ type simOut struct {
 	life, written, received uint64
 	used, held, down, open  bool
 	progress                time.Duration
-	arrives                 time.Duration // of the frame before
+	arrives                 time.Duration // arrival time of the previous frame
 	fullUntil               time.Duration
-	// consumed is how many of written were given back, of the Transfer class;
-	// refused says that there was no room.
+	// consumed is how many of the written messages were credited back, for the Transfer class.
+	// refused is true if a send found no room.
 	consumed, queued uint64
 	refused          bool
 }
@@ -53,7 +53,7 @@ func (b *simBackbone) renew(key simLinkKey, down bool) {
 	}
 }
 
-// tend asks after what was sent and did not arrive.
+// tend probes for frames that were sent but have not arrived.
 func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	b.credited(key, l, l.consumed)
 	owed := key.class == backbone.Transfer && l.consumed < l.written
@@ -74,7 +74,7 @@ func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	}
 	life, written, epoch := l.life, l.written, b.p.epoch
 	at := max(l.arrives-s.now, 0)
-	s.after(at, func() { // behind the data
+	s.after(at, func() { // The probe follows the data.
 		b.gram(b.p, l.to, func(to *simProcess) {
 			in := to.backbone.in[simLinkKey{key.class, b.p.of.name}]
 			switch {
@@ -90,7 +90,7 @@ func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	})
 }
 
-// frame sends message number of a life, or opens the life where that is 0.
+// frame sends the given message of a link's life. Number 0 opens the life.
 func (b *simBackbone) frame(key simLinkKey, l *simOut, life, number uint64, payload []byte) {
 	s := b.s
 	p, to := b.p, l.to
@@ -112,7 +112,7 @@ func (b *simBackbone) frame(key simLinkKey, l *simOut, life, number uint64, payl
 	})
 }
 
-// arrives takes a frame.
+// arrives handles an incoming frame.
 func (b *simBackbone) arrives(from *simProcess, class backbone.Class, life, number uint64, payload []byte) {
 	l := b.in[simLinkKey{class, from.of.name}]
 	if number == 0 {
@@ -162,7 +162,7 @@ func (b *simBackbone) ack(class backbone.Class, to *simProcess, life, number uin
 	})
 }
 
-// gap tells the sender that a life is over.
+// gap tells the sender that a link's life is over.
 func (b *simBackbone) gap(class backbone.Class, to *simProcess, life uint64) {
 	key := simLinkKey{class, b.p.of.name}
 	b.gram(b.p, to.of, func(p *simProcess) {
@@ -254,8 +254,8 @@ func (b *simBackbone) admit(key simLinkKey) error {
 	return nil
 }
 
-// Consumed implements carrier. Where there are no transfers credit is only played
-// by refusals.
+// Consumed implements carrier. For classes other than Transfer, flow control is simulated only by
+// refused sends.
 func (b *simBackbone) Consumed(c backbone.Class, from string, _ int) {
 	if c != backbone.Transfer {
 		return
@@ -281,11 +281,11 @@ func (b *simBackbone) Heard(from string) time.Time {
 	return simStart.Add(b.p.last[from])
 }
 
-// DeadLink implements carrier: where one link is dead, all are.
+// DeadLink implements carrier. In the simulation all links to a peer die together.
 func (b *simBackbone) DeadLink(string) (backbone.Class, bool) { return 0, false }
 func (b *simBackbone) Detour(string) string                   { return "" }
 
-// credited takes what has been given back.
+// credited handles credit from the receiver.
 func (b *simBackbone) credited(key simLinkKey, l *simOut, consumed uint64) {
 	l.consumed = max(l.consumed, min(consumed, l.written))
 	room := key.class != backbone.Transfer || l.written+l.queued-l.consumed < simWindow

@@ -14,13 +14,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simCheckpoints is what checkpoints need of a process's log: what the
-// documentation of package log promises. Its methods are called beside the loops.
+// simCheckpoints simulates the part of the log that checkpoints use, as package log documents it.
+// Background goroutines call its methods.
 type simCheckpoints struct{ p *simProcess }
 
 var errSimDead = errors.New("the process is dead")
 
-// enter begins a call; log is nil for a process that has died.
+// enter begins a call. It returns nil if the process has died.
 func (c simCheckpoints) enter(g entry.GroupID) *simLog {
 	c.p.s.beside()
 	if c.p.dead {
@@ -105,7 +105,7 @@ func (c simCheckpoints) Refill(g entry.GroupID, entries []log.Entry, done func(e
 	c.post(simAppend{group: g, entries: lacking, refill: true, waits: true, done: done})
 }
 
-// post hands something to the disk before the next event.
+// post hands an append to the disk before the next event.
 func (c simCheckpoints) post(a simAppend) {
 	c.p.s.posted.post(fmt.Sprint(c.p.of.name, a.group, a.refill), func() {
 		if c.p.dead {
@@ -119,8 +119,8 @@ func (c simCheckpoints) post(a simAppend) {
 	})
 }
 
-// Checkpoint waits for what was written before and then a while, as a file that
-// is written does, and takes effect at once.
+// Checkpoint waits for earlier writes, and then for the time that writing a file takes. It takes
+// effect atomically.
 func (c simCheckpoints) Checkpoint(g entry.GroupID, at entry.Position, write func(io.Writer) error) error {
 	var state bytes.Buffer
 	if err := write(&state); err != nil {
@@ -154,7 +154,7 @@ func (p *simProcess) written(done chan error, err error) {
 	done <- err
 }
 
-// install is the rename.
+// install simulates the rename of the checkpoint file.
 func (c simCheckpoints) install(g entry.GroupID, at entry.Position, state []byte) error {
 	d := c.p.of.disk
 	if d.broken {
@@ -181,7 +181,7 @@ func (c simCheckpoints) install(g entry.GroupID, at entry.Position, state []byte
 	return nil
 }
 
-// has reports whether an entry is there, with its term.
+// has reports whether the log has an entry with this index and term.
 func (l *simLog) has(at entry.Position) bool {
 	if at == l.floor {
 		return true
@@ -189,7 +189,7 @@ func (l *simLog) has(at entry.Position) bool {
 	return at.Index > l.floor.Index && at.Index <= l.last().Index && l.entries[at.Index-l.floor.Index-1].Term == at.Term
 }
 
-// held is an entry with its body, wherever it lies.
+// held returns an entry with its body, from above or below the floor.
 func (l *simLog) held(index uint64) (replicate.Entry, bool) {
 	if index > l.floor.Index && index <= l.last().Index {
 		return l.entries[index-l.floor.Index-1], true
@@ -198,7 +198,7 @@ func (l *simLog) held(index uint64) (replicate.Entry, bool) {
 	return e, ok
 }
 
-// readable is an entry that can be read: what was refilled can, too.
+// readable is like held, but also returns refilled entries.
 func (l *simLog) readable(index uint64) (replicate.Entry, bool) {
 	e, ok := l.held(index)
 	if !ok {
@@ -238,7 +238,7 @@ func (l *simLog) raise(at entry.Position, state []byte) {
 	maps.DeleteFunc(l.refilled, func(i uint64, _ replicate.Entry) bool { return i <= at.Index })
 }
 
-// compact moves entries below a floor to be; what was released is compacted away.
+// compact moves the entries up to the new floor into bodies, and drops the released ones.
 func (l *simLog) compact(upto uint64) {
 	n := min(upto, l.last().Index) - l.floor.Index
 	for _, e := range l.entries[:n] {
@@ -248,8 +248,8 @@ func (l *simLog) compact(upto uint64) {
 	maps.DeleteFunc(l.bodies, func(i uint64, _ replicate.Entry) bool { return l.released[i] })
 }
 
-// replace puts a checkpoint in the place of the log: what the group holds past
-// its commit is discarded, what was refilled takes its place.
+// replace replaces the log with a checkpoint. Uncommitted entries are discarded, and refilled
+// entries take their place.
 func (l *simLog) replace(at entry.Position, state []byte) {
 	from := min(l.committed(), at.Index) + 1
 	if from <= l.last().Index {
@@ -284,7 +284,7 @@ var (
 
 func (b *simBodies) Recent(index uint64) ([]byte, bool) {
 	if b.process.dead || b.log().released[index] {
-		return nil, false // The ring may have it; who needs it is wrong all the same.
+		return nil, false // The ring may still have the entry, but reading it would be a bug.
 	}
 	return b.ring.Get(index)
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simModel is the dumb twin of the queues: it follows the committed log as the
-// first broker that applies it does, and knows what clients were told.
+// simModel is a simple reference model of the queues. It applies each committed entry when the
+// first broker does, and records the answers that clients got.
 type simModel struct {
 	s        *simulation
 	groups   map[entry.GroupID]*simModelGroup
 	queues   map[simPlace]*simQueue
-	enqueued map[string]int      // by content: in how many queues
-	where    map[string]simEntry // of the first enqueue
+	enqueued map[string]int      // by content: the number of queues that got it
+	where    map[string]simEntry // by content: the entry of the first enqueue
 	numbered map[string]bool     // publishes of producers
 	confirms []*simConfirm
 	deaths   simDeaths
@@ -40,7 +40,7 @@ type simPlace struct {
 	group entry.GroupID
 }
 
-// entries is how many were committed.
+// entries returns the number of committed entries.
 func (m *simModel) entries() (n int) {
 	for _, g := range m.groups {
 		n += len(g.log)
@@ -50,12 +50,12 @@ func (m *simModel) entries() (n int) {
 
 type simQueue struct {
 	last     []entry.MessageID // by rank: see queue.Level
-	newest   uint64            // messages that came
-	active   *simActive        // who got the last message, where only one is to
+	newest   uint64            // number of messages enqueued
+	active   *simActive        // the single active consumer that got the last message
 	live     int
 	messages map[entry.MessageID]*simMessage
-	order    map[string]uint64 // of each publisher, the last number
-	moved    *simMove          // of one that came from another group
+	order    map[string]uint64 // the last number seen, by publisher
+	moved    *simMove          // set if the queue came from another group
 }
 
 // simMessage is one message in one queue.
@@ -65,29 +65,30 @@ type simMessage struct {
 	content string
 	gone    bool // settled or purged
 	settled bool
-	// settledAt is when that was committed.
+	// settledAt is when the settle was committed.
 	settledAt time.Duration
 	seen      bool // a client had it
 	acked     bool // by a client
-	// deadLettered says that it is dead-lettered, whoever leads.
+	// deadLettered is true once every leader must dead-letter the message.
 	deadLettered bool
-	// carried says that it went to the queue's next group.
+	// carried is true if the message was transferred to the queue's next group.
 	carried bool
-	time    int64 // of the batch that it came with
-	given   int   // times
-	plain   int   // of them, without the flag
+	time    int64 // time of the batch that enqueued it
+	given   int   // number of deliveries
+	plain   int   // deliveries without the redelivered flag
 	term    uint64
-	first   time.Duration // when it was given first
+	first   time.Duration // time of the first delivery
 	holds   []simHold
-	// late says that somebody let go of it when others may have got it, since his
-	// broker was given up.
+	// late is true if a client settled or requeued the message after its broker was dropped, when
+	// another client may already have got it.
 	late bool
 }
 
-// simExcuse is how long the consequences of trouble last.
+// simExcuse is how long the effects of a fault may last.
 const simExcuse = 3 * time.Second
 
-// simOnItsWay is how long after a new leader deliveries of the one before may come.
+// simOnItsWay is how long the previous leader's deliveries may still arrive after a change of
+// leader.
 const simOnItsWay = 50 * time.Millisecond
 
 // simHold says that a channel has a message.
@@ -115,7 +116,7 @@ func hashOf(b []byte) uint64 {
 	return h.Sum64()
 }
 
-// watch expects one leader a term.
+// watch checks that each term has at most one leader.
 func (m *simModel) watch(p *simProcess) {
 	for id := range entry.GroupID(m.s.plan.groups + 1) {
 		node := p.broker.metadata.Node()
@@ -193,7 +194,7 @@ func (m *simModel) op(p *simProcess, g *simModelGroup, op *queue.Op, payload []b
 	}
 }
 
-// take is told of messages that leave a queue though nobody acked them.
+// take handles messages that leave a queue without an ack.
 func (m *simModel) take(q *simQueue, op *queue.Op) {
 	switch op.Kind {
 	case queue.Drop:
@@ -232,7 +233,7 @@ func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 		return
 	}
 	if last := q.order[publisher]; n <= last && !m.unordered(publisher) {
-		m.s.fatalf("%s is enqueued to %d behind %d", content, id, last)
+		m.s.fatalf("%s is enqueued in queue %d after number %d, want publish order", content, id, last)
 	}
 	q.order[publisher] = n
 	m.enqueued[content]++
@@ -242,7 +243,7 @@ func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 
 func (m *simModel) settle(q *simQueue, id entry.MessageID) {
 	if q == nil {
-		return // The group has given the queue up.
+		return // The group has dropped the queue.
 	}
 	message := q.messages[id]
 	if message == nil || message.gone {
@@ -252,15 +253,15 @@ func (m *simModel) settle(q *simQueue, id entry.MessageID) {
 		return
 	}
 	if !message.acked && !message.carried {
-		m.s.fatalf("message %d/%d, %s, is settled: nobody acked it, and it is no dead letter", message.at.queue, id, message.content)
+		m.s.fatalf("message %d/%d, %s, is settled, but was neither acked nor dead-lettered", message.at.queue, id, message.content)
 	}
 	message.gone, message.settled, message.settledAt = true, true, m.s.now
 	q.live--
 }
 
-// given is told that a broker has a delivery for one of its clients, of the leader in a
-// term. One that is deposed gives out nothing. What it gave out before may have waited for a broker
-// that stood still, for so short a time that nobody noticed.
+// given is called when a broker receives a delivery from the leader of a term. A deposed leader
+// must not deliver. But its earlier deliveries may arrive late at a broker whose pause was too
+// short to be noticed.
 func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, term uint64) {
 	g := m.groups[by]
 	since := g.since
@@ -268,11 +269,11 @@ func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, ter
 		since = max(since, p.went)
 	}
 	if term < g.newest && m.s.now > since+simOnItsWay {
-		m.s.fatalf("%s is given %d/%d in term %d, and there is a leader in term %d since %v", p.of.name, d.Queue, d.Message, term, g.newest, g.since)
+		m.s.fatalf("%s is given %d/%d in term %d, although term %d has had a leader since %v", p.of.name, d.Queue, d.Message, term, g.newest, g.since)
 	}
 }
 
-// delivered is told that a channel has got a message.
+// delivered is called when a channel gets a message.
 func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	s, term := m.s, d.term
 	message := m.queues[d.place()].messages[d.Message]
@@ -292,19 +293,19 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 		if h.by.closed || excused {
 			continue
 		}
-		s.fatalf("%s gets %d/%d %s (redelivered %v) in term %d, which %s has since %v, term %d",
+		s.fatalf("%s gets %d/%d %s (redelivered %v) in term %d, which %s has held since %v, term %d",
 			ch, d.Queue, d.Message, message.content, d.Redelivered, term, h.by, h.at, h.term)
 	}
 	if n := len(message.holds); n > 0 && message.holds[n-1].by == ch && !ch.closed {
-		s.fatalf("%s gets %d/%d %s in term %d, which it has since %v, and nobody got since", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
+		s.fatalf("%s gets %d/%d %s in term %d, although it alone has held the message since %v", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
 	}
-	// What expired meanwhile may still come out of a broker that stood still. And a new leader may have given out
-	// what the one before had dead-lettered.
+	// A paused broker may still deliver a message that expired meanwhile. A new leader may deliver a
+	// message that its predecessor dead-lettered.
 	crossed := !message.acked && s.now <= message.settledAt+simOnItsWay
 	if message.settled && !excused && !message.late && !crossed && (message.acked || !ch.disturbed(s.now-simExcuse)) {
 		s.fatalf("%s gets %d/%d %s, which is settled", ch, d.Queue, d.Message, message.content)
 	}
-	if message.deadLettered && !ch.disturbed(s.now-simExcuse) { // A broker that was given up may still write what it had.
+	if message.deadLettered && !ch.disturbed(s.now-simExcuse) { // A dropped broker may still write its buffered deliveries.
 		s.fatalf("%s gets %d/%d %s in term %d, which is dead-lettered", ch, d.Queue, d.Message, message.content, term)
 	}
 	switch {
@@ -312,7 +313,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 		s.counts.feigned++
 	case !d.Redelivered:
 		if message.plain++; message.plain > 1 {
-			s.fatalf("%s gets %d/%d %s again, and it is not marked", ch, d.Queue, d.Message, message.content)
+			s.fatalf("%s gets %d/%d %s again without the redelivered flag", ch, d.Queue, d.Message, message.content)
 		}
 	}
 	if excused && len(message.holds) > 0 {
@@ -329,8 +330,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	m.alone(ch, d)
 }
 
-// ordered expects first deliveries of one publisher and priority to one consumer in
-// order.
+// ordered checks that a consumer gets first deliveries in order, for each publisher and priority.
 func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery) {
 	if d.Redelivered || message.given > 1 {
 		return
@@ -349,46 +349,47 @@ func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery
 	n, _ := strconv.ParseUint(number, 10, 64)
 	key := fmt.Sprint(ch.first[d.Consumer], d.Queue, publisher, d.Message>>54)
 	if last := ch.order[key]; n < last && d.Consumer != 0 {
-		m.s.fatalf("%s gets %s of queue %d behind %d", ch, message.content, d.Queue, last)
+		m.s.fatalf("%s gets %s of queue %d after number %d, want publish order", ch, message.content, d.Queue, last)
 	}
 	ch.order[key] = n
 }
 
-// simActive is a consumer that is active.
+// simActive is a queue's single active consumer.
 type simActive struct {
 	by *simChannel
 	id queue.ConsumerID
 	at time.Duration
 }
 
-// gone reports whether another may be active by now.
+// gone reports whether another consumer may be active by now.
 func (a *simActive) gone() bool {
 	return a == nil || a.by.closed || a.by.disturbed(a.at) || slices.ContainsFunc(a.by.consumers, func(c *simConsumer) bool {
 		return a.by.first[c.ID] == a.id && c.leaves
 	})
 }
 
-// reaches reports whether a group's leader reaches a process: what is there may be given to others else.
+// reaches reports whether a group's leader reaches a process. If not, that process's deliveries may
+// be reassigned.
 func (s *simulation) reaches(g entry.GroupID, p *simProcess) bool {
 	leader := s.leader(g)
 	return leader == nil || leader == p.of || leader.process.up[p.of.name]
 }
 
-// alone expects that the single active consumer of a queue stays so until it goes.
+// alone checks that a queue's single active consumer stays active until it leaves.
 func (m *simModel) alone(ch *simChannel, d simDelivery) {
 	q, now := m.queues[d.place()], &simActive{ch, ch.first[d.Consumer], m.s.now}
 	if !m.s.plan.single || d.Queue != m.s.queues[1] || d.Consumer == 0 || now.gone() {
 		return
 	}
 	if was := q.active; was != nil && was.id != now.id && !was.gone() && m.s.reaches(d.place().group, was.by.p) {
-		m.s.fatalf("%s gets message %d/%d, and consumer %d of %s, which is active, is there", ch, d.Queue, d.Message, was.id, was.by)
+		m.s.fatalf("%s gets message %d/%d while consumer %d of %s is still the active one", ch, d.Queue, d.Message, was.id, was.by)
 	}
 	if q.active == nil || q.active.id != now.id {
 		q.active = now
 	}
 }
 
-// let go says that a channel has given a message back or settled it.
+// release records that a channel has requeued or settled a message.
 func (m *simModel) release(ch *simChannel, d simDelivery) {
 	message := m.held(d)
 	for _, h := range message.holds {
@@ -397,7 +398,7 @@ func (m *simModel) release(ch *simChannel, d simDelivery) {
 	message.holds = slices.DeleteFunc(message.holds, func(h simHold) bool { return h.by == ch })
 }
 
-// final expects that all is consumed.
+// final checks that all messages were consumed.
 func (m *simModel) final() {
 	m.kept()
 	for at, q := range m.queues {

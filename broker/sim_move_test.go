@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// move has a broker ask for a copy of a group to go elsewhere. The brokers bring it back when they have
-// uneven shares then.
+// move asks for a copy of a group to move to another broker. The brokers move the copy back if
+// their shares become uneven.
 func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	members := by.broker.layout.Members()
 	has, lacks := members.Groups[g].Brokers, []uint64(nil)
@@ -43,7 +43,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	})
 }
 
-// changeMembers has a broker ask for a change, as an operator does who gives up after a while.
+// changeMembers requests a change of the members with a timeout, as an operator would.
 func (p *simProcess) changeMembers(change func(*topology.Members) (*topology.Members, error)) {
 	go func() {
 		ctx, cancel := context.WithTimeout(p.broker.context, 2*time.Second)
@@ -52,7 +52,7 @@ func (p *simProcess) changeMembers(change func(*topology.Members) (*topology.Mem
 	}()
 }
 
-// join has the others take a broker in, which starts then.
+// join asks the cluster to admit the broker, and then starts it.
 func (b *simBroker) join() {
 	if b.asks {
 		return
@@ -61,7 +61,7 @@ func (b *simBroker) join() {
 	s := b.s
 	go func() {
 		for i := 0; !s.over; i++ {
-			pass(20*time.Millisecond + time.Duration(slices.Index(s.brokers, b))*time.Microsecond) // No two ask at once: either may be first.
+			pass(20*time.Millisecond + time.Duration(slices.Index(s.brokers, b))*time.Microsecond) // Stagger the requests to keep their order deterministic.
 			p := s.brokers[i%len(s.brokers)].process
 			if s.over || p == nil || !p.ready {
 				continue
@@ -85,7 +85,7 @@ func (b *simBroker) join() {
 	}()
 }
 
-// played does something of a goroutine beside the loops before the next event.
+// played lets a background goroutine run do on the driver, before the next event.
 func (p *simProcess) played(what string, do func() error) error {
 	done := make(chan error, 1)
 	p.s.posted.post(p.of.name+" "+what, func() {
@@ -100,7 +100,7 @@ func (p *simProcess) played(what string, do func() error) error {
 
 var errSimBusy = errors.New("what was written before is not on the disk yet")
 
-// copyKeeper opens and closes copies on the played disk.
+// copyKeeper opens and closes copies on the simulated disk.
 func (p *simProcess) copyKeeper(log groupLog) copyKeeper {
 	return copyKeeper{
 		open: func(id entry.GroupID) error {
@@ -133,7 +133,7 @@ func (p *simProcess) copyKeeper(log groupLog) copyKeeper {
 	}
 }
 
-// forget is log.Log.Forget.
+// forget simulates log.Log.Forget.
 func (p *simProcess) forget(id entry.GroupID, reached entry.Position) error {
 	d := p.of.disk
 	if slices.ContainsFunc(d.waiting, func(a simAppend) bool { return a.group == id }) {
@@ -155,7 +155,7 @@ func (p *simProcess) forget(id entry.GroupID, reached entry.Position) error {
 	return nil
 }
 
-// readsFrom is whose copy of a group a broker's clients read bodies from, nil for none.
+// readsFrom returns the process whose copy of a group supplies this broker's bodies, or nil.
 func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 	for _, from := range append([]*simBroker{p.of}, p.s.brokers...) {
 		if q := from.process; q != nil && q.groups[g] != nil && q.broker.groups.Get(g) != nil && q.broker.cluster.HasWhole(g) {
@@ -165,7 +165,7 @@ func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 	return nil
 }
 
-// settled says which copy is not where it belongs, "" for none.
+// settled describes a misplaced copy, or returns "" if there is none.
 func (p *simProcess) settled() string {
 	for g := range p.s.groups() {
 		if has, wanted := p.groups[g] != nil, p.broker.layout.HasCopy(p.of.name, g); has != wanted {

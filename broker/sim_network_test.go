@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// simNetwork is the backbone of all brokers: what Handler and the documentation
-// of internal/backbone promise, and nothing more.
+// simNetwork simulates the backbone. It gives only the guarantees that internal/backbone and its
+// Handler document.
 type simNetwork struct {
 	s   *simulation
 	cut map[[2]string]bool // from, to
@@ -24,12 +24,12 @@ func newSimNetwork(s *simulation) *simNetwork {
 const (
 	simHelloInterval = 100 * time.Millisecond
 	simSilence       = time.Second
-	simLost          = 2 * time.Second // of probing in vain
+	simLost          = 2 * time.Second // how long probes may go unanswered
 )
 
 func (n *simNetwork) heal() { clear(n.cut) }
 
-// trouble cuts a broker off, some ways between it and others, or heals all.
+// trouble isolates a broker, cuts some of its routes, or heals the network.
 func (n *simNetwork) trouble(b *simBroker) {
 	s := n.s
 	if len(n.cut) > 0 && s.chance(2) {
@@ -71,7 +71,7 @@ func (n *simNetwork) cutLink(a, b *simBroker) {
 	n.troubled()
 }
 
-// part has all connections between brokers break, and no others be made.
+// part breaks all connections between brokers and prevents new ones.
 func (n *simNetwork) part() {
 	n.s.tell("cut all")
 	for _, b := range n.s.brokers {
@@ -88,7 +88,7 @@ func (n *simNetwork) part() {
 	n.troubled()
 }
 
-// cuts reports whether a way from or to a broker is cut.
+// cuts reports whether any route from or to a broker is cut.
 func (n *simNetwork) cuts(b *simBroker) bool {
 	for ends, cut := range n.cut {
 		if cut && slices.Contains(ends[:], b.name) {
@@ -113,7 +113,7 @@ func (n *simNetwork) delay() time.Duration {
 	return d
 }
 
-// gram carries something that may be lost.
+// gram sends a datagram, which may be lost.
 func (n *simNetwork) gram(from *simProcess, to *simBroker, do func(*simProcess)) {
 	s := n.s
 	lost := n.cut[[2]string{from.of.name, to.name}] || !s.calm && s.chance(s.plan.drop)
@@ -134,8 +134,8 @@ type simBackbone struct {
 	out  map[simLinkKey]*simOut
 	in   map[simLinkKey]*simIn
 	keys []simLinkKey
-	beat func() []byte // what goes along with a hello
-	// places has those of the brokers that it reaches, by name, and its own.
+	beat func() []byte // returns the payload of a hello
+	// places maps the names of this broker and its peers to their places.
 	places map[string]uint8
 }
 
@@ -155,7 +155,7 @@ func newSimBackbone(n *simNetwork, p *simProcess) *simBackbone {
 	return b
 }
 
-// hello tells the others that this process is there, and looks after the links.
+// hello announces this process to the others, and maintains the links.
 func (b *simBackbone) hello() {
 	s, p := b.s, b.p
 	beat := b.beat()
@@ -177,7 +177,7 @@ func (b *simBackbone) hello() {
 	}
 }
 
-// hearsHello takes a hello of a process that has heard of one with that epoch.
+// hearsHello handles a hello. heard is this broker's epoch as the sender knows it.
 func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	p, name := b.p, from.of.name
 	if place, reached := b.places[name]; !reached || place != from.backbone.places[name] || p.heard[name] > from.epoch {
@@ -193,7 +193,7 @@ func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 		b.up(from)
 	case heard != p.epoch && p.up[name]:
 		b.down(name, "it lost us")
-		p.heard[name] = from.epoch // Else both could go on losing each other in turn.
+		p.heard[name] = from.epoch // Otherwise the two could keep losing each other in turn.
 	}
 }
 
@@ -221,14 +221,14 @@ func (b *simBackbone) down(name, why string) {
 	b.p.broker.cluster.PeerDown(name)
 }
 
-// bump notes that a link to or from another broker, which may live, lost something.
+// bump records that a link with another broker lost a message, although that broker may be alive.
 func (b *simBackbone) bump(name string) {
 	b.s.broker(name).bumpy, b.p.of.bumpy = b.s.now, b.s.now
 }
 
 // disturb notes that one broker lost another.
 func (b *simBackbone) disturb(name string) {
-	// Who lives, and did not stand still, is not to blame.
+	// Don't blame a broker that is alive and was not paused.
 	there, here := b.s.stood(name), b.s.stood(b.p.of.name)
 	if there || !here {
 		b.s.broker(name).disturbed = b.s.now
@@ -269,9 +269,8 @@ func (b *simBackbone) Broadcast(c backbone.Class, payload []byte) error {
 	return nil
 }
 
-// leaves has something leave the process: of one that stands still once it goes on. The
-// caller must not wait for that, since it may hold a mutex for which another waits, and
-// time passes for nobody meanwhile.
+// leaves runs send now, or after the pause if the process is paused. It must not block: the caller
+// may hold a mutex that another goroutine waits for, which would stop virtual time.
 func (b *simBackbone) leaves(send func()) {
 	if b.p.paused {
 		b.p.unsent = append(b.p.unsent, send)
@@ -283,7 +282,7 @@ func (b *simBackbone) leaves(send func()) {
 // Leave implements carrier.
 func (b *simBackbone) Leave(context.Context) error { return nil }
 
-// begin takes the places of those that are there when a process starts.
+// begin records the places of the brokers that are known when a process starts.
 func (b *simBackbone) begin(c backbone.Config) {
 	b.places, b.beat = maps.Clone(c.Places), c.Beat
 	for i, name := range c.Founders {

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Of two parts of a cluster one alone can change the members: the other broker is removed though it is cut off, and
-// finds out when it is back. What it was asked for meanwhile never happens.
+// Only the majority side of a partition can change the members. The cut-off broker is removed, and
+// finds out when it is back. Changes requested from it meanwhile never happen.
 func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 	plan := simPlan{
 		name: "a part is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
@@ -28,14 +28,14 @@ func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 				s.playPart()
 				s.heal()
 				if s.counts.removed != 1 {
-					s.fatalf("%d brokers were removed", s.counts.removed)
+					s.fatalf("%d brokers were removed, want 1", s.counts.removed)
 				}
 			})
 		})
 	}
 }
 
-// playPart cuts a broker off, and has each part remove one of the other.
+// playPart cuts a broker off, and asks each side to remove a broker of the other side.
 func (s *simulation) playPart() {
 	s.playFor(4 * time.Second)
 	n := s.random.IntN(len(s.brokers))
@@ -53,12 +53,12 @@ func (s *simulation) playPart() {
 	}
 	s.playFor(15 * time.Second)
 	if known := alone.process.broker.metadata.Members(); countActive(known) != 5 {
-		s.fatalf("%s, which is cut off, has the members %+v", alone.name, known)
+		s.fatalf("%s, which is cut off, has the members %+v, want them unchanged", alone.name, known)
 	}
 	known := other.process.broker.metadata.Members()
 	for i := range known.Brokers {
 		if b := &known.Brokers[i]; (b.State == topology.Removed) != (b.Name == alone.name) {
-			s.fatalf("%s is cut off, and the others have the members %+v", alone.name, known)
+			s.fatalf("%s is cut off, and the others have the members %+v, want it removed", alone.name, known)
 		}
 	}
 }

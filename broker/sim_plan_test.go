@@ -11,51 +11,51 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simPlan says what may go wrong in a run, and what clients do. A number n has it
-// happen about once in n chances, 0 never.
+// simPlan describes a run's faults and client behaviour. For the odds, n means about once in n
+// chances, and 0 means never.
 type simPlan struct {
 	name    string
 	brokers int
 	copies  int // of each group
-	// founders are the brokers that are there from the beginning: the others join.
+	// founders is the number of initial brokers. The others join later.
 	founders int
 	queues   int
-	groups   int // that the queues are spread over
+	groups   int // the queues are spread over this many groups
 
-	// Of each occasion of trouble, about twice a second:
+	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
-	// Of messages between brokers: datagrams and frames of links that are lost,
-	// messages that a full link refuses, and how long one may take.
+	// The odds that a datagram is dropped, a link's frame is lost, or a full link refuses a message.
+	// slow is the longest delay of a message.
 	drop, lose, full int
 	slow             time.Duration
 
-	// How much the groups' logs grow until a checkpoint, and keep of what mirrors
-	// may need, in bytes, and how large a message is.
+	// In bytes: the log growth between checkpoints, the log retained for mirrors, and the size of a
+	// message.
 	checkpoint int64
 	keep       uint64
 	size       int
 
-	// Of clients:
+	// Client behaviour:
 	usual                       string // ack quorum of the queues
 	quorums                     []replicate.Quorum
 	noAck, gets, reopen, purges int
 	returns                     int
 	producers                   int
-	// rejects has the first queue dead-letter to the last one; ttl is how long its
-	// messages live, 0 for ever.
+	// If rejects is set, the first queue dead-letters to the last one. ttl is the first queue's
+	// message TTL; 0 for none.
 	rejects int
 	ttl     time.Duration
-	length  int // how many messages the first queue may have ready, 0 for any
-	// priorities is the highest of the first two queues, 0 for none.
+	length  int // the first queue's length limit; 0 for none
+	// priorities is the maximum priority of the first two queues; 0 for none.
 	priorities int
-	// single has the second queue have a single active consumer.
+	// single gives the second queue a single active consumer.
 	single  bool
 	timeout time.Duration
-	// least is how long trouble lasts at least: a broker that leaves needs seconds.
+	// least is the minimum duration of the fault phase. A broker needs seconds to leave.
 	least time.Duration
-	// work is how long a client has a message at most before it acks it.
+	// work is the longest that a client holds a message before it acks.
 	work time.Duration
-	// linger is how long acks wait for more to share an entry with.
+	// linger is how long acks wait to share an entry.
 	linger time.Duration
 }
 
@@ -73,7 +73,7 @@ var simPlans = []simPlan{
 	{name: "all", crash: 8, pause: 10, cut: 8, stop: 12, stall: 8, breaks: 30, transfer: 10, drop: 50, lose: 2000, full: 2000},
 }
 
-// drawPlan draws the rest of a run.
+// drawPlan derives a complete plan from a seed.
 func drawPlan(seed uint64) simPlan {
 	r := rand.New(rand.NewPCG(seed, 1))
 	p := simPlans[r.IntN(len(simPlans))]
@@ -160,16 +160,16 @@ func drawPlan(seed uint64) simPlan {
 		p.policies, p.least = 2, max(p.least, 8*time.Second)
 		p.name += ", policies"
 	}
-	if p.groups > 1 && (r.IntN(3) == 0 || *simDeadly) { // Most can go wrong with dead letters that cross groups.
+	if p.groups > 1 && (r.IntN(3) == 0 || *simDeadly) { // Dead letters that cross groups are the riskiest case.
 		p.rejects, p.queues = 2, 4
 	}
 	return p
 }
 
-// simLulls is in how many troubles one is none: nothing happens for a while, and then again.
+// simLulls is the odds that an idle period takes the place of a fault.
 const simLulls = 12
 
-// trouble is an occasion for something bad.
+// trouble may inject a random fault.
 func (s *simulation) trouble() {
 	if s.calm {
 		return
@@ -187,7 +187,7 @@ func (s *simulation) trouble() {
 		group += entry.GroupID(s.random.IntN(s.plan.groups))
 	}
 	if leader := s.leader(group); leader != nil && s.chance(2) {
-		b = leader // It is the interesting one.
+		b = leader // Faults of a leader are the most interesting.
 	}
 	p := b.process
 	up := p != nil && !p.paused && !p.stopping
@@ -239,7 +239,7 @@ func (s *simulation) trouble() {
 	}
 }
 
-// groups are those that have the queues.
+// groups yields the ids of the queue groups.
 func (s *simulation) groups() iter.Seq[entry.GroupID] {
 	return func(yield func(entry.GroupID) bool) {
 		for g := range s.plan.groups {
@@ -250,7 +250,7 @@ func (s *simulation) groups() iter.Seq[entry.GroupID] {
 	}
 }
 
-// leader is the broker that leads a group, as the newest term has it.
+// leader returns the broker that leads a group in the newest term.
 func (s *simulation) leader(g entry.GroupID) (leader *simBroker) {
 	var newest uint64
 	for _, b := range s.brokers {

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// changePolicy has a broker limit the length of the first queue by a policy, or end that, as an operator does.
+// changePolicy sets or clears a policy that limits the first queue's length, as an operator would.
 func (s *simulation) changePolicy(by *simProcess) {
 	if by.broker.metadata.FormatLevel() < 1 {
 		return
@@ -41,7 +41,7 @@ func (s *simulation) changePolicy(by *simProcess) {
 // simMaxQueues is how many queues the vhost "full" may have.
 const simMaxQueues = 2
 
-// declareMore has a broker register one queue more in the vhost "full", perhaps one too many.
+// declareMore registers another queue in the vhost "full", which may exceed its limit.
 func (s *simulation) declareMore(by *simProcess) {
 	if by.broker.metadata.FormatLevel() < 1 {
 		return
@@ -62,8 +62,8 @@ func (s *simulation) declareMore(by *simProcess) {
 	}()
 }
 
-// obeys says which copy of a queue doesn't have the settings that policies say, or which broker has more queues
-// than a limit allows, "" if all is right.
+// obeys describes a copy of a queue whose settings differ from its policies, or a broker with more
+// queues than a limit allows. It returns "" if there is neither.
 func (s *simulation) obeys() string {
 	for _, b := range s.brokers {
 		queues := 0

@@ -5,14 +5,13 @@ import (
 	_ "unsafe" // for linkname
 )
 
-// simProcessor keeps the processor for whoever plays: the runtime takes it from a
-// goroutine after 10 ms by the clock on the wall, which is in the middle of an
-// event anywhere on a busy machine, and gives it to one that the event has woken.
-// That was another run each time. Other goroutines run when the player
-// sleeps until the next event.
+// simProcessor pins the processor to the driver. Otherwise the runtime would preempt the driver
+// after 10 ms of real time, which on a busy machine can be in the middle of any event. A goroutine
+// woken by that event would then run early, and runs would not be reproducible. Other goroutines
+// run only while the driver sleeps until the next event.
 //
-// A goroutine that holds the processor must not block, nor call the system: the
-// runtime panics where that takes long. What it prints waits until it lets go.
+// A goroutine that holds the processor must not block or make system calls, because the runtime
+// panics if they take long. Its output is buffered until it releases the processor.
 type simProcessor struct {
 	held    int
 	printed []func()
@@ -24,7 +23,7 @@ func pinProcessor() int
 //go:linkname unpinProcessor runtime.procUnpin
 func unpinProcessor()
 
-// hold keeps the processor until as many release.
+// hold pins the processor until the matching release. Calls may nest.
 func (t *simProcessor) hold() {
 	pinProcessor()
 	t.held++
@@ -39,21 +38,21 @@ func (t *simProcessor) release() {
 	t.print()
 }
 
-// end lets go of all that is held, since the run fails or is over.
+// end releases all holds when the run fails or is over.
 func (t *simProcessor) end() {
 	for t.held > 0 {
 		t.release()
 	}
 }
 
-// without calls f, which may block or call the system, and lets go meanwhile.
+// without releases the processor while it calls f, which may block or make system calls.
 func (t *simProcessor) without(f func()) {
 	t.release()
 	f()
 	t.hold()
 }
 
-// print prints what waits to be.
+// print flushes the buffered output.
 func (t *simProcessor) print() {
 	for t.held == 0 && len(t.printed) > 0 {
 		print := t.printed[0]
@@ -62,13 +61,13 @@ func (t *simProcessor) print() {
 	}
 }
 
-// printf prints as soon as whoever plays lets go.
+// printf prints as soon as the processor is released.
 func (s *simulation) printf(format string, args ...any) {
 	s.processor.printed = append(s.processor.printed, func() { s.t.Logf(format, args...) })
 	s.processor.print()
 }
 
-// pass lets time pass, and others run meanwhile.
+// pass advances virtual time, and lets other goroutines run meanwhile.
 func (s *simulation) pass(d time.Duration) {
 	if d > 0 {
 		s.processor.without(func() { pass(d) })

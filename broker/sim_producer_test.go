@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simProducer is an idempotent producer. It outlives its connections: when one
-// breaks, or confirms nothing for too long, it publishes all that is unconfirmed
-// again over another broker. Copies that a broker got before may come later.
+// simProducer is an idempotent producer. When its connection breaks or confirms nothing for too
+// long, it republishes all unconfirmed messages through another broker. The first broker may still
+// submit its copies later.
 type simProducer struct {
 	s           *simulation
 	name        string
@@ -24,7 +24,7 @@ type simProducer struct {
 	window      int
 	pace        time.Duration
 	patience    time.Duration
-	progress    time.Duration // when it was last confirmed something, or connected
+	progress    time.Duration // time of the last confirm or connect
 	unconfirmed []simNumbered
 }
 
@@ -43,11 +43,11 @@ type simNumbered struct {
 	queues []entry.QueueID
 	group  entry.GroupID
 	quorum replicate.Quorum
-	size   int // of what is behind the body
+	size   int // bytes of padding after the body
 }
 
-// simConnection is a producer's way to a broker, which reads in order what was
-// sent, when it comes to it: also what the producer no longer waits for.
+// simConnection is a producer's connection to a broker. The broker reads it in order, with delays,
+// and even after the producer has abandoned it.
 type simConnection struct {
 	of   *simProducer
 	p    *simProcess
@@ -88,7 +88,7 @@ func (c *simProducer) disconnect(why string) {
 	c.connection = nil
 }
 
-// act does what is next.
+// act performs the producer's next action.
 func (c *simProducer) act() {
 	s := c.s
 	if s.ending && len(c.unconfirmed) == 0 {
@@ -107,7 +107,7 @@ func (c *simProducer) act() {
 	}
 }
 
-// connect goes to any broker that takes connections, and publishes all again.
+// connect picks a broker that accepts connections, and republishes all unconfirmed messages.
 func (c *simProducer) connect() {
 	s := c.s
 	b := s.brokers[s.random.IntN(len(s.brokers))]
@@ -125,11 +125,11 @@ func (c *simProducer) connect() {
 
 func (c *simProducer) publish() {
 	s := c.s
-	// Before its commit nobody knows whether it is the first: see wishes.
+	// Only the commit shows whether a publish is a duplicate, so the quorum is at least a majority.
 	quorum := c.connection.p.broker.metadata.AckQuorums().Stronger(s.plan.quorums[s.random.IntN(len(s.plan.quorums))], replicate.QuorumMajority)
 	first, most := len(c.unconfirmed), 2
 	if s.plan.rehomes > 0 {
-		most = 1 // Else one may have moved when it is published again, and the other not.
+		most = 1 // Otherwise the queues could be in different groups when it is republished.
 	}
 	queues, group := c.connection.p.draw(most)
 	if len(queues) == 0 {
@@ -151,14 +151,14 @@ func (n *simConnection) send(publishes []simNumbered) {
 	n.p.handle(n.read)
 }
 
-// read hands what was sent to the group.
+// read submits the sent publishes to their groups.
 func (n *simConnection) read() {
 	sent := n.sent
 	n.sent = nil
 	for i, publishes := range sent {
 		for j := range publishes {
 			home := n.p.where(publishes[j].queues[0])
-			if home.Next != 0 { // It waits, and all that comes behind it.
+			if home.Next != 0 { // This publish and all later ones wait until the queue has moved.
 				n.sent = append([][]simNumbered{publishes}, sent[i+1:]...)
 				n.p.later(time.Millisecond, n.read)
 				return
@@ -169,8 +169,8 @@ func (n *simConnection) read() {
 	}
 }
 
-// submit hands publishes to their groups: one submission for those in a row that
-// have the same.
+// submit hands publishes to their groups. Consecutive publishes for the same group share a
+// submission.
 func (n *simConnection) submit(publishes []simNumbered) {
 	for len(publishes) > 0 {
 		group := publishes[0].group
@@ -195,13 +195,13 @@ func (n *simConnection) submitTo(group entry.GroupID, publishes []simNumbered) {
 	n.p.broker.gateways.Get(group).Submit(&raftgroup.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) { n.told(publishes, quorum, o) }})
 }
 
-// told takes the confirm, or the nack, of publishes. Whether the producer still
-// waits for it or not, what is confirmed is there, once.
+// told handles the confirm or nack of publishes. A confirmed publish must be enqueued exactly once,
+// even if the producer no longer waits for it.
 func (n *simConnection) told(publishes []simNumbered, quorum replicate.Quorum, o raftgroup.Outcome) {
 	c, s := n.of, n.of.s
 	s.tell("%s told of %v: %v", c.name, publishes, o.Err)
 	if len(o.Ops) > 0 {
-		s.fatalf("%s: %v is told %+v", c.name, publishes, o.Ops)
+		s.fatalf("%s: the publishes %v got the unexpected results %+v", c.name, publishes, o.Ops)
 	}
 	for _, m := range publishes {
 		if o.Err == nil {
@@ -222,7 +222,7 @@ func (n *simConnection) told(publishes []simNumbered, quorum replicate.Quorum, o
 	}
 }
 
-// repeated reports whether a publish is a producer's that came before.
+// repeated reports whether a publish is a producer's duplicate.
 func (m *simModel) repeated(op *queue.Op) bool {
 	if op.Sequence == 0 {
 		return false
@@ -237,8 +237,8 @@ func (m *simModel) repeated(op *queue.Op) bool {
 	return false
 }
 
-// unordered reports whether a publisher's publishes may be enqueued out of order:
-// a producer's that were given up in between, and published again.
+// unordered reports whether a publisher's messages may be enqueued out of order. That happens when
+// a producer's publishes time out and are republished.
 func (m *simModel) unordered(publisher string) bool {
 	return m.s.plan.timeout > 0 && publisher[0] == 'i'
 }

@@ -43,7 +43,8 @@ func (c *simPublisher) waits() string {
 	return ""
 }
 
-// draw draws queues that a message goes to, all in one group as a broker knows it; none if the first is about to move.
+// draw picks random target queues that are all in one group, as far as this broker knows. It
+// returns none if the first queue is about to move.
 func (p *simProcess) draw(most int) (queues []entry.QueueID, group entry.GroupID) {
 	s := p.s
 	all := s.published()
@@ -94,7 +95,7 @@ func (c *simPublisher) publish() {
 	ended := false
 	c.p.broker.gateways.Get(group).Submit(&raftgroup.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) {
 		if ended {
-			s.fatalf("%s is told twice of %v", c.name, messages)
+			s.fatalf("%s got two answers for %v, want one", c.name, messages)
 		}
 		ended = true
 		c.outstanding--

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simConfirm is something that a publisher was told to be safe.
+// simConfirm is a confirm that a publisher received.
 type simConfirm struct {
 	content string
 	queues  int
@@ -16,36 +16,35 @@ type simConfirm struct {
 	by      *simProcess
 }
 
-// early reports whether a quorum may hold before the commit.
+// early reports whether the confirm's quorum can be met before the commit.
 func (c *simConfirm) early(s *simulation) bool {
 	quorums := c.by.broker.metadata.AckQuorums()
 	return quorums.Disks(c.quorum) < quorums.Disks(replicate.QuorumMajority)
 }
 
-// confirmed is told that a publisher was told so. What its quorum asks for must
-// hold: see the table in docs/operating.md.
+// confirmed records a confirm and checks the guarantee of its quorum: see the table in
+// docs/operating.md.
 func (m *simModel) confirmed(c *simConfirm) {
 	m.confirms = append(m.confirms, c)
 	if committed := m.enqueued[c.content]; committed != c.queues {
 		if committed > 0 || !c.early(m.s) {
-			m.s.fatalf("%s is confirmed and in %d queues of %d", c.content, committed, c.queues)
+			m.s.fatalf("%s is confirmed but is in %d queues, want %d", c.content, committed, c.queues)
 		}
 	}
 	disks, want := m.disks(c), c.by.broker.metadata.AckQuorums().Disks(c.quorum)
 	if disks < want && !(c.early(m.s) && m.replaced(c)) {
-		m.s.fatalf("%s is confirmed at %d disks and is on %d", c.content, want, disks)
+		m.s.fatalf("%s is confirmed with a quorum of %d disks but is on only %d", c.content, want, disks)
 	}
 }
 
-// replaced reports whether somebody else was elected since whoever confirmed: then
-// what was on disks then may be no more, from the new leader's first entry on and
-// so before it leads.
+// replaced reports whether a new leader was elected after the one that confirmed. The new leader's
+// first entry may truncate the confirmed one, even before that broker starts to lead.
 func (m *simModel) replaced(c *simConfirm) bool {
 	_, term := c.by.broker.gateways.Get(c.group).Known()
 	return term < m.groups[c.group].elected
 }
 
-// disks is on how many disks a message is.
+// disks returns the number of disks that have a message.
 func (m *simModel) disks(c *simConfirm) (n int) {
 	at, committed := m.where[c.content]
 	if !committed {
@@ -61,8 +60,7 @@ func (m *simModel) disks(c *simConfirm) (n int) {
 	return n
 }
 
-// recentEntries is how far back from its end a log is searched for what is not
-// committed.
+// recentEntries is how many entries at the end of a log are searched for uncommitted messages.
 const recentEntries = 256
 
 // contains reports whether a message is among the newest entries.
@@ -75,9 +73,9 @@ func (l *simLog) contains(content string) bool {
 	return false
 }
 
-// kept expects that all that was confirmed is there, or was, but for what its
-// quorum allows to lose: nothing that a living broker's gateway still had, and
-// below the majority only where too few were heard of when a leader was chosen.
+// kept checks that every confirmed message was enqueued, unless its quorum allows the loss. A
+// message that a living broker's gateway still held must never be lost. With a quorum below the
+// majority, a message may be lost only if an election heard from too few brokers.
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {

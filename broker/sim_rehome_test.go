@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// rehome has a broker ask for a queue to go to another group, as an operator does.
+// rehome asks for a queue to move to another group, as an operator would.
 func (s *simulation) rehome(by *simProcess) {
 	q := s.queues[s.random.IntN(len(s.queues))]
 	to := entry.GroupID(1 + s.random.IntN(s.plan.groups))
@@ -28,7 +28,7 @@ func (s *simulation) rehome(by *simProcess) {
 	}()
 }
 
-// queuesMoved is what a broker's connections do then.
+// queuesMoved simulates how a broker's connections react when queues move.
 func (p *simProcess) queuesMoved(_ uint64, _ []topology.MovedQueue) {
 	p.s.posted.post(p.of.name+" follows", func() {
 		for _, c := range slices.Clone(p.s.clients) {
@@ -43,7 +43,7 @@ func (p *simProcess) queuesMoved(_ uint64, _ []topology.MovedQueue) {
 	p.broker.mover.Look()
 }
 
-// follow has a consumer go after its queue.
+// follow attaches a consumer to its queue's new group.
 func (ch *simChannel) follow(c *simConsumer) {
 	if ch.closed || ch.p.dead || !c.attached || c.leaves || ch.p.where(c.Queue).Group == c.group {
 		return
@@ -81,16 +81,16 @@ func (s *simulation) isSingle(q entry.QueueID) bool {
 	return s.plan.single && len(s.queues) > 1 && q == s.queues[1]
 }
 
-// simMove is what the model knows of a queue that came from another group.
+// simMove is the model's state for a queue that came from another group.
 type simMove struct {
-	fresh  bool // the machine has yet to apply it
+	fresh  bool // the state machine has not applied the adoption yet
 	number uint64
 	from   *simQueue
 	limits []entry.MessageID // by rank
 	came   map[entry.MessageID]bool
 }
 
-// adopt is told that a group takes over a queue, as a broker knows that applies it.
+// adopt is called when a broker applies the op by which a group takes over a queue.
 func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	home := p.where(at.queue)
 	if home.Group == at.group {
@@ -98,7 +98,7 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 	from := m.queues[simPlace{at.queue, home.Group}]
 	if m.queues[at] != nil || from == nil {
-		return // It comes late, and nothing comes of it.
+		return // The op is stale and has no effect.
 	}
 	m.queues[at] = &simQueue{
 		last: slices.Clone(from.last), newest: from.newest, active: from.active, messages: make(map[entry.MessageID]*simMessage),
@@ -106,8 +106,8 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted takes over which messages the new group knows of. Nothing is published meanwhile, but the
-// waiting dead letters come at once if the move is taken back.
+// adopted copies the message ids that the new group knows into the model. Nothing is published
+// meanwhile, but waiting dead letters arrive at once if moving the queue is cancelled.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
@@ -133,7 +133,7 @@ func (m *simModel) abandon(at simPlace, number uint64) {
 	delete(m.queues, at)
 }
 
-// carry has a message come from its queue's former group.
+// carry transfers a message from its queue's former group.
 func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	q, id := m.queues[at], op.Former
 	if q == nil || q.moved == nil || q.moved.came[id] {
@@ -142,15 +142,15 @@ func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	q.moved.came[id] = true
 	old := q.moved.from.messages[id]
 	if old == nil || old.content != content {
-		m.s.fatalf("%s comes to queue %d in group %d as %d, which it was not before", content, at.queue, at.group, id)
+		m.s.fatalf("%s comes to queue %d in group %d with id %d, which it did not have in the former group", content, at.queue, at.group, id)
 	}
 	m.s.counts.carried++
 	old.carried = true
 	next := *old
-	// Who stood still may have lost it to others, and still settles what it had.
+	// A paused broker's client may have lost the message to another client, and still settle it.
 	next.holds = slices.DeleteFunc(slices.Clone(old.holds), func(h simHold) bool { return h.by.closed || h.by.disturbed(h.at) })
 	next.at, next.carried, next.gone, next.settled = at, false, false, false
-	if next.time = m.groups[at.group].time; op.Kind == queue.EnqueueExpiring { // It is as old as it was.
+	if next.time = m.groups[at.group].time; op.Kind == queue.EnqueueExpiring { // The message keeps its age.
 		next.time -= int64(m.s.plan.ttl - op.Lifetime)
 	}
 	if rank := int(id >> 54); id > q.moved.limits[min(rank, len(q.moved.limits)-1)] {

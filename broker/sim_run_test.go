@@ -1,7 +1,6 @@
 //go:build !race
 
-// The race detector would only find that the simulation has one processor, and
-// slow it down.
+// The simulation runs on one processor, so the race detector would only slow it down.
 
 package broker
 
@@ -42,8 +41,8 @@ func TestSimulatedClustersKeepTheirPromises(t *testing.T) {
 	t.Logf("seeds %d to %d: history %016x", first, first+uint64(seeds)-1, hash)
 }
 
-// shareSeeds plays seeds in jobs processes: a run has one processor, so that it is
-// the same each time.
+// shareSeeds splits the seeds over several processes, because each run needs a single processor to
+// be deterministic.
 func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 	for job := range jobs {
 		from, to := seeds*job/jobs, seeds*(job+1)/jobs
@@ -60,9 +59,8 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 	}
 }
 
-// What is confirmed by the leader's disk alone is lost with its broker where no
-// other has it yet, as the table of quorums says. That nothing else is lost, every
-// run expects.
+// As the table of quorums says, a message confirmed by the leader's disk alone can be lost with
+// that broker. Every run checks that nothing else is lost.
 func TestWhatTheLeaderAloneConfirmedCanBeLost(t *testing.T) {
 	for seed := range uint64(40) {
 		plan := drawPlan(seed)
@@ -72,7 +70,7 @@ func TestWhatTheLeaderAloneConfirmedCanBeLost(t *testing.T) {
 			return
 		}
 	}
-	t.Error("nothing is ever lost")
+	t.Error("no seed lost a message, want at least one loss with the leader quorum")
 }
 
 func TestTheSameSeedIsTheSameCluster(t *testing.T) {
@@ -83,9 +81,9 @@ func TestTheSameSeedIsTheSameCluster(t *testing.T) {
 	}
 	first := hash(seed)
 	if again := hash(seed); again != first {
-		t.Errorf("seed %d: histories %016x and %016x", seed, first, again)
+		t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
 	}
 	if other := hash(seed + 1); other == first {
-		t.Errorf("seeds %d and %d: the same history", seed, seed+1)
+		t.Errorf("seeds %d and %d have the same history, want different ones", seed, seed+1)
 	}
 }

@@ -37,35 +37,34 @@ var (
 	simLogs   = flag.Bool("sim.log", false, "print what the brokers log")
 )
 
-// The simulation plays a whole cluster in virtual time: the brokers' loops, raft,
-// electors, state machines, dispatchers, gateways, checkpoints and transfers are
-// the real ones; disks, the network and the clients are played. All that happens
-// follows from one seed.
+// The simulation runs a whole cluster in virtual time. The brokers' loops, raft, electors, state
+// machines, dispatchers, gateways, checkpoints and transfers are real. Disks, the network and the
+// clients are simulated. One seed determines the whole run.
 //
-// One goroutine plays, event by event. What a broker does beside its loops runs
-// on goroutines of its own, in the same bubble of time (testing/synctest), while
-// that one sleeps until the next event, one processor for all: see beside.
+// One goroutine, the driver, runs the events in order. The brokers' background goroutines live in
+// the same testing/synctest bubble, and run only while the driver sleeps until the next event. All
+// share one processor: see beside.
 //
-//	sim_test.go           time, chance, and how a run goes
-//	sim_processor_test.go who holds the processor
-//	sim_plan_test.go      what may go wrong in a run
+//	sim_test.go           time, randomness, and the phases of a run
+//	sim_processor_test.go pinning the processor
+//	sim_plan_test.go      the faults of a run
 //	sim_network_test.go   the backbone
 //	sim_link_test.go      its links
 //	sim_disk_test.go      the logs
-//	sim_log_test.go       what checkpoints need of them
+//	sim_log_test.go       checkpoints and bodies
 //	sim_broker_test.go    a broker's process
 //	sim_life_test.go      its life: start, crash, pause, stop
 //	sim_move_test.go      copies of groups that go from one broker to another
 //	sim_rehome_test.go    queues that go from one group to another
-//	sim_leave_test.go     brokers that are removed, and come back as others
-//	sim_client_test.go    clients, and what they wait for
+//	sim_leave_test.go     brokers that are removed, and rejoin as new members
+//	sim_client_test.go    clients and their pending work
 //	sim_publisher_test.go publishers
 //	sim_channel_test.go   consumers
 //	sim_producer_test.go  idempotent producers
 //	sim_death_test.go     messages that are rejected or expire
 //	sim_clock_test.go     wall clocks that are wrong
-//	sim_quorum_test.go    what confirms promise
-//	sim_model_test.go     the dumb twin that everything is held against
+//	sim_quorum_test.go    the guarantees of confirms
+//	sim_model_test.go     the reference model
 //	sim_group_test.go     its groups
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
 //	sim_part_test.go      a run in which a broker is removed while it is cut off
@@ -78,27 +77,26 @@ type simulation struct {
 
 	now    time.Duration // since epoch
 	events simEvents
-	next   uint64 // numbers events
+	next   uint64 // counter for event numbers
 
 	brokers []*simBroker
-	// incarnations numbers their data directories.
+	// incarnations counts the brokers' data directories.
 	incarnations int
 	network      *simNetwork
 	model        *simModel
 	queues       []entry.QueueID
-	declared     map[entry.QueueID]entry.GroupID // where they were at first
+	declared     map[entry.QueueID]entry.GroupID // the group in which each queue was declared
 	processor    simProcessor
 	posted       simPosts
-	// calm says that nothing bad happens any more, ending that clients begin
-	// nothing new.
+	// calm is true once no more faults are injected. ending is true once clients start no new work.
 	calm, ending, populated, over bool
-	// lull is until when clients begin nothing new, so that groups become quiescent.
+	// lull is the time until which clients stay idle, so that groups become quiescent.
 	lull time.Duration
-	// troubled is when living brokers last lost one another: then what one holds
-	// may be given to another, marked. paused is when one of them last stood still.
+	// troubled is the last time when living brokers lost one another, which allows redeliveries.
+	// paused is the last time when a broker was paused.
 	troubled, paused time.Duration
 
-	publishers, channels uint64 // number them
+	publishers, channels uint64 // counters for client names
 	clients              []simClient
 	history              interface {
 		io.Writer
@@ -108,21 +106,21 @@ type simulation struct {
 	counts simCounts
 }
 
-// simCounts tells what a run was made of.
+// simCounts holds the statistics of a run.
 type simCounts struct {
 	steps, published, confirmed, refused, delivered, acked, redelivered, excused, got, overtaken int
-	feigned                                                                                      int // deliveries that were marked, and the first
-	repeated, dropped                                                                            int // copies that producers published, and that were not enqueued
+	feigned                                                                                      int // first deliveries that were marked as redelivered
+	repeated, dropped                                                                            int // duplicates that producers published, and that groups dropped
 	checkpoints, installed, unclean, forgotten, dead, deadAgain                                  int
 	crashes, pauses, cuts, stops, transfers, moves, leaders, full, lost, stalls, breaks, torn    int
 	leaves, removed, rehomes, policies, rehomed, carried                                         int
-	quiescent                                                                                    int // ticks that loops left out
+	quiescent                                                                                    int // ticks that loops skipped
 }
 
 // simStart is the instant at which virtual time begins, as in every bubble.
 var simStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// simEvent is something that happens at a time.
+// simEvent is an action scheduled for a virtual time.
 type simEvent struct {
 	at     time.Duration
 	number uint64
@@ -154,7 +152,7 @@ func seedRaft(t testing.TB, seed uint64) {
 	cryptorand.Reader = &lockedReader{reader: rand.NewChaCha8(key)}
 }
 
-// lockedReader is for who plays and who runs beside.
+// lockedReader is a reader that the driver and the background goroutines can share.
 type lockedReader struct {
 	mu     sync.Mutex
 	reader io.Reader
@@ -183,14 +181,15 @@ func newSimulation(t testing.TB, seed uint64, plan simPlan) *simulation {
 	return s
 }
 
-// simulate plays a run of so many steps of trouble in a bubble of time, and
-// returns the hash of its history.
+// simulate runs a simulation with the given number of fault steps, and returns the hash of its
+// history.
 func simulate(t *testing.T, seed uint64, plan simPlan, steps int) (s *simulation, hash uint64) {
 	inBubble(t, seed, plan, func(played *simulation) { s, hash = played, played.run(steps) })
 	return s, hash
 }
 
-// inBubble plays a simulation in a bubble of time, on one processor: who runs first is chance else.
+// inBubble runs a simulation in a synctest bubble. It uses one processor to keep scheduling
+// deterministic.
 func inBubble(t *testing.T, seed uint64, plan simPlan, play func(*simulation)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
@@ -201,7 +200,7 @@ func inBubble(t *testing.T, seed uint64, plan simPlan, play func(*simulation)) {
 	})
 }
 
-// shut ends what still runs, however the run ended.
+// shut stops all remaining goroutines, however the run ended.
 func (s *simulation) shut() {
 	s.processor.end()
 	s.over = true
@@ -211,12 +210,12 @@ func (s *simulation) shut() {
 		}
 	}
 	s.posted.take()
-	pass(time.Minute) // No wait of theirs is longer.
+	pass(time.Minute) // This outlasts all their timeouts.
 	s.posted.take()
 }
 
-// simPosts are what runs beside wants played: it is played before the next event,
-// in an order that does not depend on who ran first.
+// simPosts holds actions that background goroutines pass to the driver. They run before the next
+// event, in an order that does not depend on scheduling.
 type simPosts struct {
 	mu      sync.Mutex
 	waiting []simPost
@@ -233,7 +232,7 @@ func (p *simPosts) post(by string, do func()) {
 	p.waiting = append(p.waiting, simPost{by, do})
 }
 
-// take plays them.
+// take runs the posted actions.
 func (p *simPosts) take() {
 	p.mu.Lock()
 	waiting := p.waiting
@@ -245,15 +244,14 @@ func (p *simPosts) take() {
 	}
 }
 
-// beside begins what the brokers' goroutines do to the simulation: whoever plays
-// sleeps meanwhile. What the broker's own code does may not come in between, since
-// it may block: see simProcessor.
+// beside begins a section in which a background goroutine accesses the simulation while the driver
+// sleeps. The section must not call broker code, which may block: see simProcessor.
 func (s *simulation) beside() {
 	s.processor.hold()
 	s.now = time.Since(simStart)
 }
 
-// besides ends it.
+// besides ends the section that beside began.
 func (s *simulation) besides() { s.processor.release() }
 
 type simLogWriter struct{ s *simulation }
@@ -263,13 +261,13 @@ func (w simLogWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// after has something happen later.
+// after schedules do to run after d.
 func (s *simulation) after(d time.Duration, do func()) {
 	s.next++
 	heap.Push(&s.events, simEvent{s.now + d, s.next, do})
 }
 
-// idle is how long clients have yet to begin nothing new.
+// idle returns how much longer clients must stay idle.
 func (s *simulation) idle() time.Duration { return max(0, s.lull-s.now) }
 
 // between draws a duration.
@@ -280,7 +278,7 @@ func (s *simulation) between(low, high time.Duration) time.Duration {
 // chance is true once in n times.
 func (s *simulation) chance(n int) bool { return n > 0 && s.random.IntN(n) == 0 }
 
-// tell adds to the history, whose hash names the run.
+// tell appends a line to the history, whose hash identifies the run.
 func (s *simulation) tell(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.history, "%d "+format+"\n", append([]any{int64(s.now)}, args...)...)
 	if *simTrace {
@@ -294,14 +292,14 @@ func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Fatalf("seed %d, %s, step %d, at %v: %s", s.seed, s.plan.name, s.counts.steps, s.now, fmt.Sprintf(format, args...))
 }
 
-// pass lets time pass.
+// pass advances virtual time.
 func pass(d time.Duration) {
 	if d > 0 {
 		<-time.After(d)
 	}
 }
 
-// step lets the next thing happen.
+// step runs the next event.
 func (s *simulation) step() bool {
 	if len(s.events) == 0 {
 		return false
@@ -320,8 +318,8 @@ func (s *simulation) step() bool {
 	return true
 }
 
-// run plays steps of trouble, then heals everything and expects that all work
-// comes to its end. It returns the hash of the history.
+// run injects faults for the given number of steps, then heals everything and expects all work to
+// finish. It returns the hash of the history.
 func (s *simulation) run(steps int) uint64 {
 	s.processor.hold()
 	defer s.processor.end()
@@ -352,7 +350,7 @@ func (s *simulation) begin() {
 	go s.declare()
 }
 
-// declare makes the queues, through whatever broker is there.
+// declare creates the queues through any available broker.
 func (s *simulation) declare() {
 	for i := 0; len(s.queues) < s.plan.queues; {
 		pass(10 * time.Millisecond)
@@ -390,7 +388,7 @@ func (s *simulation) declare() {
 	}
 }
 
-// heal ends all trouble, has the clients finish, and waits for all to be done.
+// heal ends all faults, and waits until the clients have finished their work.
 func (s *simulation) heal() {
 	s.tell("heal")
 	s.calm = true
@@ -400,11 +398,11 @@ func (s *simulation) heal() {
 	}
 	s.until(time.Minute, "all brokers are connected and led", s.settled)
 	s.ending = true
-	s.until(6*time.Minute, "all work is done", s.done) // Who takes one message at a time passes 40 a second.
+	s.until(6*time.Minute, "all work is done", s.done) // A consumer with a prefetch of 1 handles only 40 messages a second.
 	s.model.final()
 }
 
-// until plays on until something holds.
+// until runs events until holds returns "", and fails the run after limit.
 func (s *simulation) until(limit time.Duration, what string, holds func() string) {
 	deadline := s.now + limit
 	why := "?"
@@ -423,7 +421,7 @@ func (s *simulation) until(limit time.Duration, what string, holds func() string
 					}
 				}
 			}
-			s.fatalf("stuck, %s never comes: %s", what, why)
+			s.fatalf("timed out waiting until %s: %s", what, why)
 		}
 	}
 }

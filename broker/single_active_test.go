@@ -39,7 +39,7 @@ func getsNoDelivery(t *testing.T, who string, deliveries <-chan amqp091.Delivery
 	select {
 	case d, open := <-deliveries:
 		if open {
-			t.Fatalf("%s gets %s", who, marked(d))
+			t.Fatalf("%s got %s, want no delivery", who, marked(d))
 		}
 	default:
 	}
@@ -63,7 +63,7 @@ func TestBehaviourSingleActiveConsumer(t *testing.T) {
 			c.numbered(name, 0, 10)
 			takes(t, first, 0, 10)
 
-			// Cancelled, it has what it has; the next in order goes on.
+			// A cancelled consumer keeps its unacked messages, and the next consumer takes over.
 			must(t, c.Cancel("first", false))
 			c.numbered(name, 10, 16)
 			takes(t, next2, 10, 13)
@@ -74,25 +74,25 @@ func TestBehaviourSingleActiveConsumer(t *testing.T) {
 			takes(t, third, 13, 16)
 			getsNoDelivery(t, "the first", first)
 
-			// The one that comes again is the last.
+			// A consumer that comes back goes to the end of the line.
 			again := c.consume(name)
 			c.numbered(name, 16, 20)
 			takes(t, third, 16, 20)
-			getsNoDelivery(t, "who came again", again)
+			getsNoDelivery(t, "the consumer that came back", again)
 
-			// A get takes no notice of it.
+			// The queue refuses an exclusive consumer.
 			consumer := deadLetterChannel(t, b)
 			_, err = consumer.Consume(name, "", false, true, false, false, nil)
 			var refused *amqp091.Error
 			if !errors.As(err, &refused) || refused.Code != 403 {
-				t.Errorf("an exclusive consumer: %v", err)
+				t.Errorf("an exclusive consumer got %v, want 403", err)
 			}
 		})
 	}
 }
 
-// The active one stays so when the leader is lost, whoever attaches first to the next,
-// and the next in order takes over when its broker is.
+// The active consumer stays active when the leader is lost, whichever consumer reattaches first.
+// The next in line takes over when the active one leaves.
 func TestASingleActiveConsumerOutlivesALeader(t *testing.T) {
 	cluster := startCluster(t, 3)
 	leader := cluster.leader(firstGroup)
@@ -103,7 +103,7 @@ func TestASingleActiveConsumerOutlivesALeader(t *testing.T) {
 		deadLetterClient
 		deliveries <-chan amqp091.Delivery
 	}
-	// Consumers of both brokers, in turns: the order of brokers is not that of consumers.
+	// Alternate between the brokers, so that consumer order differs from broker order.
 	var clients []client
 	for i := range 6 {
 		on := deadLetterChannel(t, cluster.brokers[others[1-i%2]])
@@ -127,7 +127,7 @@ func TestASingleActiveConsumerOutlivesALeader(t *testing.T) {
 	}
 }
 
-// A broker with the active consumer is lost, and what that had comes first.
+// The active consumer's broker is lost. The next consumer first gets the unacked messages.
 func TestASingleActiveConsumersBrokerIsLost(t *testing.T) {
 	cluster := startCluster(t, 3)
 	leader := cluster.leader(firstGroup)
@@ -144,9 +144,9 @@ func TestASingleActiveConsumersBrokerIsLost(t *testing.T) {
 	next(t, first)
 	cluster.cut(others[0])
 	d := next(t, second)
-	begins, err := strconv.Atoi(string(d.Body)) // Its last acks may have gone with it.
+	begins, err := strconv.Atoi(string(d.Body)) // The last acks may have been lost with the broker.
 	if err != nil || begins > 5 || !d.Redelivered {
-		t.Fatalf("the second begins with %s", marked(d))
+		t.Fatalf("the second consumer begins with %s, want a redelivered message up to 5", marked(d))
 	}
 	must(t, d.Ack(false))
 	takes(t, second, begins+1, 30)

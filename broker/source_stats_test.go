@@ -21,7 +21,7 @@ func TestAQueueIsDeclaredWithItsVhostsType(t *testing.T) {
 		c.declare(name, nil)
 		c.declare(name, nil)
 		if q, _, err := source.Queue("/", name); err != nil || q.Type != want {
-			t.Errorf("%s: %s, %v", name, q.Type, err)
+			t.Errorf("queue %s has type %s (error: %v), want %s", name, q.Type, err, want)
 		}
 	}
 }
@@ -34,13 +34,13 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 		c.confirmed("q", amqp091.Publishing{Body: []byte("m")})
 	}
 	if _, ok, err := c.Get("q", true); err != nil || !ok {
-		t.Fatal(ok, err)
+		t.Fatalf("get: found %v, error %v; want a message", ok, err)
 	}
 	deliveries, err := c.Consume("q", "", false, false, false, false, nil)
 	must(t, err)
 	must(t, next(t, deliveries).Nack(false, true))
 	if list := admin.Source(sourceOf(b)).Consumers(); len(list) != 1 || list[0].Vhost != "/" || list[0].Queue != "q" {
-		t.Errorf("consumers %+v", list)
+		t.Errorf("the consumers are %+v, want one on queue q", list)
 	}
 	for range 4 {
 		must(t, next(t, deliveries).Ack(false))
@@ -51,22 +51,22 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	must(t, err)
 	want := admin.Counters{Publish: 5, Confirm: 5, GetNoAck: 1, Deliver: 5, Redeliver: 1, Ack: 4}
 	if q.Counters != want {
-		t.Errorf("the queue: %+v", q.Counters)
+		t.Errorf("the queue counts %+v, want %+v", q.Counters, want)
 	}
 	var channels admin.Counters
 	for _, ch := range source.Channels() {
 		channels.Add(&ch.Counters)
 	}
 	if channels != want {
-		t.Errorf("the channels: %+v", channels)
+		t.Errorf("the channels count %+v, want %+v", channels, want)
 	}
 	i := slices.IndexFunc(source.Exchanges(), func(x admin.Exchange) bool { return x.Name == "" })
 	if x := source.Exchanges()[i]; x.PublishIn != 5 || x.PublishOut != 5 {
-		t.Errorf("the exchange: %+v", x)
+		t.Errorf("the exchange is %+v, want 5 publishes in and 5 out", x)
 	}
 	must(t, c.Close())
 	if got := source.Totals(nil).Counters; got != want {
-		t.Errorf("after the channel's end: %+v", got)
+		t.Errorf("after the channel closed the totals are %+v, want %+v", got, want)
 	}
 }
 

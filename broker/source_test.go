@@ -18,10 +18,10 @@ func TestQueuesAreCountedInParts(t *testing.T) {
 	}
 	counts, err := b.gateways.Get(1).CountNow(t.Context(), ids)
 	if err != nil || len(counts) != len(ids) {
-		t.Fatalf("%d counts of %d queues, %v", len(counts), len(ids), err)
+		t.Fatalf("got %d counts, want %d (error: %v)", len(counts), len(ids), err)
 	}
 	if counts, err = b.gateways.Get(1).CountNow(t.Context(), nil); err != nil || len(counts) != 0 {
-		t.Errorf("of none: %v, %v", counts, err)
+		t.Errorf("counting no queues returned %v, %v; want nothing", counts, err)
 	}
 }
 
@@ -31,10 +31,10 @@ func TestACancelledCallIsNotSent(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := w.CountNow(ctx, []entry.QueueID{1}); !errors.Is(err, context.Canceled) {
-		t.Errorf("without a leader: %v", err)
+		t.Errorf("CountNow without a leader returned %v, want context.Canceled", err)
 	}
 	if _, calls := w.Pending(); calls != 0 {
-		t.Errorf("the next leader would be asked %d times", calls)
+		t.Errorf("%d calls are pending for the next leader, want 0", calls)
 	}
 }
 
@@ -43,17 +43,17 @@ func TestAGroupOfOneBrokerIsNotTransferred(t *testing.T) {
 	b.ready.Store(true)
 	s := sourceOf(b)
 	if err := s.Transfer(t.Context(), 1, b.config.Name); !errors.Is(err, admin.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
-		t.Errorf("alone: %v", err)
+		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneCopy", err)
 	}
 	if err := s.Transfer(t.Context(), 7, b.config.Name); !errors.Is(err, admin.ErrNotFound) {
-		t.Errorf("no such group: %v", err)
+		t.Errorf("a transfer of an unknown group returned %v, want ErrNotFound", err)
 	}
 	if err := s.Transfer(t.Context(), 1, "b9"); !errors.Is(err, admin.ErrRefused) {
-		t.Errorf("no such broker: %v", err)
+		t.Errorf("a transfer to an unknown broker returned %v, want ErrRefused", err)
 	}
-	// The leader says so too, to a gateway that asks it all the same.
+	// The leader also refuses a gateway that asks it directly.
 	var refused gateway.RemoteError
 	if err := b.gateways.Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneCopy.Error() {
-		t.Errorf("by the gateway: %v", err)
+		t.Errorf("a transfer through the gateway returned %v, want ErrOneCopy", err)
 	}
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// ErrLost ends a broker whose cluster goes on from another one: see Survivor.
+// ErrLost is the failure of a broker whose cluster was recovered from another broker: see Survivor.
 var ErrLost = cluster.ErrLost
 
-// Survivor is a stopped broker of a cluster that has lost most of its brokers for good. It can begin another
-// cluster with what it has.
+// Survivor is a stopped broker of a cluster that has permanently lost its majority. It can begin a
+// new cluster from its own data.
 type Survivor struct {
 	Broker string `json:"broker"`
-	// Cluster has the names of the cluster's brokers, with commas between, and ID tells it from others.
+	// Cluster is the comma-separated list of the cluster's brokers. ID identifies the cluster.
 	Cluster string           `json:"cluster"`
 	ID      uint64           `json:"cluster_id"`
 	Groups  []SurvivingGroup `json:"groups"`
@@ -38,20 +38,20 @@ type Survivor struct {
 	topology *topology.State
 }
 
-// SurvivingGroup is what the broker has of a group.
+// SurvivingGroup describes the survivor's copy of a group.
 type SurvivingGroup struct {
 	ID uint32 `json:"id"`
-	// Has says that it has a copy. Term and Index are the copy's last entry: of two copies that with the later
-	// one has more.
+	// Has is true if the survivor has a copy. Term and Index identify the copy's last entry. The copy
+	// with the latest entry is the most complete.
 	Has   bool   `json:"has_copy"`
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
-	// Queues are those of the group, as "NAME in VHOST".
+	// Queues lists the group's queues as "NAME in VHOST".
 	Queues []string `json:"queues"`
 }
 
-// OpenSurvivor reads what a stopped broker has. Without a name the data have to tell whose they are. The data
-// directory is in use until Close.
+// OpenSurvivor reads a stopped broker's data. name may be empty if the data directory records the
+// broker's name. The directory stays locked until Close.
 func OpenSurvivor(data, name string) (*Survivor, error) {
 	found, err := log.Look(filepath.Join(data, "log"))
 	if err != nil {
@@ -77,7 +77,7 @@ func OpenSurvivor(data, name string) (*Survivor, error) {
 	return s, nil
 }
 
-// Close gives the directory up. Idempotent.
+// Close unlocks the directory. Idempotent.
 func (s *Survivor) Close() error { return s.log.Close() }
 
 func (s *Survivor) look() error {
@@ -88,7 +88,7 @@ func (s *Survivor) look() error {
 		return err
 	}
 	s.topology = state
-	if m := state.Members(); m != nil { // A crash, or the removal of a broker, may have kept the directory's behind.
+	if m := state.Members(); m != nil { // After a crash or a broker's removal, the members in the data directory may be stale.
 		s.layout.Update(m)
 		if !slices.Contains(s.layout.Names(), s.Broker) {
 			return fmt.Errorf("%s was removed from its cluster", s.Broker)
@@ -111,7 +111,7 @@ func (s *Survivor) look() error {
 	return nil
 }
 
-// lastState is a group's state with all that the log has, committed or not.
+// lastState returns a group's state after applying all entries in the log, committed or not.
 func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.Reader) (T, error), apply func(T, uint64, []byte) error) (state T, last entry.Position, err error) {
 	state, from, err := raftgroup.Restore(l, g, fresh, read)
 	if err != nil {
@@ -123,7 +123,7 @@ func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.
 	}
 	err = l.ReadRange(g, from.At.Index+1, last.Index, func(e log.Entry) error {
 		payload := e.Payload
-		if e.Kind != 0 { // A change of the members, which are others from now on.
+		if e.Kind != 0 { // Skip membership changes: the members are about to be replaced.
 			payload = nil
 		}
 		return apply(state, e.Index, payload)
@@ -131,14 +131,15 @@ func lastState[T any](l *log.Log, g entry.GroupID, fresh func() T, read func(io.
 	return state, last, err
 }
 
-// Begin makes of the directory that of a cluster of its own, which others join. backbone is where they reach the
-// broker, "" for where the others did. If it is interrupted it has to be called again, before the broker starts.
+// Begin turns the survivor into a new cluster of one broker, which others can join. backbone is its
+// address for other brokers; "" keeps the old address. If Begin is interrupted, it must be called
+// again before the broker starts.
 func (s *Survivor) Begin(backbone string) error {
 	members, err := s.layout.Survivor(backbone)
 	if err != nil {
 		return err
 	}
-	// First: whatever is done of the rest, the other brokers can't reach this one any more.
+	// Do this first, so that the old brokers can't reach this one even if a later step fails.
 	if err := cluster.KeepSurvivor(s.data, members); err != nil {
 		return err
 	}
@@ -158,8 +159,8 @@ func (s *Survivor) Begin(backbone string) error {
 	return errors.Join(cluster.EndRecovery(s.data), s.Close())
 }
 
-// keepGroup has a queue group's copy here go on alone. A group without a copy begins with its queues, which
-// are empty.
+// keepGroup makes the local copy the only voter of a queue group. If there is no local copy, it
+// recreates the group's queues empty.
 func (s *Survivor) keepGroup(id entry.GroupID) error {
 	apply := func(m *queue.Machine, index uint64, payload []byte) error {
 		return m.Apply(index, payload, new(queue.Effects))
@@ -175,7 +176,7 @@ func (s *Survivor) keepGroup(id entry.GroupID) error {
 				ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
 			}
 		}
-		last = s.promises.Of(id) // Of a copy that this broker has given up: it would wait for as much.
+		last = s.promises.Of(id) // Start where a dropped copy ended, or the node would wait to catch up to there.
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
 		if err := apply(state, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
 			return err
@@ -188,10 +189,10 @@ func (s *Survivor) keep(id entry.GroupID, at entry.Position, state func(io.Write
 	return s.log.Checkpoint(id, at, raftgroup.WithMembers(replicate.Members{Voters: []uint64{s.layout.ID()}}, state))
 }
 
-// Lacks says what this broker lacks of what another survivor of the same cluster has, by group.
+// Lacks returns the groups in which another survivor of the same cluster is ahead of this one.
 func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 	if other.ID != s.ID || other.Cluster != s.Cluster || len(other.Groups) != len(s.Groups) {
-		return nil, fmt.Errorf("%s is of another cluster, or has heard of other changes of it: %s", other.Broker, other.Cluster)
+		return nil, fmt.Errorf("%s belongs to another cluster, or knows different members or groups: %s", other.Broker, other.Cluster)
 	}
 	for i, g := range s.Groups {
 		o := other.Groups[i]

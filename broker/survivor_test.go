@@ -28,8 +28,8 @@ func openSurvivor(t *testing.T, data string) *Survivor {
 	return s
 }
 
-// Two of three brokers are lost. The third goes on with what it has, others join it, and one that was lost
-// comes back and is left out.
+// Two of three brokers are lost. The third continues with its own data, and new brokers join it. A
+// lost broker comes back and is refused.
 func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 	c := startCluster(t, 3, func(c *Config) { c.Groups, c.Copies = 3, 2 })
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
@@ -53,7 +53,7 @@ func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 		has[id] = c.brokers["b1"].layout.HasCopy("b1", id)
 	}
 	if len(has) != 3 || !has[1] && !has[2] && !has[3] || has[1] && has[2] && has[3] {
-		t.Fatalf("b1 has copies of %v", has)
+		t.Fatalf("b1 has copies of %v, want some but not all of the 3 groups", has)
 	}
 	c.stop("b1", "b2", "b3")
 
@@ -61,16 +61,16 @@ func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 	before := b2.Groups
 	b1 := openSurvivor(t, c.configs["b1"].Data)
 	if b1.Broker != "b1" || b1.Cluster != "b1,b2,b3" || b2.Broker != "b2" {
-		t.Errorf("%+v", b1)
+		t.Errorf("the survivor is %+v, want b1 of the cluster b1,b2,b3", b1)
 	}
 	lacks, err := b1.Lacks(b2)
 	if missing := slices.IndexFunc(b1.Groups, func(g SurvivingGroup) bool { return !g.Has }); err != nil || !slices.Contains(lacks, uint32(missing)) || len(b1.Groups[missing].Queues) == 0 {
-		t.Errorf("b1 lacks %v of %+v, %v", lacks, b1.Groups, err)
+		t.Errorf("b1 lacks %v of %+v (error: %v), want the group that it has no copy of", lacks, b1.Groups, err)
 	}
 	if err := errors.Join(b1.Begin(""), b2.Close()); err != nil {
 		t.Fatal(err)
 	}
-	c.start("b1") // With the flags of before.
+	c.start("b1") // With its old flags.
 	p = confirming(t, c.address("b1"))
 	confirmed := uint64(0)
 	for name, id := range group {
@@ -90,9 +90,9 @@ func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 	c.joinAt("b5", secret, at)
 	c.settles(2)
 	c.stop("b1")
-	s := openSurvivor(t, c.configs["b1"].Data) // It has to know b4 and b5, which have joined, from itself.
+	s := openSurvivor(t, c.configs["b1"].Data) // It must know from its own data that b4 and b5 have joined.
 	if err := s.Close(); err != nil || s.Broker != "b1" || s.Cluster != "b1,b4,b5" {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("the survivor is %+v (error: %v), want b1 of the cluster b1,b4,b5", s, err)
 	}
 	c.start("b1")
 
@@ -103,10 +103,10 @@ func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 		_ = late.Stop(ctx)
 	}
 	if !errors.Is(err, ErrLost) {
-		t.Errorf("b2 comes back: %v", err)
+		t.Errorf("the returning b2 ends with %v, want ErrLost", err)
 	}
 	if after := openSurvivor(t, c.configs["b2"].Data).Groups; !reflect.DeepEqual(before, after) {
-		t.Errorf("b2 had %+v, and has %+v", before, after)
+		t.Errorf("b2's groups changed from %+v to %+v", before, after)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestWhoIsNoSurvivorIsToldWhy(t *testing.T) {
 		{cluster.configs["b1"].Data, "b1", "in use"},
 	} {
 		if s, err := OpenSurvivor(r.data, r.name); err == nil || !strings.Contains(err.Error(), r.says) {
-			t.Errorf("%s: %+v, %v", r.says, s, err)
+			t.Errorf("want an error with %q from OpenSurvivor, got %+v, %v", r.says, s, err)
 		}
 	}
 	cluster.stop("b1", "b2", "b3")
@@ -129,7 +129,8 @@ func TestWhoIsNoSurvivorIsToldWhy(t *testing.T) {
 	}
 }
 
-// The directory's members follow the topology's later: while one that was removed may still vote, for seconds.
+// The members in the data directory lag behind the topology, by seconds while a removed broker may
+// still vote.
 func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	c := startCluster(t, 3)
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
@@ -165,12 +166,13 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	p = confirming(t, c.address("b1"))
 	for q := range 12 {
 		if got := p.drain(fmt.Sprint("q", q)); !slices.Equal(got, []string{"kept"}) {
-			t.Errorf("q%d has %q", q, got)
+			t.Errorf("q%d has %q, want only kept", q, got)
 		}
 	}
 }
 
-// A group came back to this broker, which had given it up, and had yet to catch up when the others were lost.
+// This broker dropped its copy of a group and then got it back. The others were lost before the
+// copy had caught up.
 func TestASurvivorLeadsWhatItHadGivenUp(t *testing.T) {
 	c := startCluster(t, 3)
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
@@ -191,11 +193,11 @@ func TestASurvivorLeadsWhatItHadGivenUp(t *testing.T) {
 	}
 	c.start("b1")
 	if got := confirming(t, c.address("b1")).drain("q"); !slices.Equal(got, []string{"1"}) {
-		t.Errorf("%q", got)
+		t.Errorf("the queue has %q, want only 1", got)
 	}
 }
 
-// Together they are most of the cluster that was given up.
+// Together the lost brokers are a majority of the abandoned cluster.
 func TestLostBrokersThatComeBackTogetherAreLeftOut(t *testing.T) {
 	c := startCluster(t, 3)
 	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
@@ -216,7 +218,7 @@ func TestLostBrokersThatComeBackTogetherAreLeftOut(t *testing.T) {
 			}
 		}
 		if !errors.Is(err, ErrLost) {
-			return fmt.Errorf("it goes on: %v", err)
+			return fmt.Errorf("got %v, want ErrLost", err)
 		}
 		return nil
 	})
@@ -241,13 +243,13 @@ func TestAnInterruptedRecoveryIsDoneAgain(t *testing.T) {
 		if err == nil {
 			_ = b.Stop(ctx)
 		}
-		t.Errorf("it starts: %v", err)
+		t.Errorf("Start returned %v, want an error about the interrupted recovery", err)
 	}
 	if err := openSurvivor(t, s.data).Begin(""); err != nil {
 		t.Fatal(err)
 	}
 	c.start("b1")
 	if got := confirming(t, c.address("b1")).drain("q"); !slices.Equal(got, []string{"1"}) {
-		t.Errorf("%q", got)
+		t.Errorf("the queue has %q, want only 1", got)
 	}
 }

@@ -40,12 +40,12 @@ func TestTLSAsksForTheClientsCertificate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d, ok, err := ch.Get("q", true); err != nil || !ok || string(d.Body) != body {
-			t.Errorf("%d bytes: %d came back, %v, %v", size, len(d.Body), ok, err)
+			t.Errorf("published %d bytes and got %d (found %v, error %v), want the same body", size, len(d.Body), ok, err)
 		}
 	}
 	list := b.server.ListConnections()
 	if len(list) != 1 || list[0].TLSVersion != "TLS 1.3" || list[0].PeerCertificate != "CN=client" {
-		t.Errorf("%+v", list)
+		t.Errorf("the connections are %+v, want one with TLS 1.3 and CN=client", list)
 	}
 }
 

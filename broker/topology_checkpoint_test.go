@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// A checkpoint says that it ends at an entry: what is applied while it waits to
-// be written must not be in it, or a restart would apply it twice.
+// A checkpoint ends at a fixed entry. It must not include entries that are applied before it is
+// written, or a restart would apply them twice.
 func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
 	b := memoryBroker(t, 1)
 	var before uint64
@@ -38,11 +38,11 @@ func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, there := state.Vhost("later"); there || state.Applied() != before {
-		t.Errorf("applied %d of %d, later vhost %v", state.Applied(), before, there)
+		t.Errorf("the checkpoint is at %d, want %d; has the later vhost: %v, want false", state.Applied(), before, there)
 	}
 }
 
-// The log would keep all that was ever declared and deleted.
+// Otherwise the log would keep every declare and delete for ever.
 func TestTheLogKeepsNoChangesOfTheTopologyBelowItsCheckpoint(t *testing.T) {
 	data := t.TempDir()
 	b := deadLetterBroker(t, data)
@@ -63,7 +63,7 @@ func TestTheLogKeepsNoChangesOfTheTopologyBelowItsCheckpoint(t *testing.T) {
 	b.checkpointNow()
 	until(t, "nothing is kept below the checkpoint", freed)
 	must(t, b.Stop(t.Context()))
-	// A restart finds what was not compacted yet.
+	// A restart finds the entries that were not compacted yet.
 	b = deadLetterBroker(t, data)
 	until(t, "nothing is kept after a restart", freed)
 }

@@ -22,13 +22,13 @@ func TestExchangesThatAreNotDurableGoWhenAllBrokersRestart(t *testing.T) {
 		for _, name := range c.names {
 			err := openChannel(t, dial(t, c.address(name))).ExchangeDeclarePassive(exchange, "fanout", true, false, false, false, nil)
 			if refusal, _ := err.(*amqp091.Error); err != nil && (refusal == nil || refusal.Code != amqp091.NotFound) || there != (err == nil) {
-				t.Errorf("exchange %s at %s: %v", exchange, name, err)
+				t.Errorf("exchange %s at %s: got %v, want it to exist: %v", exchange, name, err, there)
 			}
 		}
 	}
 	c.stop("b1")
 	c.start("b1")
-	expect("gone", true) // The others lived.
+	expect("gone", true) // The other brokers kept running.
 	c.stop(c.names...)
 	c.start(c.names...)
 	expect("gone", false)

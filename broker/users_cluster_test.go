@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// What is changed over any broker holds on all when it is answered.
+// A change made through any broker is in effect on all brokers when the request returns.
 func TestUsersAreTheWholeClusters(t *testing.T) {
 	c := startCluster(t, 3, overHTTP)
 	b1, b2, b3 := c.brokers["b1"], c.brokers["b2"], c.brokers["b3"]
@@ -39,7 +39,7 @@ func TestUsersAreTheWholeClusters(t *testing.T) {
 		client.connectionError(320, "CONNECTION_FORCED - user 'u' is deleted")
 		loginRefused(t, c.address(name), "u", "u")
 	}
-	// It is in the log and in checkpoints.
+	// Users are stored in the log and in checkpoints.
 	c.stop("b3")
 	order(t, b1, "root:toor", "PUT", "users/later", `{"password":"later","tags":""}`, 201)
 	order(t, b1, "root:toor", "PUT", "permissions/%2f/later", everything, 201)
@@ -53,7 +53,7 @@ func TestUsersAreTheWholeClusters(t *testing.T) {
 	}
 }
 
-// Each of two brokers saw another administrator when it was asked to delete one.
+// Regression: two brokers each deleted one administrator, because each still saw the other one.
 func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
 	b := memoryBroker(t, 1)
 	s := sourceOf(b)
@@ -67,7 +67,7 @@ func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
 	}
 	first, second := <-ended, <-ended
 	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), admin.ErrRefused) || len(s.Users()) != 1 {
-		t.Errorf("%v, %v, and %d users are left", first, second, len(s.Users()))
+		t.Errorf("the deletes returned %v and %v, and %d users are left; want one refusal and 1 user", first, second, len(s.Users()))
 	}
 }
 
@@ -107,14 +107,14 @@ func TestAVhostIsDeletedInAllGroups(t *testing.T) {
 		return n
 	}
 	if len(queues) != 12 {
-		t.Fatalf("there were %d queues", len(queues))
+		t.Fatalf("there were %d queues, want 12", len(queues))
 	}
 	for _, q := range queues {
 		c.eventually("queue "+q.Name+" to go", func() bool { return left(q.ID) == 0 })
 	}
 }
 
-// Brokers of a new cluster make the administrator that they are given, once.
+// The brokers of a new cluster create the configured administrator only once.
 func TestTheFirstAdministrator(t *testing.T) {
 	given := func(config *Config) { config.AdminUser, config.AdminPassword = "root", "toor" }
 	c := startCluster(t, 3, overHTTP, given)
@@ -147,12 +147,12 @@ func TestTheFirstAdministratorOfABrokerAlone(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	order(t, again, "root:toor", "GET", "users", "", 401) // There was a user.
+	order(t, again, "root:toor", "GET", "users", "", 401) // It was not created, because a user already existed.
 
 	for _, c := range []struct{ user, password string }{{"root", ""}, {"", "toor"}, {"guest", "toor"}} {
 		config.AdminUser, config.AdminPassword = c.user, c.password
 		if config.Validate() == nil {
-			t.Errorf("%q with password %q is taken", c.user, c.password)
+			t.Errorf("%q with password %q was accepted, want an error", c.user, c.password)
 		}
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// overHTTP is a Config that has the management API on a free port.
+// overHTTP enables the management API on a free port.
 func overHTTP(c *Config) { c.HTTP = "127.0.0.1:0" }
 
-// order has guest, or another user ("name:password"), make a request of the
-// management API, and fails the test where it is not answered with code.
+// order sends a request to the management API as the given user ("name:password"). It fails the
+// test unless the status is code.
 func order(t testing.TB, b *Broker, as, method, path, body string, code int) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+b.HTTPAddr().String()+"/api/"+path, strings.NewReader(body))
@@ -54,7 +54,7 @@ func asUser(t testing.TB, address, user, vhost string) *rawClient {
 	return c
 }
 
-// loginRefused tries to log in, in vain.
+// loginRefused expects a login to be refused.
 func loginRefused(t testing.TB, address, user, password string) {
 	t.Helper()
 	c := dialRaw(t, address)
@@ -71,7 +71,7 @@ func TestUsersAreManagedOverHTTP(t *testing.T) {
 	c := asUser(t, address, "u", "/")
 	c.declare("q", durableQueue)
 
-	// What is taken away counts on open connections, and what is given too.
+	// Revoking and granting permissions both affect open connections.
 	order(t, b, asGuest, "PUT", "permissions/%2f/u", `{"configure":"","write":"","read":""}`, 204)
 	c.send(1, &amqp.QueuePurge{Queue: "q"})
 	c.channelError(403, "ACCESS_REFUSED - read access to queue 'q' in vhost '/' refused for user 'u'")
@@ -82,14 +82,14 @@ func TestUsersAreManagedOverHTTP(t *testing.T) {
 	c.send(1, &amqp.QueuePurge{Queue: "q"})
 	c.channelError(403, "ACCESS_REFUSED - read access to queue 'q' in vhost '/' refused for user 'u'")
 
-	// A new password counts at the next login.
+	// A new password applies from the next login.
 	order(t, b, asGuest, "PUT", "permissions/%2f/u", everything, 201)
 	order(t, b, asGuest, "PUT", "users/u", `{"password":"new","tags":""}`, 204)
 	c.openChannel(1)
 	call[*amqp.QueuePurgeOk](c, &amqp.QueuePurge{Queue: "q"})
 	loginRefused(t, address, "u", "u")
 	openRaw(t, address, rawOptions{user: "u", password: "new"})
-	// RabbitMQ's example of a hash, which is of "test12".
+	// RabbitMQ's example hash, for the password "test12".
 	order(t, b, asGuest, "PUT", "users/u", `{"password_hash":"kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR","tags":""}`, 204)
 	openRaw(t, address, rawOptions{user: "u", password: "test12"})
 
@@ -97,7 +97,7 @@ func TestUsersAreManagedOverHTTP(t *testing.T) {
 	c.connectionError(320, "CONNECTION_FORCED - user 'u' is deleted")
 	loginRefused(t, address, "u", "test12")
 	if got := order(t, b, asGuest, "GET", "permissions", "", 200); strings.Contains(got, `"u"`) {
-		t.Errorf("its permissions are left: %s", got)
+		t.Errorf("the deleted user's permissions are left: %s", got)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestGuestCanBeReplaced(t *testing.T) {
 	const last = `"error":"refused"`
 	for _, put := range []string{`{"password":"x","tags":""}`, `{"tags":"administrator"}`, `{"password":"","tags":"administrator"}`} {
 		if got := order(t, b, asGuest, "PUT", "users/guest", put, 409); !strings.Contains(got, last) {
-			t.Errorf("%s: %s", put, got)
+			t.Errorf("PUT %s answered %s, want %q", put, got, last)
 		}
 	}
 	order(t, b, asGuest, "DELETE", "users/guest", "", 409)
@@ -126,9 +126,9 @@ func TestGuestCanBeReplaced(t *testing.T) {
 	order(t, b, "root:toor", "DELETE", "users/guest", "", 204)
 	loginRefused(t, address, "guest", "other")
 	order(t, b, "root:toor", "DELETE", "users/root", "", 409)
-	// An administrator manages what it may not use.
+	// An administrator can manage a vhost without having permissions in it.
 	if got := order(t, b, "root:toor", "GET", "permissions", "", 200); got != "[]" {
-		t.Errorf("permissions: %s", got)
+		t.Errorf("the permissions are %s, want none", got)
 	}
 	order(t, b, "root:toor", "GET", "queues/%2f", "", 200)
 }
@@ -159,13 +159,13 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 	goes.connectionError(320, "CONNECTION_FORCED - vhost 'v' is deleted")
 	order(t, b, asGuest, "GET", "queues/v", "", 404)
 	if counts, err := b.gateways.Get(q.Group).Count(t.Context(), q.ID); err == nil && counts.Ready+counts.Unacked > 0 {
-		t.Errorf("the group has still %+v of its queue", counts)
+		t.Errorf("the group still counts %+v for the deleted queue, want no messages", counts)
 	}
 	order(t, b, asGuest, "GET", "permissions/v/u", "", 404)
 	if got := call[*amqp.QueueDeclareOk](stays, &amqp.QueueDeclare{Queue: "q", Passive: true}); got.MessageCount != 0 {
-		t.Errorf("the other vhost's: %+v", got)
+		t.Errorf("the other vhost's queue is %+v, want it empty", got)
 	}
-	// Another of that name has nothing of it.
+	// A new vhost with the same name starts empty.
 	order(t, b, asGuest, "PUT", "vhosts/v", "", 201)
 	again := openRaw(t, address, rawOptions{vhost: "v"})
 	again.openChannel(1)
@@ -173,7 +173,8 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 	again.channelError(404, "NOT_FOUND - no queue 'q' in vhost 'v'")
 }
 
-// deletingCore deletes something once the first check of a vhost is over. Before it the cluster's name is looked at.
+// deletingCore runs a deletion right after the first check of a vhost. The View before that check
+// reads the cluster's name.
 type deletingCore struct {
 	amqpserver.Metadata
 	views int
@@ -197,12 +198,12 @@ func TestAConnectionBeingOpenedWhenItsUserIsDeletedIsRefused(t *testing.T) {
 	}}, testFrontConfig(b))
 	refusedVhost(t, address, "u", "/", "NOT_ALLOWED - access to vhost '/' refused for user 'u'")
 	if n := len(f.ListConnections()); n != 0 {
-		t.Errorf("%d connections are open", n)
+		t.Errorf("%d connections are open, want 0", n)
 	}
 }
 
-// A broker that was sent the topology as a checkpoint has skipped the entries
-// that say who was deleted, and what was taken away.
+// A broker that receives the topology as a checkpoint skips the entries that deleted users and
+// permissions.
 func TestASentTopologyCountsOnOpenConnections(t *testing.T) {
 	b, address := startBroker(t)
 	addUser(t, b, ".*", ".*", ".*")
@@ -212,7 +213,7 @@ func TestASentTopologyCountsOnOpenConnections(t *testing.T) {
 		b.metadata.View(func(s *topology.State) { v = s.AccessVersion() })
 		return v
 	}
-	// sent takes the place of an entry, which changes nothing here.
+	// sent applies a change through a checkpoint instead of an entry.
 	sent := func(change []byte) {
 		var checkpoint bytes.Buffer
 		b.metadata.View(func(s *topology.State) {
@@ -251,7 +252,7 @@ func TestASentTopologyCountsOnOpenConnections(t *testing.T) {
 	before := version()
 	sent(topology.AppendPutPermission(nil, topology.Permission{User: "u", Vhost: "/"}))
 	if version() <= before {
-		t.Errorf("access version %d after %d", version(), before)
+		t.Errorf("access version %d after the checkpoint, want more than %d", version(), before)
 	}
 	c.send(1, &amqp.QueuePurge{Queue: "q"})
 	c.channelError(403, "ACCESS_REFUSED - read access to queue 'q' in vhost '/' refused for user 'u'")

@@ -7,21 +7,21 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// Version is the version of this source. BuildVersion also tells the tag or commit that was built.
+// Version is the version of this source. BuildVersion adds the tag or commit that was built.
 const Version = "0.3.0-dev"
 
-// modulePath is that of go.mod.
+// modulePath is the module path in go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
 // BuildVersion is the version that clients, the HTTP API and metrics see: a release's tag,
 // or Version with the commit behind it (0.3.0-dev+86c43418ed5e, and .dirty if files had
 // been changed). A program that contains a broker may set it before the first one starts.
 //
-// Revision is the commit that was built, "" where the build doesn't tell.
+// Revision is the commit that was built, or "" if the build doesn't record it.
 var BuildVersion, Revision = buildVersion(debug.ReadBuildInfo())
 
-// buildVersion finds MirrorMQ in what the build says of a program, which may be one that
-// contains a broker: then the commit there is that of another repository.
+// buildVersion extracts MirrorMQ's version from a program's build info. If the program embeds a
+// broker, its own commit belongs to another repository and is ignored.
 func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) {
 	if !known {
 		return Version, ""
@@ -57,7 +57,7 @@ func buildVersion(info *debug.BuildInfo, known bool) (version, revision string) 
 	return version, revision
 }
 
-// dependency is what a program was built with as MirrorMQ.
+// dependency returns the MirrorMQ module among a program's dependencies, or its replacement.
 func dependency(all []*debug.Module) *debug.Module {
 	for _, m := range all {
 		if m.Path != modulePath {

@@ -44,7 +44,7 @@ func TestTheVersionIsWhatWasBuilt(t *testing.T) {
 		}
 	}
 	if version, revision := buildVersion(nil, false); version != Version || revision != "" {
-		t.Errorf("nothing known: %q, %q", version, revision)
+		t.Errorf("without build info: got %q and %q, want Version and no revision", version, revision)
 	}
 }
 
