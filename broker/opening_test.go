@@ -88,7 +88,7 @@ func TestABrokerIsOpenedOnceAndWhereOthersReachIt(t *testing.T) {
 		{admin.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
 		{admin.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
 		{admin.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
-		{admin.Opening{Backbone: at, Secret: secret}, "one of a cluster already"},
+		{admin.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
 	} {
 		err := source.OpenCluster(t.Context(), r.o)
 		if r.says == "" && err != nil || r.says != "" && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), r.says)) {

@@ -116,7 +116,7 @@ func TestWhoIsNoSurvivorIsToldWhy(t *testing.T) {
 	alone.stop("b1")
 	for _, r := range []struct{ data, name, says string }{
 		{t.TempDir(), "", "no broker has used this directory"},
-		{alone.configs["b1"].Data, "", "a broker alone"},
+		{alone.configs["b1"].Data, "", "a standalone broker"},
 		{cluster.configs["b1"].Data, "b1", "in use"},
 	} {
 		if s, err := OpenSurvivor(r.data, r.name); err == nil || !strings.Contains(err.Error(), r.says) {

@@ -99,7 +99,7 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 		{exitFailure, "--pprof " + l.Addr().String(), "pprof: listen tcp " + l.Addr().String()},
 		{exitFailure, "--max-connections 1000000000", "max connections 1000000000"},
 		{exitFailure, "--data " + filepath.Join(file, "data"), "data directory: "},
-		{exitFailure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0", "members: the data are of a broker alone: to keep them, start it alone, and have others join it after mirrormq cluster open"},
+		{exitFailure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0", "members: the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join"},
 		{exitFailure, "--name b1 --cluster b1=0.0.0.0:0", "routes on 0.0.0.0:0 need TLS or a secret"},
 		{exitDamaged, "--data " + damaged, "is not an incarnation"},
 	} {

@@ -9,11 +9,11 @@ import (
 	"slices"
 )
 
-// maxAddressBytes bounds what a client is told of the brokers' addresses: connection.start
-// has to fit into the smallest frame, of 4096 bytes.
+// maxAddressBytes bounds the list of broker addresses sent to a client: connection.start must fit
+// into the smallest frame, 4096 bytes.
 const maxAddressBytes = 2048
 
-// isLoopbackURL reports whether a URL is of use on this machine only.
+// isLoopbackURL reports whether a URL works only on this machine.
 func isLoopbackURL(text string) bool {
 	u, err := url.Parse(text)
 	if err != nil {
@@ -34,10 +34,10 @@ func IsLoopback(address net.Addr) bool {
 	return false
 }
 
-// ClientAddresses are the URLs that a client is told: this broker's, then those of the
-// brokers that can be reached, then the rest. The order is random otherwise, so that a
-// broker's clients spread over the others when it goes. A client on another machine is told no
-// loopback addresses: they would lead it to somebody else's broker.
+// ClientAddresses returns the URLs to send to a client: this broker first, then the reachable
+// brokers, then the rest. Within each rank the order is random, so that a failed broker's clients
+// spread over the others. A remote client gets no loopback addresses, which could lead it to an
+// unrelated broker.
 func (c *Cluster) ClientAddresses(client net.Addr) []any {
 	names := slices.Clone(c.Layout.Names())
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -61,7 +61,7 @@ func (c *Cluster) ClientAddresses(client net.Addr) []any {
 	var told []any
 	room := maxAddressBytes
 	for _, u := range urls {
-		if room -= len(u) + 5; room < 0 { // each with its type and length
+		if room -= len(u) + 5; room < 0 { // 5 bytes for type and length
 			break
 		}
 		if IsLoopback(client) || !isLoopbackURL(u) {

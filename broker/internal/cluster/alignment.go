@@ -9,18 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Announced is what the brokers tell of themselves.
+// Announced holds the facts that brokers announce about themselves.
 type Announced struct {
-	// Backbones are the addresses with which this broker was started, by name. They go into the first members only:
-	// later each broker gives its own (WithAddress).
+	// Backbones are the addresses this broker was started with, by name. They seed only the first
+	// version of the members; later each broker announces its own (WithAddress).
 	Backbones map[string]string
-	// AMQP are the URLs for each broker's clients, by name, of those that have been heard.
+	// AMQP holds the client URLs of each broker heard from so far, by name.
 	AMQP map[string][]string
-	// Groups is the highest number of queue groups that one has.
+	// Groups is the highest number of queue groups at any broker.
 	Groups int
 }
 
-// Announced is what the brokers have told this one.
+// Announced returns the announcements that this broker has received.
 func (c *Cluster) Announced() Announced {
 	s := c.statuses
 	s.mu.Lock()
@@ -28,9 +28,9 @@ func (c *Cluster) Announced() Announced {
 	return Announced{Groups: c.peers.mostGroups(), Backbones: c.link.Load().Peers, AMQP: maps.Clone(s.mu.addresses)}
 }
 
-// Align returns what the members, as the topology has them, have to become to be in line with those
-// of its raft group and with what the brokers announce, nil if they are. known is nil before the
-// topology has any. It is for the topology's leader, from format level 1 on.
+// Align returns the topology's members, updated to match its raft configuration and the brokers'
+// announcements. It returns nil if they already match. known is nil until the topology has members.
+// The topology's leader calls Align, from format level 1 on.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
 		return m.defined(raft, told)
@@ -43,7 +43,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 		}
 		name, amqp := b.Name, told.AMQP[b.Name]
 		if len(next.Brokers) == 1 {
-			name = m.self // Only a broker alone can change it.
+			name = m.self // Only a standalone broker can change its name.
 			amqp = told.AMQP[name]
 			next.Founders = []string{name}
 		}
@@ -64,7 +64,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	return next
 }
 
-// raftIDs are those that a broker has had, with what its group has and the members lack.
+// raftIDs returns b's raft ids, including any that raft has and known still lacks.
 func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft replicate.Members) []uint64 {
 	ids := b.RaftIDs
 	for _, id := range slices.Concat(raft.Voters, raft.Learners) {
@@ -75,7 +75,7 @@ func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft repli
 	return ids
 }
 
-// defined returns the members with which the topology begins to have them.
+// defined returns the first version of the topology's members.
 func (m *Layout) defined(raft replicate.Members, told Announced) *topology.Members {
 	first := withGroups(m.Members(), told.Groups).Changed()
 	first.Cluster = base.RandomID()

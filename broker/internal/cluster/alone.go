@@ -9,13 +9,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// ErrNotAlone refuses to open the backbone of a broker that has one.
-var ErrNotAlone = errors.New("this broker is one of a cluster already: others join it with mirrormq serve --join")
+// ErrNotAlone is returned when opening the backbone of a broker that already has one.
+var ErrNotAlone = errors.New("this broker is already in a cluster: others join it with mirrormq serve --join")
 
-// Alone reports whether no other broker can reach this one: it has no backbone yet. Nil is alone, too.
+// Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
+// reach it. A nil Cluster is standalone.
 func (c *Cluster) Alone() bool { return c == nil || c.later != nil && c.later.opened.Load() == nil }
 
-// Mirrored reports whether each group that this broker has a copy of has another voter.
+// Mirrored reports whether every group with a copy on this broker has at least two voters.
 func (c *Cluster) Mirrored() bool {
 	if c == nil {
 		return false
@@ -28,8 +29,8 @@ func (c *Cluster) Mirrored() bool {
 	return true
 }
 
-// Open gives a broker that is alone a backbone, by which others can join it. It takes part once keep, which
-// makes that durable, has returned without an error. clients are the URLs at which clients reach it.
+// Open starts a backbone for a standalone broker, so that others can join. keep must persist the
+// change; the backbone is used only after keep succeeds. clients are the broker's client URLs.
 func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []string, keep func() error) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()
@@ -52,13 +53,13 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 	c.later.opened.Store(&started)
 	close(c.open)
 	for _, e := range c.elections.All() {
-		e.loop.CallUrgent(e.loop.Rouse) // It has an elector from now on.
+		e.loop.CallUrgent(e.loop.Rouse) // The group runs an elector from now on.
 	}
 	return nil
 }
 
-// laterBackbone stands for the backbone of a broker alone until that has one. There is nobody to send
-// anything to.
+// laterBackbone is a standalone broker's placeholder for a backbone. It sends nothing before Open,
+// and forwards to the real backbone afterwards.
 type laterBackbone struct{ opened atomic.Pointer[Backbone] }
 
 func (l *laterBackbone) Send(c backbone.Class, to string, payload []byte) error {

@@ -10,18 +10,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// applyTimeout is how long a change of the topology waits for the other living brokers to
-// apply it. A client that declares a queue at one broker and publishes to it at another at
-// once has to find it there; but a broker in trouble must not stop everybody's declares.
+// applyTimeout is how long a topology change waits for the other living brokers to apply it. A
+// client may declare a queue at one broker and immediately publish to it at another. The wait is
+// bounded so that one sick broker can't block all declares.
 const applyTimeout = time.Second
 
-// appliedIndexes has the index up to which each broker has applied the topology's log.
+// appliedIndexes tracks each broker's applied index in the topology's log.
 type appliedIndexes struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	byName  map[string]uint64
-	phases  map[string]Phase // of the others, since they came
-	// settled is up to which change of where queues are no publish is on its way to where they were.
+	phases  map[string]Phase // of the other brokers, since they last connected
+	// settled holds a topology index per broker. For queues that changed groups up to that index, the
+	// broker has no publish in flight to the former group.
 	settled map[string]uint64
 }
 
@@ -38,7 +39,7 @@ func (a *appliedIndexes) set(name string, index, settled uint64, phase Phase) {
 	a.changed.Broadcast()
 }
 
-// peerLost has those who wait look again for whom they wait.
+// peerLost forgets a broker's phase and wakes the waiters, which recheck the living brokers.
 func (a *appliedIndexes) peerLost(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -46,8 +47,8 @@ func (a *appliedIndexes) peerLost(name string) {
 	a.changed.Broadcast()
 }
 
-// await waits until all that living names have an index in the map, which is one of a's, or ctx or applyTimeout ends
-// it. It reports whether they have.
+// await waits until every broker returned by living has reached index in the given map, a.byName or
+// a.settled. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
@@ -72,8 +73,8 @@ func isBehind(in map[string]uint64, index uint64, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
 }
 
-// AnnounceApplied tells all brokers up to which index this one has applied the topology's log, up to which it has
-// settled where queues are, and how far it is with its start.
+// AnnounceApplied sends this broker's applied index, settled index and startup phase to all other
+// brokers. See appliedIndexes.
 func (c *Cluster) AnnounceApplied(index, settled uint64, phase Phase) {
 	c.applied.set(c.Layout.self, index, settled, phase)
 	for _, name := range c.others() {
@@ -90,13 +91,15 @@ func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
 	c.applied.await(ctx, c.applied.byName, index, c.Living)
 }
 
-// AwaitSettled waits until no broker has a publish on its way to where a queue was before the topology's entry at index,
-// for applyTimeout at most. It reports whether that is so. One that can't be reached may have some.
+// AwaitSettled waits until no broker has a publish in flight that was routed before the topology's
+// entry at index. It returns false after applyTimeout. Unreachable brokers count too, because they
+// may have such publishes.
 func (c *Cluster) AwaitSettled(ctx context.Context, index uint64) bool {
 	return c.applied.await(ctx, c.applied.settled, index, c.publishing)
 }
 
-// publishing are the brokers whose clients may publish: all members, and those that were removed and are still there.
+// publishing returns the brokers whose clients may publish: all members, and removed brokers that
+// are still connected.
 func (c *Cluster) publishing() []string {
 	names := slices.Clone(c.Layout.Names())
 	for _, name := range c.Serving() {
@@ -107,7 +110,7 @@ func (c *Cluster) publishing() []string {
 	return names
 }
 
-// SettledEverywhere reports the same at once.
+// SettledEverywhere is like AwaitSettled but does not wait.
 func (c *Cluster) SettledEverywhere(index uint64) bool {
 	names := c.publishing()
 	c.applied.mu.Lock()

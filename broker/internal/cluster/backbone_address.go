@@ -10,10 +10,11 @@ import (
 // maxAnnounced is how many of a broker's addresses the members keep.
 const maxAnnounced = 8
 
-// WithAddress returns the members in which the broker with a raft id has announced its backbone address, nil if it
-// has done so already. It returns ErrNoMember if the members lack the id.
+// WithAddress returns the members with address announced as the backbone address of the broker with
+// raft id id. It returns nil if nothing changes, and ErrNoMember for an unknown id.
 //
-// REQUIRES: format level 2. A leader of release 0.2.0 would put the address from its own start back.
+// REQUIRES: format level 2. A leader of release 0.2.0 would overwrite the address with the one from
+// its own flags.
 func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
 	next := m.Changed()
 	b := next.OwnerOf(id)
@@ -34,15 +35,17 @@ func IsFounder(data, name string) bool {
 	return m != nil && slices.Contains(m.Founders, name)
 }
 
-// hasLeft reports whether a broker has moved away from an address.
+// hasLeft reports whether address is one of b's former addresses.
 func hasLeft(b *topology.Member, address string) bool {
 	return address != b.Backbone && slices.Contains(b.Announced, address)
 }
 
-// addressOf returns the address of a broker's backbone: the one that it announced, unless the operator has given another.
-// A given address is outdated if the broker has left it, or if it belongs to a removed founder of the same name.
+// addressOf returns a broker's backbone address. An address given by the operator overrides the
+// announced one, unless the broker has left that address or it belongs to a removed founder of the
+// same name.
 //
-// A broker that has moved back believes its operator: the others may have moved back too, and can't tell it so.
+// If this broker is itself back at a former address, it also accepts former addresses from the
+// operator: the others may be back at theirs too, and have no way to announce it.
 func (c *Cluster) addressOf(b *topology.Member) string {
 	atStart := c.link.Load().Peers[b.Name]
 	if b.Name == c.Layout.self {
@@ -52,7 +55,7 @@ func (c *Cluster) addressOf(b *topology.Member) string {
 	if hasLeft(b, given) && !c.movedBack || slices.Contains(founders, b.Name) && int(b.Number) > len(founders) {
 		return b.Backbone
 	}
-	if len(b.Announced) == 0 { // Each leader of release 0.2.0 writes its own flags there, which may work only for it.
+	if len(b.Announced) == 0 { // A 0.2.0 leader sets b.Backbone from its own flags, which may not work here.
 		return cmp.Or(given, atStart, b.Backbone)
 	}
 	return cmp.Or(given, b.Backbone)

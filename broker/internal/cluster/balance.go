@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// WithGroups returns the members with so many queue groups, nil if they have as many. The new ones go
-// to the brokers that have the fewest copies, and are to be led by those that lead the fewest. Their logs
-// begin with the raft ids in use. up says whether a broker can be reached: one that can't gets none, unless
-// there are no others.
+// WithGroups returns the members extended to the given number of queue groups, or nil if there are
+// enough. A new group goes to the brokers with the fewest copies; of these, the broker that leads
+// the fewest groups is its preferred leader. Its log begins with the current raft ids. up reports
+// whether a broker is reachable. Unreachable brokers get a copy only as a last resort.
 func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *topology.Members {
 	if groups < len(m.Groups) {
 		return nil
@@ -40,13 +40,13 @@ func newGroup(m *topology.Members, up func(number uint64) bool) (p topology.Plac
 	return p
 }
 
-// share is what a broker has of the queue groups.
+// share counts the queue groups that a broker holds and leads.
 type share struct {
 	number        uint64
 	copies, leads int
 }
 
-// sharesOf are those of the active brokers, in the order of their numbers.
+// sharesOf returns the shares of the active brokers, ordered by broker number.
 func sharesOf(m *topology.Members) (all []*share) {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
@@ -67,15 +67,17 @@ func sharesOf(m *topology.Members) (all []*share) {
 	return all
 }
 
-// Rebalance returns the members after the next move of a queue group, by which all active brokers
-// come to have their share: nil if they have, or while a group moves. up says whether a broker can be
-// reached: none that can't gets a copy.
+// Rebalance returns the members after the next step toward an even spread of queue groups over the
+// active brokers. It returns nil if the spread is even or a group is still moving. up reports
+// whether a broker is reachable; an unreachable broker gets no new copy.
 //
-// A group moves for one of these reasons, the first first: a broker that has it is draining, unless it comes
-// back and nobody else is there to take the copy; it has fewer or more copies than wanted; a broker has two
-// copies more than another, or is to lead two groups more.
+// A group moves for these reasons, in order of priority:
+//   - One of its brokers is draining. That broker keeps its copy if it stays in the cluster and no
+//     other broker can take the copy.
+//   - The group has too few or too many copies.
+//   - One broker has two more copies than another, or is the preferred leader of two more groups.
 //
-// While a group moves no other does. It turns back if the move is no longer wanted: see turnsBack.
+// Only one group moves at a time. Its move is reversed if it is no longer wanted: see turnsBack.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
 	moves := false
 	for g, p := range m.Groups {
@@ -116,16 +118,17 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	return withLeadersSpread(m, active)
 }
 
-// turnsBack reports whether a move is given up: a broker that gets a copy is lost or drained, or an operator has
-// lowered the number of copies meanwhile. So an operator can end a move that doesn't finish.
+// turnsBack reports whether a group's move should be reversed: a destination broker is lost or
+// draining, or an operator has lowered the number of copies. This lets an operator cancel a move
+// that is stuck.
 func turnsBack(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
 	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
 		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
 	})
 }
 
-// Ahead returns the members as they will be when all brokers have their share, those that join among them,
-// and how many moves of queue groups there are until then, those under way among them.
+// Ahead returns the members as they will be after rebalancing, counting joining brokers as active.
+// It also returns the number of group moves that remain, including any in progress.
 func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Members, moves int) {
 	next := m.Changed()
 	for i := range next.Brokers {
@@ -145,7 +148,7 @@ func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Mem
 	return then, moves
 }
 
-// wantedCopies are the brokers that a group has to be on which is on brokers, nil if it is on them.
+// wantedCopies returns the next placement of a group that is now on brokers, or nil for no change.
 func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up func(uint64) bool) []uint64 {
 	isActive := func(number uint64) bool {
 		return slices.ContainsFunc(active, func(s *share) bool { return s.number == number })
@@ -178,7 +181,7 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 	case next != nil && len(brokers) < int(m.Copies):
 		wanted = append(wanted, next.number)
 	case leaving < 0 && len(brokers) > int(m.Copies):
-		most := 0 // Who has the most copies gives one up.
+		most := 0 // The broker with the most copies gives one up.
 		copies := func(number uint64) int {
 			return active[slices.IndexFunc(active, func(s *share) bool { return s.number == number })].copies
 		}
@@ -192,7 +195,7 @@ func wantedCopies(m *topology.Members, active []*share, brokers []uint64, up fun
 		return nil
 	}
 	if !isMajority(wanted, up) {
-		return nil // They could confirm nothing.
+		return nil // The new placement could not confirm anything.
 	}
 	return wanted
 }
@@ -208,8 +211,8 @@ func isMajority(brokers []uint64, up func(uint64) bool) bool {
 	return 2*there > len(brokers)
 }
 
-// withoutLeft returns the members without a broker that was to leave and has nothing any more, nil if there
-// is none.
+// withoutLeft marks one leaving broker as removed, once it holds no queue group. It returns the new
+// members, or nil if no broker can be removed.
 func withoutLeft(m *topology.Members, up func(uint64) bool) *topology.Members {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
@@ -221,7 +224,7 @@ func withoutLeft(m *topology.Members, up func(uint64) bool) *topology.Members {
 		next.Brokers[i].State = topology.Removed
 		all := &next.Groups[0]
 		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
-		// Who has yet to join has no vote.
+		// A joining broker has no vote yet.
 		voters := slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return m.Member(number).State == topology.Joining })
 		if isMajority(voters, up) {
 			return next
@@ -230,7 +233,7 @@ func withoutLeft(m *topology.Members, up func(uint64) bool) *topology.Members {
 	return nil
 }
 
-// leastOf is the least share of a broker that is up, nil for none.
+// leastOf returns the smallest share among the reachable brokers, or nil if there are none.
 func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *share {
 	reachable := slices.DeleteFunc(slices.Clone(of), func(s *share) bool { return !up(s.number) })
 	if len(reachable) == 0 {
@@ -239,8 +242,8 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 	return slices.MinFunc(reachable, compare)
 }
 
-// groupToMove is a group that one broker has and another has not: one that the first is not to lead,
-// if there is any.
+// groupToMove returns a group that the source broker holds and the destination lacks, or 0. It
+// favors groups whose preferred leader is not the source.
 func groupToMove(m *topology.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
@@ -264,8 +267,8 @@ func moved(m *topology.Members, g int, to []uint64) *topology.Members {
 	return next
 }
 
-// withLeadersSpread returns the members with a group that another broker is to lead which has it, nil
-// if that makes nothing more even. It moves no copy.
+// withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
+// returns the new members, or nil if no such change helps. It moves no copies.
 func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

@@ -10,12 +10,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// everybody can be reached.
+// everybody reports every broker as reachable.
 func everybody(uint64) bool { return true }
 
 func nobody(uint64) bool { return false }
 
-// settle makes all moves that are to be made, each one to its end.
+// settle rebalances until no group needs to move, completing each step.
 func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topology.Members, int) {
 	for moves := 0; ; moves++ {
 		next := Rebalance(m, everybody, nobody)
@@ -23,7 +23,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 			return m, moves
 		}
 		if !next.Valid() || next.Version != m.Version+1 || moves > 3*len(m.Groups)*int(m.Copies+1) {
-			t.Fatalf("move %d makes %+v of %+v", moves, next, m)
+			t.Fatalf("step %d produced %+v from %+v, want a valid next version and a bounded number of steps", moves, next, m)
 		}
 		for g := range next.Groups {
 			p := &next.Groups[g]
@@ -31,7 +31,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 				continue
 			}
 			if gone := slices.DeleteFunc(slices.Clone(p.Before), func(n uint64) bool { return slices.Contains(p.Brokers, n) }); len(gone) > 1 || len(p.Copies()) > len(p.Before)+1 {
-				t.Fatalf("group %d moves from %v to %v at once", g, p.Before, p.Brokers)
+				t.Fatalf("group %d moves from %v to %v in one step, want at most one copy changed", g, p.Before, p.Brokers)
 			}
 			if Rebalance(next, everybody, nobody) != nil {
 				t.Fatalf("another group moves while %d does", g)
@@ -79,18 +79,18 @@ func TestAllBrokersGetTheirShare(t *testing.T) {
 					}
 				}
 				if has != min(int(m.Copies), len(active)) || len(p.Brokers) > int(m.Copies) {
-					t.Fatalf("group %d is on %v, with %d copies of %+v", g+1, p.Brokers, m.Copies, m.Brokers)
+					t.Fatalf("group %d is on %v, want %d copies, as far as there are active brokers in %+v", g+1, p.Brokers, m.Copies, m.Brokers)
 				}
 			}
 			for _, b := range m.Brokers {
 				if b.Leaves && (b.State != topology.Removed || slices.Contains(m.Groups[0].Brokers, b.Number)) {
-					t.Fatalf("%s is still there", b.Name)
+					t.Fatalf("%s is still a member, want it removed", b.Name)
 				}
 			}
 			copies := func(s *share) int { return s.copies }
 			leads := func(s *share) int { return s.leads }
 			if spread(active, copies) > 1 || spread(active, leads) > 2 {
-				t.Fatalf("copies differ by %d, leaders by %d: %+v", spread(active, copies), spread(active, leads), m.Groups)
+				t.Fatalf("copies differ by %d, leaders by %d, want at most 1 and 2: %+v", spread(active, copies), spread(active, leads), m.Groups)
 			}
 		}
 	})
@@ -104,21 +104,21 @@ func spread(all []*share, of func(*share) int) int {
 	return most - least
 }
 
-// A broker that can't be reached gets nothing, and keeps what it has.
+// An unreachable broker gets no new copies and keeps its existing ones.
 func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).Changed()
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
 	m.Next = 5
 	if next := Rebalance(m, func(n uint64) bool { return n != 4 }, nobody); next != nil {
-		t.Errorf("moved to %+v", next.Groups)
+		t.Errorf("with b4 away the groups moved to %+v, want no change", next.Groups)
 	}
 	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Copies(), 4) {
-		t.Errorf("with b1 away it is %+v", next)
+		t.Errorf("with b1 away the members are %+v, want a copy of group 1 on b4", next)
 	}
-	// One that is lost on the way there is not waited for.
+	// If the destination broker is lost, the group's move is reversed.
 	next := Rebalance(m, everybody, nobody)
 	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Copies(), 4) {
-		t.Errorf("without b4 it is %+v", back)
+		t.Errorf("with b4 lost the members are %+v, want no copy of group 1 on b4", back)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestABrokerThatIsAwayGivesUpItsCopiesFirst(t *testing.T) {
 	}
 	for g, p := range m.Groups[1:] {
 		if slices.Contains(p.Brokers, 2) {
-			t.Errorf("group %d is on %v, and 2 is away", g+1, p.Brokers)
+			t.Errorf("group %d is on %v, want no copy on the unreachable broker 2", g+1, p.Brokers)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestNewGroupsGoToBrokersThatAreThere(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Copies: 2}, 0)
 	for g, p := range WithGroups(m, 6, func(number uint64) bool { return number != 3 }).Groups[len(m.Groups):] {
 		if slices.Contains(p.Brokers, 3) {
-			t.Errorf("new group %d is on %v, and 3 is away", g, p.Brokers)
+			t.Errorf("new group %d is on %v, want no copy on the unreachable broker 3", g, p.Brokers)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestNoCopyIsGivenUpByAMajorityThatIsAway(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).Changed()
 	m.Copies = 2
 	if next := Rebalance(m, func(number uint64) bool { return number == 1 }, nobody); next != nil {
-		t.Errorf("with b2 and b3 away it is %+v", next.Groups)
+		t.Errorf("with b2 and b3 away the groups became %+v, want no change", next.Groups)
 	}
 }
 
@@ -174,12 +174,12 @@ func TestWhoLeavesStaysWhileTheOthersHaveNoMajority(t *testing.T) {
 			}
 		}
 		if gone != want {
-			t.Errorf("while %s leaves and b2 is away: without %d, want %d", name, gone, want)
+			t.Errorf("while %s leaves and b2 is away: the removed broker is %d, want %d", name, gone, want)
 		}
 	}
 }
 
-// What is ahead is what comes, and it has an end whoever is away.
+// Ahead predicts the steps of Rebalance, and terminates whichever brokers are unreachable.
 func TestMovesAheadAreCounted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
@@ -193,7 +193,7 @@ func TestMovesAheadAreCounted(t *testing.T) {
 		}
 		then, moves := Ahead(m, up)
 		if Rebalance(then, up, nobody) != nil {
-			t.Fatalf("there is more to move than %d groups", moves)
+			t.Fatalf("the cluster is still unbalanced after the %d predicted group moves", moves)
 		}
 		for made := 0; ; {
 			for g := range m.Groups {
@@ -206,7 +206,7 @@ func TestMovesAheadAreCounted(t *testing.T) {
 			next := Rebalance(m, up, nobody)
 			if next == nil {
 				if made != moves {
-					t.Fatalf("%d moves were made, %d were ahead", made, moves)
+					t.Fatalf("%d groups moved, but Ahead predicted %d", made, moves)
 				}
 				return
 			}
@@ -227,19 +227,19 @@ func TestResize(t *testing.T) {
 		{3, 0, true, ""},
 		{0, 5, true, ""},
 		{3, 5, true, ""},
-		{4, 5, false, "4 copies: from 1 to the 3 brokers that are active"},
-		{3, 2, false, "2 queue groups: from the 3 that there are to 256"},
+		{4, 5, false, "4 copies: must be from 1 to the 3 brokers that are active"},
+		{3, 2, false, "2 queue groups: must be from the current 3 to 256"},
 		{3, 257, false, "257 queue groups"},
 	} {
 		next, err := Resize(m, c.copies, c.groups, everybody)
 		if (err != nil) != (c.refusal != "") || err != nil && !strings.Contains(err.Error(), c.refusal) || (next != nil) != c.changes {
-			t.Errorf("%d copies, %d groups: %+v, %v", c.copies, c.groups, next, err)
+			t.Errorf("%d copies, %d groups: Resize = %+v, %v; want a change: %v, error %q", c.copies, c.groups, next, err, c.changes, c.refusal)
 		}
 		if next != nil && (next.Version != m.Version+1 || c.copies > 0 && int(next.Copies) != c.copies || c.groups > 0 && len(next.Groups) != c.groups+1 || m.Copies != 2) {
-			t.Errorf("%d copies, %d groups: %+v", c.copies, c.groups, next)
+			t.Errorf("%d copies, %d groups: Resize = %+v, want a next version with these numbers", c.copies, c.groups, next)
 		}
 	}
 	if len(m.Groups) != 4 {
-		t.Errorf("the members were changed: %+v", m)
+		t.Errorf("Resize modified its input: %+v", m)
 	}
 }

@@ -2,13 +2,13 @@ package cluster
 
 import "time"
 
-// maxClockDifference is how far apart the wall clocks of two brokers may be before the operator
-// is told. A status may be on its way for a while.
+// maxClockDifference is how far two brokers' wall clocks may differ before a warning is logged. It
+// allows for the time that a status message is in transit.
 const maxClockDifference = 10 * time.Second
 
-// compareClocks holds another broker's wall clock against this one's: when it sent its status,
-// in ms of the Unix epoch, 0 from release 0.1.0. Messages don't expire by it while a broker
-// runs, but logs and alarms are hard to follow, and it counts after all were stopped.
+// compareClocks warns if another broker's wall clock differs from the local one. sent is the time
+// of that broker's status in Unix milliseconds, or 0 from release 0.1.0. Clock skew makes logs and
+// alarms hard to follow. It affects message expiry only after all brokers were stopped.
 func (c *Cluster) compareClocks(from string, sent int64) {
 	if sent == 0 {
 		return

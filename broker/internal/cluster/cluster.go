@@ -21,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Backbone is what a cluster needs of the backbone.
+// Backbone is the part of the backbone that a Cluster uses.
 type Backbone interface {
 	Send(c backbone.Class, to string, payload []byte) error
 	Broadcast(c backbone.Class, payload []byte) error
@@ -38,37 +38,37 @@ type Backbone interface {
 	RemovePeer(name string)
 }
 
-// Log is what a cluster needs of the broker's log.
+// Log is the part of the broker's log that a Cluster uses.
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
-	// Pending returns since when the log has not finished a write, and how long the
-	// slowest one of late took; false when no write is under way.
+	// Pending returns the time since which no write has finished, and the duration of the slowest
+	// recent write. ok is false if no write is in progress.
 	Pending() (since time.Time, slowest time.Duration, ok bool)
 }
 
-// Cluster joins this broker to the others.
+// Cluster connects this broker to the others.
 type Cluster struct {
 	Config
 	began    time.Time
 	peers    *peers
 	statuses *statuses
 	links    base.Table[string, *link]
-	// questions are those of HTTP sides.
+	// questions tracks requests between the brokers' HTTP APIs.
 	questions questions
-	// backbone is set by Start. The backbone may call the cluster before: these calls wait
-	// for starting.
+	// backbone is set by Start. Callbacks from the backbone may arrive earlier; they block on the
+	// starting WaitGroup.
 	backbone Backbone
 	starting sync.WaitGroup
-	// later is backbone for a broker that was started alone, nil for others. link is how to reach the
-	// others by now, and open is closed once they can reach this one.
+	// later is the backbone of a broker that started standalone, and nil otherwise. link is the
+	// current backbone configuration. open is closed once other brokers can reach this one.
 	later   *laterBackbone
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
-	// movedBack says that this broker was started at an address that it had left.
+	// movedBack is true if this broker was started at one of its former addresses.
 	movedBack bool
 
-	// elections are of this broker's copies of groups.
+	// elections has an entry for each group with a copy on this broker.
 	elections      base.Table[entry.GroupID, *election]
 	beater         *elect.Beater
 	watch          elect.Watch // hears the beats for groups that are quiescent here
@@ -78,18 +78,18 @@ type Cluster struct {
 	bodies         *bodies.Source
 	missed         missed
 
-	// meeting is held while the backbone gets other peers. parting are the brokers that were removed and
-	// are still reached.
+	// meeting is held while the backbone's peers change. parting holds the removed brokers that are
+	// still peers.
 	meeting sync.Mutex
 	parting map[string]topology.Member
 
 	mu struct {
 		sync.Mutex
 		promotions *elect.History
-		// refusals are the gateways that missed a leader's message: by broker and group,
-		// the leader's term.
+		// refusals records the gateways that missed a leader's message. It maps broker and group to the
+		// leader's term.
 		refusals map[string]map[entry.GroupID]uint64
-		// mismatches are the brokers that were reported for other --copies or --groups.
+		// mismatches are the brokers already logged as having different --copies or --groups.
 		mismatches map[string]bool
 		// clocks are the brokers whose wall clock is known to differ.
 		clocks map[string]bool
@@ -99,55 +99,54 @@ type Cluster struct {
 // maxPromotions is how many promotions status remembers.
 const maxPromotions = 100
 
-// Config is what a cluster needs of the rest of its broker.
+// Config holds a Cluster's settings and its dependencies on the rest of the broker.
 type Config struct {
 	base.Runtime
 	Layout *Layout
-	// Link says how to reach the other brokers. The cluster adds what is its own.
+	// Link configures the backbone. The Cluster fills in its own fields, such as the handler.
 	Link backbone.Config
 	// Given are the backbone addresses that the operator has listed, by name.
 	Given map[string]string
-	// StartsAlone is for a broker that no other can reach until Open.
+	// StartsAlone starts the broker without a backbone; Open adds one.
 	StartsAlone bool
 	// Connect joins the backbone; nil for backbone.Start.
 	Connect func(context.Context, backbone.Config) (Backbone, error)
-	// Data is the directory for the incarnations of the other brokers, and for checkpoints
-	// on their way here.
+	// Data is the directory for the other brokers' incarnations and for incoming checkpoints.
 	Data string
 	Log  Log
 	// Addresses are the URLs at which clients reach this broker.
 	Addresses []string
-	// Gateways are this broker's ways to all groups, Groups its own copies of queue groups,
-	// and Servers where its own groups serve gateways.
+	// Gateways holds this broker's gateway to every group. Groups holds its copies of queue groups.
+	// Servers holds the gateway servers of its local groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
-	// SmallestQuorum is the smallest ack quorum in use in a group, which elections have to
-	// know.
+	// SmallestQuorum returns the smallest ack quorum in use in a group. Elections depend on it.
 	SmallestQuorum func(entry.GroupID) int
 	// Jitter returns a number in [0, 1) that spreads elections; nil for a random one.
 	Jitter func() float64
-	// NewTimer makes a timer that calls wake once after each time that it is set to; a
-	// later time replaces an earlier one. Nil for a real one.
+	// NewTimer creates a timer that calls wake when the duration passed to set has elapsed. Each call
+	// of set replaces the previous one. Nil means a real timer.
 	NewTimer func(wake func()) (set func(time.Duration) bool)
 
-	// Answer answers a question that another broker's HTTP side has.
+	// Answer handles a request from another broker's HTTP API.
 	Answer func([]byte) []byte
 	// Ready reports whether clients are served.
 	Ready func() bool
-	// Fail is told of an error that the broker can't go on after.
+	// Fail is called with an error that is fatal to the broker.
 	Fail func(error)
-	// OnAlarm is told, while clients are served, why publishers have to wait: "" when
-	// they may go on.
+	// OnAlarm is called with the reason for blocking publishers, or with "" to unblock them. It is
+	// called only while the broker serves clients.
 	OnAlarm func(reason string)
-	// Use is what vhosts and users with limits have at this broker.
+	// Use returns the local connection and channel counts of vhosts and users that have limits.
 	Use func() map[topology.LimitOf]topology.Use
-	// OnPeerUp is told that another broker takes part, or may have missed what it was told then, and
-	// OnPeerDown that one can't be reached any more.
+	// OnPeerUp is called when another broker becomes trusted, and again whenever that broker may have
+	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp   func()
 	OnPeerDown func(name string)
-	// OnSettled is told, on its loop, that a group led here has moved to the brokers with these numbers.
+	// OnSettled is called on the loop of a group led here, once the group has moved. at holds the
+	// numbers of its brokers.
 	OnSettled func(g entry.GroupID, at []uint64)
 }
 
@@ -187,7 +186,7 @@ func New(config Config) (*Cluster, error) {
 	return c, err
 }
 
-// Start connects to the other brokers, if there can be any. The groups are open by now.
+// Start connects to the other brokers, unless this one is standalone. The groups must be open.
 func (c *Cluster) Start(ctx context.Context) (err error) {
 	c.starting.Add(1)
 	defer c.starting.Done()
@@ -213,7 +212,7 @@ func (c *Cluster) connect(ctx context.Context) (Backbone, error) {
 	return c.Connect(ctx, config)
 }
 
-// Run does what is due every now and then, until the broker stops: nothing while it is alone.
+// Run does the periodic work until the broker stops. It is idle while the broker is standalone.
 func (c *Cluster) Run() {
 	select {
 	case <-c.open:
@@ -258,36 +257,34 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	if c.backbone == nil {
 		return nil
 	}
-	_ = c.backbone.Leave(ctx) // Those who don't hear of it notice.
+	_ = c.backbone.Leave(ctx) // Brokers that miss the message detect the disconnect.
 	return c.Disconnect()
 }
 
-// Disconnect ends the links to the other brokers without a word.
+// Disconnect closes the links to the other brokers without notifying them.
 func (c *Cluster) Disconnect() error { return c.backbone.Close() }
 
-// Transfers are the transfers of checkpoints from and to this broker.
+// Transfers returns the checkpoint transfers from and to this broker.
 func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }
 
 // Bodies reads the bodies of messages from this broker and the others.
 func (c *Cluster) Bodies() *bodies.Source { return c.bodies }
 
-// Living are the brokers that take part and can be reached, this one included, sorted.
+// Living returns this broker and the reachable, trusted members, sorted.
 func (c *Cluster) Living() []string { return c.peers.living() }
 
-// Serving are the Living and those that were removed and can still be reached, sorted: their clients have what they
-// have until they end.
+// Serving returns the living brokers plus removed brokers that are still reachable, sorted. Clients
+// of a removed broker keep their resources until it stops.
 func (c *Cluster) Serving() []string { return c.peers.serving() }
 
-// others are the Living without this broker.
+// others returns the living brokers except this one.
 func (c *Cluster) others() []string { return c.peers.trustedNames() }
 
-// Trusted reports whether another broker can be reached and takes part.
+// Trusted reports whether another broker is reachable and takes part in the cluster.
 func (c *Cluster) Trusted(name string) bool { return c.peers.trusted(name) }
 
-// SetTrusted has this broker ignore another one's raft messages, or accept them again, though it
-// can be reached.
+// SetTrusted sets whether this broker accepts raft messages from a reachable broker.
 func (c *Cluster) SetTrusted(name string, trusted bool) { c.peers.setTrusted(name, trusted) }
 
-// Incarnation is what another broker that can be reached tells of its data, 0 for one that
-// can't be reached.
+// Incarnation returns the incarnation that another broker announced, or 0 if it is unreachable.
 func (c *Cluster) Incarnation(name string) uint64 { return c.peers.get(name).incarnation }

@@ -17,23 +17,23 @@ import (
 const (
 	// maxLearnerLag is how many entries a learner may lack when it becomes a voter.
 	maxLearnerLag = 128
-	// proposalTimeout is how long a proposed change of the members may take before it is proposed
-	// again: raft may have dropped it.
+	// proposalTimeout is how long to wait before proposing a membership change again: raft may have
+	// dropped the proposal.
 	proposalTimeout = time.Second
 	// lostSuffix marks this broker's initial id after it has become a replacement. As far as raft
 	// knows that id still votes, but it never will.
 	lostSuffix = " (lost)"
 )
 
-// proposedChange is a change of a group's members that was proposed.
+// proposedChange records a proposed membership change.
 type proposedChange struct {
 	at     time.Time
 	before replicate.Members
 }
 
-// updateVoters tells the elector who votes according to raft. Called at each tick and in the round
-// in which the members change: an election among the earlier voters might hear too few positions
-// for an ack quorum below the majority.
+// updateVoters passes raft's current voters to the elector. It is called at each tick, and also in
+// the round in which the members change. An election among outdated voters might compare too few
+// positions for an ack quorum below the majority.
 func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.cluster.admitReplacements(e.node.Members())
@@ -44,7 +44,8 @@ func (e *election) updateVoters(now time.Time) {
 	}
 }
 
-// standing is what members and their names follow from.
+// standing identifies a version of the layout and of raft's membership. Together they determine the
+// members and their names.
 type standing struct {
 	layout  *view
 	changes int
@@ -68,13 +69,13 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 			e.cluster.Logger.Error("members", "group", e.group, "voters", voters, "err", err)
 		}
 		for _, name := range e.cluster.others() {
-			e.elector.PeerUp(now, name) // It takes a new voter for dead.
+			e.elector.PeerUp(now, name) // The elector assumes that a new voter is down.
 		}
 	}
 }
 
-// proposeChange has the leader propose what is to change, one step at a time, and an empty entry after the last one:
-// see replicate.Node.MembersDurable. Called at each tick.
+// proposeChange proposes the next membership change if this broker leads. After the last change it
+// proposes an empty entry: see replicate.Node.MembersDurable. It is called at each tick.
 func (e *election) proposeChange(now time.Time) {
 	at := e.standing()
 	if e.node.Status().Role != replicate.Leader || at == e.settledAt && len(e.cluster.peers.replacements(now)) == 0 {
@@ -86,7 +87,7 @@ func (e *election) proposeChange(now time.Time) {
 	}
 	if layout := e.cluster.Layout; layout.drains(layout.self) {
 		wanted := layout.wantedIDs(e.group)
-		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // It would hand the lead back.
+		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // A draining broker would hand leadership back.
 		if len(wanted) > 0 {
 			e.handOn(now, wanted)
 		}
@@ -109,14 +110,14 @@ func (e *election) proposeChange(now time.Time) {
 		"broker", e.cluster.Layout.Name(id), "err", err)
 }
 
-// nextChange is the next step on the way to the members that the topology wants the group to have, and
-// to those that replace brokers which have lost their data:
+// nextChange returns the next step toward the group's wanted membership: the brokers that the
+// topology assigns, with replacements for brokers that have lost their data. The steps are:
 //
 //  1. The id of a replaced broker is removed, so that no quorum waits for its vote.
 //  2. An id that is missing is added as a learner.
 //  3. A learner becomes a voter, once it has the entry that added it and lacks at most maxLearnerLag others.
-//  4. Who is to have no copy any more is removed, once the others vote that are awaited, and can do
-//     without it. This broker has another lead before that.
+//  4. A member that loses its copy is removed, once its successors can vote and a majority is
+//     reachable without it. If that member is the leader, it transfers leadership first.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, any bool) {
 	layout, replacements := e.cluster.Layout, e.cluster.peers.replacements(now)
 	wanted := layout.wantedIDs(e.group)
@@ -160,8 +161,9 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	return 0, 0, false
 }
 
-// awaits reports whether the group waits for a broker's vote before it goes on without another: not for one
-// that has yet to join or is away, unless the group moves to it.
+// awaits reports whether the named broker must become a voter before the group removes a member.
+// The group never waits for a joining broker. It waits for an unreachable broker only if that
+// broker is getting a new copy.
 func (e *election) awaits(name string) bool {
 	layout := e.cluster.Layout
 	if layout.joins(name) {
@@ -170,14 +172,14 @@ func (e *election) awaits(name string) bool {
 	return e.isNew(name) || name == layout.self || e.cluster.Trusted(name)
 }
 
-// isNew reports whether the group moves to a broker that had no copy before.
+// isNew reports whether the group is moving and the named broker is getting a new copy.
 func (e *election) isNew(name string) bool {
 	layout := e.cluster.Layout
 	p, moves := layout.move(e.group)
 	return moves && !slices.Contains(p.Before, layout.at.Load().number[name])
 }
 
-// awaitedVote reports whether all that the group waits for vote by these ids.
+// awaitedVote reports whether every awaited broker is a voter under its id in ids.
 func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool {
 	for name, id := range ids {
 		if e.awaits(name) && !slices.Contains(m.Voters, id) {
@@ -187,7 +189,7 @@ func (e *election) awaitedVote(ids map[string]uint64, m replicate.Members) bool 
 	return true
 }
 
-// canSpare reports whether most of the voters can be reached without one.
+// canSpare reports whether a majority of the voters is still reachable after removing id.
 func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true
@@ -201,7 +203,7 @@ func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	return there > (len(m.Voters)-1)/2
 }
 
-// isSettled reports whether the members are those that are wanted, and nothing else is to be done.
+// isSettled reports whether the group has exactly the wanted members and no change is pending.
 func (e *election) isSettled(m replicate.Members) bool {
 	layout := e.cluster.Layout
 	wanted := layout.wantedIDs(e.group)
@@ -216,8 +218,8 @@ func (e *election) isSettled(m replicate.Members) bool {
 	return true
 }
 
-// newOnesThere reports whether those that had no copy before a move have all that was there when the members
-// changed last: then the group needs none of the others any more.
+// newOnesThere reports whether the new copies of a moving group have caught up to the last
+// membership change. After that the group no longer needs the old copies.
 func (e *election) newOnesThere(ids map[string]uint64) bool {
 	if _, moves := e.cluster.Layout.move(e.group); !moves {
 		return true
@@ -231,7 +233,7 @@ func (e *election) newOnesThere(ids map[string]uint64) bool {
 	return true
 }
 
-// reportSettled tells that a group which has moved is where the topology wants it.
+// reportSettled calls OnSettled once a moving group has reached its destination.
 func (e *election) reportSettled(now time.Time, m replicate.Members) {
 	p, moves := e.cluster.Layout.move(e.group)
 	if !moves || now.Sub(e.settled) < proposalTimeout || len(m.VotersOutgoing) > 0 {
@@ -250,7 +252,7 @@ func (e *election) reportSettled(now time.Time, m replicate.Members) {
 	e.cluster.OnSettled(e.group, p.Brokers)
 }
 
-// handOn has another broker lead the group, since this one is to have no copy any more, or drains.
+// handOn transfers leadership because this broker is losing its copy or is draining.
 func (e *election) handOn(now time.Time, wanted map[string]uint64) {
 	if now.Sub(e.handedOn) < proposalTimeout {
 		return
@@ -260,7 +262,7 @@ func (e *election) handOn(now time.Time, wanted map[string]uint64) {
 	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.cluster.Layout.self }))
 }
 
-// idOf is the id under which a broker is a member, 0 for none.
+// idOf returns a broker's raft id in m, or 0 if it is not a member.
 func (e *election) idOf(name string, m replicate.Members) uint64 {
 	for _, id := range slices.Concat(m.Voters, m.Learners) {
 		if e.cluster.Layout.Name(id) == name && !e.cluster.Layout.wasRemoved(id) {
@@ -270,11 +272,13 @@ func (e *election) idOf(name string, m replicate.Members) uint64 {
 	return 0
 }
 
-// voterNames returns the voters: the preferred leader first, and last those that lose their copy.
+// voterNames returns the voters, with the preferred leader first and brokers that are losing their
+// copy last.
 //
-// A broker that gets a copy back reads the group's past from the log, in which it voted. It stays a learner until
-// it has applied that part, and listens to the brokers that the topology names. Otherwise it would miss the
-// leader among the voters of the past, begin an election, and refuse the rest of the log.
+// A broker that regains a copy replays old log entries in which it was a voter. Until it has
+// applied them, it stays a learner and follows the brokers that the topology names. Otherwise it
+// would not find the leader among the old voters, start an election, and refuse the rest of the
+// log.
 func (e *election) voterNames(m replicate.Members) []string {
 	layout := e.cluster.Layout
 	if e.node.ReplaysPromised() {
@@ -286,7 +290,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	byName := make(map[string]uint64)
 	var others []string
 	preferred := slices.Clone(layout.BrokersOf(e.group))
-	slices.SortStableFunc(preferred, func(a, b string) int { // Who drains leads only if nobody else does.
+	slices.SortStableFunc(preferred, func(a, b string) int { // A draining broker leads only as a last resort.
 		switch drains := layout.drains(a); {
 		case drains == layout.drains(b):
 			return 0
@@ -297,7 +301,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	})
 	for _, id := range m.Voters {
 		name := layout.Name(id)
-		if name == "" || layout.wasRemoved(id) { // Nobody here, or the topology has yet to tell of it. It counts, and can't be reached.
+		if name == "" || layout.wasRemoved(id) { // Removed, or not yet in the topology: count it as an unreachable voter.
 			name = fmt.Sprintf("%x", id)
 		}
 		if byName[name] != 0 {
@@ -322,7 +326,7 @@ func (e *election) voterNames(m replicate.Members) []string {
 	return names
 }
 
-// voterID is the raft id of a voter, 0 for none.
+// voterID returns the raft id of the named voter, or 0.
 func (e *election) voterID(name string) uint64 {
 	for _, id := range e.node.Members().Voters {
 		if e.cluster.Layout.Name(id) == name {
@@ -332,7 +336,7 @@ func (e *election) voterID(name string) uint64 {
 	return 0
 }
 
-// reportUnreachable tells raft that what was sent to a broker may be lost. It may be called from
+// reportUnreachable tells raft that messages to a broker may have been lost. It may be called from
 // any goroutine.
 func (e *election) reportUnreachable(name string) {
 	e.loop.Call(func() {

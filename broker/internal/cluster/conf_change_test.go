@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// firstEntries is a log with so many entries of term 1.
+// firstEntries is a fake log whose entries all have term 1.
 type firstEntries struct {
 	replicate.Log
 	last uint64

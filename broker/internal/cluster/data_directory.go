@@ -17,23 +17,24 @@ import (
 )
 
 const (
-	// membersFile, in the data directory, says which cluster the data belongs to: a
-	// line for each broker's name, or "alone", and the numbers of copies and groups. Beside
-	// a stateFile it counts no more.
+	// membersFile, in the data directory, identifies the cluster that the data belongs to. It has a
+	// line for each broker's name (or "alone"), and the numbers of copies and groups. It is ignored
+	// once stateFile exists.
 	membersFile = "members"
 	// replacementFile, in the data directory, says that this broker replaces one of its
 	// name that lost its data, and so has a replacement id.
 	replacementFile = "newcomer"
 )
 
-// OpenLayout reads the layout from the data directory. identity is the directory's,
-// logged the highest group that its log has, -1 for none.
+// OpenLayout reads the layout from the data directory. identity is the directory's identity. logged
+// is the highest group in its log, or -1 if there is none.
 //
-// A data directory belongs to one cluster for good. Copies and groups that are asked for
-// count when the cluster is made; later only more groups do, and the rest is logged.
+// A data directory belongs to one cluster permanently. The requested copies and groups apply when
+// the cluster is created. Later only a higher number of groups applies; other differences are
+// logged and ignored.
 func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (*Layout, error) {
-	// An earlier process may have ended before the names of these files were durable.
-	// They decide who votes: none may be gone after a power failure.
+	// An earlier process may have exited before syncing the directory. These files decide which ids
+	// vote, so they must survive a power failure.
 	if err := base.SyncDirectory(data); err != nil {
 		return nil, err
 	}
@@ -44,8 +45,8 @@ func OpenLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 	return m, writeDurably(filepath.Join(data, membersFile), []byte(members))
 }
 
-// ReadLayout is OpenLayout without a change of the directory. members is what has to be written
-// to its file, "" if that says so already.
+// ReadLayout is like OpenLayout but does not modify the directory. members is the content to write
+// to membersFile, or "" if no write is needed.
 func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, logger *slog.Logger) (m *Layout, members string, err error) {
 	if _, err := os.Stat(filepath.Join(data, recoveryFile)); err == nil {
 		return nil, "", fmt.Errorf("%s: %w", data, errRecovering)
@@ -62,7 +63,7 @@ func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 	path, alone := filepath.Join(data, stateFile), known != nil && isAlone(known)
 	if known == nil {
 		if replacement {
-			logged = max(logged, 0) // Its cluster has decided on copies and groups, though its own log is empty.
+			logged = max(logged, 0) // The cluster's copies and groups are fixed, although this log is empty.
 		}
 		path = filepath.Join(data, membersFile)
 		content, err := os.ReadFile(path)
@@ -88,11 +89,11 @@ func ReadLayout(data string, asked LayoutConfig, identity uint64, logged int, lo
 	return m, members, nil
 }
 
-// merge is what the cluster was made with, according to a members file. While the log has no
-// group, the copies and groups that are asked for still count.
+// merge returns the configuration that the cluster was created with, given the content of
+// membersFile. While the log has no group, the requested copies and groups override the file.
 //
-// Earlier versions wrote the names alone: then every broker has a copy of each group,
-// and the log tells the number of groups.
+// Earlier versions wrote only the names. In that case every broker has a copy of each group, and
+// the number of groups comes from the log.
 func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 	if content == "" {
 		return c
@@ -121,7 +122,7 @@ func (c LayoutConfig) merge(content string, logged int) LayoutConfig {
 	return made
 }
 
-// check refuses other names than the data has, and logs what is asked for and not followed.
+// check returns an error if the requested names differ from the stored ones. It logs ignored flags.
 func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger) error {
 	names, wanted := slices.Sorted(slices.Values(activeNames(m))), c.Cluster
 	if alone {
@@ -143,23 +144,24 @@ func (c LayoutConfig) check(m *topology.Members, alone bool, logger *slog.Logger
 }
 
 func warnIgnored(logger *slog.Logger, flag string, asked, inForce any, why string) {
-	logger.Warn("a flag counts when a cluster is made, and is not followed now", "flag", flag, "given", asked, "in force", inForce, "why", why)
+	logger.Warn("ignoring a flag that applies only when a cluster is created", "flag", flag, "given", asked, "in force", inForce, "why", why)
 }
 
-// othersData says that the data are of these names, and others are wanted.
+// othersData returns the error for a data directory whose broker names are not the wanted ones.
 func othersData(names, wanted []string) error {
 	alone := []string{"alone"}
 	switch {
 	case slices.Equal(names, alone):
-		return fmt.Errorf("the data are of a broker alone: to keep them, start it alone, and have others join it after mirrormq cluster open; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
+		return fmt.Errorf("the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join; to start as one of %s, empty the data directory, which deletes its messages, queues and users", strings.Join(wanted, ", "))
 	case slices.Equal(wanted, alone):
 		return fmt.Errorf("the data belong to a cluster of %s: start the broker with that --cluster, or alone with another data directory", strings.Join(names, ", "))
 	}
-	return fmt.Errorf("the data belong to a cluster of %s, not to one of %s: start the broker with the --cluster that it had; with an empty data directory it can join others by --join, and what is only here would be lost", strings.Join(names, ", "), strings.Join(wanted, ", "))
+	return fmt.Errorf("the data belong to a cluster of %s, not to one of %s: start the broker with the --cluster that it had; with an empty data directory it can join others by --join, but data stored only here would be lost", strings.Join(names, ", "), strings.Join(wanted, ", "))
 }
 
-// becomeReplacement gives this broker its replacement id from the next start on, as one of the members
-// that the others told: before format level 1 they tell the numbers of copies and groups alone.
+// becomeReplacement makes this broker use its replacement id from the next start on. It stores the
+// members received from the other brokers. Before format level 1 they send only the numbers of
+// copies and groups, and members is nil.
 func (m *Layout) becomeReplacement(data string, members *topology.Members, copies, groups int) error {
 	var err error
 	if members != nil {
@@ -175,7 +177,7 @@ func (m *Layout) becomeReplacement(data string, members *topology.Members, copie
 	return writeDurably(filepath.Join(data, replacementFile), []byte(why))
 }
 
-// fileContent is what the members file says.
+// fileContent returns the content of membersFile.
 func fileContent(m *topology.Members, alone bool) string {
 	names := activeNames(m)
 	if alone {

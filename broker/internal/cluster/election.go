@@ -16,9 +16,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// election drives a group's elector (package elect) beside its raft node. After each round of the
-// group's loop it tells the elector how raft stands, and has raft do what the elector decides. It
-// is owned by the loop.
+// election drives a group's elector (package elect) alongside its raft node. After each round of
+// the group's loop it passes raft's state to the elector and carries out the elector's actions. The
+// loop owns it.
 type election struct {
 	cluster *Cluster
 	group   entry.GroupID
@@ -27,41 +27,41 @@ type election struct {
 	elector *elect.Elector
 	replica *snapshot.Replica
 	gateway *gateway.Client
-	// wakeIn has the loop do a round after a time; a later call replaces an earlier one.
+	// wakeIn schedules a round of the loop; a later call replaces an earlier one.
 	wakeIn func(time.Duration) bool
 
 	// actions, mirrors and named are buffers.
 	actions []elect.Action
 	mirrors []replicate.Mirror
 	named   []elect.Mirror
-	// leader and term are what the gateway was told last.
+	// leader and term are the values last reported to the gateway.
 	leader string
 	term   uint64
 
-	// voters are what the elector was told last, after so many changes of the members; proposed is
-	// the last change that was proposed here.
+	// voters is the list last passed to the elector. changes is raft's count of membership changes at
+	// that time. proposed is the last change proposed here.
 	voters   []string
 	known    atomic.Pointer[[]string] // voters, for other goroutines
 	changes  int
 	proposed proposedChange
-	// told is how members and layout stood when the elector was told of them last, settledAt when nothing
-	// was to be changed about them.
+	// told is the version of members and layout last passed to the elector. settledAt is the last
+	// version that needed no membership change.
 	told, settledAt standing
-	// votes says that this broker's copy is one of the voters: until then it may lack much.
+	// votes is true once this broker's copy is a voter. Until then it may be far behind.
 	votes atomic.Bool
-	// alone says that there has been nobody to elect another leader.
+	// alone is true if the broker was standalone in the last round, so the elector did not run.
 	alone bool
-	// quiescentAt is when the loop was quiescent last, behind for how many ticks this copy has lacked what the
-	// leader of a quiescent group has.
+	// quiescentAt is when the loop last became quiescent. behind counts the ticks for which this copy
+	// has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
-	// handedOn is when another broker was last to lead the group because this one leaves it, settled
-	// when it was last told that the group has moved.
+	// handedOn is when handOn last tried to transfer leadership. settled is when OnSettled was last
+	// called.
 	handedOn, settled time.Time
 }
 
-// AddGroup has a group's loop drive elections, and its copy take part in transfers. Called before
-// the loop runs. RemoveGroup undoes it.
+// AddGroup registers a group for elections and checkpoint transfers. It must be called before the
+// group's loop runs. RemoveGroup undoes it.
 func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	g := k.Group()
 	e := &election{cluster: c, group: g, loop: l, node: k.Node(), replica: c.transfers.Add(l, k), gateway: c.Gateways.Get(g)}
@@ -92,7 +92,7 @@ func (e *election) setVoters(names []string) {
 	e.known.Store(&names)
 }
 
-// RemoveGroup forgets a group of which this broker is to have no copy any more. Its loop has ended.
+// RemoveGroup forgets a group whose local copy is being dropped. The group's loop must have ended.
 func (c *Cluster) RemoveGroup(g entry.GroupID) {
 	c.elections.Delete(g)
 	c.transfers.Remove(g)
@@ -106,7 +106,7 @@ func (e *election) AfterRound(ticked bool) {
 		return
 	}
 	now := e.loop.Now()
-	if e.alone { // What the elector has missed since its start is no silence.
+	if e.alone { // Start a new elector: the old one would count its idle time as silence.
 		e.alone = false
 		if err := e.newElector(now); err != nil {
 			e.cluster.Fail(err)
@@ -140,8 +140,8 @@ func (e *election) AfterRound(ticked bool) {
 	}
 }
 
-// reportState tells the elector how raft stands, the beats whether this broker leads, and the
-// gateway who else does.
+// reportState passes raft's state to the elector. It also tells the beater whether this broker
+// leads, and tells the gateway about a new remote leader.
 func (e *election) reportState(now time.Time) {
 	s := e.node.Status()
 	leader := e.cluster.Layout.Name(s.Leader)
@@ -187,7 +187,7 @@ func (e *election) rejects(m *raftpb.Message) bool {
 	return false
 }
 
-// perform does what the elector has decided.
+// perform carries out one action of the elector.
 func (e *election) perform(now time.Time, a *elect.Action) {
 	var err error
 	switch a.Kind {
@@ -221,16 +221,16 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 }
 
 const (
-	// slowWriteFactor is how many times longer than the slowest write of late a write may take
-	// before the disk counts as one that hangs, and maxSlowWrite the longest that it may take.
+	// A disk counts as hung when a write takes slowWriteFactor times as long as the slowest recent
+	// write, or longer than maxSlowWrite.
 	slowWriteFactor = 4
 	maxSlowWrite    = time.Second
 )
 
-// oldestWrite is since when the log has not finished a write, zero when none is under way.
-// Electors take a disk for one that hangs elect.DefaultHang later. On a disk that was slow of late
-// the time is as much later as a write may take longer: another leader would not make a flooded
-// disk faster.
+// oldestWrite returns the time since which no log write has finished, or zero if none is in
+// progress. Electors consider the disk hung elect.DefaultHang after that time. If the disk has been
+// slow recently, the result is shifted forward to allow longer writes: a new leader would not make
+// an overloaded disk faster.
 func (c *Cluster) oldestWrite() time.Time {
 	since, slowest, ok := c.Log.Pending()
 	if !ok {
@@ -239,7 +239,7 @@ func (c *Cluster) oldestWrite() time.Time {
 	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
 }
 
-// Stays reports whether this broker is to keep its copy of a group. Any goroutine.
+// Stays reports whether this broker will keep its copy of a group. Any goroutine may call it.
 func (c *Cluster) Stays(g entry.GroupID) bool {
 	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
 		return true
@@ -248,15 +248,15 @@ func (c *Cluster) Stays(g entry.GroupID) bool {
 	return stays
 }
 
-// HasWhole reports whether this broker's copy of a group is one of its voters: one that is new has yet to
-// get what was there before. Any goroutine.
+// HasWhole reports whether this broker's copy of a group is a voter. A new copy is not, until it
+// has caught up. Any goroutine may call it.
 func (c *Cluster) HasWhole(g entry.GroupID) bool {
 	e := c.elections.Get(g)
 	return g >= entry.Volatile || e != nil && e.votes.Load()
 }
 
-// Votes reports whether a broker's copy of a group, which is led here, is one of its voters. Called on
-// the group's loop.
+// Votes reports whether the named broker is a voter in a group led here. Called on the group's
+// loop.
 func (c *Cluster) Votes(g entry.GroupID, name string) bool {
 	return slices.Contains(c.elections.Get(g).voters, name)
 }
@@ -264,21 +264,19 @@ func (c *Cluster) Votes(g entry.GroupID, name string) bool {
 // Leads reports whether this broker leads a group. Called on the group's loop.
 func (c *Cluster) Leads(g entry.GroupID) bool { return c.elections.Get(g).elector.Leads() }
 
-// LeaderPosition is the end of a group's log at its leader, as far as this broker has heard.
-// Called on the group's loop.
+// LeaderPosition returns the last known end of the leader's log. Called on the group's loop.
 func (c *Cluster) LeaderPosition(g entry.GroupID) entry.Position {
 	return c.elections.Get(g).elector.Status().Position
 }
 
-// TransferLeader has another broker lead a group because an operator wants it. Called on the
-// group's loop.
+// TransferLeader transfers leadership of a group at an operator's request. Called on the group's
+// loop.
 func (c *Cluster) TransferLeader(g entry.GroupID, to string) error {
 	e := c.elections.Get(g)
 	return e.elector.TransferTo(e.loop.Now(), to)
 }
 
-// tellCommits tells a broker's copy of the group at once what is committed. Called on the group's
-// loop.
+// tellCommits sends the commit index to a broker's copy immediately. Called on the group's loop.
 func (e *election) tellCommits(to string) {
 	layout := e.cluster.Layout
 	if to == layout.self {

@@ -11,8 +11,8 @@ func (p *peers) announce(name string, level uint64, groups int) {
 	}
 }
 
-// mostGroups is the highest number of queue groups that a broker which takes part has: those of release
-// 0.1.0 open what each is asked for.
+// mostGroups returns the highest number of queue groups at any trusted broker. The numbers can
+// differ because each broker of release 0.1.0 follows its own flags.
 func (p *peers) mostGroups() (groups int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -24,8 +24,8 @@ func (p *peers) mostGroups() (groups int) {
 	return groups
 }
 
-// FormatLevel is the highest format level that all brokers of the cluster read. It is 0 while
-// one of them can't be reached: it may come back as another release.
+// FormatLevel returns the highest format level that all brokers can read. It returns 0 while any
+// broker is unreachable, because that broker may come back running another release.
 func (c *Cluster) FormatLevel() uint64 {
 	p := c.peers
 	p.mu.Lock()

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// foundingMembers are those of a new cluster, as each of its brokers computes them before it has
-// met another. The cluster has no id yet, and the brokers no addresses: see Align.
+// foundingMembers returns the members of a new cluster. Every broker computes the same result
+// without contacting the others. Align adds the cluster's id and the addresses later.
 func foundingMembers(c LayoutConfig, identity uint64) *topology.Members {
 	names, groups := []string{c.Self}, 1
 	if len(c.Cluster) > 0 {
@@ -46,8 +46,8 @@ func initialID(names []string, copies int, name string) uint64 {
 	return max(h.Sum64()>>1, 1)
 }
 
-// withGroups returns the members of a cluster that was just made, or that release 0.1.0 has made, with so
-// many queue groups at least. Every broker places them alike.
+// withGroups extends the members to at least the given number of queue groups. It is for new
+// clusters and clusters created by release 0.1.0. Every broker computes the same placement.
 func withGroups(m *topology.Members, groups int) *topology.Members {
 	have := len(m.Groups) - 1
 	if groups <= have {
@@ -66,7 +66,7 @@ func withGroups(m *topology.Members, groups int) *topology.Members {
 		for _, b := range chosen {
 			p.Brokers = append(p.Brokers, b.Number)
 		}
-		for _, b := range brokers { // In this order, too.
+		for _, b := range brokers { // Founders are listed in broker order.
 			if slices.Contains(chosen, b) {
 				p.Founders = append(p.Founders, b.RaftIDs[0])
 			}

@@ -15,8 +15,8 @@ const (
 	handoverPoll    = 5 * time.Millisecond
 )
 
-// HandOver has others lead the groups that this broker leads, before a planned stop. It waits for
-// them, for handoverTimeout at most and only while there are any.
+// HandOver transfers leadership of all groups led here, before a planned stop. It waits up to
+// handoverTimeout for the new leaders, except in groups that have no possible successor.
 func (c *Cluster) HandOver(ctx context.Context) {
 	if c.Alone() {
 		return
@@ -41,8 +41,8 @@ func (c *Cluster) HandOver(ctx context.Context) {
 	}
 }
 
-// UntilMinority returns a context that ends with ctx, or when so few brokers can be reached that
-// nothing can be committed in one of the groups: then there is no use in waiting for it.
+// UntilMinority returns a child of ctx that is canceled when one of the groups has no reachable
+// majority. Such a group can't commit, so waiting for it is pointless.
 func (c *Cluster) UntilMinority(ctx context.Context, groups ...entry.GroupID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if c.Alone() {
@@ -63,7 +63,7 @@ func (c *Cluster) UntilMinority(ctx context.Context, groups ...entry.GroupID) (c
 	return ctx, cancel
 }
 
-// LacksMajority reports whether most of the brokers that vote in a group can't be reached.
+// LacksMajority reports whether a group has no reachable majority of voters.
 func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 	reachable, living, voters := 0, c.Living(), c.votersOf(g)
 	for _, name := range voters {
@@ -74,8 +74,8 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 	return g < entry.Volatile && reachable <= len(voters)/2
 }
 
-// votersOf are the brokers that vote in a group, as raft has them if this broker's copy is to be one of them.
-// Otherwise they are those that have it: but one that has yet to join has no vote.
+// votersOf returns a group's voters. It uses raft's list if the local copy is and remains a voter.
+// Otherwise it uses the layout, leaving out joining brokers, which have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
 	if c.HasWhole(g) && c.Stays(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()

@@ -15,18 +15,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 )
 
-// testNetwork joins the clusters of several brokers without groups. What one sends arrives at
-// once.
+// testNetwork connects the Clusters of several brokers that have no groups. Messages arrive
+// immediately.
 type testNetwork map[string]*testBroker
 
-// testBroker has one broker's cluster, and what that told the rest of the broker.
+// testBroker holds one broker's Cluster and records its callbacks.
 type testBroker struct {
 	*Cluster
 	network testNetwork
 	running sync.WaitGroup
 	failure error
 	alarm   string
-	// forgotten are the brokers that its backbone had to forget.
+	// forgotten lists the names passed to RemovePeer.
 	forgotten []string
 	// logged is the last index of every group in its log.
 	logged uint64
@@ -66,7 +66,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 	return n
 }
 
-// meet has a broker reach others.
+// meet reports the named brokers to b as reachable.
 func (b *testBroker) meet(names ...string) {
 	for _, name := range names {
 		b.PeerUp(name, b.network[name].Layout.incarnation())

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// peersFile, in the data directory, has the incarnations of the other brokers, by name: a
-// broker that lost its data while this one was away must not be taken for a new one.
+// peersFile, in the data directory, stores the other brokers' incarnations by name. Without it, a
+// broker that lost its data while this one was down would be mistaken for a new broker.
 const peersFile = "peers.json"
 
 func readIncarnations(path string) (map[string]uint64, error) {
@@ -29,8 +29,8 @@ func readIncarnations(path string) (map[string]uint64, error) {
 	return incarnations, nil
 }
 
-// save makes the incarnations durable. It syncs, so it is called with no lock held, and on no
-// group's loop.
+// save persists the incarnations. It fsyncs, so it must not be called under a lock or on a group's
+// loop.
 func (p *peers) save() {
 	p.saving.Lock()
 	defer p.saving.Unlock()
@@ -43,7 +43,7 @@ func (p *peers) save() {
 		err = writeDurably(p.path, content)
 	}
 	if err != nil {
-		p.logger.Error("can't remember the incarnations of other brokers", "err", err)
+		p.logger.Error("can't save the incarnations of other brokers", "err", err)
 		return
 	}
 	p.saved = incarnations
@@ -55,8 +55,8 @@ func (p *peers) knownIncarnations() map[string]uint64 {
 	return maps.Clone(p.mu.incarnations)
 }
 
-// record notes the incarnation of a broker that none is known of, and returns what was known
-// before: 0 for nothing.
+// record stores a broker's incarnation unless one is already known. It returns the previously known
+// incarnation, or 0.
 func (p *peers) record(name string, incarnation uint64) (known uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,15 +66,13 @@ func (p *peers) record(name string, incarnation uint64) (known uint64) {
 	return known
 }
 
-// RecordIncarnation notes the incarnation of a broker that none is known of, until this one
-// stops.
+// RecordIncarnation stores a broker's incarnation in memory, unless one is already known.
 func (c *Cluster) RecordIncarnation(name string, incarnation uint64) {
 	c.peers.record(name, incarnation)
 }
 
-// shareIncarnations tells a broker the incarnations that are known here. It may not have met
-// a broker yet that loses its data by the time that they meet, and would take that for a new
-// one.
+// shareIncarnations sends the known incarnations to a broker. Otherwise, if a third broker lost its
+// data before the receiver first met it, the receiver would mistake it for a new broker.
 func (c *Cluster) shareIncarnations(to string) {
 	for name, incarnation := range base.InKeyOrder(c.peers.knownIncarnations()) {
 		if name != to {
@@ -83,8 +81,9 @@ func (c *Cluster) shareIncarnations(to string) {
 	}
 }
 
-// receiveIncarnation is told by a broker of another one's incarnation. It counts if none is
-// known here. Of one that has joined the members say it.
+// receiveIncarnation handles one broker's report of another's incarnation. The report is used only
+// if no incarnation is known here. It is ignored for brokers that joined later, because the members
+// record their incarnations.
 func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 	if name == c.Layout.self || !slices.Contains(c.Layout.Names(), name) || c.Layout.joinedIncarnation(name) != 0 {
 		return
@@ -94,7 +93,7 @@ func (c *Cluster) receiveIncarnation(from, name string, incarnation uint64) {
 	case known == 0:
 		c.Spawn(c.peers.save)
 	case known != incarnation && !IsReplacement(known) && !IsReplacement(incarnation):
-		c.Logger.Error("two brokers know a third with different data: one of them has met it after it had lost its own",
+		c.Logger.Error("two brokers disagree on a third broker's incarnation: one of them first met it after it lost its data",
 			"broker", name, "known as", known, "to the other", incarnation, "other", from)
 	}
 }

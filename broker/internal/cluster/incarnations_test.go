@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A broker that was never met may have lost its data by the time that it is.
+// A broker may lose its data before another broker first meets it.
 func TestEveryBrokerIsToldOfThoseThatItHasNotMet(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.incarnation()
@@ -17,12 +17,12 @@ func TestEveryBrokerIsToldOfThoseThatItHasNotMet(t *testing.T) {
 	}
 	b1.receiveIncarnation("b2", "b3", b3+1)
 	if known := b1.peers.knownIncarnations()["b3"]; known != b3 {
-		t.Errorf("what b1 knew, %x, is %x", b3, known)
+		t.Errorf("b1 changed b3's known incarnation from %x to %x", b3, known)
 	}
 }
 
-// A broker that met another only after that had lost its data, and took it for a new one, must see
-// that it comes as a replacement, which is no member yet.
+// A broker that first met a peer after the peer's data loss mistakes it for a new broker. When the
+// peer comes back as a replacement, the broker must still see that it is not a member yet.
 func TestAReplacementIsNotTrustedByABrokerThatMetItAfterItsLoss(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout
@@ -30,11 +30,11 @@ func TestAReplacementIsNotTrustedByABrokerThatMetItAfterItsLoss(t *testing.T) {
 	b1.PeerDown("b3")
 	b1.PeerUp("b3", b3.replacementID())
 	if b1.Trusted("b3") {
-		t.Error("a replacement takes part that nobody has let in")
+		t.Error("a replacement is trusted before it was admitted")
 	}
 }
 
-// A broker that had lost its data advised to replace one that had been replaced long ago.
+// Regression: a broker that had lost its data advised replacing a peer that was replaced long ago.
 func TestOnlyWhoKnewABrokerSaysThatItHasLostItsData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	var errors strings.Builder
@@ -43,18 +43,18 @@ func TestOnlyWhoKnewABrokerSaysThatItHasLostItsData(t *testing.T) {
 	}
 	n["b1"].PeerUp("b3", n["b3"].Layout.replacementID())
 	if n["b1"].Trusted("b3") || errors.Len() > 0 {
-		t.Errorf("b3 takes part: %v; logged is %q", n["b1"].Trusted("b3"), &errors)
+		t.Errorf("b3 is trusted: %v, the log has %q; want false and no errors", n["b1"].Trusted("b3"), &errors)
 	}
 	n["b2"].meet("b3")
 	n["b2"].PeerDown("b3")
 	n["b2"].PeerUp("b3", n["b3"].Layout.replacementID())
 	if !strings.Contains(errors.String(), "mirrormq replace b3") {
-		t.Errorf("logged is %q", &errors)
+		t.Errorf("the log has %q, want the advice to replace b3", &errors)
 	}
 }
 
-// The incarnation of a broker that is met first is durable before the broker is trusted. Nobody else
-// waits for a slow disk.
+// On first contact, a peer's incarnation is persisted before the peer is trusted. A slow disk
+// blocks no other caller.
 func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, incarnation := n["b1"], n["b3"].Layout.incarnation()
@@ -68,23 +68,23 @@ func TestANewBrokersIncarnationIsDurableBeforeItIsTrusted(t *testing.T) {
 	for b1.peers.knownIncarnations()["b3"] == 0 {
 		select {
 		case <-met:
-			t.Fatal("it did not wait for the disk")
+			t.Fatal("PeerUp did not wait for the disk")
 		default:
 		}
 	}
 	if b1.Trusted("b3") {
-		t.Error("it takes part before its incarnation is durable")
+		t.Error("b3 is trusted before its incarnation is durable")
 	}
 	if !b1.mayReceiveRaft("b3") {
-		t.Error("b3 counts as one that has lost its data")
+		t.Error("b3 is treated as wiped")
 	}
 	b1.peers.saving.Unlock()
 	<-met
 	if !b1.Trusted("b3") {
-		t.Error("it doesn't take part")
+		t.Error("b3 is not trusted after its incarnation was saved")
 	}
 	known, err := readIncarnations(filepath.Join(b1.Data, peersFile))
 	if err != nil || known["b3"] != incarnation || known["b2"] == 0 {
-		t.Errorf("written down: %v, %v", known, err)
+		t.Errorf("the stored incarnations are %v, %v; want b2's and b3's", known, err)
 	}
 }

@@ -17,11 +17,11 @@ import (
 // joinedBits mark the raft id of a broker that has joined: no initial and no replacement id has them.
 const joinedBits = 0b11 << 62
 
-// ErrNameTaken refuses a broker whose name is a member's that has other data.
+// ErrNameTaken is returned when a member with a different data directory already has the name.
 var ErrNameTaken = errors.New("the cluster has a broker of that name, with other data")
 
-// Join returns the members with a broker that has joined, nil if it is one already. identity is that of
-// its data directory.
+// Join returns the members with a joining broker added, or nil if it is already a member. identity
+// identifies the broker's data directory.
 func Join(m *topology.Members, name, address string, identity uint64) (*topology.Members, error) {
 	id := joinedBits | identity&identityMask
 	taken := make(map[uint64]bool)
@@ -41,7 +41,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 	}
 	next := m.Changed()
 	number := next.Next
-	for taken[place(number)] || place(number) < uint64(len(m.Founders)) { // Those of founders stay theirs.
+	for taken[place(number)] || place(number) < uint64(len(m.Founders)) { // The founders' places are reserved.
 		if number++; number == next.Next+places {
 			return nil, fmt.Errorf("the cluster has %d brokers, and can't have more", len(taken))
 		}
@@ -53,13 +53,13 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 	return next, nil
 }
 
-// JoinAs keeps the members that a cluster has told, so that this broker starts as one of them: as one that
-// replaces another of its name if that has other data.
+// JoinAs stores the members received from a cluster, so that this broker starts as one of them. If
+// the member with this name had a different data directory, this broker starts as its replacement.
 func JoinAs(data, name string, members *topology.Members, identity uint64) error {
 	own := members.Member(NewLayout(LayoutConfig{Self: name}, members, identity).at.Load().number[name])
 	switch {
 	case own == nil:
-		return fmt.Errorf("%s is none of the cluster's brokers", name)
+		return fmt.Errorf("%s is not a member of the cluster", name)
 	case own.RaftID() == joinedBits|identity&identityMask:
 		return writeMembers(data, members)
 	}
@@ -67,13 +67,13 @@ func JoinAs(data, name string, members *topology.Members, identity uint64) error
 	return m.becomeReplacement(data, members, 0, 0)
 }
 
-// removedGrace is how long a broker that was removed is still reached, so that it hears of it.
+// removedGrace is how long a removed broker stays connected, so that it learns of its removal.
 const removedGrace = 3 * time.Second
 
-// awaitRemoval waits until the topology's group does without a broker that was removed: until then its vote
-// may be needed. It returns after removedGrace at the earliest, so that all hear of it.
+// awaitRemoval waits until a removed broker has left the topology's raft group; until then its vote
+// may be needed. It waits at least removedGrace, so that all brokers learn of the removal.
 //
-// Errors: as raftgroup.Ask.
+// It returns the same errors as raftgroup.Ask.
 func (c *Cluster) awaitRemoval(b topology.Member) error {
 	for {
 		if err := base.Sleep(c.Context, removedGrace); err != nil {
@@ -87,15 +87,15 @@ func (c *Cluster) awaitRemoval(b topology.Member) error {
 	}
 }
 
-// Parting reports whether a broker that was removed, or this one, may still be needed for its vote.
+// Parting reports whether the vote of a removed broker, possibly this one, may still be needed.
 func (c *Cluster) Parting() bool {
 	c.meeting.Lock()
 	defer c.meeting.Unlock()
 	return len(c.parting) > 0 || !c.IsMember()
 }
 
-// SetMembers goes on with other members. Those that have joined are met from now on, and those that were
-// removed are met no more. One goroutine at a time.
+// SetMembers switches to a new version of the members. It connects to brokers that joined and
+// starts disconnecting from removed ones. It must not be called concurrently.
 func (c *Cluster) SetMembers(m *topology.Members) {
 	c.meeting.Lock()
 	defer c.meeting.Unlock()
@@ -113,19 +113,19 @@ func (c *Cluster) SetMembers(m *topology.Members) {
 		}
 	}
 	c.Layout.Update(m)
-	for _, e := range c.elections.All() { // There may be members to change.
+	for _, e := range c.elections.All() { // The groups may need membership changes.
 		e.loop.CallUrgent(e.loop.Rouse)
 	}
 }
 
-// meet has the backbone reach another broker. Where one of its name has just been removed, that is for who
-// parts with it. REQUIRES: meeting held.
+// meet adds a broker to the backbone's peers. If a removed broker of the same name is still a peer,
+// meet does nothing and parted calls it again later. REQUIRES: meeting held.
 func (c *Cluster) meet(m *topology.Members, b *topology.Member) {
 	if c.backbone == nil || b.Name == c.Layout.self || c.parts(b.Name) {
 		return
 	}
 	latest := b
-	if known := c.Layout.Members(); known.Version > m.Version { // A start applies earlier members again.
+	if known := c.Layout.Members(); known.Version > m.Version { // At startup, older versions are replayed.
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
 	if err := c.backbone.AddPeer(b.Name, backbonePlace(m, b), c.addressOf(latest)); err != nil {
@@ -138,7 +138,7 @@ func (c *Cluster) parts(name string) bool {
 	return parts
 }
 
-// part has the backbone forget a broker that was removed, after removedGrace. REQUIRES: meeting held.
+// part drops a removed broker from the backbone after removedGrace. REQUIRES: meeting held.
 func (c *Cluster) part(removed topology.Member) {
 	if removed.Name == c.Layout.self {
 		return
@@ -146,19 +146,20 @@ func (c *Cluster) part(removed topology.Member) {
 	parts := c.parts(removed.Name)
 	c.parting[removed.Name] = removed
 	if parts {
-		return // Who parts with the one before goes on with this one.
+		return // The goroutine already running for this name handles this broker too.
 	}
 	c.Spawn(func() {
 		for ends := false; !ends; removed, ends = c.parted(removed) {
 			if c.awaitRemoval(removed) != nil {
-				return // This broker stops.
+				return // This broker is stopping.
 			}
 		}
 	})
 }
 
-// parted ends the parting of a broker, unless another of its name was removed meanwhile. One that has come in
-// its place, and may be connected already, goes on as it is.
+// parted finishes disconnecting a removed broker. If another broker of that name was removed
+// meanwhile, it returns that broker and false. A successor with the same name and place may already
+// be connected, and keeps its connection.
 func (c *Cluster) parted(removed topology.Member) (next topology.Member, ends bool) {
 	name := removed.Name
 	c.meeting.Lock()
@@ -167,7 +168,7 @@ func (c *Cluster) parted(removed topology.Member) (next topology.Member, ends bo
 		return next, false
 	}
 	if m, b := c.member(name); b == nil || backbonePlace(m, b) != backbonePlace(m, &removed) {
-		c.meeting.Unlock() // The backbone may be telling something to who waits for it.
+		c.meeting.Unlock() // A backbone callback may be waiting for this lock.
 		c.backbone.RemovePeer(name)
 		c.meeting.Lock()
 		if next = c.parting[name]; next.Number != removed.Number {
@@ -181,13 +182,14 @@ func (c *Cluster) parted(removed topology.Member) (next topology.Member, ends bo
 	return next, true
 }
 
-// member is the broker that has a name now, nil for none.
+// member returns the current members and the broker with the given name, which may be nil.
 func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	v := c.Layout.at.Load()
 	return v.members, v.members.Member(v.number[name])
 }
 
-// backbonePlace is where the backbone has a broker: who has a founder's name has that one's place.
+// backbonePlace returns a broker's place in the backbone. A broker with a founder's name gets that
+// founder's place.
 func backbonePlace(m *topology.Members, b *topology.Member) uint8 {
 	if i, founder := slices.BinarySearch(m.Founders, b.Name); founder {
 		return uint8(i)
@@ -202,7 +204,7 @@ func (c *Cluster) addPeer(name string) {
 	c.peers.add(name)
 }
 
-// backboneConfig has the peers as the members are now.
+// backboneConfig returns the backbone's configuration with the current members as peers.
 func (c *Cluster) backboneConfig() backbone.Config {
 	config, members := *c.link.Load(), c.Layout.Members()
 	config.Founders = slices.Clone(members.Founders)

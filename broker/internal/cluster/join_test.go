@@ -45,7 +45,7 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 			}
 			p := backbonePlace(m, b)
 			if at[p] != "" || p >= places || (p < 3) != (b.Name[0] == 'b') {
-				t.Fatalf("%s has place %d, as has %q", b.Name, p, at[p])
+				t.Fatalf("%s has place %d (held by %q), want a free place, below 3 only for founders", b.Name, p, at[p])
 			}
 			at[p] = b.Name
 		}
@@ -59,8 +59,8 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 	}
 }
 
-// The others remembered the data of the one that was removed, and took the new one for a broker that had
-// lost them.
+// Regression: the others remembered the removed broker's incarnation and treated the new broker as
+// wiped.
 func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
@@ -70,7 +70,7 @@ func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
 	m.Next = 4
 	b1.SetMembers(removed(m, "b3"))
 	if !slices.Equal(b1.Living(), []string{"b1"}) || !slices.Equal(b1.Serving(), []string{"b1", "b3"}) {
-		t.Errorf("%v live, and %v serve clients", b1.Living(), b1.Serving())
+		t.Errorf("Living = %v, Serving = %v; want [b1] and [b1 b3]", b1.Living(), b1.Serving())
 	}
 	b1.PeerDown("b3")
 	joined, err := Join(b1.Layout.Members(), "b3", "h:3", 99)
@@ -78,21 +78,21 @@ func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
 		t.Fatal(err)
 	}
 	b1.SetMembers(joined)
-	b1.receiveIncarnation("b2", "b3", before) // Who was away meanwhile.
+	b1.receiveIncarnation("b2", "b3", before) // b2 was down and missed the removal.
 	for _, c := range []struct {
 		incarnation uint64
 		trusted     bool
 	}{{99, true}, {before, false}, {98, false}} {
 		b1.PeerUp("b3", c.incarnation)
 		if b1.Trusted("b3") != c.trusted {
-			t.Errorf("with the data %d it takes part: %v", c.incarnation, !c.trusted)
+			t.Errorf("with incarnation %d Trusted = %v, want %v", c.incarnation, !c.trusted, c.trusted)
 		}
 		b1.PeerDown("b3")
 	}
 }
 
-// b1 was away while b3 was removed and another joined by its name: raft has to hear that one, which may lead the
-// topology, so that b1 gets to know the members.
+// While b1 was down, b3 was removed and a new broker joined under its name. The new b3 may lead the
+// topology, so b1 must accept its raft messages to learn the members.
 func TestABrokerThatWasAwayHearsWhoHasJoinedByAKnownName(t *testing.T) {
 	const identity = 99
 	n := startNetwork(t, "b1", "b2", "b3")
@@ -101,10 +101,10 @@ func TestABrokerThatWasAwayHearsWhoHasJoinedByAKnownName(t *testing.T) {
 	b1.PeerDown("b3")
 	b1.PeerUp("b3", identity)
 	if b1.peers.hearsJoined("b3", joinedBits|identity+1) || b1.AcceptsRaft("b3") {
-		t.Error("raft hears a broker that has lost its data")
+		t.Error("b1 accepts raft messages from a broker that has lost its data")
 	}
 	if !b1.peers.hearsJoined("b3", joinedBits|identity) || !b1.AcceptsRaft("b3") || b1.BrokerOf(joinedBits|identity) != "b3" || b1.Trusted("b3") {
-		t.Error("raft does not hear who has joined, or it takes part at once")
+		t.Error("want b1 to accept raft messages from the new b3 without trusting it yet")
 	}
 	m := removed(b1.Layout.Members(), "b3")
 	m.Next = 4
@@ -114,11 +114,11 @@ func TestABrokerThatWasAwayHearsWhoHasJoinedByAKnownName(t *testing.T) {
 	}
 	b1.SetMembers(joined)
 	if b1.admitReplacements(replicate.Members{}); !b1.Trusted("b3") {
-		t.Error("it takes no part though it is a member")
+		t.Error("b3 is not trusted although it is a member")
 	}
 }
 
-// Who has joined is told that it lost its data by a broker that knows an earlier one of its name.
+// A newly joined broker gets MsgWiped from a peer that remembers an earlier broker of that name.
 func TestABrokerThatHasJoinedKnowsItsOwnData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b3 := n["b3"]
@@ -129,17 +129,17 @@ func TestABrokerThatHasJoinedKnowsItsOwnData(t *testing.T) {
 	b3.Layout.Update(joined)
 	b3.receiveWiped("b1", &gateway.Message{Seq: b3.Layout.incarnation(), N: 3, M: 1})
 	if b3.failure != nil {
-		t.Errorf("it ends: %v", b3.failure)
+		t.Errorf("b3 stopped with %v, want it to keep running", b3.failure)
 	}
 }
 
-// The link to a broker that had come quickly by the name of one that was removed was cut when the others parted with
-// that one.
+// Regression: a broker joined quickly under a removed broker's name, and lost its links when the
+// others disconnected the removed broker.
 func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
 	before := *b1.Layout.Members().Member(3)
-	b1.parting["b3"] = before // Nobody waits for it here.
+	b1.parting["b3"] = before // Keeps SetMembers from starting a goroutine.
 	b1.SetMembers(removed(b1.Layout.Members(), "b3"))
 	joined, err := Join(b1.Layout.Members(), "b3", "h:3", 99)
 	if err != nil {
@@ -147,18 +147,18 @@ func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
 	}
 	b1.SetMembers(joined)
 	if _, ends := b1.parted(before); !ends || len(b1.forgotten) > 0 {
-		t.Errorf("it ends: %v, and forgets %v", ends, b1.forgotten)
+		t.Errorf("parted = %v and dropped the peers %v, want true and none", ends, b1.forgotten)
 	}
 	b1.SetMembers(removed(joined, "b3"))
 	if next, ends := b1.parted(before); ends || next.Number != 4 || len(b1.forgotten) > 0 {
-		t.Errorf("when that is removed as well it ends: %v with %d, and forgets %v", ends, next.Number, b1.forgotten)
+		t.Errorf("with the successor removed too, parted = %v with broker %d and dropped %v; want false, 4 and none", ends, next.Number, b1.forgotten)
 	}
 	if _, ends := b1.parted(*joined.Member(4)); !ends || !slices.Equal(b1.forgotten, []string{"b3"}) {
-		t.Errorf("at last it ends: %v, and forgets %v", ends, b1.forgotten)
+		t.Errorf("the last parted = %v and dropped the peers %v, want true and b3", ends, b1.forgotten)
 	}
 }
 
-// Numbers are not places in a list once a broker has left.
+// Once a broker has left, broker numbers are no longer indexes into the list of names.
 func TestACutLinkIsThatOfTheBrokerWithTheNumber(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3", "b4")
 	b2 := n["b2"]
@@ -167,6 +167,6 @@ func TestACutLinkIsThatOfTheBrokerWithTheNumber(t *testing.T) {
 	b2.receiveMissed(time.Now(), "b3", elect.Message{Kind: elect.LeaderMissing, Group: VolatileGroup(1), Name: "b3"})
 	links := slices.Collect(maps.Keys(b2.missed.mu.links))
 	if len(links) != 1 || links[0] != (cutLink{"b3", "b4"}) {
-		t.Errorf("the cut links are %v", links)
+		t.Errorf("the cut links are %v, want only b3 to b4", links)
 	}
 }

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// defaultGroups is the number of queue groups of a cluster, as bench/compare-groups
-	// measures it: with 100 busy queues three pass half as much again as one, and six no
-	// more than three; for one queue their number does not matter. Each makes batches of
-	// its own and keeps its last entries in memory, so fewer are cheaper where few queues
-	// are busy. A broker alone has one: more would only divide its batches.
+	// defaultGroups is a cluster's default number of queue groups, chosen with bench/compare-groups.
+	// With 100 busy queues, three groups have 1.5 times the throughput of one, and six are no faster
+	// than three. With one queue the number does not matter. Each group builds its own batches and
+	// caches its recent entries, so fewer groups are cheaper when few queues are busy. A standalone
+	// broker has one group: more would only split its batches.
 	defaultGroups = 3
 	// defaultCopies survive the loss of one broker, as RabbitMQ's quorum queues do.
 	defaultCopies = 3
@@ -22,19 +22,17 @@ const (
 	MaxGroups = 256
 )
 
-// LayoutConfig says which broker this one is, and of which cluster.
+// LayoutConfig identifies this broker and its cluster.
 type LayoutConfig struct {
 	Self string
-	// Cluster has the names of all brokers, sorted; none for a broker alone.
+	// Cluster lists the names of all brokers, sorted. It is empty for a standalone broker.
 	Cluster []string
-	// Copies and Groups are what was asked for; 0 stands for what the data directory
-	// has, or the default.
+	// Copies and Groups are the requested numbers; 0 means the stored value, or else the default.
 	Copies, Groups int
 }
 
-// Layout says which brokers a cluster has, which of them have a copy of which
-// group, and their raft ids. It changes with the cluster's members: each method answers as
-// they are now. A broker alone is a cluster of one.
+// Layout describes a cluster's brokers, their raft ids, and the groups that each has a copy of. Its
+// methods always reflect the current members. A standalone broker is a cluster of one.
 //
 // A broker has one of two kinds of raft ids:
 //
@@ -43,29 +41,31 @@ type LayoutConfig struct {
 //     with another configuration don't understand each other's raft messages.
 //
 //   - A replacement id belongs to a broker that has lost its data. Its initial id has
-//     promised votes and acks that nobody remembers, and must never be used again. The
+//     promised votes and acks that are now forgotten, and must never be used again. The
 //     replacement id is made of the new data directory's identity:
 //
 //     1 0 | place of the broker, 6 bits | low 56 bits of the identity
 //
-// An incarnation is what a broker tells the others of its data: the replacement id of
-// one that has such an id, else the low 56 bits of the identity alone.
+// An incarnation identifies a broker's data to the other brokers. It is the replacement id if the
+// broker has one, and otherwise the low 56 bits of the identity.
 type Layout struct {
 	self string
-	// identity is that of this broker's data directory, id its raft id.
+	// identity identifies this broker's data directory. id is its raft id.
 	identity, id uint64
-	// number is this broker's, also after it was removed: its clients may be there yet.
+	// number is this broker's number. It is kept after removal, because clients may still be
+	// connected.
 	number uint64
-	// replaced says that id is a replacement id. That of a broker which was made alone can look like one.
+	// replaced is true if id is a replacement id. The bits alone don't prove that: the id of a broker
+	// created standalone can look the same.
 	replaced bool
 	at       atomic.Pointer[view]
 }
 
-// view is a layout at one time.
+// view is an immutable snapshot of the layout.
 type view struct {
 	members *topology.Members
-	// names are in the order of the brokers' numbers, number is each one's, and byNumber has
-	// lists of the one name.
+	// names is ordered by broker number. number maps a name to its number. byNumber maps a number to
+	// a one-element list with the name.
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
@@ -81,16 +81,17 @@ const (
 	identityMask     = 1<<replacementPlace - 1
 	// places is how many brokers there can be at a time.
 	places = 64
-	// joinedNumber is where the ids of a joined broker's clients have its number.
+	// joinedNumber is the bit offset of a joined broker's number in the ids from UniqueID.
 	joinedNumber = 40
 )
 
-// IsReplacement reports whether an incarnation is that of a broker that has replaced one of
-// its name.
+// IsReplacement reports whether an incarnation belongs to a replacement for a broker that lost its
+// data.
 func IsReplacement(id uint64) bool { return id&(0b11<<62) == replacementBits }
 
-// NewLayout is the layout of a cluster with these members or, with nil, of one that is made.
-// identity is that of this broker's data directory, and its raft id if it is alone.
+// NewLayout returns the layout for the given members, or for a new cluster if members is nil.
+// identity identifies this broker's data directory; a standalone broker also uses it as its raft
+// id.
 func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layout {
 	if members == nil {
 		members = foundingMembers(c, identity)
@@ -104,15 +105,15 @@ func NewLayout(c LayoutConfig, members *topology.Members, identity uint64) *Layo
 	return m
 }
 
-// Update goes on with other members, if they are later ones. One goroutine at a time.
+// Update switches to members if their version is newer. It must not be called concurrently.
 func (m *Layout) Update(members *topology.Members) {
 	if members.Version > m.Members().Version {
 		m.at.Store(newView(m.renamed(members)))
 	}
 }
 
-// renamed returns the members of a broker alone under the name that it has now: nobody else knows
-// it by the one before.
+// renamed returns the members with a standalone broker's name set to its current one. This is safe
+// because no other broker knows the old name.
 func (m *Layout) renamed(members *topology.Members) *topology.Members {
 	if len(members.Brokers) > 1 || members.Brokers[0].Name == m.self {
 		return members
@@ -146,15 +147,15 @@ func newView(members *topology.Members) *view {
 	return v
 }
 
-// place is a broker's among those that there are at a time.
+// place maps a broker's number to its slot, which is unique among the current brokers.
 func place(number uint64) uint64 { return (number - 1) % places }
 
-// replacementID is this broker's raft id if it has lost its data.
+// replacementID returns the raft id that this broker uses after losing its data.
 func (m *Layout) replacementID() uint64 {
 	return replacementBits | place(m.number)<<replacementPlace | m.identity&identityMask
 }
 
-// incarnation is what the others are told of this broker's data.
+// incarnation returns the incarnation that this broker announces.
 func (m *Layout) incarnation() uint64 {
 	if m.replaced {
 		return m.id
@@ -162,7 +163,8 @@ func (m *Layout) incarnation() uint64 {
 	return m.identity & identityMask
 }
 
-// joinedIncarnation is the incarnation of a broker that has joined and has its data since, 0 for others.
+// joinedIncarnation returns the incarnation of a broker that joined the cluster and has not been
+// replaced since. It returns 0 for other brokers.
 func (m *Layout) joinedIncarnation(name string) uint64 {
 	v := m.at.Load()
 	if b := v.members.Member(v.number[name]); b != nil && b.RaftID()&joinedBits == joinedBits {
@@ -171,21 +173,21 @@ func (m *Layout) joinedIncarnation(name string) uint64 {
 	return 0
 }
 
-// Members are the cluster's. Before format level 1 every broker makes them up alike, without
-// addresses.
+// Members returns the cluster's members. Before format level 1 every broker computes the same
+// members locally, without addresses.
 func (m *Layout) Members() *topology.Members { return m.at.Load().members }
 
 // Self is this broker's name.
 func (m *Layout) Self() string { return m.self }
 
-// Names are those of all brokers, in the order of their numbers. The caller must not change them.
+// Names returns all brokers' names, ordered by number. The caller must not modify the slice.
 func (m *Layout) Names() []string { return m.at.Load().names }
 
 // Copies is how many brokers have a copy of each queue group.
 func (m *Layout) Copies() int { return int(m.Members().Copies) }
 
-// PresentCopies are the copies of which ack quorums are made: no more than there are brokers. Those that have yet
-// to join don't count.
+// PresentCopies returns the number of copies that ack quorums are based on: Copies, capped at the
+// number of brokers. Joining brokers don't count.
 func (m *Layout) PresentCopies() int {
 	members, there := m.Members(), 0
 	for i := range members.Brokers {
@@ -220,8 +222,8 @@ func (m *Layout) Name(id uint64) string {
 // InitialVoters are the raft ids with which a group's log begins.
 func (m *Layout) InitialVoters(g entry.GroupID) []uint64 { return m.Members().Groups[g].Founders }
 
-// wantedIDs are the raft ids that a group's members are to have, by the brokers' names; none before
-// format level 1.
+// wantedIDs returns the raft ids that a group should have as members, by broker name. The map is
+// empty before format level 1.
 func (m *Layout) wantedIDs(g entry.GroupID) map[string]uint64 {
 	members, wanted := m.Members(), make(map[string]uint64)
 	if members.Version > 0 && int(g) < len(members.Groups) {
@@ -233,8 +235,8 @@ func (m *Layout) wantedIDs(g entry.GroupID) map[string]uint64 {
 	return wanted
 }
 
-// countedCopies is of how many copies ack quorums are counted: while a group gets more, of those that it had;
-// 0 before format level 1.
+// countedCopies returns the number of copies that a group's ack quorums are based on. While the
+// group is gaining copies, the old number applies. It returns 0 before format level 1.
 func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 	members := m.Members()
 	if members.Version == 0 || int(g) >= len(members.Groups) {
@@ -252,10 +254,10 @@ func (m *Layout) countedCopies(g entry.GroupID) (copies int) {
 	return copies
 }
 
-// joins reports whether a broker has yet to come.
+// joins reports whether a broker is still joining.
 func (m *Layout) joins(name string) bool { return m.stateOf(name) == topology.Joining }
 
-// drains reports whether a broker is to have nothing that others can take.
+// drains reports whether a broker is draining: giving its copies and leadership to others.
 func (m *Layout) drains(name string) bool {
 	return m.stateOf(name) == topology.Draining
 }
@@ -268,19 +270,19 @@ func (m *Layout) stateOf(name string) topology.MemberState {
 	return topology.Removed
 }
 
-// wasRemoved reports whether a raft id is that of a broker which was removed.
+// wasRemoved reports whether a raft id belongs to a removed broker.
 func (m *Layout) wasRemoved(id uint64) bool {
 	b := m.Members().OwnerOf(id)
 	return b != nil && b.State == topology.Removed
 }
 
-// isLater reports whether a broker got one raft id after another.
+// isLater reports whether both raft ids belong to the same broker and id is the newer one.
 func (m *Layout) isLater(id, before uint64) bool {
 	b := m.Members().OwnerOf(id)
 	return b != nil && slices.Contains(b.RaftIDs, before) && slices.Index(b.RaftIDs, before) < slices.Index(b.RaftIDs, id)
 }
 
-// move is where a group is going; false if it stays.
+// move returns a group's placement and reports whether the group is moving to other brokers.
 func (m *Layout) move(g entry.GroupID) (p topology.Placement, moves bool) {
 	if groups := m.Members().Groups; int(g) < len(groups) {
 		p = groups[g]
@@ -288,14 +290,14 @@ func (m *Layout) move(g entry.GroupID) (p topology.Placement, moves bool) {
 	return p, len(p.Before) > 0
 }
 
-// UniqueID makes of this broker's nth number one that no other broker makes: a group's
-// leader knows the channels and consumers of all brokers by number.
+// UniqueID turns the local sequence number n into an id that is unique in the cluster. A group's
+// leader identifies the channels and consumers of all brokers by these ids.
 func (m *Layout) UniqueID(n uint64) uint64 {
 	founders := uint64(len(m.Members().Founders))
 	if m.number > founders {
 		return m.number<<joinedNumber | n
 	}
-	return n*founders + m.number - 1 // As release 0.1.0 does, which knows no others.
+	return n*founders + m.number - 1 // Matches release 0.1.0, which has only founders.
 }
 
 // VolatileGroup is the group of a broker's in-memory queues.
@@ -306,7 +308,7 @@ func (m *Layout) VolatileGroup(name string) entry.GroupID {
 	return VolatileGroup(m.at.Load().numberOf(name))
 }
 
-// numberOf is the number of a broker, of one that was removed the last one.
+// numberOf returns a broker's number. For a removed broker it returns the last number it had.
 func (v *view) numberOf(name string) uint64 {
 	if number := v.number[name]; number > 0 {
 		return number
@@ -319,7 +321,7 @@ func (v *view) numberOf(name string) uint64 {
 	return 0
 }
 
-// VolatileGroup is the group of the in-memory queues of the broker with a number.
+// VolatileGroup returns the group that holds the given broker's in-memory queues.
 func VolatileGroup(number uint64) entry.GroupID { return entry.Volatile + entry.GroupID(number) - 1 }
 
 // QueueGroups are the groups of durable queues, in order.
@@ -334,9 +336,9 @@ func (m *Layout) QueueGroups() iter.Seq[entry.GroupID] {
 	}
 }
 
-// BrokersOf are the brokers that have a copy of a group or, while it moves, are getting one. The first is its preferred
-// leader, the second leads when that is gone, and so on: so leaders are spread evenly.
-// All brokers have the topology.
+// BrokersOf returns the brokers that have a copy of a group or are getting one. The first is the
+// preferred leader, the second leads if the first is down, and so on. This order spreads leaders
+// evenly. All brokers have a copy of the topology.
 func (m *Layout) BrokersOf(g entry.GroupID) []string {
 	v := m.at.Load()
 	switch {

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A leader tells the channels and consumers of all brokers apart by number: two
-// brokers' first consumers were the same to it once.
+// A leader identifies the channels and consumers of all brokers by id. Regression: the first
+// consumers of two brokers had the same id.
 func TestNoTwoBrokersMakeTheSameID(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	by := make(map[uint64]string)
@@ -22,14 +22,15 @@ func TestNoTwoBrokersMakeTheSameID(t *testing.T) {
 		for n := range uint64(100) {
 			id := m.UniqueID(n + 1)
 			if other, used := by[id]; used || id == 0 {
-				t.Fatalf("number %d of %s is %d, as is one of %q", n+1, name, id, other)
+				t.Fatalf("id %d of %s is %d (also used by %q), want a unique nonzero id", n+1, name, id, other)
 			}
 			by[id] = name
 		}
 	}
 }
 
-// A broker that was removed serves its clients until the others do without its vote. Its ids were another's then.
+// A removed broker serves clients until its vote is no longer needed. Regression: during that time
+// its ids collided with another broker's.
 func TestABrokerThatWasRemovedMakesItsOwnIDs(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	first := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0)
@@ -66,17 +67,17 @@ func TestGroupsAndTheirLeadersAreSpreadEvenly(t *testing.T) {
 						has[name]++
 					}
 					if distinct := slices.Compact(slices.Sorted(slices.Values(list))); len(distinct) != copies {
-						t.Fatalf("%d brokers, %d copies: group %d is on %q", brokers, copies, g+1, list)
+						t.Fatalf("%d brokers, %d copies: group %d is on %q, want a distinct broker for each copy", brokers, copies, g+1, list)
 					}
 					if g < len(before) && !slices.Equal(list, before[g]) {
-						t.Fatalf("%d brokers, %d copies: group %d of %d is on %q, of %d on %q", brokers, copies, g+1, groups-1, before[g], groups, list)
+						t.Fatalf("%d brokers, %d copies: group %d of %d is on %q, but with %d groups on %q; want it to stay", brokers, copies, g+1, groups-1, before[g], groups, list)
 					}
 				}
 				if most := spread(has, names); most > 1 {
-					t.Errorf("%d brokers, %d copies, %d groups: copies %v", brokers, copies, groups, has)
+					t.Errorf("%d brokers, %d copies, %d groups: copies per broker are %v, want a difference of at most 1", brokers, copies, groups, has)
 				}
 				if most := spread(leads, names); most > 1 {
-					t.Errorf("%d brokers, %d copies, %d groups: leaders %v", brokers, copies, groups, leads)
+					t.Errorf("%d brokers, %d copies, %d groups: leaders per broker are %v, want a difference of at most 1", brokers, copies, groups, leads)
 				}
 				before = placed
 			}
@@ -91,7 +92,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		config         LayoutConfig
 		logged         int
 		groups, copies int
-		// refusal is why it does not start, ignored what it is asked for in vain.
+		// refusal is the expected error; ignored is the expected warning about an ignored flag.
 		refusal, ignored string
 	}{
 		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: defaultGroups, copies: 3},
@@ -106,7 +107,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "fewer groups", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 1}, logged: 2, groups: 2, copies: 1, ignored: "flag=--groups given=1 \"in force\"=2"},
 		{what: "other copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5}, logged: 6, groups: 6, copies: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
 		{what: "other brokers", file: "b1\nb2\ncopies 2\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "a cluster of b1, b2, not to one of b1, b2, b3, b4, b5: start the broker with the --cluster that it had"},
-		{what: "a cluster instead of one alone", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data are of a broker alone"},
+		{what: "a cluster instead of one alone", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
 		{what: "alone instead of a cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
 	} {
 		data := t.TempDir()
@@ -122,22 +123,22 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		switch {
 		case c.refusal != "":
 			if err == nil || !strings.Contains(err.Error(), c.refusal) {
-				t.Errorf("%s: %v", c.what, err)
+				t.Errorf("%s: OpenLayout returned %v, want an error with %q", c.what, err, c.refusal)
 			}
 			continue
 		case err != nil:
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: unexpected error: %v", c.what, err)
 			continue
 		case m.Groups() != c.groups || m.Copies() != c.copies:
 			t.Errorf("%s: %d groups, %d copies, want %d and %d", c.what, m.Groups(), m.Copies(), c.groups, c.copies)
 		}
 		if c.ignored == "" && logs.Len() > 0 || !strings.Contains(logs.String(), c.ignored) {
-			t.Errorf("%s: logged is %q, want %q", c.what, logs.String(), c.ignored)
+			t.Errorf("%s: the log has %q, want %q", c.what, logs.String(), c.ignored)
 		}
-		// It stays so at the next start.
+		// The next start finds the same numbers.
 		c.config.Groups, c.config.Copies = 0, 0
 		if again, err := OpenLayout(data, c.config, 7, max(c.logged, 0), logger); err != nil || again.Groups() != c.groups || again.Copies() != c.copies {
-			t.Errorf("%s, again: %+v, %v", c.what, again, err)
+			t.Errorf("%s, reopened: the layout is %+v, %v; want the same groups and copies", c.what, again, err)
 		}
 	}
 }
@@ -150,31 +151,31 @@ func TestAReplacementIDNamesItsBroker(t *testing.T) {
 			m := NewLayout(LayoutConfig{Self: name, Cluster: names}, nil, identity)
 			id := m.replacementID()
 			if !IsReplacement(id) || IsReplacement(m.incarnation()) || m.Name(id) != name || id&identityMask != m.incarnation() {
-				t.Errorf("%s, %x: %x is of %q", name, identity, id, m.Name(id))
+				t.Errorf("%s, identity %x: id %x belongs to %q, want this broker's replacement id", name, identity, id, m.Name(id))
 			}
 			ids[id] = true
 			if m.Name(m.id) != name || IsReplacement(m.id) {
-				t.Errorf("%s: %x is of %q", name, m.id, m.Name(m.id))
+				t.Errorf("%s: id %x belongs to %q, want this broker's initial id", name, m.id, m.Name(m.id))
 			}
 		}
 	}
 	if len(ids) != 9 {
-		t.Errorf("%d ids of 9", len(ids))
+		t.Errorf("got %d distinct ids, want 9", len(ids))
 	}
 	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<replacementPlace) != "" {
 		t.Error("a broker that does not exist has a name")
 	}
 }
 
-// ledBelow has the groups below one led.
+// ledBelow returns a predicate by which only the groups below id have a leader.
 func ledBelow(id entry.GroupID) func(entry.GroupID) bool {
 	return func(g entry.GroupID) bool { return g < id }
 }
 
-// Where a queue goes, by its locator, on a broker of three with five groups.
+// The cluster has three brokers and five groups.
 func TestAQueueGoesWhereItsLocatorSays(t *testing.T) {
 	config := LayoutConfig{Self: "b2", Cluster: []string{"b1", "b2", "b3"}, Groups: 5}
-	m := NewLayout(config, nil, 0) // The broker is to lead the groups 1 and 4.
+	m := NewLayout(config, nil, 0) // b2 is the preferred leader of groups 1 and 4.
 	for _, c := range []struct {
 		queues                [5]int // by group
 		none, local, balanced entry.GroupID
@@ -198,18 +199,18 @@ func TestAQueueGoesWhereItsLocatorSays(t *testing.T) {
 		}
 	}
 	if got := m.ChooseGroup("min-masters", ledBelow(9), func(id entry.GroupID) int { return int(5 - id) }); got != 5 {
-		t.Errorf("min-masters: group %d", got)
+		t.Errorf("min-masters: group %d, want 5", got)
 	}
-	// Groups that were just added have yet to be led.
+	// Newly added groups have no leader yet.
 	for below, want := range map[entry.GroupID]entry.GroupID{4: 3, 1: 5} {
 		if got := m.ChooseGroup("min-masters", ledBelow(below), func(id entry.GroupID) int { return int(5 - id) }); got != want {
-			t.Errorf("min-masters where those below %d are led: group %d", below, got)
+			t.Errorf("min-masters when only groups below %d have leaders: group %d, want %d", below, got, want)
 		}
 	}
-	// Where there are fewer groups than brokers some lead none.
+	// With fewer groups than brokers, some brokers lead no group.
 	config.Groups = 1
 	config.Self = "b3"
 	if got := NewLayout(config, nil, 0).ChooseGroup("client-local", ledBelow(9), func(entry.GroupID) int { return 7 }); got != 1 {
-		t.Errorf("at a broker that leads none: group %d", got)
+		t.Errorf("at a broker that leads no group: group %d, want 1", got)
 	}
 }

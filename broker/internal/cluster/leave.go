@@ -9,17 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// ErrNoMember refuses a name that no broker of the cluster has.
+// ErrNoMember is returned for a broker that is not in the cluster.
 var ErrNoMember = errors.New("the cluster has no broker of that name")
 
-// ErrRemoved ends a broker that was removed from its cluster, and refuses its data.
+// ErrRemoved stops a broker that was removed from its cluster. It is also returned when opening
+// that broker's data directory.
 var ErrRemoved = errors.New("this broker was removed from its cluster: to join again, it needs an empty data directory")
 
-// IsMember reports whether this broker is one of the cluster's.
+// IsMember reports whether this broker is a member of the cluster.
 func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.Names(), c.Layout.self) }
 
-// Parts reports whether the topology's group still has a broker that was removed. Until it does without it no
-// other is removed: the vote of each may be needed.
+// Parts reports whether the topology's raft group still contains a removed broker. While it does,
+// no other broker is removed, because every vote may be needed.
 func Parts(m *topology.Members, raft replicate.Members) bool {
 	return slices.ContainsFunc(slices.Concat(raft.Voters, raft.Learners), func(id uint64) bool {
 		b := m.OwnerOf(id)
@@ -27,7 +28,7 @@ func Parts(m *topology.Members, raft replicate.Members) bool {
 	})
 }
 
-// wasRemoved reports whether the members have a broker of this name as one that was removed.
+// wasRemoved reports whether the most recent broker with this name was removed.
 func wasRemoved(m *topology.Members, name string) bool {
 	last := -1
 	for i := range m.Brokers {
@@ -38,8 +39,8 @@ func wasRemoved(m *topology.Members, name string) bool {
 	return last >= 0 && m.Brokers[last].State == topology.Removed
 }
 
-// Drain returns the members with a broker that others take everything from, for good if it leaves; nil if
-// that is under way.
+// Drain returns the members with the named broker marked as draining, or nil if nothing changes. If
+// leaves is true, the broker is removed once it is drained.
 func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		others := 0
@@ -49,7 +50,7 @@ func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, er
 			}
 		}
 		if others == 0 {
-			return fmt.Errorf("%s is the only broker that is active: there is nobody to take over", name)
+			return fmt.Errorf("%s is the only broker that is active: no other broker can take over", name)
 		}
 		if b.State == topology.Joining && !leaves {
 			return fmt.Errorf("%s has yet to join: there is nothing to drain", name)
@@ -59,7 +60,7 @@ func Drain(m *topology.Members, name string, leaves bool) (*topology.Members, er
 	})
 }
 
-// Undrain returns the members with a broker that gets its share again, nil if it has it.
+// Undrain returns the members with the named broker active again, or nil if it is not draining.
 func Undrain(m *topology.Members, name string) (*topology.Members, error) {
 	return withMember(m, name, func(b *topology.Member) error {
 		if b.State == topology.Draining {
@@ -86,15 +87,15 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 	return next, nil
 }
 
-// Resize returns the members with so many copies of each queue group and so many groups, where 0 leaves the
-// number as it is; nil if that changes nothing. up is as for WithGroups.
+// Resize returns the members with new numbers of copies and queue groups, or nil if nothing
+// changes. 0 keeps the current number. See WithGroups for up.
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
 	switch {
 	case copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active):
-		return nil, fmt.Errorf("%d copies: from 1 to the %d brokers that are active", copies, active)
+		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", copies, active)
 	case groups != 0 && (groups < have || groups > MaxGroups):
-		return nil, fmt.Errorf("%d queue groups: from the %d that there are to %d", groups, have, MaxGroups)
+		return nil, fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
 	}
 	next := *m
 	if copies != 0 {

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// gatewayWindow is how many bytes the link between the gateways and leaders of two
-	// brokers takes until the other side has consumed some. Submissions and bodies fill
-	// bulkShare of it. The rest is for what has to pass them, answers above all.
+	// gatewayWindow is the flow control window, in bytes, of the gateway link between two brokers.
+	// Submissions and bodies may fill bulkShare of it. The rest is reserved for messages that must
+	// not wait for them, mainly answers.
 	gatewayWindow = 16 << 20
 	bulkShare     = gatewayWindow / 2
-	// maxQueuedBytes bounds what waits for a full link: answers, deliveries and calls, which
-	// are small, and whose causes are bounded.
+	// maxQueuedBytes bounds the queue of a full link. It holds answers, deliveries and calls, which
+	// are small and already limited at their source.
 	maxQueuedBytes = 32 << 20
 )
 
-// link is this broker's end of the link that carries the messages of gateways and leaders to
-// another broker. Messages that find it full wait in a queue.
+// link is the sending end of the link that carries gateway and leader messages to another broker.
+// Messages are queued while the link is full.
 type link struct {
 	mu          sync.Mutex
 	queue       [][]byte
@@ -33,9 +33,8 @@ type link struct {
 
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// SendTo sends a message of a gateway or a leader, behind those before it. It returns false
-// when the message is lost, and with it the order: the link is broken, or far too much waits
-// for it.
+// SendTo sends a gateway's or leader's message, in order. It returns false if the message was
+// dropped because the link is broken or its queue is full. The stream then has a gap.
 func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
 	buffer := encodeBuffers.Get().(*[]byte)
 	*buffer = m.Append(append((*buffer)[:0], direction))
@@ -63,8 +62,8 @@ func (l *link) send(b Backbone, to string, payload []byte) bool {
 	return true
 }
 
-// drain sends what is queued while the link has room, and reports whether the queue is empty.
-// While it is not, the backbone calls LinkWritable again.
+// drain sends queued messages while the link has room, and reports whether the queue is empty. If
+// it is not, the backbone will call LinkWritable again.
 func (l *link) drain(b Backbone, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,14 +79,14 @@ func (l *link) drain(b Backbone, to string) bool {
 	return true
 }
 
-// clear drops what is queued for a broken link: the gateways on both sides resume.
+// clear drops the queue of a broken link. The gateways on both sides will resume.
 func (l *link) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.queue, l.queuedBytes = nil, 0
 }
 
-// Room reports whether so many bytes of submissions or bodies may be sent to a broker now. When
+// Room reports whether size bytes of submissions or bodies may be sent to a broker now. When
 // it returns false, the backbone calls LinkWritable later.
 func (c *Cluster) Room(to string, size int) bool {
 	l := c.links.Get(to)

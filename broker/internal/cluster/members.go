@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// stateFile, in the data directory, has the members as the topology had them last, from format
-// level 1 on: a broker has to know them before it can read its groups.
+// stateFile, in the data directory, stores the topology's latest members, from format level 1 on. A
+// broker needs them before it can read its groups.
 const stateFile = "members.json"
 
 func readMembers(data string) (*topology.Members, error) {
@@ -43,16 +43,16 @@ func writeMembers(data string, m *topology.Members) error {
 	return writeDurably(filepath.Join(data, stateFile), encodeMembers(m))
 }
 
-// encodeMembers returns nothing for those of before format level 1, which have no version.
+// encodeMembers returns nil for members from before format level 1, which have no version.
 func encodeMembers(m *topology.Members) []byte {
 	if m.Version == 0 {
 		return nil
 	}
-	content, _ := json.MarshalIndent(m, "", "  ") // There is nothing in it that can't be written.
+	content, _ := json.MarshalIndent(m, "", "  ") // Can't fail for this type.
 	return append(content, '\n')
 }
 
-// decodeMembers returns nil for nothing.
+// decodeMembers returns nil for empty content.
 func decodeMembers(content []byte) (*topology.Members, error) {
 	if len(content) == 0 {
 		return nil, nil
@@ -62,7 +62,7 @@ func decodeMembers(content []byte) (*topology.Members, error) {
 		return nil, err
 	}
 	if !m.Valid() {
-		return nil, errors.New("these can't be a cluster's members")
+		return nil, errors.New("the list of cluster members is invalid")
 	}
 	return m, nil
 }
@@ -76,15 +76,16 @@ func activeNames(m *topology.Members) (names []string) {
 	return names
 }
 
-// isAlone reports whether the members, as a broker keeps them, are one that no other can reach.
+// isAlone reports whether m describes a standalone broker: one member with no backbone address.
 func isAlone(m *topology.Members) bool {
 	return len(m.Brokers) == 1 && m.Brokers[0].Backbone == ""
 }
 
-// Peers are the addresses of the cluster's brokers, by name: who they are says the data directory
-// once the cluster is made, and its addresses count for those that are not asked for. Where nobody but
-// this broker is among both it is another cluster's directory, which OpenLayout refuses. joins says that
-// this broker has joined its cluster, or is to: then no others are asked for.
+// Peers returns the addresses of the cluster's brokers, by name. Once the cluster exists, the data
+// directory determines the names and supplies the addresses that asked lacks. If asked and the
+// directory have only this broker in common, the directory belongs to another cluster and
+// OpenLayout will refuse it. joins is true if this broker has joined or is about to; asked then
+// lists no other brokers.
 func Peers(data, self string, asked map[string]string, joins bool, logger *slog.Logger) (map[string]string, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -99,7 +100,7 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 		b := &members.Brokers[i]
 		address, given := asked[b.Name]
 		if given {
-			known[b.Name] = true // Or it was, and has left since.
+			known[b.Name] = true // Removed brokers count too.
 		}
 		if b.State == topology.Removed {
 			continue
@@ -116,8 +117,8 @@ func Peers(data, self string, asked map[string]string, joins bool, logger *slog.
 		return peers, nil
 	case joins && !member && wasRemoved(members, self):
 		return nil, fmt.Errorf("data directory: %w", ErrRemoved)
-	case joins && !member: // It would join once more, with the votes that it gave under the other name.
-		return nil, fmt.Errorf("data directory: the data are of a cluster of %s, not of %q: start the broker with the --name that it had (without one it is the host's)",
+	case joins && !member: // It would join again, carrying the votes it cast under its old name.
+		return nil, fmt.Errorf("data directory: the data belong to a cluster of %s, which has no broker %q: start the broker with its previous --name (the default is the host name)",
 			strings.Join(activeNames(members), ", "), self)
 	}
 	same := len(asked) == len(peers)
@@ -145,7 +146,8 @@ func NewMembersKeeper(data string, read *Layout) *MembersKeeper {
 	return &MembersKeeper{data: data, kept: read.Members().Version}
 }
 
-// Keep makes the members durable, unless later ones are. Any goroutine that may wait for the disk.
+// Keep persists m unless a newer version is already stored. Any goroutine may call it; it blocks on
+// the disk.
 func (k *MembersKeeper) Keep(m *topology.Members) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// applied is the topology after its leader has changed the members.
+// applied applies next to the topology and returns the resulting members.
 func applied(t *testing.T, s *topology.State, next *topology.Members) *topology.Members {
 	t.Helper()
 	index := s.Applied() + 1
@@ -46,31 +46,31 @@ func TestTheLeaderBringsTheMembersInLine(t *testing.T) {
 		}
 		layout.Update(m)
 		if next := layout.Align(m, raft, told); next != nil {
-			t.Errorf("%s: there is something left to change: %+v", what, next)
+			t.Errorf("%s: a second Align = %+v, want nil", what, next)
 		}
 		return m
 	}
 	m := change("the first members", 1)
 	if b := m.Member(3); m.Cluster == 0 || b.Backbone != "h3" || !slices.Equal(b.RaftIDs, []uint64{ids[2], replaced(1)}) || len(m.Groups) != 4 {
-		t.Errorf("the first members: %+v", m)
+		t.Errorf("the first members are %+v, want a cluster id, 4 groups, and b3 at h3 with both raft ids", m)
 	}
 	raft.Learners = []uint64{replaced(2)}
 	if m = change("b3 is replaced again", 2); m.Member(3).RaftID() != replaced(2) {
-		t.Errorf("b3 is %+v", m.Member(3))
+		t.Errorf("b3 is %+v, want its second replacement id", m.Member(3))
 	}
 	told.Backbones["b2"], amqp["b2"] = "new", []string{"amqp://new"}
 	if m = change("b2 has moved", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
 		t.Errorf("b2 is %+v, want its new URL, and a backbone address that the leader's flags haven't changed", m.Member(2))
 	}
-	// What a broker makes of them at its next start.
+	// Check the layout that a broker builds from these members at its next start.
 	for name, want := range map[string]uint64{"b1": ids[0], "b3": ids[2]} {
 		if l := NewLayout(LayoutConfig{Self: name}, m, 5); l.ID() != want || l.Groups() != 3 || l.Name(replaced(2)) != "b3" || l.Name(replaced(9)) != "b3" || !slices.Equal(l.Names(), layout.Names()) {
-			t.Errorf("%s makes %+v of them", name, l)
+			t.Errorf("%s builds the layout %+v, want its initial id, 3 groups and the same names", name, l)
 		}
 	}
 }
 
-// The replaced brokers' ids would never vote, and a group of two of them never have a leader.
+// The old ids of replaced brokers never vote. A group with two such ids would never elect a leader.
 func TestAGroupThatIsAddedBeginsWithTheIDsInUse(t *testing.T) {
 	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 3, Groups: 1}, 0).Changed()
 	for i := range first.Brokers {
@@ -81,17 +81,17 @@ func TestAGroupThatIsAddedBeginsWithTheIDsInUse(t *testing.T) {
 	for g, p := range m.Groups[2:] {
 		for i, number := range p.Brokers {
 			if len(p.Brokers) != 3 || number > 4 || p.Founders[i] != number {
-				t.Errorf("group %d: %+v", g+2, p)
+				t.Errorf("group %d is %+v, want 3 active brokers with their current raft ids", g+2, p)
 			}
 		}
 	}
 	for _, s := range sharesOf(m) {
 		if s.copies < 3 || s.copies > 4 || s.leads < 1 || s.leads > 2 {
-			t.Errorf("broker %d has %d copies and leads %d groups", s.number, s.copies, s.leads)
+			t.Errorf("broker %d has %d copies and leads %d groups, want 3 or 4 and 1 or 2", s.number, s.copies, s.leads)
 		}
 	}
 	if WithGroups(m, 5, everybody) != nil || WithGroups(m, 1, everybody) != nil || len(first.Groups) != 2 {
-		t.Error("there is something left to add, or the members before have changed")
+		t.Error("WithGroups added groups although there are enough, or modified its input")
 	}
 }
 
@@ -114,7 +114,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 	}
 	again, err := OpenLayout(data, LayoutConfig{Self: "b1", Cluster: config.Cluster}, 5, 0, logger)
 	if err != nil || !reflect.DeepEqual(again.Members(), &later) {
-		t.Errorf("read again: %+v, %v", again, err)
+		t.Errorf("the reopened layout is %+v, %v; want the latest members", again, err)
 	}
 	for _, c := range []struct {
 		what        string
@@ -134,22 +134,22 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 		var logs strings.Builder
 		got, err := Peers(data, "b1", asked, false, slog.New(slog.NewTextHandler(&logs, nil)))
 		if names := strings.Join(slices.Sorted(maps.Keys(got)), " "); err != nil || names != c.want || logs.Len() > 0 != c.warned {
-			t.Errorf("%s: %q, %v, logged %q", c.what, names, err, logs.String())
+			t.Errorf("%s: Peers = %q, %v, logged %q; want %q, a warning: %v", c.what, names, err, logs.String(), c.want, c.warned)
 		}
 		for name, address := range got {
 			if _, given := asked[name]; given != (address == "asked "+name) || !given && address != "at "+name {
-				t.Errorf("%s: %s is %s", c.what, name, address)
+				t.Errorf("%s: %s has the address %q, want the given one, or else the stored one", c.what, name, address)
 			}
 		}
 	}
-	// Under another name it would join with the votes that it has given.
+	// Under a new name the broker would join again, carrying its old votes.
 	if _, err := Peers(data, "of-another-host", nil, true, logger); err == nil || !strings.Contains(err.Error(), "--name") {
-		t.Errorf("another name: %v", err)
+		t.Errorf("with another name Peers returned %v, want an error that mentions --name", err)
 	}
 	if err := os.WriteFile(filepath.Join(data, stateFile), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenLayout(data, config, 5, 0, logger); err == nil || !strings.Contains(err.Error(), stateFile) {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("OpenLayout returned %v, want an error that names the damaged file", err)
 	}
 }

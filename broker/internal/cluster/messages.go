@@ -11,18 +11,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// beat tells all brokers which groups this one leads. If all of these are quiescent that goes along
-// with the backbone's hellos.
+// beat tells all brokers which groups this one leads. If all those groups are quiescent, the
+// backbone's hellos carry the beat instead.
 func (c *Cluster) beat() {
 	if c.beater.Quiescent() {
 		return
 	}
 	if datagram, any := c.beater.Make(time.Now(), c.oldestWrite(), nil); any {
-		_ = c.backbone.Broadcast(backbone.Beats, datagram) // Missing beats are what others act on.
+		_ = c.backbone.Broadcast(backbone.Beats, datagram) // If this fails, the others react to the missing beats.
 	}
 }
 
-// quietBeat is what the backbone sends with its hellos.
+// quietBeat returns the beat that the backbone attaches to its hellos, or nil.
 func (c *Cluster) quietBeat() []byte {
 	if !c.beater.Quiescent() {
 		return nil
@@ -31,7 +31,7 @@ func (c *Cluster) quietBeat() []byte {
 	return datagram
 }
 
-// Datagram takes beats and the messages of electors.
+// Datagram handles beats and elector messages.
 func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	if c.peers.wiped(from) {
@@ -51,7 +51,7 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 			c.onElection(m.Group, func(e *election) { e.elector.Receive(now, from, m) })
 			c.receiveMissed(now, from, m)
 			if m.Kind == elect.Elected && m.Promotion != nil && c.observeLeader(from, m.Group, m.Term) {
-				p := *m.Promotion // The loop has the other.
+				p := *m.Promotion // Copy it: the loop uses the original.
 				p.When = now
 				c.promoted(p)
 			}
@@ -62,7 +62,7 @@ func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
 	}
 }
 
-// onElection runs f on the loop of a group that this broker has a copy of, which goes on ticking then.
+// onElection rouses a group's loop and runs f on it, if this broker has a copy of the group.
 func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	if e := c.elections.Get(g); e != nil {
 		e.loop.CallUrgent(func() {
@@ -72,8 +72,8 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 	}
 }
 
-// observeLeader notes who leads a group whose leader raft does not tell here, and reports whether that is
-// news: this broker has no copy of it, or one that is new or is to go.
+// observeLeader records a group's leader and reports whether the term is new. It applies only if
+// the local raft node can't name the leader: the local copy is absent, new, or being dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
 	if w == nil || c.HasWhole(g) && c.Layout.HasCopy(c.Layout.self, g) || !c.Trusted(from) || !w.IsNewTerm(term) {
@@ -83,8 +83,7 @@ func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool 
 	return true
 }
 
-// Message takes a message of a link. It calls the backbone's Consumed once the message is
-// handled.
+// Message handles a message from a link, and calls the backbone's Consumed once it is processed.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
 	consumed := func() { c.backbone.Consumed(class, from, len(payload)) }
@@ -111,8 +110,8 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	}
 }
 
-// receiveForGateway takes a message of a leader for a gateway here, and those of brokers that
-// are about no group.
+// receiveForGateway handles a leader's message for a local gateway, or a broker-to-broker message
+// that concerns no group.
 func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	switch m.Kind {
 	case gateway.MsgApplied:
@@ -148,7 +147,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	}
 }
 
-// receiveForLeader hands a gateway's message to the group that it is for.
+// receiveForLeader passes a gateway's message to its group.
 func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func()) error {
 	m, err := gateway.ParseMessage(payload)
 	if err != nil {
@@ -178,8 +177,8 @@ func (c *Cluster) receiveForLeader(from string, payload []byte, consumed func())
 	return nil
 }
 
-// sendToGateway sends a leader's message to a gateway, and returns false when it is lost. Then
-// the gateway has to resume: sendRefusals tells it so as soon as the link takes it.
+// sendToGateway sends a leader's message to a gateway, and returns false if the message is lost.
+// The gateway must then resume; sendRefusals asks it to as soon as the link works again.
 func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	if c.SendTo(to, gateway.ToGateway, m) {
 		return true
@@ -193,7 +192,7 @@ func (c *Cluster) sendToGateway(to string, m *gateway.Message) bool {
 	return false
 }
 
-// sendRefusals tells the gateways that missed a message of a leader here to resume.
+// sendRefusals asks gateways to resume if they missed a message from a local leader.
 func (c *Cluster) sendRefusals() {
 	c.mu.Lock()
 	refusals := c.mu.refusals

@@ -7,16 +7,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// mismatchDelay is how long a broker that has to stop stays, so that the others hear why.
+// mismatchDelay delays the stop of a misconfigured broker, so that the others learn the reason.
 const mismatchDelay = time.Second
 
-// checkLayout compares this broker's copies and groups with those that another one tells.
-// Brokers with different copies compute different raft ids, so neither understands the other's
-// raft messages. One that does not serve clients yet stops then, and says why.
+// checkLayout compares this broker's numbers of copies and groups with another broker's. Brokers
+// that disagree on copies compute different raft ids and can't exchange raft messages. In that case
+// this broker stops with an error, unless it already serves clients.
 func (c *Cluster) checkLayout(name string, copies, groups int) {
 	own := c.Layout
 	if copies == 0 || copies == own.Copies() && groups == own.Groups() || own.Members().Version > 0 {
-		return // Members have versions from format level 1 on, and then the topology says how many there are.
+		return // From format level 1 on (Version > 0), the topology decides both numbers.
 	}
 	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, this one %d in %d: give all brokers the same --copies and --groups",
 		name, copies, groups, own.Copies(), own.Groups())

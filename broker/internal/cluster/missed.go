@@ -10,25 +10,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Brokers tell one another whom they can't reach. So a leader whose link to another broker is
-// cut learns that this one lives, and hands over to a broker that reaches both.
+// A broker "misses" another if it can't reach it, and reports that to the rest. A leader with a cut
+// link thus learns that the other end is alive, and transfers leadership to a broker that reaches
+// both ends.
 //
-// "A misses B" is an elect.LeaderMissing about B's in-memory group, which B alone can lead. A
-// sends it to all that it reaches. Who reaches B too tells each of the two that the other lives
-// and misses it, since a link that is cut one way is of no use either.
+// "A misses B" is encoded as an elect.LeaderMissing for B's in-memory group, which only B can lead.
+// A sends it to every broker it reaches. A receiver that also reaches B tells both A and B that the
+// other is alive and misses it, because a link that works in only one direction is useless too.
 
 const (
-	// missAfter is how long a broker must be silent to be missed. Leaders then move before it
-	// counts as down (backbone.Config.Silence), and before what its clients hold is given to
-	// others.
+	// missAfter is how long a broker must be silent to be missed. It is short enough that leadership
+	// moves before the broker counts as down (backbone.Config.Silence) and its clients' unacked
+	// deliveries are requeued.
 	missAfter = 500 * time.Millisecond
-	// meetTime is how long a broker that has come may take to meet all others, since each tries
-	// again about once a second. Until then nothing follows from who reaches it and who doesn't.
+	// meetTime is how long a newly started broker may take to connect to all others, which retry
+	// about once a second. Until then a missing connection does not indicate a cut link.
 	meetTime = 2 * time.Second
-	// missedLifetime is how long what a broker told counts. It tells it with each beat.
+	// missedLifetime is how long a report stays valid. Brokers repeat reports with each beat.
 	missedLifetime = 10 * elect.BeatInterval
-	// stoodStill is the time between two ticks after which the silence of others proves
-	// nothing.
+	// stoodStill is the gap between two ticks that indicates a pause of this process. After a pause,
+	// the silence of other brokers proves nothing.
 	stoodStill = 5 * elect.BeatInterval
 	// busyFor is how long after a standstill this broker misses only brokers that are down. On a busy
 	// machine a short silence is usual, and a change of leaders would only add a pause.
@@ -38,30 +39,29 @@ const (
 // cutLink says that one broker misses another.
 type cutLink struct{ by, name string }
 
-// missed is what the brokers have told of links that are cut.
+// missed holds the brokers' reports of cut links.
 type missed struct {
-	// ticked is when Tick was called last, awake since when this process has run without a
-	// pause.
+	// ticked is the time of the last Tick. awake is the time since which this process has run without
+	// a pause.
 	ticked, awake time.Time
 	busyUntil     time.Time // see busyFor
 
 	mu struct {
 		sync.Mutex
 		links map[cutLink]heardOf
-		// counts is by how many brokers each is missed; nil if all reach all. It is never
-		// changed, only replaced.
+		// counts maps each broker to the number of brokers that miss it; nil if none is missed. The map
+		// is replaced, never modified.
 		counts map[string]int
 	}
 }
 
-// heardOf is when a broker was last told of a cut link, and whether by the one that misses the
-// other.
+// heardOf records when a cut link was last reported, and whether the report was direct or relayed.
 type heardOf struct {
 	at       time.Time
 	directly bool
 }
 
-// tellMissed notes whom this broker misses, and tells the others.
+// tellMissed records which brokers this one misses, and reports them to the others.
 func (c *Cluster) tellMissed(now time.Time) {
 	m := &c.missed
 	if m.ticked.IsZero() {
@@ -88,7 +88,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 	m.mu.Unlock()
 	for _, to := range c.others() {
 		if len(datagrams[to]) > 0 {
-			_ = c.backbone.Send(backbone.Beats, to, datagrams[to]) // It is repeated.
+			_ = c.backbone.Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 func (c *Cluster) misses(now time.Time, name string) bool {
 	switch c.peers.get(name).state {
 	case peerWiped:
-		return false // It is reached, and takes no part.
+		return false // It is reachable, just not trusted.
 	case peerAway:
 		return now.Sub(c.missed.awake) > missAfter
 	}
@@ -108,18 +108,21 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter
 }
 
-// hasSettled reports whether a broker lives, and has for so long that all others have met it that
-// can.
+// hasSettled reports whether a broker has been up long enough for all others to connect to it.
 func (c *Cluster) hasSettled(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
-	peer := c.peers.get(name) // After a standstill here one that is away is not missed yet.
+	peer := c.peers.get(name) // Just after a local pause, an unreachable broker is not missed yet.
 	return peer.state != peerAway && !c.misses(now, name) && now.Sub(peer.since) > meetTime
 }
 
-// missedFor is what a broker is to be told: whom this one misses, whom those miss that miss it,
-// and who lives of those that it misses. REQUIRES: missed.mu held.
+// missedFor returns the datagram of reports for one recipient. It contains:
+//   - the brokers that this broker misses
+//   - the reports of every broker that misses the recipient
+//   - the brokers that the recipient misses although they are alive
+//
+// REQUIRES: missed.mu held.
 func (c *Cluster) missedFor(now time.Time, to string) (datagram []byte) {
 	tell := func(link cutLink) {
 		datagram = elect.AppendMessage(datagram, elect.Message{Kind: elect.LeaderMissing, Group: c.Layout.VolatileGroup(link.name), Name: link.by})
@@ -137,7 +140,7 @@ func (c *Cluster) missedFor(now time.Time, to string) (datagram []byte) {
 	return datagram
 }
 
-// receiveMissed takes what another broker tells of a cut link.
+// receiveMissed handles another broker's report of a cut link.
 func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 	names := c.Layout.Names()
 	if m.Kind != elect.LeaderMissing || m.Group < entry.Volatile || !slices.Contains(names, m.Name) || m.Name == c.Layout.self {
@@ -155,8 +158,8 @@ func (c *Cluster) receiveMissed(now time.Time, from string, m elect.Message) {
 	}
 }
 
-// countMissed forgets what was not repeated, and counts the rest. Where a broker that lives is
-// missed, the link is cut for the one that misses it too, whether it has been missed yet or not.
+// countMissed drops expired reports and counts the rest. If A misses B and B is alive, A counts as
+// missed too, even before B reports it.
 // REQUIRES: missed.mu held.
 func (c *Cluster) countMissed(now time.Time) {
 	m := &c.missed
@@ -178,8 +181,8 @@ func (c *Cluster) countMissed(now time.Time) {
 	}
 }
 
-// missedByAll reports whether no living broker reaches one: what was told on its behalf is of before it died,
-// when not all had noticed. REQUIRES: missed.mu held.
+// missedByAll reports whether every living broker misses the named one. If so, reports relayed on
+// its behalf are stale: they were sent before all had noticed its death. REQUIRES: missed.mu held.
 func (c *Cluster) missedByAll(name string) bool {
 	for _, by := range append(c.others(), c.Layout.self) {
 		if _, misses := c.missed.mu.links[cutLink{by, name}]; by != name && !misses {
@@ -189,15 +192,15 @@ func (c *Cluster) missedByAll(name string) bool {
 	return true
 }
 
-// Missed is by how many living brokers each is missed, nil if all reach all.
+// Missed maps each broker to the number of living brokers that miss it. It returns nil if no broker
+// is missed.
 func (c *Cluster) Missed() map[string]int {
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()
 	return c.missed.mu.counts
 }
 
-// Lives reports whether another broker lives, though this one may not reach it: others pass on
-// what it tells.
+// Lives reports whether another broker is alive: it is reachable, or others relay its reports.
 func (c *Cluster) Lives(name string) bool {
 	c.missed.mu.Lock()
 	defer c.missed.mu.Unlock()

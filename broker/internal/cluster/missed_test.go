@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 )
 
-// tick has the clusters tick for a time.
+// tick ticks all clusters for the duration d.
 func (n testNetwork) tick(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(elect.BeatInterval) {
 		for _, b := range n {
@@ -39,7 +39,7 @@ func TestBrokersLearnOfACutLinkFromWhoReachesBothEnds(t *testing.T) {
 		n.tick(missAfter)
 		n.want(t, map[string]int{"b2": 1, "b3": 1})
 		if !n["b2"].Lives("b3") || !n["b3"].Lives("b2") {
-			t.Error("the ends of the link take one another for dead")
+			t.Error("the ends of the link consider each other dead")
 		}
 		n["b2"].meet("b3")
 		n["b3"].meet("b2")
@@ -48,7 +48,7 @@ func TestBrokersLearnOfACutLinkFromWhoReachesBothEnds(t *testing.T) {
 	})
 }
 
-// The ends notice it one after the other, and the first must not hand over to the second.
+// One end notices the cut first, and must not transfer leadership to the other end.
 func TestALinkIsCutForBothEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -71,12 +71,12 @@ func TestADeadBrokerTellsNothing(t *testing.T) {
 		n.tick(meetTime + missAfter)
 		n.want(t, map[string]int{"b3": 2})
 		if n["b1"].Lives("b3") {
-			t.Error("it counts as living")
+			t.Error("the dead b3 counts as living")
 		}
 	})
 }
 
-// A broker that comes back is met by one after the other. That is no cut link.
+// A restarted broker connects to its peers one by one. That must not look like a cut link.
 func TestABrokerThatComesIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -91,13 +91,14 @@ func TestABrokerThatComesIsNotMissed(t *testing.T) {
 		for range 10 {
 			n.tick(meetTime / 15)
 			if missed := n["b1"].Missed()["b1"] + n["b2"].Missed()["b1"]; missed > 0 {
-				t.Fatal("b1 is missed, since it has not met b3 yet")
+				t.Fatal("b1 is missed only because it has not met b3 yet")
 			}
 		}
 	})
 }
 
-// After a standstill nobody knows whom it misses, nor that a dead broker lives.
+// After a pause a broker does not yet know which peers it misses. It must not report a dead peer as
+// alive.
 func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
@@ -110,7 +111,7 @@ func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
 			n["b1"].Tick()
 			for name, b := range n {
 				if missed := b.Missed(); missed["b1"]+missed["b2"] > 0 {
-					t.Fatalf("%s says that these are missed: %v", name, missed)
+					t.Fatalf("%s says that these are missed: %v, want neither b1 nor b2", name, missed)
 				}
 			}
 			n["b2"].Tick()
@@ -140,7 +141,7 @@ func TestWhoNoticesADeathFirstIsNotMissed(t *testing.T) {
 		since := time.Now()
 		for tick(2); time.Since(since) < time.Second; tick(1) {
 			if missed := n["b1"].Missed(); missed["b1"] > 0 {
-				t.Errorf("%v after all know of the death b1 is missed: %v", time.Since(since), missed)
+				t.Errorf("%v after all noticed b3's death, Missed = %v; want b1 not missed", time.Since(since), missed)
 			}
 		}
 	})

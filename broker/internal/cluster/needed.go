@@ -20,12 +20,12 @@ func (e *election) needed() []uint64 {
 	return neededOf(layout.id, e.node.Members().Voters, upToDate)
 }
 
-// hasNearlyAll reports whether a mirror can be reached and lacks little of a log that ends with last.
+// hasNearlyAll reports whether a mirror is reachable and at most maxLearnerLag entries behind last.
 func hasNearlyAll(m replicate.Mirror, last uint64) bool {
 	return m.Heard && !m.NeedsSnapshot && m.Match+maxLearnerLag >= last
 }
 
-// neededOf are the leader, and the voters without which those that are up to date are no majority.
+// neededOf returns the leader and every voter whose loss would leave no up-to-date majority.
 func neededOf(leader uint64, voters, upToDate []uint64) (needed []uint64) {
 	for _, id := range voters {
 		left := len(upToDate)

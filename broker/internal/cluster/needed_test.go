@@ -20,7 +20,7 @@ func TestWhomAGroupCanNotDoWithout(t *testing.T) {
 		{"no majority", []uint64{1, 2, 3}, []uint64{1}, []uint64{1, 2, 3}},
 	} {
 		if got := neededOf(1, c.voters, c.upToDate); !slices.Equal(got, c.needed) {
-			t.Errorf("%s: %v, want %v", c.what, got, c.needed)
+			t.Errorf("%s: neededOf = %v, want %v", c.what, got, c.needed)
 		}
 	}
 }

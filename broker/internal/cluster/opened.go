@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// openedFile, in the data directory, has how others reach a broker that was started alone, from the moment on
-// that its backbone was opened. Only its owner can read it.
+// openedFile, in the data directory, stores the backbone address and secret of a broker that
+// started standalone and opened its backbone later. Only the file's owner can read it.
 const openedFile = "backbone.json"
 
 type opened struct {
@@ -22,12 +22,12 @@ type opened struct {
 	Secret   string `json:"secret"`
 }
 
-// ReadOpened returns the address at which others reach a broker that was started alone, and the secret that they
-// share; nothing if it is alone still, or never was.
+// ReadOpened returns the address and secret from openedFile. Both are empty if the broker is still
+// standalone or never was.
 func ReadOpened(data string) (address, secret string, err error) {
 	members, err := readMembers(data)
 	if err != nil || members == nil || isAlone(members) {
-		return "", "", nil // Peers tells of an error.
+		return "", "", nil // Peers reports the error.
 	}
 	content, err := os.ReadFile(filepath.Join(data, openedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,24 +43,25 @@ func ReadOpened(data string) (address, secret string, err error) {
 	return o.Backbone, o.Secret, nil
 }
 
-// KeepOpened makes it durable. It counts once the members have the address, too.
+// KeepOpened writes openedFile durably. The file takes effect once the members have the address
+// too.
 func KeepOpened(data, address, secret string) error {
-	content, _ := json.Marshal(opened{address, secret}) // There is nothing in it that can't be written.
+	content, _ := json.Marshal(opened{address, secret}) // Can't fail for this type.
 	return writeDurably(filepath.Join(data, openedFile), append(content, '\n'))
 }
 
-// WithBackbone returns the members of a broker alone which others can reach at address. Queues are to have so
-// many copies, once there are as many brokers, and there are so many queue groups; 0 stands for the number that a
-// cluster has by default.
+// WithBackbone returns a standalone broker's members with its backbone address set. copies is the
+// number of copies per queue once there are enough brokers, and groups is the number of queue
+// groups. For both, 0 means a cluster's default.
 func WithBackbone(m *topology.Members, address string, copies, groups int) (*topology.Members, error) {
 	have := len(m.Groups) - 1
 	switch {
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
 	case copies < 0 || copies > places:
-		return nil, fmt.Errorf("%d copies: from 1 to %d", copies, places)
+		return nil, fmt.Errorf("%d copies: must be from 1 to %d", copies, places)
 	case groups < 0 || groups > MaxGroups || groups > 0 && groups < have:
-		return nil, fmt.Errorf("%d queue groups: from the %d that there are to %d", groups, have, MaxGroups)
+		return nil, fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
 	}
 	next := *m
 	next.Brokers = slices.Clone(m.Brokers)

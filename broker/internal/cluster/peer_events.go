@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// What the backbone tells of the other brokers and of the links to them. With messages.go this
+// This file handles the backbone's events about peers and links. Together with messages.go it
 // implements backbone.Handler.
 
-// PeerUp says that a broker can be reached.
+// PeerUp is called when a broker becomes reachable.
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
 	trusted, known := c.peers.up(name, incarnation)
@@ -18,16 +18,15 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case trusted:
 		c.welcome(name)
 	case known == 0:
-		// This one has lost its own data: only the topology says whether the other was let in.
-		c.Logger.Info("a broker that has replaced another takes part here once this one knows the members", "broker", name)
+		// This broker has lost its own data. Only the topology knows whether the peer was admitted.
+		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker learns the members", "broker", name)
 	default:
-		c.Logger.Error("a broker has come back without its data: it can't take part, since it has forgotten what it promised",
+		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
 			"broker", name, "was", known, "is", incarnation, "to let it in", "mirrormq replace "+name)
 	}
 }
 
-// welcome tells a broker that takes part from now on what is known here, and all parts of this
-// broker that it is there.
+// welcome sends this broker's state to a newly trusted broker, and notifies the local components.
 func (c *Cluster) welcome(name string) {
 	c.shareIncarnations(name)
 	c.announceStatus(name)
@@ -46,8 +45,8 @@ func (c *Cluster) welcome(name string) {
 	}
 }
 
-// PeerDown says that a broker can't be reached. What its consumers held is given to others, and
-// the groups that it led elect other leaders.
+// PeerDown is called when a broker becomes unreachable. Its consumers' unacked deliveries are
+// requeued, and the groups that it led elect new leaders.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
 	c.peers.down(name)
@@ -58,7 +57,7 @@ func (c *Cluster) PeerDown(name string) {
 	c.statuses.setUses(name, nil)
 	c.mu.Lock()
 	delete(c.mu.mismatches, name)
-	delete(c.mu.refusals, name) // The gateways of its next process miss nothing.
+	delete(c.mu.refusals, name) // Its gateways start afresh after a restart.
 	c.mu.Unlock()
 	c.applied.peerLost(name)
 	c.ApplyAlarms()
@@ -71,7 +70,7 @@ func (c *Cluster) PeerDown(name string) {
 		})
 	}
 	if c.Lives(name) {
-		c.suspendSessions(name) // Another broker will lead, and its clients keep what they have.
+		c.suspendSessions(name) // Leadership will move, and the peer's clients keep their deliveries.
 	} else {
 		for _, t := range c.Servers.All() {
 			t.OnLoop(func() { t.BrokerLost(name) })
@@ -89,15 +88,15 @@ func (c *Cluster) PeerDown(name string) {
 // may be back before the last one breaks.
 const linksBreakWithin = time.Second
 
-// allLinksBroke reports whether no link to another broker has lasted through the last moment. A
-// paused virtual machine sees nothing else of its pause.
+// allLinksBroke reports whether no link to another broker has been up for linksBreakWithin. That is
+// the only sign a virtual machine gets that it was paused.
 func (c *Cluster) allLinksBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
 		return time.Since(c.peers.get(name).since) > linksBreakWithin
 	})
 }
 
-// LinkReset says that messages from a broker are missing.
+// LinkReset is called when messages from a broker were lost.
 func (c *Cluster) LinkReset(class backbone.Class, from string) {
 	c.starting.Wait()
 	switch class {
@@ -110,7 +109,7 @@ func (c *Cluster) LinkReset(class backbone.Class, from string) {
 	}
 }
 
-// LinkBroken says that what was sent to a broker may be lost.
+// LinkBroken is called when messages to a broker may have been lost.
 func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 	c.starting.Wait()
 	switch class {
@@ -132,7 +131,7 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 	}
 }
 
-// LinkWritable says that a link has room again.
+// LinkWritable is called when a link has room again.
 func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 	c.starting.Wait()
 	switch class {
@@ -148,16 +147,14 @@ func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 	}
 }
 
-// suspendSessions has the groups here deliver nothing to a broker's gateways until they
-// resume.
+// suspendSessions stops deliveries from local groups to a broker's gateways until they resume.
 func (c *Cluster) suspendSessions(name string) {
 	for _, t := range c.Servers.All() {
 		t.OnLoop(func() { t.LinkBroken(name) })
 	}
 }
 
-// resumeGateways has this broker's gateways tell a broker again what they have of the groups
-// that it leads.
+// resumeGateways makes the local gateways resend their state for the groups that a broker leads.
 func (c *Cluster) resumeGateways(name string) {
 	c.announceStatus(name)
 	c.OnPeerUp()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A paused virtual machine sees no time pass. It only finds that all others have given it up.
+// A paused virtual machine sees no time pass. It only finds that all peers have disconnected.
 func TestLinksThatAllBreakAtOnceCountAsAPause(t *testing.T) {
 	for name, c := range map[string]struct {
 		between time.Duration

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// peerState says whether another broker takes part.
+// peerState says whether another broker takes part in the cluster.
 type peerState byte
 
 const (
@@ -23,23 +23,23 @@ const (
 	peerWiped
 )
 
-// peer is another broker as it is seen from here.
+// peer is the local view of another broker.
 type peer struct {
 	state peerState
-	// incarnation is what it tells of its data; 0 while it is away.
+	// incarnation is the incarnation that the peer announced; 0 while it is away.
 	incarnation uint64
-	// joined says that its raft messages come from the id with which these data have joined, though the members
-	// that are known here have an earlier broker of its name.
+	// joined is true if the peer's raft messages show that it joined with its current data, while the
+	// local members still list an earlier broker of that name.
 	joined bool
-	// since is when it came or went last, zero if it was never here.
+	// since is when the peer last came up or went down; zero if it never connected.
 	since time.Time
-	// notified is when it was told last that it has lost its data.
+	// notified is when the peer was last sent MsgWiped.
 	notified time.Time
-	// level is the highest format level that it has announced since it came.
+	// level is the highest format level that the peer reads, as announced since it connected.
 	level uint64
-	// groups is how many queue groups it had last.
+	// groups is the number of queue groups that the peer last announced.
 	groups int
-	// replacement is what an operator has put in its place, until a time.
+	// replacement is the replacement id that an operator approved, valid until replacementUntil.
 	replacement      uint64
 	replacementUntil time.Time
 }
@@ -50,7 +50,7 @@ type peers struct {
 	now    func() time.Time
 	logger *slog.Logger
 
-	// saving is held while path is written; saved is what it contains.
+	// saving is held while the file at path is written; saved is the file's content.
 	saving sync.Mutex
 	path   string
 	saved  map[string]uint64
@@ -58,8 +58,8 @@ type peers struct {
 	mu struct {
 		sync.Mutex
 		byName map[string]*peer
-		// incarnations are those under which the brokers take part. A broker that comes
-		// with another one has lost its data.
+		// incarnations holds each broker's trusted incarnation. A broker that connects with a different
+		// one has lost its data.
 		incarnations map[string]uint64
 	}
 }
@@ -72,7 +72,7 @@ func newPeers(layout *Layout, path string, logger *slog.Logger, now func() time.
 	return p, err
 }
 
-// add has a broker be known.
+// add registers a broker if it is unknown.
 func (p *peers) add(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,13 +81,13 @@ func (p *peers) add(name string) {
 	}
 }
 
-// up notes that a broker can be reached, and reports whether it is trusted: when it has the
-// incarnation that is known, or when none is known and it has never lost its data. Then its
-// incarnation is durable before it is trusted.
+// up marks a broker as reachable and reports whether it is trusted. A broker is trusted if its
+// incarnation matches the known one. If none is known and the broker is not a replacement, up
+// persists the incarnation and then trusts the broker.
 func (p *peers) up(name string, incarnation uint64) (trusted bool, known uint64) {
 	joined := p.layout.joinedIncarnation(name)
 	p.mu.Lock()
-	if joined != 0 { // What is remembered may be that of an earlier broker of this name, which was removed.
+	if joined != 0 { // The stored incarnation may belong to a removed broker of the same name.
 		p.mu.incarnations[name] = joined
 	}
 	known = p.mu.incarnations[name]
@@ -140,7 +140,8 @@ func (p *peers) admit(m replicate.Members) (admitted []string) {
 	return admitted
 }
 
-// hearsJoined reports whether a raft id is that with which a broker has joined, and remembers it.
+// hearsJoined reports whether id shows that a seemingly wiped peer has in fact joined with its
+// current data. If so, it sets peer.joined.
 func (p *peers) hearsJoined(name string, id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -152,7 +153,7 @@ func (p *peers) hearsJoined(name string, id uint64) bool {
 	return true
 }
 
-// joinedAs is the broker that has joined with a raft id which the members lack, "" for none.
+// joinedAs returns the peer that joined with a raft id not yet in the members, or "".
 func (p *peers) joinedAs(id uint64) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,7 +165,7 @@ func (p *peers) joinedAs(id uint64) string {
 	return ""
 }
 
-// get returns a broker as it is now; the zero peer for an unknown one.
+// get returns a copy of a peer's state, or the zero peer for an unknown name.
 func (p *peers) get(name string) peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -179,7 +180,7 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// trustedNames are the trusted brokers, sorted.
+// trustedNames returns the trusted brokers, sorted.
 func (p *peers) trustedNames() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -191,7 +192,7 @@ func (p *peers) trustedNames() (names []string) {
 	return names
 }
 
-// living are the trusted brokers and this one, sorted.
+// living returns the trusted brokers and this one, sorted.
 func (p *peers) living() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,7 +204,7 @@ func (p *peers) living() (names []string) {
 	return names
 }
 
-// serving are this broker and all that can be reached and are trusted, members or not, sorted.
+// serving returns this broker and all trusted peers, including removed ones, sorted.
 func (p *peers) serving() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,7 +218,7 @@ func (p *peers) serving() []string {
 	return names
 }
 
-// unmet are the other brokers that have not been reached since this one started.
+// unmet returns the brokers that have not connected since this one started.
 func (p *peers) unmet() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -229,23 +230,23 @@ func (p *peers) unmet() (names []string) {
 	return names
 }
 
-// PeerInfo is what status shows of another broker.
+// PeerInfo describes another broker for the status output.
 type PeerInfo struct {
 	Name string
-	// Up says that it can be reached and takes part, Wiped that it can be reached and does
-	// not take part, since it has lost its data.
+	// Up means that the broker is reachable and trusted. Wiped means that it is reachable but
+	// excluded because it has lost its data.
 	Up, Wiped bool
-	// Since is when it came or went last, zero if it was never here.
+	// Since is when the broker last came up or went down; zero if it never connected.
 	Since time.Time
 	Alarm string
-	// DeadLink names the link that stays closed though the broker lives, "" for none: it counts
-	// as one that can't be reached.
+	// DeadLink names a link that stays closed although the broker is alive, or is "". A broker with a
+	// dead link counts as unreachable.
 	DeadLink string
-	// Detour is the broker that passes messages on because the way to it is cut, "" for none.
+	// Detour is the broker that relays messages while the direct route is cut, or "".
 	Detour string
 }
 
-// Peers are all other brokers.
+// Peers describes all other brokers.
 func (c *Cluster) Peers() (infos []PeerInfo) {
 	for _, name := range c.Layout.Names() {
 		if name != c.Layout.self {
@@ -259,13 +260,13 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 	return infos
 }
 
-// ReachableCopies are the other brokers that can be reached and have a copy of a group.
+// ReachableCopies returns the other reachable brokers that have a copy of a group.
 func (c *Cluster) ReachableCopies(g entry.GroupID) []string {
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), func(name string) bool { return !c.Trusted(name) })
 }
 
-// Reaches reports whether the broker with a number is this one, or can be reached and takes part. Without a
-// Cluster a broker reaches all that there are.
+// Reaches reports whether the given broker is this one or a trusted peer. It always returns true
+// for a nil Cluster.
 func (c *Cluster) Reaches(number uint64) bool {
 	if c == nil {
 		return true
@@ -274,10 +275,10 @@ func (c *Cluster) Reaches(number uint64) bool {
 	return b != nil && (b.Name == c.Layout.self || c.Trusted(b.Name))
 }
 
-// lostAfter is how long a broker has to be away until what was to go there goes elsewhere.
+// lostAfter is how long a broker must be unreachable before copies destined for it go elsewhere.
 const lostAfter = 30 * time.Second
 
-// Lost reports whether the broker with a number has been away for long.
+// Lost reports whether the given broker is unknown or has been unreachable for lostAfter.
 func (c *Cluster) Lost(number uint64) bool {
 	b := c.Layout.Members().Member(number)
 	if b == nil || c.Reaches(number) {
@@ -290,9 +291,9 @@ func (c *Cluster) Lost(number uint64) bool {
 	return time.Since(since) > lostAfter
 }
 
-// heard is when a broker that takes part was heard last; zero for others.
+// heard returns when a trusted broker was last heard from, and zero for other brokers.
 func (c *Cluster) heard(name string) time.Time {
-	if !c.Trusted(name) { // So the backbone is there, too.
+	if !c.Trusted(name) { // A trusted peer also implies that c.backbone is set.
 		return time.Time{}
 	}
 	return c.backbone.Heard(name)

@@ -6,23 +6,24 @@ import (
 	"time"
 )
 
-// Phase is how far a broker is with its start. They tell one another.
+// Phase is a broker's startup phase. Brokers announce it to one another.
 type Phase uint64
 
 const (
-	// PhaseUnknown is that of release 0.1.0, and of who has yet to tell.
+	// PhaseUnknown means that the broker has announced no phase yet, or runs release 0.1.0.
 	PhaseUnknown Phase = iota
-	// PhaseStarts is that of a broker that has served no clients since it was started.
+	// PhaseStarts means that the broker has served no clients since it started.
 	PhaseStarts
 	PhaseServes
 )
 
-// startPatience is how long a broker that starts waits for others that may live.
+// startPatience is how long a starting broker waits for others that may be alive.
 const startPatience = 3 * time.Second
 
-// AllStart reports whether all brokers had been stopped, this one included: nobody serves clients.
-// It waits for startPatience until all others have said so that had applied the topology's entry at
-// index. One that doesn't may live, and serve clients that this broker can't see.
+// AllStart reports whether the whole cluster is restarting, so that no broker serves clients. It
+// waits up to startPatience for every other broker to announce PhaseStarts after applying the
+// topology's entry at index. A silent broker may be alive and have clients, so the result is then
+// false.
 func (c *Cluster) AllStart(ctx context.Context, index uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
@@ -44,7 +45,7 @@ func (a *appliedIndexes) allStart(ctx context.Context, index uint64, others []st
 			switch {
 			case a.phases[name] == PhaseServes:
 				return false
-			case a.phases[name] == PhaseStarts && a.byName[name] >= index: // Else it may serve by now.
+			case a.phases[name] == PhaseStarts && a.byName[name] >= index: // An older announcement may be stale.
 				start++
 			}
 		}

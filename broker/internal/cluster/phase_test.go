@@ -34,7 +34,7 @@ func TestAllBrokersStart(t *testing.T) {
 				a.set(name, p.applied, p.applied, p.phase)
 			}
 			if got := a.allStart(ctx, index, []string{"b", "c"}); got != c.want {
-				t.Errorf("got %v", got)
+				t.Errorf("allStart = %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -49,7 +49,7 @@ func TestABrokerThatLeftHasToSayAgainThatItStarts(t *testing.T) {
 	go func() { answered <- a.allStart(t.Context(), 7, []string{"b"}) }()
 	a.set("b", 7, 7, PhaseStarts)
 	if !<-answered {
-		t.Error("the broker of before counts")
+		t.Error("allStart used the phase from before the broker left")
 	}
 }
 
@@ -61,10 +61,10 @@ func TestABrokerThatWasNotMetMayServe(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if n["a"].AllStart(ctx, 7) {
-		t.Error("all start, it says, and has not heard of c")
+		t.Error("AllStart = true before c announced its phase")
 	}
 	n["a"].applied.set("c", 7, 7, PhaseStarts)
 	if !n["a"].AllStart(ctx, 7) {
-		t.Error("b and c say that they start, and it doesn't believe them")
+		t.Error("AllStart = false although b and c announced that they are starting")
 	}
 }

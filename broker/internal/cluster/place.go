@@ -9,12 +9,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrNoGroup refuses a number that no queue group has.
+// ErrNoGroup is returned for a queue group that does not exist.
 var ErrNoGroup = errors.New("the cluster has no queue group of that number")
 
-// Place returns the members with a queue group on the brokers of these names, which the first is to lead; nil
-// if it is there. It stays there whatever the others' shares are, until it is placed without names: then it
-// moves again as the others do. A move that is under way changes its destination. up says whether a broker can be reached.
+// Place pins a queue group to the named brokers, with the first as preferred leader. It returns the
+// new members, or nil if nothing changes. A pinned group is not moved to even out shares; an empty
+// list of names unpins it. A group that is already moving gets a new destination. up reports
+// whether a broker is reachable.
 func Place(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {
 	if g == entry.Topology || int(g) >= len(m.Groups) {
 		return nil, ErrNoGroup
@@ -42,7 +43,7 @@ func Place(m *topology.Members, g entry.GroupID, names []string, up func(number 
 	return next, nil
 }
 
-// placeable are the numbers of the brokers of these names, if a queue group can be on them.
+// placeable returns the named brokers' numbers, or an error if they can't hold a queue group.
 func placeable(m *topology.Members, names []string, up func(uint64) bool) (numbers []uint64, err error) {
 	if copies := min(int(m.Copies), len(sharesOf(m))); len(names) != copies {
 		return nil, fmt.Errorf("%d brokers are named, and each queue group is on %d", len(names), copies)

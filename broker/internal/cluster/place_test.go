@@ -14,26 +14,26 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	five := []string{"b1", "b2", "b3", "b4", "b5"}
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: five, Groups: 5}, 0).Changed()
 	m.Cluster = 1
-	for g := range entry.GroupID(5) { // All on the same brokers, led by one.
+	for g := range entry.GroupID(5) { // All groups get the same brokers and leader.
 		next, err := Place(m, g+1, []string{"b3", "b1", "b2"}, everybody)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if m = next; !m.Valid() {
-			t.Fatalf("%+v", m)
+			t.Fatalf("Place returned invalid members: %+v", m)
 		}
 		m.Groups[g+1].Before = nil
 	}
 	if after, moves := settle(t, m); moves > 0 {
-		t.Errorf("they moved on to %+v", after.Groups)
+		t.Errorf("the pinned groups moved to %+v, want no change", after.Groups)
 	}
 	if again, err := Place(m, 2, []string{"b3", "b1", "b2"}, everybody); again != nil || err != nil {
-		t.Errorf("the same once more changes %+v, %v", again, err)
+		t.Errorf("repeating Place = %+v, %v; want no change", again, err)
 	}
 	if led, err := Place(m, 2, []string{"b2", "b1", "b3"}, everybody); err != nil || len(led.Groups[2].Before) > 0 || led.Groups[2].Brokers[0] != 2 {
-		t.Errorf("another leader: %+v, %v", led, err)
+		t.Errorf("Place with another leader = %+v, %v; want b2 first and no copy moved", led, err)
 	}
-	// Who leaves is replaced all the same.
+	// A leaving broker loses its copies even if they are pinned.
 	next, err := Drain(m, "b1", true)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	next, _ = settle(t, next)
 	for g, p := range next.Groups[1:] {
 		if slices.Contains(p.Brokers, 1) || len(p.Brokers) != 3 || p.Brokers[0] != 3 {
-			t.Errorf("without b1 group %d is on %v", g+1, p.Brokers)
+			t.Errorf("without b1 group %d is on %v, want three other brokers with b3 first", g+1, p.Brokers)
 		}
 	}
 	for g := range entry.GroupID(5) {
@@ -50,7 +50,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 		}
 	}
 	if after, _ := settle(t, m); spread(sharesOf(after), func(s *share) int { return s.copies }) > 1 {
-		t.Errorf("given back they are %+v", after.Groups)
+		t.Errorf("the unpinned groups are %+v, want an even spread", after.Groups)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 		{1, "b1 b2 b4", "b4 can't be reached"},
 	} {
 		if _, err := Place(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("group %d to %s: %v", c.group, c.to, err)
+			t.Errorf("group %d to %s: Place returned %v, want an error with %q", c.group, c.to, err, c.says)
 		}
 	}
 }

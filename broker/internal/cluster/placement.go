@@ -16,7 +16,7 @@ func placeGroups[T any](brokers []T, copies, groups int) [][]T {
 	has := make([]int, len(brokers)) // copies so far, by broker
 	placed := make([][]T, groups)
 	for g := range placed {
-		order := make([]int, len(brokers)) // in which the brokers would lead
+		order := make([]int, len(brokers)) // brokers in order of preference as leader
 		for i := range order {
 			order[i] = (g + 1 + i) % len(brokers)
 		}
@@ -34,16 +34,16 @@ func placeGroups[T any](brokers []T, copies, groups int) [][]T {
 	return placed
 }
 
-// localAdvantage is how many queues more than the emptiest group a group that this
-// broker is to lead may have and still get a queue that is declared here.
+// localAdvantage favors groups whose preferred leader is this broker. Such a group gets a queue
+// declared here if it has at most this many queues more than the emptiest group.
 const localAdvantage = 4
 
-// MostUneven is how many queues more than another one a group may so get.
+// MostUneven is the largest difference in queue counts that localAdvantage can cause.
 const MostUneven = localAdvantage + 1
 
-// ChooseGroup is the group of a new queue by its locator, nil for none; of several
-// groups with as few queues the lowest. It is one of those that have been led, unless none has, and
-// queues returns how many queues a group has.
+// ChooseGroup returns the group for a new queue according to its locator, which may be nil. Ties go
+// to the lowest group id. Only groups that have had a leader are considered, unless there are none.
+// queues returns the number of queues in a group.
 func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
 	candidates := slices.Collect(m.QueueGroups())
 	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {

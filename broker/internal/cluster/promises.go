@@ -12,11 +12,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// promisesFile, in the data directory, has how far the log of each group reached that this broker has given
-// up, by the group's number. Its raft id has acked so much, and is the same if it gets the group again.
+// promisesFile, in the data directory, stores the last log position of each copy that this broker
+// has dropped, by group. The broker has acked entries up to there, and uses the same raft id if it
+// gets a copy again.
 const promisesFile = "given-up.json"
 
-// Promises are what promisesFile has. Nil has none, and the zero value keeps them in memory alone.
+// Promises holds the content of promisesFile. A nil Promises is empty; the zero value works in
+// memory only.
 type Promises struct {
 	path string
 	mu   struct {
@@ -25,7 +27,7 @@ type Promises struct {
 	}
 }
 
-// OpenPromises reads them from a data directory.
+// OpenPromises reads the promises from a data directory.
 func OpenPromises(data string) (*Promises, error) {
 	p := &Promises{path: filepath.Join(data, promisesFile)}
 	p.mu.reached = make(map[entry.GroupID]entry.Position)
@@ -39,7 +41,7 @@ func OpenPromises(data string) (*Promises, error) {
 	return p, nil
 }
 
-// Of is how far the log of a group reached that was given up here, zero if it never was.
+// Of returns the last log position of a dropped copy of g, or zero if none was dropped.
 func (p *Promises) Of(g entry.GroupID) entry.Position {
 	if p == nil {
 		return entry.Position{}
@@ -49,7 +51,7 @@ func (p *Promises) Of(g entry.GroupID) entry.Position {
 	return p.mu.reached[g]
 }
 
-// Keep makes durable how far a group's log has reached, unless one before it reached further.
+// Keep persists the position that a group's log has reached, unless a later one is stored.
 func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +77,7 @@ func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	return nil
 }
 
-// Void forgets them all: nobody counts on this broker's acks any more.
+// Void forgets all promises, for when no other broker relies on this one's acks any more.
 func (p *Promises) Void() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -24,7 +24,7 @@ func (c *Cluster) promoted(p elect.Promotion) {
 		"positions", formatStandings(p.Positions))
 }
 
-// Promotions are the last ones that this broker has heard of, and how many there were.
+// Promotions returns the most recent promotions known to this broker, and the overall counts.
 func (c *Cluster) Promotions() (last []elect.Promotion, total, unclean uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

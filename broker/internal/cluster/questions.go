@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// maxQuestions bounds the questions of others that are answered at a time: the rest gets none.
+	// maxQuestions bounds the requests served concurrently. Further requests get an empty answer.
 	maxQuestions = 8
-	// maxAnswer bounds an answer, in bytes: it goes among what clients wait for.
+	// maxAnswer bounds an answer, in bytes, because it shares a link with client traffic.
 	maxAnswer = 4 << 20
 )
 
-var errNoAnswer = errors.New("there is no answer: it is too long, or the broker has too many questions")
+var errNoAnswer = errors.New("no answer from the other broker: the answer is too large, or the broker is busy")
 
-// questions are what the brokers' HTTP sides ask one another.
+// questions tracks requests between the brokers' HTTP APIs.
 type questions struct {
 	mu      sync.Mutex
 	next    uint64
@@ -25,7 +25,8 @@ type questions struct {
 	served  int
 }
 
-// Ask has the HTTP side of another broker answer. Both are to read format level 1.
+// Ask sends a request to another broker's HTTP API and waits for the answer. Both brokers must
+// support format level 1.
 func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, error) {
 	q := &c.questions
 	answers := make(chan []byte, 1)
@@ -56,7 +57,7 @@ func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, 
 	}
 }
 
-// receive answers a question, beside the messages that come after it.
+// receive answers a request in a new goroutine, so that later messages don't wait for it.
 func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 	answer := &gateway.Message{Kind: gateway.MsgAnswer, Call: m.Call}
 	q.mu.Lock()
@@ -79,7 +80,7 @@ func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 		q.mu.Unlock()
 		c.SendTo(from, gateway.ToGateway, answer)
 	})
-	if !answered { // The broker stops.
+	if !answered { // The broker is stopping.
 		c.SendTo(from, gateway.ToGateway, answer)
 	}
 }

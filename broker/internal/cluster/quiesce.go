@@ -9,25 +9,26 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// What a group's election has to do with its loop being quiescent: see raftgroup and elect, which
-// have the reasons.
+// This file has the election's part in quiescing a group. Packages raftgroup and elect explain the
+// design.
 
 const (
-	// lateAnswers is for how long after a leader is quiescent a mirror's answer may be to what was
-	// sent before. Later it is a mirror that lacks something.
+	// lateAnswers is how long after quiescing a leader still expects answers to earlier messages.
+	// After that, a mirror's answer means that the mirror is behind.
 	lateAnswers = 2 * raftgroup.TickInterval
-	// behindTicks is for how many ticks a mirror lacks something before it asks for it.
+	// behindTicks is how many ticks a lagging mirror waits before it asks the leader.
 	behindTicks = 4
 )
 
-// MayQuiesce implements raftgroup.Elections, and so do Quiesced and Roused. Brokers of release 0.1.0 take
-// a quiescent leader for lost, so there must be none: then the topology has members.
+// MayQuiesce, Quiesced and Roused implement raftgroup.Elections. Release 0.1.0 mistakes a quiescent
+// leader for a lost one. So groups quiesce only once the topology has members, which proves that no
+// broker runs that release.
 func (e *election) MayQuiesce(now time.Time) bool {
 	c := e.cluster
 	if c.Alone() {
 		return true
 	}
-	if !e.loop.Quiescent() && (c.Layout.Members().Version == 0 || !e.elector.MayQuiesce(now)) { // Else it has had no input since.
+	if !e.loop.Quiescent() && (c.Layout.Members().Version == 0 || !e.elector.MayQuiesce(now)) { // A quiescent loop has had no input since this check.
 		return false
 	}
 	if e.elector.Leads() {
@@ -53,24 +54,24 @@ func (e *election) Roused(now time.Time) {
 	if heard, known := e.cluster.watch.Remove(now, e.group); known {
 		e.elector.Roused(now, heard)
 	}
-	e.reportState(now) // What roused the loop may be for the elector.
+	e.reportState(now) // The elector may have to handle the event that roused the loop.
 }
 
-// rouseSilent has the quiescent groups go on whose leaders may be lost.
+// rouseSilent rouses the quiescent groups whose leaders may be lost.
 func (c *Cluster) rouseSilent(now time.Time) {
 	for _, g := range c.watch.Silent(now) {
 		c.onElection(g, func(*election) {})
 	}
 }
 
-// isLateAnswer reports whether a message is a mirror's answer to what was sent before the group was quiescent.
+// isLateAnswer reports whether m answers a message sent before the group became quiescent.
 func (e *election) isLateAnswer(m *raftpb.Message) bool {
 	t := m.GetType()
 	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgAppResp) && e.loop.Quiescent() && e.loop.Now().Sub(e.quiescentAt) < lateAnswers
 }
 
-// askIfBehind asks the leader of a quiescent group for what this copy lacks: the last thing that it sent may be
-// lost. Called at each tick.
+// askIfBehind asks a quiescent leader to bring this copy up to date, because the leader's last
+// message may have been lost. Called at each tick.
 func (e *election) askIfBehind() {
 	s := e.node.Status()
 	_, beat, _ := e.elector.LastBeat()

@@ -46,7 +46,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 		var failed *backbone.SendError
 		if errors.As(err, &failed) {
 			for _, r := range failed.Refusals {
-				// On the loop, and so after this call: raft is not called while it sends.
+				// This runs later on the loop, so raft is not reentered while it sends.
 				t.cluster.elections.Get(t.group).reportUnreachable(r.To)
 			}
 		}

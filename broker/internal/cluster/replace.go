@@ -18,25 +18,25 @@ import (
 const (
 	// notifyInterval is how often a broker is told that it has lost its data.
 	notifyInterval = time.Second
-	// replaceTimeout is how long an operator's order to replace a broker holds. It is needed
-	// for the topology alone; what it began goes on by itself.
+	// replaceTimeout is how long an operator's replace command stays valid. Only the topology group
+	// needs the command; the other groups follow automatically.
 	replaceTimeout = 30 * time.Second
 )
 
-// ErrDataLost ends a broker that finds out that it has lost its data.
-var ErrDataLost = errors.New("broker: this broker has lost its data, and begins anew as another member")
+// ErrDataLost stops a broker that learns that it has lost its data.
+var ErrDataLost = errors.New("broker: this broker has lost its data, and restarts as a new member")
 
-// AcceptsRaft reports whether raft messages of a broker are handed to raft: those of a trusted
-// broker, and of a replacement or one that has joined by the name of another, trusted or not. Their raft
-// knows what it may say. And they may lead the topology by the time that a broker which was away hears that
-// they are members.
+// AcceptsRaft reports whether a broker's raft messages are passed to raft. They are if the broker
+// is trusted, is a replacement, or joined under a former member's name. The last two need no trust,
+// because their raft ids are new. Also, one of them may already lead the topology before a broker
+// that was down learns that it is a member.
 func (c *Cluster) AcceptsRaft(from string) bool {
 	p := c.peers.get(from)
 	return p.state == peerTrusted || p.state == peerWiped && (IsReplacement(p.incarnation) || p.joined)
 }
 
-// mayReceiveRaft reports whether raft messages may be sent to a broker. One that has lost its
-// data and still has its initial id would take itself for a member.
+// mayReceiveRaft reports whether raft messages may be sent to a broker. A wiped broker that still
+// has its initial id must get none, or it would act as a member.
 func (c *Cluster) mayReceiveRaft(name string) bool {
 	p := c.peers.get(name)
 	return p.state != peerWiped || IsReplacement(p.incarnation) || p.joined
@@ -51,8 +51,8 @@ func (c *Cluster) notifyWiped() {
 	}
 }
 
-// toNotify are the incarnations, by name, of the brokers that are to be told now that they have
-// lost their data: they still have their initial id.
+// toNotify returns the incarnations, by name, of the brokers that are due a MsgWiped: wiped brokers
+// that still have their initial id.
 func (p *peers) toNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)
 	p.mu.Lock()
@@ -67,17 +67,20 @@ func (p *peers) toNotify() map[string]uint64 {
 	return incarnations
 }
 
-// receiveWiped is told that others know this broker by other data, and who the members of their cluster
-// are: before format level 1 only how many copies and groups it has. If its log is empty this broker ends, and is a replacement when it starts
-// again. If not, it has to be an operator who gives the data up. Who has joined with these data knows better:
-// the other one has yet to hear that an earlier broker of this name was removed.
+// receiveWiped handles MsgWiped: the sender knows this broker by another incarnation. The message
+// carries the members or, before format level 1, the numbers of copies and groups.
+//
+// If the local log is empty, this broker stops and becomes a replacement at its next start.
+// Otherwise only an operator may discard the data. A broker that joined with its current data
+// ignores the message: the sender has not yet learned that the earlier broker of this name was
+// removed.
 func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 	if c.Layout.replaced || m.Seq != c.Layout.incarnation() || c.Layout.joinedIncarnation(c.Layout.self) == m.Seq {
 		return
 	}
 	for id := range c.Layout.Groups() + 1 {
 		if _, last, _ := c.Log.Bounds(entry.GroupID(id)); last.Index > 0 {
-			c.Logger.Error("this broker's data are not those that another knows it by: it is kept out. Start it with its own, or with an empty directory",
+			c.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
 				"known to", from, "data", c.Data)
 			return
 		}
@@ -94,7 +97,7 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 	c.Fail(ErrDataLost)
 }
 
-// WarnIfNotMember tells the operator when this broker is a replacement that waits to be let in.
+// WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.
 // Called before the groups' loops run.
 func (c *Cluster) WarnIfNotMember() {
 	if c.Layout.replaced && !c.elections.Get(entry.Topology).node.Members().Has(c.Layout.id) {
@@ -103,9 +106,9 @@ func (c *Cluster) WarnIfNotMember() {
 	}
 }
 
-// Replace has all brokers put a replacement in a broker's place.
+// Replace tells all living brokers to accept a replacement for the named broker.
 func (c *Cluster) Replace(name string, replacement uint64) {
-	c.Logger.Warn("a broker is to be replaced by one without its data", "broker", name, "by", replacement)
+	c.Logger.Warn("replacing a broker that has lost its data", "broker", name, "by", replacement)
 	for _, other := range c.Living() {
 		if other == c.Layout.self {
 			c.peers.replace(name, replacement)
@@ -115,7 +118,7 @@ func (c *Cluster) Replace(name string, replacement uint64) {
 	}
 }
 
-// replace notes an operator's order.
+// replace records an operator's replace command.
 func (p *peers) replace(name string, replacement uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,12 +127,12 @@ func (p *peers) replace(name string, replacement uint64) {
 	}
 }
 
-// replacements are the replacements that can be reached and belong into the groups' members, by
-// name: those that take part, and those that an operator has put in a broker's place.
+// replacements returns the ids of the reachable replacements that the groups should have as
+// members, by name. Each is either trusted already or approved by an operator.
 func (p *peers) replacements(now time.Time) map[string]uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var ids map[string]uint64 // Mostly there are none, and this is called at every tick.
+	var ids map[string]uint64 // Allocated lazily: this runs at every tick and usually finds none.
 	for name, peer := range p.mu.byName {
 		ordered := peer.replacement == peer.incarnation && now.Before(peer.replacementUntil)
 		if IsReplacement(peer.incarnation) && (peer.state == peerTrusted || ordered) {
@@ -142,21 +145,21 @@ func (p *peers) replacements(now time.Time) map[string]uint64 {
 	return ids
 }
 
-// admitReplacements lets the replacements take part that are among the topology's members. Called
-// on its loop.
+// admitReplacements trusts the replacements that are members of the topology group. Called on that
+// group's loop.
 func (c *Cluster) admitReplacements(m replicate.Members) {
 	admitted := c.peers.admit(m)
 	if len(admitted) > 0 {
-		c.Spawn(c.peers.save) // After a crash before its end they are admitted again.
+		c.Spawn(c.peers.save) // If a crash interrupts the save, they are admitted again.
 	}
 	for _, name := range admitted {
-		c.Logger.Warn("a broker that came with other data takes part, as a new member", "broker", name)
+		c.Logger.Warn("a broker with a new data directory was admitted as a new member", "broker", name)
 		c.welcome(name)
 	}
 }
 
 // AwaitVote waits until this broker, if it is a replacement, votes in all groups. Before that the
-// cluster could not bear the loss of another broker.
+// cluster could not survive the loss of another broker.
 func (c *Cluster) AwaitVote(ctx context.Context) error {
 	if !c.Layout.replaced {
 		return nil
@@ -164,8 +167,8 @@ func (c *Cluster) AwaitVote(ctx context.Context) error {
 	return c.AwaitMembers(ctx, c.Layout.self, func(m replicate.Members) bool { return slices.Contains(m.Voters, c.Layout.id) })
 }
 
-// AwaitMembers waits until the members are as wanted in all groups that both this broker and the
-// one called name have a copy of.
+// AwaitMembers waits until wanted returns true for every group that has a copy on both this broker
+// and the named one.
 func (c *Cluster) AwaitMembers(ctx context.Context, name string, wanted func(replicate.Members) bool) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()

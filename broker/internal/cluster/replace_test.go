@@ -13,19 +13,19 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 	b1.logged = 7
 	b1.receiveWiped("b3", &gateway.Message{Seq: b1.Layout.incarnation(), N: 3, M: 1})
 	if b1.failure != nil {
-		t.Errorf("with data it ends: %v", b1.failure)
+		t.Errorf("a broker with data stopped with %v, want it to keep running", b1.failure)
 	}
 	b2.receiveWiped("b3", &gateway.Message{Seq: b2.Layout.incarnation() + 1, N: 3, M: 2})
 	if b2.failure != nil {
-		t.Errorf("called by another's incarnation it ends: %v", b2.failure)
+		t.Errorf("MsgWiped for another incarnation stopped the broker: %v", b2.failure)
 	}
 	b2.receiveWiped("b3", &gateway.Message{Seq: b2.Layout.incarnation(), N: 3, M: 2})
 	if !errors.Is(b2.failure, ErrDataLost) {
-		t.Errorf("without data it ends with %v", b2.failure)
+		t.Errorf("without data the broker stopped with %v, want ErrDataLost", b2.failure)
 	}
 	again, err := OpenLayout(b2.Data, LayoutConfig{Self: "b2", Cluster: b2.Layout.Names()}, 2, -1, b2.Logger)
 	if err != nil || !IsReplacement(again.ID()) || again.Copies() != 3 || again.Groups() != 2 {
-		t.Errorf("it starts again as %+v, %v", again, err)
+		t.Errorf("the reopened layout is %+v, %v; want a replacement with 3 copies and 2 groups", again, err)
 	}
 }
 
@@ -36,14 +36,14 @@ func TestAWipedBrokerIsToldAndKeptOut(t *testing.T) {
 	b1.RecordIncarnation("b2", 99)
 	b1.meet("b2")
 	if b1.Trusted("b2") || b1.AcceptsRaft("b2") || b1.mayReceiveRaft("b2") {
-		t.Error("a broker takes part that has lost its data")
+		t.Error("a wiped broker is trusted or exchanges raft messages")
 	}
 	b1.Tick()
 	if !errors.Is(b2.failure, ErrDataLost) {
-		t.Errorf("it ends with %v", b2.failure)
+		t.Errorf("b2 stopped with %v, want ErrDataLost", b2.failure)
 	}
 	b1.PeerUp("b2", b2.Layout.replacementID())
 	if b1.Trusted("b2") || !b1.AcceptsRaft("b2") || !b1.mayReceiveRaft("b2") {
-		t.Error("raft does not hear a replacement, or it takes part at once")
+		t.Error("want b1 to exchange raft messages with the replacement without trusting it yet")
 	}
 }

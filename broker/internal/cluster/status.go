@@ -13,30 +13,29 @@ import (
 const (
 	// statusInterval is how often a broker announces its status again.
 	statusInterval = 5 * time.Second
-	// alarmInterval is the same from an alarm on until alarmMemory after its end: a lost end must
-	// not keep publishers blocked.
+	// alarmInterval replaces statusInterval during an alarm and for alarmMemory afterwards, so that
+	// one lost message can't keep publishers blocked.
 	alarmInterval = time.Second
 	alarmMemory   = 30 * time.Second
-	// announceDelay is what passes between a change of what clients have here and its announcement, which
-	// so is one for many.
+	// announceDelay delays announcing a change in connection and channel counts, so that one
+	// announcement covers many changes.
 	announceDelay = 10 * time.Millisecond
 )
 
-// statuses are what the brokers, this one included, announce of themselves: where clients
-// reach them, whether they run out of memory or disk, and what those have there who have limits. As with RabbitMQ, an alarm of one
-// broker blocks the publishers of all: what they publish is copied to its disk whichever
-// broker they use.
+// statuses holds the announced status of every broker, including this one: client addresses, memory
+// or disk alarm, and the usage of vhosts and users with limits. As in RabbitMQ, one broker's alarm
+// blocks publishers on all brokers, because their messages are copied to its disk.
 type statuses struct {
 	mu struct {
 		sync.Mutex
 		addresses map[string][]string                // URLs, by broker
 		alarms    map[string]string                  // reasons, by broker; "" for none
 		uses      map[string]map[uint64]topology.Use // by broker and number of the vhost or user
-		announced time.Time                          // when this broker's status was last announced because it was time
+		announced time.Time                          // time of this broker's last periodic announcement
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
-	soon atomic.Bool // an announcement is on its way
-	// blocking is held while OnAlarm is told; blocked is the reason that it was told last.
+	soon atomic.Bool // an announcement is scheduled
+	// blocking is held during calls of OnAlarm; blocked is the reason passed in the last call.
 	blocking sync.Mutex
 	blocked  string
 }
@@ -59,7 +58,7 @@ func (s *statuses) alarm(name string) string {
 	return alarm
 }
 
-// setAlarm returns the alarm of before.
+// setAlarm sets a broker's alarm and returns the previous one.
 func (s *statuses) setAlarm(name, alarm string) (before string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +70,7 @@ func (s *statuses) setAlarm(name, alarm string) (before string) {
 	return before
 }
 
-// isDue reports whether this broker's status is to be announced. It is asked every alarmInterval.
+// isDue reports whether it is time to announce this broker's status. Called every alarmInterval.
 func (s *statuses) isDue(self string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,8 +87,8 @@ func (s *statuses) setAddresses(name string, addresses []string) {
 	s.mu.addresses[name] = addresses
 }
 
-// announceStatus tells a broker the status of this one. The lock keeps two announcements in
-// order: the last one counts.
+// announceStatus sends this broker's status to another broker. The lock keeps announcements in
+// order, because the last one wins.
 func (c *Cluster) announceStatus(to string) {
 	announcing := &c.links.Get(to).announcing
 	announcing.Lock()
@@ -107,7 +106,7 @@ func (c *Cluster) announceStatusToAll() {
 	}
 }
 
-// receiveStatus takes what another broker announces.
+// receiveStatus handles another broker's status announcement.
 func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
 	c.compareClocks(from, int64(m.Seq))
 	c.statuses.setUses(from, m.Numbers)
@@ -120,16 +119,15 @@ func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
 	c.ApplyAlarms()
 }
 
-// SetAlarm tells all brokers that this one runs out of something, or, with "", no longer
-// does.
+// SetAlarm sets this broker's resource alarm and announces it to all brokers. "" clears the alarm.
 func (c *Cluster) SetAlarm(reason string) {
 	c.statuses.setAlarm(c.Layout.self, reason)
 	c.announceStatusToAll()
 	c.ApplyAlarms()
 }
 
-// ApplyAlarms blocks the publishers here while this broker, or another that takes part, has an
-// alarm. It does nothing before clients are served.
+// ApplyAlarms blocks local publishers while this broker or a trusted peer has an alarm. It does
+// nothing until the broker serves clients.
 func (c *Cluster) ApplyAlarms() {
 	if !c.Ready() {
 		return

@@ -18,13 +18,13 @@ func TestALostEndOfAnAlarmIsAnnouncedAgain(t *testing.T) {
 		b2.meet("b1")
 		b2.receiveStatus("b1", &gateway.Message{Kind: gateway.MsgStatus, Ops: []byte("low on disk")})
 		if b2.alarm != "low on disk" {
-			t.Fatalf("b2's publishers wait for %q", b2.alarm)
+			t.Fatalf("b2's alarm is %q, want low on disk", b2.alarm)
 		}
 		b1.Spawn(b1.Run)
 		<-time.After(statusInterval + time.Millisecond)
 		synctest.Wait()
 		if b2.alarm != "" {
-			t.Errorf("b2's publishers still wait for %q", b2.alarm)
+			t.Errorf("b2's alarm is still %q, want none", b2.alarm)
 		}
 	})
 }
@@ -41,6 +41,6 @@ func TestTheClustersAddressesFitIntoTheSmallestFrame(t *testing.T) {
 		size += len(u.(string)) + 5
 	}
 	if size < maxAddressBytes/2 || size > maxAddressBytes {
-		t.Errorf("%d bytes", size)
+		t.Errorf("the addresses take %d bytes, want %d to %d", size, maxAddressBytes/2, maxAddressBytes)
 	}
 }

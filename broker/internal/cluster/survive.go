@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ErrLost ends a broker whose cluster goes on from another one that has survived the loss of most brokers.
-var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and an operator had it go on from another one: what is here was left out, and is as it was")
+// ErrLost stops a broker whose cluster lost its majority and was recovered from another broker.
+var ErrLost = errors.New("this broker's cluster has lost most of its brokers, and was recovered from another broker: the data here were left out and are unchanged")
 
-var errAlone = errors.New("these are the data of a broker alone: it has lost nobody")
+var errAlone = errors.New("the data belong to a standalone broker: there is no cluster to recover")
 
-// ReadSurvivor reads the layout of a stopped broker of a cluster: that of its name or, with "", of the one whose
-// data these are, as far as they tell. identity and logged are as for OpenLayout.
+// ReadSurvivor reads the layout of a stopped cluster member. If name is "", it tries to infer the
+// broker's name from the data directory. See OpenLayout for identity and logged.
 func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, error) {
 	members, err := readMembers(data)
 	if err != nil {
@@ -31,7 +31,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 	if members == nil {
 		content, err := os.ReadFile(filepath.Join(data, membersFile))
 		if err != nil {
-			return nil, fmt.Errorf("these are no data of a cluster's broker: %w", err)
+			return nil, fmt.Errorf("this is not the data directory of a cluster member: %w", err)
 		}
 		made := LayoutConfig{Self: name}.merge(string(content), max(logged, 0))
 		if len(made.Cluster) == 0 {
@@ -47,11 +47,11 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 		}
 		layout := NewLayout(LayoutConfig{}, members, identity)
 		own := slices.DeleteFunc(slices.Clone(names), func(n string) bool {
-			joined := layout.joinedIncarnation(n) // Those that have joined are not in the file.
+			joined := layout.joinedIncarnation(n) // Brokers that joined later are not in the file.
 			return others[n] != 0 || joined != 0 && joined != identity&identityMask
 		})
 		if len(own) != 1 {
-			return nil, fmt.Errorf("the data don't tell whose they are: name one of %s", strings.Join(names, ", "))
+			return nil, fmt.Errorf("the data don't identify their broker: name one of %s", strings.Join(names, ", "))
 		}
 		name = own[0]
 	}
@@ -67,8 +67,8 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 	return m, nil
 }
 
-// Survivor returns the members of another cluster, which this broker begins with what it has. The others are
-// lost. address is that of its backbone, "" for the one that it had.
+// Survivor returns the members of a new cluster founded on this broker's data. All other brokers
+// are marked as lost. address is this broker's backbone address; "" keeps the previous one.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
 	next := known.Changed()
@@ -99,13 +99,13 @@ func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	return next, nil
 }
 
-// recoveryFile is in the data directory while what is there becomes a survivor's.
+// recoveryFile exists in the data directory while a recovery is rewriting the data.
 const recoveryFile = "recovering"
 
 var errRecovering = errors.New("mirrormq recover was interrupted: do it again before this broker starts")
 
-// KeepSurvivor makes the members durable: from then on the broker is of the other cluster. It can't start before
-// EndRecovery.
+// KeepSurvivor persists the members, which makes the broker part of the new cluster. The broker
+// can't start until EndRecovery is called.
 func KeepSurvivor(data string, m *topology.Members) error {
 	const why = "The data are being changed by mirrormq recover.\n"
 	if err := writeDurably(filepath.Join(data, recoveryFile), []byte(why)); err != nil {
@@ -114,7 +114,7 @@ func KeepSurvivor(data string, m *topology.Members) error {
 	return writeMembers(data, m)
 }
 
-// EndRecovery lets a survivor start, whose log is in line with its members.
+// EndRecovery allows a survivor to start. Call it once the log matches the new members.
 func EndRecovery(data string) error {
 	if err := os.Remove(filepath.Join(data, recoveryFile)); err != nil {
 		return err

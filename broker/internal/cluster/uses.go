@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Limits of vhosts and users count what they have at all brokers. Each tells the others what those with
-// limits have there, with its status.
+// Limits of vhosts and users apply across the cluster. Each broker's status therefore includes its
+// local usage for every vhost and user that has a limit.
 
-// numberOf is what a vhost or a user is called in announcements.
+// numberOf returns the hash that identifies a vhost or user in announcements.
 func numberOf(of topology.LimitOf) uint64 {
 	h := fnv.New64a()
 	kind := byte('v')
@@ -21,7 +21,7 @@ func numberOf(of topology.LimitOf) uint64 {
 	return h.Sum64()
 }
 
-// usesHere are three numbers for each vhost and user: which, connections, channels.
+// usesHere returns three numbers for each vhost and user: its hash, connections and channels.
 func (c *Cluster) usesHere() (numbers []uint64) {
 	if c.Use == nil {
 		return nil
@@ -44,7 +44,7 @@ func (s *statuses) setUses(name string, numbers []uint64) {
 	s.mu.uses[name] = uses
 }
 
-// UseElsewhere is what a vhost or a user has at the other brokers that can be reached, as they told last.
+// UseElsewhere sums the usage of a vhost or user that the other reachable brokers last announced.
 func (c *Cluster) UseElsewhere(of topology.LimitOf) (sum topology.Use) {
 	number, others := numberOf(of), c.others()
 	c.statuses.mu.Lock()
@@ -57,7 +57,7 @@ func (c *Cluster) UseElsewhere(of topology.LimitOf) (sum topology.Use) {
 	return sum
 }
 
-// AnnounceSoon has the others learn this broker's status, within announceDelay.
+// AnnounceSoon sends this broker's status to the others within announceDelay.
 func (c *Cluster) AnnounceSoon() {
 	if c.Alone() || !c.statuses.soon.CompareAndSwap(false, true) {
 		return
