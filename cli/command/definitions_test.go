@@ -25,7 +25,7 @@ func TestDefinitionsGoFromOneBrokerToAnother(t *testing.T) {
 	}
 	command(t, one, "definitions", "import", "-", "--vhost", "shop", "--api", to).want(t, exitOK, "made or changed 1 definition")
 	command(t, `{"queues":[{"name":"orders","arguments":{"x-max-length":1}},{"name":"amq.x"}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
-		want(t, exitOK, "passed over: queues[0] 'orders' in 'shop': what is there stays", "queues[1] 'amq.x'", "made or changed 0")
+		want(t, exitOK, "passed over: queues[0] 'orders' in 'shop': the existing object is kept", "queues[1] 'amq.x'", "made or changed 0")
 	command(t, `{"queues":[{"name":"q","durable":1}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
 		want(t, exitUsage, "-: queues[0] 'q' in 'shop': durable: want true or false", "nothing of the file took effect")
 	command(t, "", "definitions", "import", file+"x", "--api", to).want(t, exitNotFound)

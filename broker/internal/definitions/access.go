@@ -11,12 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// placeholder is what a template has where somebody was to fill something in.
+// placeholder matches template variables that were not filled in.
 var placeholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{[^}]*\}\}`)
 
 func (p *plan) warnOfPlaceholder(at admin.Place) {
 	if placeholder.MatchString(at.Name) {
-		p.warnings = append(p.warnings, at.String()+": was something to be filled in there?")
+		p.warnings = append(p.warnings, at.String()+": the name looks like an unfilled template variable")
 	}
 }
 
@@ -24,13 +24,13 @@ func (p *plan) planUsers(d *admin.Definitions) error {
 	err := each(d.Users, func(u admin.User, at admin.Place) string {
 		wanted := &topology.User{Name: u.Name, PasswordHash: u.PasswordHash, Hashing: topology.Hashing(u.Hashing), Tags: u.Tags}
 		existing := p.users[u.Name]
-		// Guest as every cluster begins with it has no password of its own.
+		// The default guest's password is only a default, so it may be replaced.
 		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && sameHash(existing, p.first.User(topology.Guest))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
 		case u.Password != nil && existing != nil && p.now.User(u.Name) == existing && p.now.VerifyPassword(u.Name, *u.Password):
-			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing // Its hash would be another each time.
+			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing // A new salt would look like a change.
 		case u.Password != nil && *u.Password != "":
 			wanted.PasswordHash = metadata.HashPassword(*u.Password)
 		}
@@ -57,12 +57,12 @@ func (p *plan) planUsers(d *admin.Definitions) error {
 	if !manages {
 		return fmt.Errorf("%w: users: nobody would be left who may manage users: one needs a password and the tag administrator", ErrInvalid)
 	}
-	// Else one might be the last who can manage users, and could not become another.
+	// Put managers first. Otherwise a user might still be the only manager and could not be demoted.
 	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)
 	return nil
 }
 
-// ofUser says why a user can't have something in a vhost, "" if he can.
+// ofUser returns a problem if the user or vhost named by at is unknown, and otherwise "".
 func (p *plan) ofUser(at admin.Place) string {
 	if p.users[at.Name] == nil {
 		return "no_such_user"
@@ -84,7 +84,7 @@ func (p *plan) planPermissions(d *admin.Definitions) error {
 			return problem
 		}
 		if !p.keep(there[id] == wanted) {
-			there[id] = wanted // Of several the last one counts.
+			there[id] = wanted // The last duplicate wins.
 			p.permissions = append(p.permissions, wanted)
 		}
 		return ""

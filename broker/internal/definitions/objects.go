@@ -12,21 +12,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// reserved begins the names of what brokers make themselves.
+// reserved is the name prefix of objects that the broker creates itself.
 const reserved = "amq."
 
-// maxKey is the length of AMQP's short strings.
+// maxKey is the maximum length of an AMQP short string.
 const maxKey = 255
 
-const isReserved = "a broker makes what has this name itself"
+const isReserved = "this name is reserved for the broker"
 
-// reason is the text of a refusal without the name of its code.
+// reason returns a refusal's text without the leading name of its reply code.
 func reason(refusal *amqp.Error) string {
 	_, text, _ := strings.Cut(refusal.Text, " - ")
 	return cmp.Or(text, refusal.Text)
 }
 
-// tableOf has the tables inside a table be of the type that AMQP's codec knows.
+// tableOf converts a map, including nested maps, to the types that the AMQP codec accepts.
 func tableOf(table map[string]any) amqp.Table {
 	if table == nil {
 		return nil
@@ -59,7 +59,8 @@ func fieldOf(value any) any {
 	return value
 }
 
-// checkNew says why a queue or an exchange can't be made that may have been refused already.
+// checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
+// earlier check and takes precedence.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	if refusal != nil {
 		return reason(refusal)
@@ -93,7 +94,7 @@ func (p *plan) planExchanges(d *admin.Definitions) error {
 	})
 }
 
-// exchange is one that there is to be.
+// exchange returns the named exchange if it will exist after the import, and otherwise nil.
 func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
 	if x := p.named.exchanges[key{vhost, exchange}]; x != nil {
 		return x
@@ -101,19 +102,19 @@ func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
 	if x := p.now.Exchange(vhost, exchange); x != nil {
 		return x
 	}
-	if _, there := p.now.Vhost(vhost); !there { // It will have what every vhost begins with.
+	if _, there := p.now.Vhost(vhost); !there { // A new vhost gets the predeclared exchanges.
 		return p.first.Exchange("/", exchange)
 	}
 	return nil
 }
 
-// passIfOther takes the answer of a comparison with something that there is.
+// passIfOther counts an existing object as kept, or skips its definition if the two differ.
 func (p *plan) passIfOther(at admin.Place, difference *amqp.Error) {
 	if difference == nil {
 		p.kept++
 		return
 	}
-	p.pass(at, "what is there stays: "+reason(difference))
+	p.pass(at, "the existing object is kept: "+reason(difference))
 }
 
 func (p *plan) planQueues(d *admin.Definitions) error {
@@ -147,7 +148,7 @@ func (p *plan) planQueues(d *admin.Definitions) error {
 
 func (p *plan) checkQueue(q *topology.Queue) *amqp.Error {
 	if quorum, given := q.Arguments[queueargs.AckQuorumKey]; given {
-		q.AckQuorum, _ = topology.AckQuorum(quorum) // The check refuses an invalid one.
+		q.AckQuorum, _ = topology.AckQuorum(quorum) // CheckNewQueue refuses an invalid quorum.
 	}
 	if refusal := topology.CheckNewQueue(q); refusal != nil || queueargs.InMemory(q) {
 		return refusal
@@ -155,7 +156,7 @@ func (p *plan) checkQueue(q *topology.Queue) *amqp.Error {
 	return topology.CheckAckQuorum(q, p.copies)
 }
 
-// queue is one that there is to be.
+// queue returns the named queue if it exists or this import declares it, and otherwise nil.
 func (p *plan) queue(vhost, queue string) *topology.Queue {
 	if q := p.named.queues[key{vhost, queue}]; q != nil {
 		return q

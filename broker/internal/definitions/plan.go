@@ -13,16 +13,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// plan is what an import has to make.
+// plan lists the changes that an import must make.
 type plan struct {
 	now     *topology.State
 	options Options
 	copies  int
 
-	vhosts      map[string]topology.Vhost // that there are to be, by name: those of now, too
+	vhosts      map[string]topology.Vhost // all vhosts after the import, by name
 	users       map[string]*topology.User
 	newVhosts   []topology.Vhost
-	created     []string // the vhosts of these that there are not yet
+	created     []string // names of the newVhosts that don't exist yet
 	newUsers    []topology.User
 	exchanges   []*topology.Exchange
 	queues      []*topology.Queue
@@ -31,11 +31,11 @@ type plan struct {
 	permissions []topology.Permission
 	rules       rules
 
-	named struct { // what was planned, by vhost and name
+	named struct { // planned objects, by vhost and name
 		queues    map[key]*topology.Queue
 		exchanges map[key]*topology.Exchange
 	}
-	first            *topology.State // what every vhost begins with
+	first            *topology.State // a fresh topology, to look up defaults
 	made, kept       int
 	passed, warnings []string
 }
@@ -43,7 +43,8 @@ type plan struct {
 // key is a vhost and a name in it.
 type key struct{ vhost, name string }
 
-// newPlan finds out what of the definitions there is, and names what can't be.
+// newPlan compares the definitions with the current topology. Its error names the first invalid
+// object.
 func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (*plan, error) {
 	p := &plan{now: now, options: o, copies: copies, first: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
@@ -53,7 +54,7 @@ func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (
 	for _, u := range now.Users() {
 		p.users[u.Name] = u
 	}
-	defer func() { p.now = nil }() // It changes once nobody holds it.
+	defer func() { p.now = nil }() // The state is valid only under the caller's lock.
 	for _, step := range []func(*admin.Definitions) error{
 		p.planVhosts, p.planUsers, p.planPermissions, p.planPolicies, p.planExchanges, p.planQueues, p.planBindings, p.planRules, p.checkRoom,
 	} {
@@ -64,7 +65,7 @@ func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (
 	return p, nil
 }
 
-// each calls fn with the objects of a section; fn says why one can't be, or "".
+// each calls fn for each object of a section, until fn returns a problem instead of "".
 func each[T any](section []admin.Defined[T], fn func(T, admin.Place) string) error {
 	for _, one := range section {
 		if problem := fn(one.Is, one.At); problem != "" {
@@ -74,7 +75,7 @@ func each[T any](section []admin.Defined[T], fn func(T, admin.Place) string) err
 	return nil
 }
 
-// inVhost says why nothing can be in a vhost, "" if it can.
+// inVhost returns a problem if the vhost named by at is unknown, and otherwise "".
 func (p *plan) inVhost(at admin.Place) string {
 	if _, there := p.vhosts[at.Vhost]; !there {
 		return "no_such_vhost: " + at.Vhost
@@ -82,7 +83,7 @@ func (p *plan) inVhost(at admin.Place) string {
 	return ""
 }
 
-// keep counts what is there already, and reports whether it is the same.
+// keep counts an object as kept if same is true, and otherwise as made. It returns same.
 func (p *plan) keep(same bool) bool {
 	if same {
 		p.kept++
@@ -149,7 +150,7 @@ func (p *plan) planPolicies(d *admin.Definitions) error {
 		if p.keep(reflect.DeepEqual(there[id], wanted)) {
 			return ""
 		}
-		there[id] = wanted // Of several the last one counts.
+		there[id] = wanted // The last duplicate wins.
 		if without := wanted.WithoutEffect(); without != "" {
 			p.warnings = append(p.warnings, at.String()+": "+without)
 		}
@@ -158,7 +159,7 @@ func (p *plan) planPolicies(d *admin.Definitions) error {
 	})
 }
 
-// ops are all changes but those of the queue groups, as one submission.
+// ops encodes all changes to the topology as one submission.
 func (p *plan) ops() ([]byte, error) {
 	b, err := raftgroup.TakeOps(), error(nil)
 	add := func(ops []byte, failed error) {
@@ -174,7 +175,7 @@ func (p *plan) ops() ([]byte, error) {
 			b = topology.AppendPutPermission(b, topology.Permission{User: p.options.By, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"})
 		}
 	}
-	for i := range p.policies { // Queues are to have them from their beginning.
+	for i := range p.policies { // Policies come first, so that they apply to new queues from the start.
 		add(topology.AppendPutPolicy(b, &p.policies[i]))
 	}
 	b = p.rules.appendLifted(b)
@@ -204,12 +205,12 @@ func (p *plan) ops() ([]byte, error) {
 	return b, nil
 }
 
-// size is about what all that is new takes in memory.
+// size estimates the memory that the new objects need.
 func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.bindings) }
 
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 
-// isNew reports whether there is something that release 0.1.0 can't read.
+// isNew reports whether the plan uses features that release 0.1.0 can't read.
 func (p *plan) isNew() bool {
 	return len(p.policies) > 0 || p.rules.any() || p.options.Hash != "" ||
 		slices.ContainsFunc(p.newUsers, func(u topology.User) bool { return u.Hashing != topology.SHA256 }) ||
@@ -218,8 +219,8 @@ func (p *plan) isNew() bool {
 		})
 }
 
-// checkRoom refuses more queues than a vhost may have, unless its limit is among the definitions: they may be of a
-// vhost that had them before its limit.
+// checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too. In
+// the exported vhost, the queues may have existed before the limit was set.
 func (p *plan) checkRoom(*admin.Definitions) error {
 	more := make(map[string]int)
 	for _, q := range p.queues {

@@ -12,19 +12,19 @@ import (
 // rules are limits, parameters and topic permissions.
 type rules struct {
 	limits     []topologyLimits
-	lifted     []topologyLimits // for the time of the import
+	lifted     []topologyLimits // limits suspended during the import
 	parameters []topology.Parameter
 	topics     []topology.TopicPermission
 }
 
 type topologyLimits struct {
 	of   topology.LimitOf
-	most map[string]*int64 // nil takes a limit away
+	most map[string]*int64 // nil removes a limit
 }
 
 func (r *rules) any() bool { return len(r.limits)+len(r.lifted)+len(r.parameters)+len(r.topics) > 0 }
 
-// sets reports whether the definitions say what a limit is.
+// sets reports whether the definitions set the given limit.
 func (r *rules) sets(of topology.LimitOf, limit string) bool {
 	return slices.ContainsFunc(r.limits, func(l topologyLimits) bool {
 		_, named := l.most[limit]
@@ -32,7 +32,8 @@ func (r *rules) sets(of topology.LimitOf, limit string) bool {
 	})
 }
 
-// lift has no limit be in the way of queues that there is to be room for in the end.
+// lift suspends a vhost's queue limit during the import. The limit is restored afterwards, unless
+// the definitions set it.
 func (r *rules) lift(of topology.LimitOf, now topology.Limits) {
 	r.lifted = append(r.lifted, topologyLimits{of, map[string]*int64{topology.MaxQueues: nil}})
 	if !r.sets(of, topology.MaxQueues) {
@@ -90,9 +91,9 @@ func (p *plan) planRules(d *admin.Definitions) error {
 		if p.keep(values[id] == one.Value) {
 			return ""
 		}
-		values[id] = one.Value // Of several the last one counts.
+		values[id] = one.Value // The last duplicate wins.
 		if one.Component != "" {
-			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is kept, and none runs", at, one.Component))
+			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run", at, one.Component))
 		}
 		p.rules.parameters = append(p.rules.parameters, topology.Parameter(one))
 		return ""
@@ -136,6 +137,6 @@ func (p *plan) planLimits(l admin.LimitsChange, at admin.Place) string {
 		same = same && (most == nil && !is || most != nil && is && now == *most)
 	}
 	p.keep(same)
-	p.rules.limits = append(p.rules.limits, topologyLimits{of, l.Most}) // Also the same ones: see plan.checkRoom.
+	p.rules.limits = append(p.rules.limits, topologyLimits{of, l.Most}) // Include unchanged limits: see plan.checkRoom.
 	return ""
 }

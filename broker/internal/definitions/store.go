@@ -1,12 +1,12 @@
-// Package definitions makes what definitions say there is to be: vhosts, users, queues and the like, from a file as
-// RabbitMQ exports it. Package internal/admin reads the format.
+// Package definitions imports vhosts, users, queues and other objects from a definitions file as
+// exported by RabbitMQ. Package internal/admin parses the format. An import has three steps:
 //
-//  1. compare with what is there: plan. What can't be ends the import, and names the object.
-//  2. make the new queues in their groups, where nobody finds them yet
-//  3. submit all else to the topology at once: every broker applies it whole, or nothing of it
+//  1. Compare with the current topology (plan). An invalid object fails the import; the error names it.
+//  2. Create the new queues in their groups, where clients can't see them yet.
+//  3. Send everything else to the topology in one submission, which is applied atomically.
 //
-// What others change between the first step and the last is as if they had done it before or after. So a queue that
-// somebody declares meanwhile stays as it is.
+// A concurrent change behaves as if it had happened before or after the import. For example, a
+// queue that a client declares meanwhile stays unchanged.
 package definitions
 
 import (
@@ -24,13 +24,13 @@ import (
 )
 
 var (
-	// ErrInvalid is that of definitions that can't be.
+	// ErrInvalid is returned for invalid definitions.
 	ErrInvalid = errors.New("definitions: invalid")
-	// ErrRefused is that of what can't be as things are.
+	// ErrRefused is returned when the cluster's current state does not allow the import.
 	ErrRefused = errors.New("definitions: refused")
 )
 
-// Reason is what an error says behind ErrInvalid or ErrRefused.
+// Reason returns an error's text without the prefix of ErrInvalid or ErrRefused.
 func Reason(err error) string {
 	for _, known := range []error{ErrInvalid, ErrRefused} {
 		if errors.Is(err, known) {
@@ -40,32 +40,32 @@ func Reason(err error) string {
 	return err.Error()
 }
 
-// Config is what the store needs of its broker.
+// Config holds a Store's dependencies on the rest of the broker.
 type Config struct {
 	Metadata *metadata.Store
-	// Copies is how many copies each queue group has by now.
+	// Copies returns the current number of copies of each queue group.
 	Copies func() int
 	Logger *slog.Logger
 }
 
-// Store makes what definitions say.
+// Store imports definitions.
 type Store struct{ Config }
 
 func New(c Config) *Store { return &Store{c} }
 
 // Options say how definitions are imported.
 type Options struct {
-	// By is the user who may do everything in new vhosts, "" for nobody.
+	// By is the user that gets full access to new vhosts, or "".
 	By string
-	// Hash is that of a file which a broker applies at its start, to be kept. Users that are there keep their
-	// passwords then.
+	// Hash is set when a broker imports a file at startup. It is the file's hash, and is stored in
+	// the topology. In such an import, existing users keep their passwords.
 	Hash string
-	// New is a user who was made a moment ago, and has no password of his own yet.
+	// New names a user that was just created, whose password the import may still replace.
 	New string
 }
 
-// Import makes all of the definitions at once, or nothing. Errors: ErrInvalid, ErrRefused, and others, after which it
-// may take effect later.
+// Import applies the definitions atomically. After an error other than ErrInvalid or ErrRefused,
+// the import may still take effect later.
 func (s *Store) Import(ctx context.Context, d *admin.Definitions, o Options) (done httpapi.Imported, err error) {
 	if err := s.Metadata.Learn(ctx); err != nil {
 		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
@@ -94,8 +94,8 @@ func (s *Store) Import(ctx context.Context, d *admin.Definitions, o Options) (do
 	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.passed), Warnings: notNil(p.warnings)}, nil
 }
 
-// checkResults finds out whether others have changed something between the plan and its end. What is in a vhost that
-// they have deleted, say, is gone as if they had done so after.
+// checkResults returns an error if a concurrent change made an op fail. Objects in a concurrently
+// deleted vhost are not an error: they vanish as if the vhost had been deleted after the import.
 func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o Options) error {
 	for _, r := range results {
 		switch r.Code {
@@ -103,12 +103,12 @@ func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o
 		default:
 			continue
 		}
-		if o.Hash != "" { // The next start is to try it again.
+		if o.Hash != "" { // Clear the hash, so that the next start retries the import.
 			if _, err := s.Metadata.Change(ctx, topology.AppendNoteDefinitions(raftgroup.TakeOps(), "")); err != nil {
 				return err
 			}
 		}
-		return fmt.Errorf("%w: %s: %s: somebody has changed it just now, and the rest took effect: import it again", ErrRefused, r.Name, r.Code)
+		return fmt.Errorf("%w: %s: %s: it was changed during the import; everything else took effect: import the file again", ErrRefused, r.Name, r.Code)
 	}
 	return nil
 }
@@ -120,10 +120,10 @@ func notNil(list []string) []string {
 	return list
 }
 
-// maxReported bounds the objects that the log names.
+// maxReported bounds the objects listed in one log line.
 const maxReported = 20
 
-// report tells the log of what an operator may not expect.
+// report logs the skipped objects and the warnings.
 func (s *Store) report(p *plan) {
 	for _, kind := range []struct {
 		says string
