@@ -57,7 +57,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	}
 	command(t, "", "backup", "--check", file).want(t, exitDamaged, "the backup is cut off: it ends after ")
 	command(t, "", "restore", file, "--api", other).want(t, exitDamaged, "the backup is cut off: it ends after ")
-	command(t, "nonsense", "restore", "-", "--api", other).want(t, exitDamaged, "this is no backup of MirrorMQ")
+	command(t, "nonsense", "restore", "-", "--api", other).want(t, exitDamaged, "this is not a MirrorMQ backup")
 	command(t, "", "restore", filepath.Join(dir, "none"), "--api", other).want(t, exitNotFound)
 	command(t, "", "backup", file, "--queue", "none", "--api", other).want(t, exitNotFound, `there is no queue "none" in vhost "/"`)
 	command(t, "", "backup", "-", "--json", "--api", other).want(t, exitUsage)

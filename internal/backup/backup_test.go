@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// withQueues is a topology with queues of these ids.
+// withQueues returns a topology that has queues with the given ids.
 func withQueues(t testing.TB, ids ...entry.QueueID) *topology.State {
 	t.Helper()
 	var ops []byte
@@ -43,7 +43,7 @@ var samples = []Message{
 	{Copies: []Copy{{Queue: 2, Expires: true}, {Queue: 99}}, Content: bytes.Repeat([]byte("large "), 20)},
 }
 
-// sample is a backup of the samples.
+// sample returns a backup of the samples.
 func sample(t testing.TB, end func(*Writer)) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -61,7 +61,7 @@ func sample(t testing.TB, end func(*Writer)) []byte {
 	return out.Bytes()
 }
 
-func whole(w *Writer) { _ = w.End() } // To a buffer.
+func whole(w *Writer) { _ = w.End() } // Writing to a buffer can't fail.
 
 // read reads a backup to its end.
 func read(r io.Reader) (*Reader, []Message, error) {
@@ -91,13 +91,13 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	} {
 		b, all, err := read(r)
 		if err != nil || !reflect.DeepEqual(all, samples) {
-			t.Fatalf("%s: %v\n%+v", name, err, all)
+			t.Fatalf("%s: read returned error %v and these messages, want the samples:\n%+v", name, err, all)
 		}
 		if b.Head.Broker != "b1" || *b.Head.Vhost != "/" || b.Head.Queue != nil || b.Head.Messages != 6 {
-			t.Errorf("%s: %+v", name, b.Head)
+			t.Errorf("%s: the head is %+v, want broker b1, vhost /, no queue and 6 messages", name, b.Head)
 		}
 		if q := b.Topology.Queue("/", "q2"); q == nil || q.ID != 2 || b.Topology.User("guest") == nil {
-			t.Errorf("%s: queue %+v", name, q)
+			t.Errorf("%s: q2 is %+v, want a topology with queue id 2 and the user guest", name, q)
 		}
 	}
 	b, err := NewReader(bytes.NewReader(sample(t, whole)))
@@ -105,13 +105,13 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, err := b.Summarize(func(uint64) {})
-	want := []Queue{{"/", "q1", 2, 7}, {"/", "q2", 3, 126}} // Queue 99 was deleted while it was made.
+	want := []Queue{{"/", "q1", 2, 7}, {"/", "q2", 3, 126}} // Queue 99 was deleted during the backup.
 	if err != nil || !reflect.DeepEqual(s.Queues, want) || s.Messages != 5 || s.Size != int64(len(sample(t, whole))) {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("Summarize = %+v, %v; want queues %+v, 5 messages and the stream's size", s, err, want)
 	}
 }
 
-// Whatever byte is changed or missing: it is told, and no message comes that was not written.
+// Any changed or missing byte causes an error, and the reader never returns a corrupt message.
 func TestDamageIsFoundWhereverItIs(t *testing.T) {
 	good := sample(t, whole)
 	check := func(what string, bytes []byte, kinds ...error) {
@@ -122,7 +122,7 @@ func TestDamageIsFoundWhereverItIs(t *testing.T) {
 			is = is || errors.Is(err, kind)
 		}
 		if !is || !IsFault(err) || len(all) > len(samples) || len(all) > 0 && !reflect.DeepEqual(all, samples[:len(all)]) {
-			t.Fatalf("%s: %v, %d messages", what, err, len(all))
+			t.Fatalf("%s: read returned %v after %d messages, want the matching fault and only intact messages", what, err, len(all))
 		}
 	}
 	for i := range good {
@@ -142,12 +142,12 @@ func TestAnErrorOfTheReaderIsNoDamage(t *testing.T) {
 	good, broken := sample(t, whole), errors.New("broken link")
 	for i := range good {
 		if _, _, err := read(io.MultiReader(bytes.NewReader(good[:i]), iotest.ErrReader(broken))); !errors.Is(err, broken) || IsFault(err) {
-			t.Fatalf("after %d bytes: %v", i, err)
+			t.Fatalf("after %d bytes: read returned %v, want the underlying reader's error and no fault", i, err)
 		}
 	}
 }
 
-// A later release may add what this one passes over.
+// A later release may add sections that this one skips.
 func TestSectionsThatMayBeSkippedAre(t *testing.T) {
 	more := func(w *Writer) {
 		if err := w.sections.write(kindsToSkip+1, []byte("new")); err != nil {
@@ -156,7 +156,7 @@ func TestSectionsThatMayBeSkippedAre(t *testing.T) {
 		whole(w)
 	}
 	if _, all, err := read(bytes.NewReader(sample(t, more))); err != nil || len(all) != len(samples) {
-		t.Errorf("%d messages, %v", len(all), err)
+		t.Errorf("read %d messages, %v; want %d", len(all), err, len(samples))
 	}
 	unknown := func(w *Writer) {
 		if err := w.sections.write(kindsToSkip-1, nil); err != nil {
@@ -183,7 +183,7 @@ func FuzzMessages(f *testing.F) {
 				return
 			}
 			if left, err := cutMessage(AppendMessage(nil, &m), &again); err != nil || len(left) > 0 || !reflect.DeepEqual(m, again) && len(m.Content) > 0 {
-				t.Fatalf("%+v\n%+v, %v", m, again, err)
+				t.Fatalf("a round trip changed the message:\nwant %+v\ngot %+v, %v", m, again, err)
 			}
 			b = rest
 		}

@@ -9,20 +9,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Message is a message with its places in queues.
+// Message is a message's content and its state in each queue that holds it.
 type Message struct {
 	Copies  []Copy
 	Content []byte // an encoded entry.Content
 }
 
-// Copy is a message's place in a queue.
+// Copy is a message's state in one queue.
 type Copy struct {
 	Queue      entry.QueueID
 	Deliveries uint32 // how often it was requeued
-	// Redelivered says that somebody may have been given it, and Dropped that it waits for its
-	// dead letter.
+	// Redelivered is true if the message may have been delivered before. Dropped is true if it is
+	// waiting to be dead-lettered.
 	Redelivered, Dropped bool
-	// Expires says that it expires when Left is over.
+	// Expires is true if the message has a TTL. Left is the remaining time.
 	Expires bool
 	Left    time.Duration
 }
@@ -33,7 +33,7 @@ const (
 	flagExpires
 )
 
-// AppendMessage encodes a message after dst.
+// AppendMessage appends the encoding of m to dst.
 func AppendMessage(dst []byte, m *Message) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(m.Copies)))
 	for i := range m.Copies {
@@ -53,9 +53,9 @@ func AppendMessage(dst []byte, m *Message) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(m.Content))), m.Content...)
 }
 
-var errMessage = errors.New("a message that is none")
+var errMessage = errors.New("a malformed message")
 
-// cutMessage decodes the first message of b, which m aliases.
+// cutMessage decodes the first message of b into m. m.Content aliases b.
 func cutMessage(b []byte, m *Message) (rest []byte, err error) {
 	number := func() uint64 {
 		n, w := binary.Uvarint(b)

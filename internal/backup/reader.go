@@ -17,15 +17,15 @@ type Reader struct {
 	Topology *topology.State
 
 	sections sectionReader
-	rest     []byte // messages of the section that was read last
-	bcc      []byte // their BCC keys, if any of them has some
+	rest     []byte // unread messages of the current section
+	bcc      []byte // their BCC keys, if any
 	counts   counts
-	err      error // what Next returns from now on
+	err      error // sticky error for Next
 }
 
 // NewReader reads a backup up to its first message.
 //
-// Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, those of r.
+// Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
 func NewReader(r io.Reader) (*Reader, error) {
 	b := &Reader{sections: sectionReader{r: r}}
 	if err := b.sections.begin(); err != nil {
@@ -55,11 +55,11 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return b, nil
 }
 
-// Read is how many bytes were read.
+// Read returns the number of bytes read so far.
 func (r *Reader) Read() int64 { return r.sections.at }
 
-// Next reads the next message into m, which is valid until the next call. At the end, which was
-// checked then, it returns io.EOF. Other errors are those of NewReader.
+// Next reads the next message into m, which is valid until the next call. It returns io.EOF after
+// verifying the end mark. Other errors are the same as for NewReader.
 func (r *Reader) Next(m *Message) error {
 	for len(r.rest) == 0 {
 		if r.err != nil {
@@ -76,13 +76,13 @@ func (r *Reader) Next(m *Message) error {
 		r.bcc, err = joinBCC(r.bcc, m)
 	}
 	if err != nil {
-		r.err = r.sections.damaged(r.sections.at, "before it is "+err.Error())
+		r.err = r.sections.damaged(r.sections.at, "preceded by "+err.Error())
 		return r.err
 	}
 	return nil
 }
 
-// next returns the next section that is known here. It keeps the BCC keys that precede it.
+// next returns the next section that can't be skipped. It stores any BCC keys that precede it.
 func (r *Reader) next() (k kind, payload []byte, err error) {
 	for k, payload, err = r.sections.next(); err == nil && k >= kindsToSkip; {
 		if k == kindBCC {
@@ -96,7 +96,7 @@ func (r *Reader) next() (k kind, payload []byte, err error) {
 	return k, payload, err
 }
 
-// take takes a section of messages, or the end.
+// take processes a messages section or the end section.
 func (r *Reader) take(k kind, payload []byte) {
 	switch k {
 	case kindMessages:
@@ -104,7 +104,7 @@ func (r *Reader) take(k kind, payload []byte) {
 	case kindEnd:
 		r.err = r.end(payload)
 	default:
-		r.err = r.sections.damaged(r.sections.at, fmt.Sprintf("before it is a section of kind %d", k))
+		r.err = r.sections.damaged(r.sections.at, fmt.Sprintf("preceded by a section of kind %d", k))
 	}
 }
 
@@ -120,7 +120,7 @@ func (r *Reader) end(payload []byte) error {
 	return io.EOF
 }
 
-// IsFault reports whether an error says that a backup is not whole, or none.
+// IsFault reports whether err means that the stream is not a complete, readable backup.
 func IsFault(err error) bool {
 	for _, fault := range []error{ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken} {
 		if errors.Is(err, fault) {

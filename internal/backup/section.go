@@ -13,14 +13,14 @@ import (
 const (
 	backupMagic   = "MQBACKUP"
 	backupVersion = 1
-	// sectionBytes is about how much a section has, except for a single larger message.
+	// sectionBytes is the target size of a section. A single message may exceed it.
 	sectionBytes = 512 << 10
 	// headBytes is the size of a section's head without its sum.
 	headBytes = 5
 	sumBytes  = 4
 )
 
-// kind is what a section has.
+// kind is the type of a section.
 type kind byte
 
 const (
@@ -29,27 +29,27 @@ const (
 	kindMessages kind = 3
 	kindEnd      kind = 4
 	kindBroken   kind = 5
-	// kindsToSkip is the first of those that a reader may pass over.
+	// kindsToSkip is the lowest kind that a reader may skip.
 	kindsToSkip kind = 128
 	kindBCC     kind = 128
 )
 
 var (
-	// ErrNoBackup is that of a stream which does not begin as a backup.
-	ErrNoBackup = errors.New("this is no backup of MirrorMQ")
-	// ErrNewer is that of a version which is not known here.
+	// ErrNoBackup is returned when a stream does not begin like a backup.
+	ErrNoBackup = errors.New("this is not a MirrorMQ backup")
+	// ErrNewer is returned for an unknown format version.
 	ErrNewer = errors.New("the backup was made by a later release")
-	// ErrDamaged is that of bytes which are not as they were written.
+	// ErrDamaged is returned for a corrupt backup.
 	ErrDamaged = errors.New("the backup is damaged")
-	// ErrCut is that of a backup without its end.
+	// ErrCut is returned for a truncated backup.
 	ErrCut = errors.New("the backup is cut off")
-	// ErrBroken is that of a backup which its broker could not finish.
+	// ErrBroken is returned for a backup that the broker could not finish.
 	ErrBroken = errors.New("the backup was not finished")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sectionWriter writes sections. The first error is the last word.
+// sectionWriter writes sections. The first write error is sticky.
 type sectionWriter struct {
 	w    io.Writer
 	sum  uint32
@@ -120,10 +120,10 @@ func (r *sectionReader) next() (kind, []byte, error) {
 		return 0, nil, r.damaged(start, "the head of a section")
 	}
 	size := int64(binary.LittleEndian.Uint32(r.head[1:]))
-	// Grown as bytes come: a length alone must not take memory.
+	// Grow the buffer as bytes arrive, so that a bogus length allocates nothing.
 	r.payload.Reset()
 	if r.payload.Cap() > 4*sectionBytes && size < sectionBytes*2 {
-		r.payload = bytes.Buffer{} // It had a large message.
+		r.payload = bytes.Buffer{} // Free the memory of an earlier large message.
 	}
 	copied, err := io.CopyN(&r.payload, r.r, size+sumBytes)
 	r.at += copied
@@ -138,7 +138,7 @@ func (r *sectionReader) next() (kind, []byte, error) {
 	return kind(r.head[0]), payload, nil
 }
 
-// atEnd returns an error if there is anything more.
+// atEnd returns an error if the stream has more bytes.
 func (r *sectionReader) atEnd() error {
 	n, err := io.ReadFull(r.r, r.head[:1])
 	switch {
@@ -150,7 +150,7 @@ func (r *sectionReader) atEnd() error {
 	return err
 }
 
-// cut tells a stream that ends too early from a reader that fails.
+// cut turns an early EOF into ErrCut, and returns other errors unchanged.
 func (r *sectionReader) cut(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends after %d bytes, without its end mark", ErrCut, r.at)

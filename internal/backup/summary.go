@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Summary is what a backup has.
+// Summary describes the contents of a backup.
 type Summary struct {
 	Head
 	Size      int64   `json:"size"` // of the stream, in bytes
@@ -17,7 +17,7 @@ type Summary struct {
 	Exchanges int     `json:"exchanges"`
 	Bindings  int     `json:"bindings"`
 	Users     int     `json:"users"`
-	Queues    []Queue `json:"queues"` // by vhost and name
+	Queues    []Queue `json:"queues"` // sorted by vhost and name
 }
 
 // Queue is a queue of a backup.
@@ -28,8 +28,8 @@ type Queue struct {
 	Bytes    uint64 `json:"bytes"`
 }
 
-// Summarize reads the rest of a backup, which is whole if there is no error. progress is told of
-// the messages that went by.
+// Summarize reads the rest of a backup. A nil error means that the backup is intact. progress is
+// called with the number of messages read so far.
 func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	s := &Summary{Head: r.Head, Users: len(r.Topology.Users())}
 	byID := make(map[entry.QueueID]*Queue)
@@ -45,7 +45,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 	for _, q := range r.Topology.AllQueues() {
 		byID[q.ID] = &Queue{Vhost: q.Vhost, Name: q.Name}
 	}
-	s.Messages, s.Bytes = 0, 0 // Of queues that were deleted while it was made there are none.
+	s.Messages, s.Bytes = 0, 0 // Recount, leaving out queues that were deleted during the backup.
 	var m Message
 	for {
 		err := r.Next(&m)

@@ -10,30 +10,30 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Head says what a backup is of.
+// Head describes a backup.
 type Head struct {
 	Created time.Time `json:"created"`
-	// Version is the release that made it, and Broker the one that was asked.
+	// Version and Broker are the release and name of the broker that made the backup.
 	Version string `json:"version"`
 	Broker  string `json:"broker"`
-	// Vhost and Queue are set if it is of one alone.
+	// Vhost and Queue are set if the backup covers only one vhost or queue.
 	Vhost *string `json:"vhost,omitempty"`
 	Queue *string `json:"queue,omitempty"`
-	// Messages is how many there are in all queues, one that is in several counted for each, and
-	// Bytes the size of their contents.
+	// Messages is the total number of messages, and Bytes the size of their contents. A message
+	// counts once for each queue that holds it.
 	Messages uint64 `json:"messages"`
 	Bytes    uint64 `json:"bytes"`
-	// LeftOut is how many queues of connections or of one broker's memory are not in it.
+	// LeftOut is the number of exclusive and other in-memory queues, which a backup omits.
 	LeftOut int `json:"left_out,omitempty"`
 }
 
-// Writer writes a backup: NewWriter, Messages as often as there are some, End or Break.
+// Writer writes a backup. Call NewWriter, then Messages any number of times, then End or Break.
 type Writer struct {
 	sections sectionWriter
 	counts   counts
 }
 
-// counts are the messages that went by, each counted once for each of its queues.
+// counts totals the messages written or read. A message counts once for each of its queues.
 type counts struct{ messages, bytes uint64 }
 
 func (c *counts) add(m *Message) {
@@ -59,7 +59,7 @@ func NewWriter(w io.Writer, head Head, state *topology.State) (*Writer, error) {
 	return b, pieces.flush()
 }
 
-// Messages writes encoded messages of one group, which follow those that were written of it before.
+// Messages writes the next encoded messages of one group.
 func (w *Writer) Messages(encoded []byte) error {
 	var m Message
 	hasBCC := false
@@ -81,15 +81,15 @@ func (w *Writer) Messages(encoded []byte) error {
 	return w.sections.write(kindMessages, encoded)
 }
 
-// End writes the mark without which a backup is none.
+// End writes the end mark. A backup without it is invalid.
 func (w *Writer) End() error {
 	return w.sections.write(kindEnd, binary.AppendUvarint(binary.AppendUvarint(nil, w.counts.messages), w.counts.bytes))
 }
 
-// Break says why the backup ends here.
+// Break ends the backup as failed and records the reason.
 func (w *Writer) Break(why error) { _ = w.sections.write(kindBroken, []byte(why.Error())) }
 
-// pieceWriter writes the topology.
+// pieceWriter splits the topology into sections.
 type pieceWriter struct {
 	sections *sectionWriter
 	piece    []byte
