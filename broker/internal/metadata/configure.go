@@ -13,10 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// What policies say of a queue its group has to know. Who leads the group brings the one in line with the
-// other: when the topology changes, when it begins to lead, and with each sweep.
+// A queue's group needs the settings that policies give the queue. The group's leader updates them
+// when the topology changes, when it becomes leader, and at each sweep.
 
-// configure has the groups that are led here take up what policies say of queues now.
+// configure applies the queues' current policy settings in the groups led here.
 func (m *Store) configure(queues []*topology.Queue) {
 	byGroup := make(map[entry.GroupID][]queuegroup.Configured)
 	for _, q := range queues {
@@ -37,8 +37,8 @@ func settingsOf(q *topology.Queue) queuegroup.Configured {
 	return queuegroup.NewConfigured(q.ID, func() queue.Settings { return queueargs.Settings(q) })
 }
 
-// TakeLead is called when this broker begins to lead a group, and does what an earlier leader may not have
-// come to. The topology here may be behind.
+// TakeLead is called when this broker becomes a group's leader. It completes expiries and policy
+// updates that the previous leader may have left unfinished. The local topology may be stale.
 func (m *Store) TakeLead(g *queuegroup.Group) {
 	m.finishExpiries(g)
 	policies := false

@@ -9,8 +9,8 @@ import (
 // FormatLevel is the level whose formats the cluster writes: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
-// raiseFormatLevel proposes, where this broker leads the topology, the highest level that all
-// brokers read.
+// raiseFormatLevel proposes the highest level that all brokers can read, if this broker leads the
+// topology.
 func (r *replica) raiseFormatLevel() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
 		return
@@ -27,12 +27,12 @@ func (r *replica) raiseFormatLevel() {
 	})
 }
 
-// propose submits ops of the topology's leader, one submission at a time, and calls done once they
-// are applied.
+// propose submits ops on behalf of the topology's leader, and calls done once they are applied.
+// Only one such submission is in flight at a time.
 func (r *replica) propose(ops []byte, done func()) {
 	r.proposing.Store(true)
-	// The loop's own submissions have no session, and the topology drops those of earlier
-	// leaders' numbers.
+	// Submit through the gateway. The loop's own submissions have no session, so the topology would
+	// drop any whose number an earlier leader has used.
 	r.store.Gateways.Get(entry.Topology).Submit(&raftgroup.Submission{
 		Ops: ops,
 		Done: func(o raftgroup.Outcome) {

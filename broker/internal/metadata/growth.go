@@ -10,17 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// growthPatience is how long who makes something waits for a memory alarm to end: most are
-// over within a second.
+// growthPatience is how long a declare waits for a memory alarm to end. Most alarms end within a
+// second.
 const growthPatience = 3 * time.Second
 
-// memoryAlarm holds up what would make the topology larger.
+// memoryAlarm blocks changes that would grow the topology.
 type memoryAlarm struct {
 	mu   sync.Mutex
-	over chan struct{} // closed when the alarm is; nil while there is none
+	over chan struct{} // closed when the alarm ends; nil while there is no alarm
 }
 
-// SetMemoryAlarm says whether a broker of the cluster is short of memory.
+// SetMemoryAlarm records whether any broker of the cluster is low on memory.
 func (m *Store) SetMemoryAlarm(on bool) {
 	a := &m.alarm
 	a.mu.Lock()
@@ -34,8 +34,8 @@ func (m *Store) SetMemoryAlarm(on bool) {
 	}
 }
 
-// Add is Change for ops that make something: it is refused where the topology has reached
-// MaxTopology, and when a memory alarm doesn't end in time.
+// Add is like Change, for ops that create objects. It fails if the topology has reached
+// MaxTopology, or if a memory alarm doesn't end in time.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	if err := m.awaitRoom(ctx); err != nil {
 		raftgroup.GiveOps(ops)
@@ -44,8 +44,8 @@ func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error
 	return m.Change(ctx, ops)
 }
 
-// awaitRoom waits until the topology may grow, or returns why it may not. All brokers have
-// all of it in memory.
+// awaitRoom waits until the topology may grow, or returns an error. Growth is limited because every
+// broker keeps the whole topology in memory.
 func (m *Store) awaitRoom(ctx context.Context) error {
 	size := int64(0)
 	if m.MaxTopology > 0 {

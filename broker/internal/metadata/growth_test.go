@@ -17,7 +17,7 @@ func TestNothingIsAddedToAFullTopology(t *testing.T) {
 	}{{0, false}, {1 << 20, false}, {100, true}} {
 		m.MaxTopology = c.limit
 		if err := m.awaitRoom(t.Context()); (err != nil) != c.full {
-			t.Errorf("limit %d: %v", c.limit, err)
+			t.Errorf("limit %d: awaitRoom returned %v, want an error: %v", c.limit, err, c.full)
 		} else if c.full && !strings.HasPrefix(err.Error(), "406 PRECONDITION_FAILED - topology limit in cluster (100 bytes) is reached") {
 			t.Error(err)
 		}
@@ -34,11 +34,11 @@ func TestWhatIsNewWaitsForAMemoryAlarmToEnd(t *testing.T) {
 		began := time.Now()
 		time.AfterFunc(time.Second, func() { m.SetMemoryAlarm(false) })
 		if err := m.awaitRoom(t.Context()); err != nil || time.Since(began) != time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
+			t.Errorf("a short alarm: awaitRoom returned %v after %v, want nil after 1s", err, time.Since(began))
 		}
 		m.SetMemoryAlarm(true)
 		if err := m.awaitRoom(t.Context()); err == nil || time.Since(began) != time.Second+growthPatience {
-			t.Errorf("a lasting alarm: %v after %v", err, time.Since(began))
+			t.Errorf("a lasting alarm: awaitRoom returned %v after %v, want an error after growthPatience more", err, time.Since(began))
 		}
 		m.SetMemoryAlarm(false)
 		if err := m.awaitRoom(t.Context()); err != nil {

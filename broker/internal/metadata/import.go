@@ -17,11 +17,13 @@ import (
 // maxMade bounds the queues of one submission to a group.
 const maxMade = 1000
 
-// Import has ops take effect as a whole, among them what registers queues. These are made in their groups
-// before, as DeclareQueue does: Import gives them their ids and groups, and then asks for the ops. size is about what
-// all that is new takes in memory.
+// Import applies a set of ops atomically, including ops that register queues. It assigns ids and
+// groups to the queues, calls ops to encode the changes, and creates the queues in their groups
+// before it submits the ops, like DeclareQueue. size estimates the memory that the new objects
+// need.
 //
-// Results are as Change's. An error may come after the ops took effect, if ctx ends or the broker stops.
+// The results are the same as for Change. If ctx ends or the broker stops, Import may return an
+// error although the ops took effect.
 func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64, ops func() ([]byte, error)) ([]topology.OpResult, error) {
 	if err := m.awaitRoom(ctx); err != nil {
 		return nil, err
@@ -41,12 +43,12 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	}
 	results, err := m.Change(ctx, all)
 	if err != nil {
-		return nil, err // What is registered, or not, the next sweep finds out.
+		return nil, err // The outcome is unknown. The sweep removes unregistered queues.
 	}
 	var unregistered []*topology.Queue
 	m.View(func(s *topology.State) {
 		for _, q := range queues {
-			if s.QueueByID(q.ID) == nil { // Somebody else was first, or its vhost is gone.
+			if s.QueueByID(q.ID) == nil { // Another client declared it first, or its vhost is gone.
 				unregistered = append(unregistered, q)
 			}
 		}
@@ -56,7 +58,7 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	return results, nil
 }
 
-// checkRoom refuses ops that would make the topology larger than it may get.
+// checkRoom returns an error if the added bytes would take the topology past MaxTopology.
 func (m *Store) checkRoom(more int64) error {
 	size := int64(0)
 	m.View(func(s *topology.State) { size = s.Size() })
@@ -82,7 +84,7 @@ func (m *Store) placeAll(queues []*topology.Queue) {
 	m.eachPlaced(logged, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
 }
 
-// makeAll makes queues in their groups.
+// makeAll creates the queues in their groups.
 func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
 	return m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
@@ -96,7 +98,7 @@ func (m *Store) makeAll(ctx context.Context, queues []*topology.Queue) error {
 	})
 }
 
-// dropMade removes queues from their groups that nobody can have found.
+// dropMade removes queues that were never registered from their groups.
 func (m *Store) dropMade(queues []*topology.Queue) {
 	_ = m.eachPart(queues, func(group entry.GroupID, part []*topology.Queue) error {
 		ops := raftgroup.TakeOps()
@@ -108,7 +110,7 @@ func (m *Store) dropMade(queues []*topology.Queue) {
 	})
 }
 
-// eachPart calls fn with as many queues of a group at a time as one submission takes.
+// eachPart splits the queues by group and calls fn with at most maxMade at a time.
 func (m *Store) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
 	byGroup := slices.Clone(queues)
 	slices.SortStableFunc(byGroup, func(a, b *topology.Queue) int { return int(int64(a.Group) - int64(b.Group)) })

@@ -19,17 +19,15 @@ const (
 	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that
 	// each login from there waits for one of maxGuesses turns. A right password ends its turn
 	// at once, a wrong one after guessPause. Right passwords can't skip the wait: a guesser
-	// would take a late answer for a refusal, and try the next password.
+	// would treat a late answer as a refusal, and try the next password.
 	freeGuesses = 20
 	guessPause  = time.Second
 	maxGuesses  = 32
-	// These bound the logins that wait: with one name from one address, from one address, and
-	// at the broker.
+	// Limits on waiting logins: per user name and address, per address, and per broker.
 	maxWaitingByName    = 512
 	maxWaitingByAddress = 1024
 	maxWaiting          = 4096
-	// Of an address's refusals the first few have a line in the log each, and then there is
-	// one in so long a time.
+	// The first freeLines refusals for an address are logged, and then one per lineInterval.
 	freeLines    = 5
 	lineInterval = 10 * time.Second
 	// maxGuessers bounds the addresses that are remembered.
@@ -37,7 +35,7 @@ const (
 )
 
 var (
-	errPassword = errors.New("no such user, or another password")
+	errPassword = errors.New("no such user, or wrong password")
 	errLoopback = errors.New("guest is let in from loopback only")
 )
 
@@ -45,28 +43,28 @@ var (
 type guesser struct {
 	guesses, lines *rate.Limiter
 	turns          chan struct{}         // holds an element for each turn in use
-	names          map[string]*namesakes // of the logins that wait
+	names          map[string]*namesakes // the waiting logins, by user name
 	waiting        int
-	unsaid         int // refusals since the last line
+	unsaid         int // refusals since the last log line
 }
 
 // namesakes are an address's waiting logins with one user name. Only one of them at a time
 // asks for a turn, so that many wrong passwords for one user don't hold up the other users.
 type namesakes struct {
-	asking  chan struct{} // holds an element while one asks
+	asking  chan struct{} // holds an element while a login is asking for a turn
 	waiting int
 }
 
-// logins knows the addresses that wrong passwords come from.
+// logins tracks the addresses that send wrong passwords.
 type logins struct {
 	mu       sync.Mutex
 	guessers map[netip.Prefix]*guesser
 	waiting  int
 }
 
-// Authenticate checks a user's password, and that guest comes from loopback. It waits where
-// too many wrong ones have come from the address, until ctx ends at most. An error is
-// base.Logged, and wraps base.ErrLoginUnchecked if the password may be right.
+// Authenticate checks a user's password, and that guest connects from loopback. If the address has
+// sent too many wrong passwords, it first waits for a turn or until ctx ends. Errors are marked
+// with base.Logged, and wrap base.ErrLoginUnchecked if the password was not checked.
 func (m *Store) Authenticate(ctx context.Context, user, password string, remote net.Addr) error {
 	from := networkOf(remote)
 	endTurn, err := m.logins.awaitTurn(ctx, from, user)
@@ -97,7 +95,7 @@ func (m *Store) verify(user, password string, remote net.Addr) error {
 	return m.Admit(user, remote)
 }
 
-// Admit returns nil if a user may come from there.
+// Admit returns nil if the user may connect from remote.
 func (m *Store) Admit(user string, remote net.Addr) error {
 	if user == topology.Guest && !cluster.IsLoopback(remote) {
 		return errLoopback
@@ -105,8 +103,8 @@ func (m *Store) Admit(user string, remote net.Addr) error {
 	return nil
 }
 
-// networkOf is what counts as one address: of IPv6 a network of 64 bits, which one machine
-// may have for itself.
+// networkOf returns the unit of rate limiting for remote: an IPv4 address, or an IPv6 /64 network,
+// since one machine may own a whole /64.
 func networkOf(remote net.Addr) netip.Prefix {
 	at, err := netip.ParseAddrPort(remote.String())
 	if err != nil {
@@ -142,7 +140,7 @@ func (l *logins) awaitTurn(ctx context.Context, from netip.Prefix, user string) 
 	}
 }
 
-// beginWaiting counts a login that has to wait. It returns no guesser for one that doesn't.
+// beginWaiting registers a waiting login. It returns a nil guesser if the login need not wait.
 func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *namesakes, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -174,7 +172,8 @@ func (l *logins) endWaiting(g *guesser, user string) {
 	}
 }
 
-// refused counts a refusal, and says whether the log is to have it, and how many it has not.
+// refused counts a refusal. It returns the number of refusals suppressed since the last log line,
+// and whether to log this one.
 func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,8 +195,8 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	return more, true
 }
 
-// makeRoom forgets addresses of which no more is to be known, and any where there are too
-// many all the same. O(maxGuessers), once for as many new ones at most.
+// makeRoom shrinks a full table. It drops addresses that have regained all their free guesses, and
+// arbitrary others until half remain. It costs O(maxGuessers), amortized O(1) per new address.
 func (l *logins) makeRoom() {
 	if l.guessers == nil {
 		l.guessers = make(map[netip.Prefix]*guesser)

@@ -46,25 +46,25 @@ func TestGuessesAreSlowedAndNobodyElse(t *testing.T) {
 		_ = base.Sleep(t.Context(), 5*time.Second)
 		began := time.Now()
 		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.2")); err != nil || time.Since(began) > 0 {
-			t.Errorf("a right login from elsewhere: %v after %v", err, time.Since(began))
+			t.Errorf("a valid login from another address returned %v after %v, want immediate success", err, time.Since(began))
 		}
 		guessing.Wait()
 		if n := guesses.Load(); n > freeGuesses+11*(maxGuesses+1) || n < 100 {
 			t.Errorf("%d guesses in 10 s, want about %d a second", n, maxGuesses)
 		}
 		if n := bytes.Count(lines.Bytes(), []byte("\n")); n < freeLines || n > freeLines+2 {
-			t.Errorf("%d lines in the log", n)
+			t.Errorf("the log has %d lines, want %d to %d", n, freeLines, freeLines+2)
 		}
 		_ = base.Sleep(t.Context(), 30*time.Second)
 		began = time.Now()
 		if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
-			t.Errorf("a right login from there, later: %v after %v", err, time.Since(began))
+			t.Errorf("a later valid login from the guessing address returned %v after %v, want immediate success", err, time.Since(began))
 		}
 	})
 }
 
-// guess sends n wrong passwords at a time from 127.0.0.1, after the free ones. It returns when
-// all are answered or wait.
+// guess uses up the free guesses of 127.0.0.1, then sends n wrong passwords concurrently. It
+// returns when every login is answered or waiting.
 func guess(ctx context.Context, m *Store, n int, user func(int) string) *sync.WaitGroup {
 	for range freeGuesses {
 		_ = m.Authenticate(ctx, "nobody", "wrong", from("127.0.0.1"))
@@ -129,7 +129,7 @@ func TestAFewWrongPasswordsSlowNobody(t *testing.T) {
 			_ = m.Authenticate(t.Context(), "app", "old", from("127.0.0.1"))
 			began := time.Now()
 			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {
-				t.Fatalf("%v after %v", err, time.Since(began))
+				t.Fatalf("a valid login returned %v after %v, want immediate success", err, time.Since(began))
 			}
 			_ = base.Sleep(t.Context(), time.Second)
 		}
@@ -138,10 +138,10 @@ func TestAFewWrongPasswordsSlowNobody(t *testing.T) {
 
 func TestOneMachinesAddressesCountAsOne(t *testing.T) {
 	if networkOf(from("2001:db8::1")) != networkOf(from("2001:db8::ffff:1")) || networkOf(from("2001:db8::1")) == networkOf(from("2001:db8:0:1::1")) {
-		t.Error("IPv6 goes by networks of 64 bits")
+		t.Error("want IPv6 addresses grouped by /64 network")
 	}
 	if networkOf(from("10.0.0.1")) == networkOf(from("10.0.0.2")) || networkOf(from("::ffff:10.0.0.1")) != networkOf(from("10.0.0.1")) {
-		t.Error("IPv4 goes by addresses")
+		t.Error("want one network per IPv4 address, also in its IPv6-mapped form")
 	}
 }
 
@@ -151,6 +151,6 @@ func TestNoMoreGuessersAreRemembered(t *testing.T) {
 		m.logins.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())))
 	}
 	if n := len(m.logins.guessers); n > maxGuessers {
-		t.Errorf("%d are remembered", n)
+		t.Errorf("%d addresses are remembered, want at most %d", n, maxGuessers)
 	}
 }

@@ -13,14 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// settleTimeout is how long the topology may take to note that a group has moved.
+// settleTimeout is the timeout for recording in the topology that a group has moved.
 const settleTimeout = time.Second
 
-// alignInterval is how often the topology's leader looks whether the members are still those that
-// the topology has.
+// alignInterval is how often the topology's leader checks whether the recorded members are current.
 const alignInterval = time.Second
 
-// Members are the cluster's, nil before format level 1.
+// Members returns the cluster's members, or nil before format level 1.
 func (m *Store) Members() (members *topology.Members) {
 	m.View(func(s *topology.State) { members = s.Members() })
 	return members
@@ -29,8 +28,9 @@ func (m *Store) Members() (members *topology.Members) {
 // ErrNoMembers is returned before format level 1.
 var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker is of release 0.1.0, or has yet to start")
 
-// ChangeMembers replaces the members by what change makes of them, and asks it again when others have
-// changed them meanwhile. It does nothing where change returns nil, and returns its error.
+// ChangeMembers replaces the members with the result of change. After a concurrent update it calls
+// change again. If change returns nil or an error, ChangeMembers changes nothing and returns that
+// error.
 func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members) (*topology.Members, error)) error {
 	for {
 		known := m.Members()
@@ -46,16 +46,16 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 			return err
 		}
 		if len(results) == 1 && results[0].Code == topology.Invalid {
-			return errors.New("the cluster's members can't become these")
+			return errors.New("the new list of cluster members is invalid")
 		}
 		if len(results) == 1 && results[0].Code == topology.OK {
 			return nil
 		}
-		// Others were first, or the result is lost: what there is to change is seen in the topology.
+		// Another update won, or the result was lost. Retry with the current members.
 	}
 }
 
-// Settled is told that a queue group which is led here has moved to the brokers with these numbers.
+// Settled records that a queue group led here has finished moving. at holds its brokers' numbers.
 func (m *Store) Settled(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, settleTimeout)
@@ -68,24 +68,25 @@ func (m *Store) Settled(g entry.GroupID, at []uint64) {
 			next.Groups[g].Before = nil
 			return next, nil
 		})
-		if err != nil { // The leader tells it again.
-			m.Logger.Debug("a queue group has moved, which the topology has yet to know", "group", g, "err", err)
+		if err != nil { // The group's leader will call Settled again.
+			m.Logger.Debug("can't record in the topology yet that a queue group has moved", "group", g, "err", err)
 		}
 	})
 }
 
-// noteMembers tells the broker of the members when they have changed. REQUIRES: mu held.
+// noteMembers calls OnMembers if the members have changed. REQUIRES: mu held.
 func (r *replica) noteMembers() {
 	if m := r.mu.state.Members(); m != r.members {
 		if r.members != nil && m != nil && len(m.Groups) > len(r.members.Groups) {
 			r.store.evenly.Store(true)
 		}
-		r.members, r.aligned = m, time.Time{} // There may be another step.
+		r.members, r.aligned = m, time.Time{} // Align again now: another step may follow.
 		r.store.OnMembers(m)
 	}
 }
 
-// alignMembers proposes, where this broker leads the topology, what the members lack there.
+// alignMembers proposes the next update or rebalancing step for the members, if this broker leads
+// the topology.
 func (r *replica) alignMembers() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() < 1 || r.proposing.Load() {
 		return

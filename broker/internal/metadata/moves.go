@@ -15,46 +15,46 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue goes to another group in these steps, of which package queuemove does the last:
+// A queue moves to another group in five steps. Package queuemove does the last.
 //
-//  1. The topology says where it is about to go. From then on nobody publishes to it: connections wait.
-//  2. Each broker tells the others once all that its clients had published is in the old group (settle).
-//  3. The new group adopts the queue, with all that the old one knows of it but its messages.
-//  4. The topology says that it is there. Publishers and consumers go on with the new group.
-//  5. The messages of before follow.
+//  1. The topology records the destination. The queue is now held: its publishers wait.
+//  2. Each broker announces when its clients' earlier publishes have reached the old group (settle).
+//  3. The new group adopts the queue, with all its state except the messages.
+//  4. The topology records the new group. Publishers and consumers switch to it.
+//  5. The existing messages move to the new group.
 //
-// If who does this is lost, the topology's leader takes the first step back.
+// If the broker that moves the queue fails, the topology's leader undoes step 1.
 
 const (
-	// holdTime is how long publishers may wait for a queue that moves, and holdPatience after how long the
-	// topology's leader lets them go on.
+	// holdTime is the timeout for steps 1 to 4, during which publishers wait. After holdPatience the
+	// topology's leader releases the publishers itself.
 	holdTime     = 2 * time.Second
 	holdPatience = 5 * time.Second
 )
 
-// ErrNotNow is returned where a queue can't move now.
+// ErrNotNow is returned when a queue can't move at the moment.
 var ErrNotNow = errors.New("not now")
 
 // A broker that can't be reached may have clients that publish to the queue.
 var (
 	errAway   = fmt.Errorf("%w: queues move only while all brokers are there", ErrNotNow)
-	errBehind = fmt.Errorf("%w: a broker is busy with what was published", ErrNotNow)
+	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
 )
 
-// moves is what a replica knows of queues that move. The topology's loop owns what is not atomic.
+// moves tracks queues that change groups. The topology's loop owns the non-atomic fields.
 type moves struct {
-	// count rises with each entry that moves queues, once it is applied.
+	// count is the number of applied entries that moved queues.
 	count atomic.Uint64
-	// unsettled are those of these entries after which publishes may be on their way to where queues were.
+	// unsettled lists the indexes of such entries while publishes to the old groups may be in flight.
 	unsettled []uint64
-	// held is since when the leader has known that publishers wait for queues.
+	// held records when the leader first saw each held queue.
 	held map[entry.QueueID]time.Time
 }
 
-// Moves changes with every step of a queue's way to another group.
+// Moves returns a counter that changes with every step of a queue's move to another group.
 func (m *Store) Moves() uint64 { return m.replica.moves.count.Load() }
 
-// moved is called when an entry has changed where queues are.
+// moved is called with the queues whose groups an entry has changed.
 func (r *replica) moved(index uint64, queues []topology.MovedQueue) {
 	if len(queues) == 0 {
 		return
@@ -66,7 +66,7 @@ func (r *replica) moved(index uint64, queues []topology.MovedQueue) {
 	r.quorums.change(now, before)
 	count := r.moves.count.Add(1)
 	r.moves.unsettled = append(r.moves.unsettled, index)
-	queues = slices.Clone(queues) // They are the effects'.
+	queues = slices.Clone(queues) // The effects reuse this slice.
 	r.store.Spawn(func() {
 		r.store.settle(count, queues)
 		r.loop.Call(func() {
@@ -76,7 +76,8 @@ func (r *replica) moved(index uint64, queues []topology.MovedQueue) {
 	})
 }
 
-// settled is up to which entry no publish of this broker's clients is on its way to where a queue was before.
+// settled returns this broker's settled index. For queues moved up to that entry, no local publish
+// is still in flight to the old group.
 func (r *replica) settled() uint64 {
 	if len(r.moves.unsettled) > 0 {
 		return r.moves.unsettled[0] - 1
@@ -84,19 +85,20 @@ func (r *replica) settled() uint64 {
 	return r.announced
 }
 
-// settle waits until what this broker's clients have published to queues where they were is there.
+// settle waits until local clients' publishes to the moved queues have reached the old groups.
 func (m *Store) settle(count uint64, queues []topology.MovedQueue) {
 	m.OnMoved(count, queues)
 	groups := make(map[entry.GroupID]bool)
 	for _, q := range queues {
-		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // Else clients publish to where they did.
+		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // Otherwise publishes keep their destination.
 			groups[q.Before.Group] = true
 		}
 	}
 	for g := range groups {
-		// What this broker submits is applied in its order. Each copy has to have it: a publish that comes again after
-		// the move is confirmed as it was the first time, whatever quorum it asks for.
-		// A copy may be away for long: what waits for it is submitted anew, or it would keep all that comes after it.
+		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
+		// Every copy must have them: a publish that is resent after the queue has moved is confirmed
+		// like the original, whatever quorum it asks for. A copy may be down for long, so the wait
+		// times out and is resubmitted. Otherwise it would retain all later submissions.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, holdPatience)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -107,7 +109,7 @@ func (m *Store) settle(count uint64, queues []topology.MovedQueue) {
 	}
 }
 
-// differences are the queues that two states have in different places.
+// differences returns the queues whose Home differs between two states.
 func differences(before, now *topology.State) (moved []topology.MovedQueue) {
 	for _, q := range now.Moving() {
 		if old := before.QueueByID(q.ID); old != nil && old.Home() != q.Home() {
@@ -122,7 +124,8 @@ func differences(before, now *topology.State) (moved []topology.MovedQueue) {
 	return moved
 }
 
-// releaseHeld has publishers go on that wait for queues whose move is not finished: who moved them is lost.
+// releaseHeld releases the publishers of queues that have been held for holdPatience. The broker
+// that was moving those queues has presumably failed.
 func (r *replica) releaseHeld() {
 	moving := r.mu.state.Moving()
 	if r.loop.Term() == 0 || len(moving) == 0 {
@@ -150,8 +153,9 @@ func (r *replica) releaseHeld() {
 	}
 }
 
-// MoveQueues has queues go to another group, as many as go there together, and returns which these are: their messages
-// follow. Those that are there, are on their way or are in memory are left out.
+// MoveQueues moves queues to group to, and returns the ids of the queues it moved. Their messages
+// follow later. One call moves queues from only one source group. It skips queues that are in
+// memory, already moving, or already at the destination.
 func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
 	if m.FormatLevel() < 1 {
 		return nil, ErrNoMembers
@@ -203,7 +207,8 @@ func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.Gr
 	return moved, err
 }
 
-// rehome changes where queues are, and returns those that it has changed, with the index of the entry.
+// rehome changes the queues' Home in the topology. It returns the changed queues and the entry's
+// index.
 func (m *Store) rehome(ctx context.Context, ids []entry.QueueID, from, to topology.Home) (changed []entry.QueueID, index uint64, err error) {
 	if len(ids) == 0 {
 		return nil, 0, nil
@@ -214,9 +219,9 @@ func (m *Store) rehome(ctx context.Context, ids []entry.QueueID, from, to topolo
 	}
 	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
 	if err != nil {
-		return nil, 0, err // They may have changed all the same.
+		return nil, 0, err // The change may still have been applied.
 	}
-	for i, r := range o.Topology { // There are none if an earlier leader has applied it: then it is taken back.
+	for i, r := range o.Topology { // Empty if an earlier leader applied the ops; MoveQueues then undoes the hold.
 		if r.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
@@ -224,7 +229,8 @@ func (m *Store) rehome(ctx context.Context, ids []entry.QueueID, from, to topolo
 	return changed, o.Index, m.replica.await(ctx, o.Index)
 }
 
-// adopt has a group adopt queues for which publishers wait since an index.
+// adopt makes the destination group adopt held queues. since is the index of the entry that held
+// them.
 func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID, since, number uint64) (adopted []entry.QueueID, err error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -238,7 +244,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	}
 	adopted = slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(missing, id) })
 	next := m.Gateways.Get(to)
-	// What is left there of an earlier stay has no messages.
+	// Drop any remnant from a queue's earlier stay in that group. It has no messages.
 	left, err := next.CountNow(ctx, adopted)
 	if err != nil {
 		return nil, err
@@ -252,18 +258,18 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 		return nil, err
 	}
 	if len(o.Ops) > 0 {
-		return nil, fmt.Errorf("%w: group %d has something left of an earlier move", ErrNotNow, to)
+		return nil, fmt.Errorf("%w: group %d still has remnants from an earlier queue move", ErrNotNow, to)
 	}
 	return adopted, nil
 }
 
-// release takes the first step of a move back. It returns the queues that have moved all the same.
+// release undoes step 1 for the given queues. It returns any that turn out to have moved anyway.
 func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) (moved []entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, holdTime)
 	defer cancel()
 	released, _, err := m.rehome(ctx, ids, held, topology.Home{Group: held.Group})
 	if err != nil {
-		return nil // The topology's leader does it, and the next sweep removes what was adopted.
+		return nil // The topology's leader will release them, and the sweep removes adopted queues.
 	}
 	ops := raftgroup.TakeOps()
 	m.View(func(s *topology.State) {
@@ -281,7 +287,8 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 	return moved
 }
 
-// awaitSettled waits until what was published here before an entry is in its group.
+// awaitSettled waits until local publishes from before the entry at index have reached their
+// groups.
 func (r *replica) awaitSettled(ctx context.Context, index uint64) bool {
 	for ctx.Err() == nil {
 		settled, err := raftgroup.Ask(ctx, r.loop, func() bool { return len(r.moves.unsettled) == 0 || r.moves.unsettled[0] > index })
@@ -293,7 +300,8 @@ func (r *replica) awaitSettled(ctx context.Context, index uint64) bool {
 	return false
 }
 
-// IsSettled reports whether no broker has a publish left for where queues were before an entry.
+// IsSettled reports whether no broker has a publish in flight that was routed before the entry at
+// index.
 func (m *Store) IsSettled(index uint64) bool {
 	if m.Cluster.Alone() {
 		return m.replica.awaitSettled(m.Context, index)
@@ -301,13 +309,14 @@ func (m *Store) IsSettled(index uint64) bool {
 	return m.Cluster.SettledEverywhere(index)
 }
 
-// FinishMove says that a queue's former group has none of its messages any more, and gets none.
+// FinishMove records that a queue's former group has none of its messages left and will get no
+// more.
 func (m *Store) FinishMove(ctx context.Context, q *topology.Queue) error {
 	_, _, err := m.rehome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
 	return err
 }
 
-// now is the record of a queue as it is by now: it may have moved.
+// now returns the current record of q, which may have changed groups.
 func (m *Store) now(q *topology.Queue) *topology.Queue {
 	m.View(func(s *topology.State) {
 		if known := s.QueueByID(q.ID); known != nil {

@@ -8,26 +8,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// placing is the queues that this broker is declaring, with their groups: the
-// registry need not know of them yet. Without it the queues that many connections
-// declare at once would all go to the same group.
+// placing holds the groups chosen for queues that this broker is declaring and may not have
+// registered yet. Without it, queues declared concurrently would all go to the same group.
 type placing struct {
 	mu     sync.Mutex
 	queues map[entry.QueueID]entry.GroupID
 }
 
-// place chooses the group of a new queue: in memory for what goes with its broker
-// or connection, else by what its locator says: "client-local", of the groups that
-// this broker is to lead the one with the fewest queues; "balanced",
-// "least-leaders", "min-masters" and "random", of all groups. By default it is the
-// near one unless it has many more than the emptiest: a message whose clients and
-// leader are at one broker goes over the network half as often, but one broker is
-// not to lead all that a deployment declares over a single connection. done is to
-// be called once the queue is registered, or is not to be.
+// place chooses the group of a new queue. The caller must call done once the queue is registered or
+// the declare has failed. A queue tied to its broker or connection goes to the in-memory group. For
+// other queues the locator decides:
+//   - "client-local": the emptiest group whose preferred leader is this broker
+//   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
+//   - none: like "client-local", unless that group has many more queues than the emptiest
 //
-// Two brokers that declare at the same time may choose the same group; asking the
-// topology's leader first would cost each declare a round trip. O(groups + those
-// that are being declared).
+// The default is a compromise. With clients and leader on one broker, a message crosses the network
+// half as often. But one broker should not lead every queue that a deployment declares over a
+// single connection.
+//
+// Two brokers that declare at the same time may choose the same group; asking the topology's leader
+// first would cost each declare a round trip. O(groups + pending declares).
 func (m *Store) place(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if queueargs.InMemory(q) {
 		return m.MemoryGroup(), func() {}
@@ -47,8 +47,8 @@ func (m *Store) place(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	}
 }
 
-// eachPlaced calls fn with queues that are to be in a log, and the group that is chosen for each, as if those before
-// it were there. REQUIRES: placing is locked.
+// eachPlaced chooses a group for each durable queue and calls fn with it. Each choice takes the
+// earlier ones into account. REQUIRES: placing is locked.
 func (m *Store) eachPlaced(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range m.Layout.QueueGroups() {
@@ -60,7 +60,7 @@ func (m *Store) eachPlaced(queues []*topology.Queue, fn func(*topology.Queue, en
 			has[id] = s.QueuesIn(id)
 		}
 		for other, id := range m.placing.queues {
-			if s.QueueByID(other) == nil { // else it is counted
+			if s.QueueByID(other) == nil { // Registered queues are counted above.
 				has[id]++
 			}
 		}

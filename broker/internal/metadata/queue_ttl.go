@@ -10,8 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Expired removes from the registry what was deleted from its group because nobody
-// used it.
+// Expired unregisters a queue that its group has deleted as unused (x-expires).
 func (m *Store) Expired(id entry.QueueID) {
 	m.Spawn(func() {
 		var q *topology.Queue
@@ -19,18 +18,18 @@ func (m *Store) Expired(id entry.QueueID) {
 		if q == nil {
 			return
 		}
-		m.Logger.Info("a queue was deleted that nobody used", "queue", q.Name, "vhost", q.Vhost)
+		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
 		ctx, cancel := context.WithTimeout(m.Context, removalPatience)
 		defer cancel()
 		if err := m.unregister(ctx, q); err != nil && m.Context.Err() == nil {
-			m.Logger.Warn("a queue that was deleted is registered still", "queue", q.Name, "vhost", q.Vhost, "err", err)
+			m.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)
 		}
 	})
 }
 
-// Deleted is told of a queue that a group led here has deleted for a client. The client's broker
-// unregisters it, unless it was cut off meanwhile: publishes to the queue would be dropped until
-// the next sweep.
+// Deleted is called when a group led here has deleted a queue for a client. The client's broker
+// normally unregisters the queue; Deleted does so in case that broker was cut off. Otherwise
+// publishes to the queue would be dropped until the next sweep.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalPatience, func() {
 		var q *topology.Queue
@@ -41,9 +40,9 @@ func (m *Store) Deleted(id entry.QueueID) {
 	})
 }
 
-// finishExpiries removes from the registry what an earlier leader of a group deleted
-// because nobody used it, and did not come to unregister. What is registered was
-// made in its group before.
+// finishExpiries unregisters queues that the group's previous leader expired but did not
+// unregister. Queues are created before they are registered, so a registered queue that the group
+// lacks must have been deleted.
 func (m *Store) finishExpiries(g *queuegroup.Group) {
 	var left []entry.QueueID
 	m.View(func(s *topology.State) {
@@ -61,12 +60,12 @@ func (m *Store) finishExpiries(g *queuegroup.Group) {
 	}
 }
 
-// finishExpiry is Expired, unless the queue is in another group by now: the topology may have been behind.
+// finishExpiry catches up with the topology and calls Expired, unless the queue has changed groups.
 func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 	defer cancel()
 	if m.Learn(ctx) != nil {
-		return // The queue is made again by the next sweep.
+		return // The next sweep recreates the queue.
 	}
 	var q *topology.Queue
 	m.View(func(s *topology.State) { q = s.QueueByID(id) })

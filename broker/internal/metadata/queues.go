@@ -19,11 +19,9 @@ import (
 
 // DeclareQueue registers a queue that does not exist yet.
 //
-// The queue is made in its group before it is registered, so that whoever can
-// route to it finds it there: a publish that comes before would be dropped. A
-// crash in between leaves an unregistered queue in the group. Reconcile removes
-// it at the next start of a broker alone, and where two of its rounds, a minute apart,
-// found it.
+// The queue is created in its group before it is registered; otherwise an early publish would be
+// dropped. A crash in between leaves an unregistered queue in the group. Reconcile removes that
+// queue when a standalone broker starts, or when two sweeps, a minute apart, have found it.
 func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topology.Queue, bool, error) {
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
@@ -55,7 +53,7 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 		m.Counters.QueuesCreated.Add(1)
 		return result.Queue, true, nil
 	}
-	// Somebody else was first, or its vhost is gone.
+	// Another client declared the queue first, or its vhost is gone.
 	g.Submit(&raftgroup.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
@@ -85,7 +83,7 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 		result.Code = topology.OK
 	}
 	if result.Queue == nil && len(results) == 0 {
-		result = m.checkLimit(wanted) // That may be why it isn't there.
+		result = m.checkLimit(wanted) // The queue limit may explain why it is missing.
 	}
 	if result.Queue == nil && result.Refusal(wanted.Vhost) == nil {
 		return result, topology.NoSuchQueue(wanted.Vhost, wanted.Name) // It was deleted at once.
@@ -103,13 +101,13 @@ func (m *Store) Queue(vhost, name string) (q *topology.Queue) {
 	return q
 }
 
-// DeleteQueue removes q from its group and then from the registry: a crash in
-// between leaves an empty queue, whose deletion nobody was told of. What counts
-// as empty, and as deleted, is ready messages, as in RabbitMQ.
+// DeleteQueue removes q from its group and then from the registry. A crash in between leaves an
+// empty queue whose deletion was never confirmed. As in RabbitMQ, ifEmpty and the returned count
+// consider only ready messages.
 //
-// When ctx ends before the queue is deleted, it stays: no later leader gets the order. The
-// leader of now may have carried it out. That is found out without the caller: a queue that is
-// registered and not in its group would take publishes, and drop them.
+// If ctx ends first, the request is not resent to a later leader. The current leader may still have
+// deleted the queue. A background check then unregisters it, because a registered queue that its
+// group lacks would accept publishes and drop them.
 func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
 	ready, err := m.deleteQueue(ctx, q, ifUnused, ifEmpty)
 	if err != nil && ctx.Err() != nil {
@@ -124,7 +122,7 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 		if m.Gateways.Get(q.Group) == nil {
 			return 0, nil
 		}
-		if m.isHeld(q) { // It may get messages elsewhere by then.
+		if m.isHeld(q) { // Wait: the queue may be about to get messages in another group.
 			if err := base.Sleep(ctx, time.Millisecond); err != nil {
 				return 0, err
 			}
@@ -140,7 +138,7 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 	}
 }
 
-// isHeld reports whether publishers wait for a queue that moves.
+// isHeld reports whether q's publishers are waiting for q to change groups.
 func (m *Store) isHeld(q *topology.Queue) (held bool) {
 	m.View(func(s *topology.State) {
 		now := s.QueueByID(q.ID)
@@ -155,9 +153,9 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 	switch {
 	case err != nil:
 		return 0, err
-	case ifUnused && left.Consumers > 1: // One brings its messages.
+	case ifUnused && left.Consumers > 1: // One consumer is the worker that moves the messages.
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
-	case ifEmpty && left.Ready+left.Unacked > 0: // Some may be on their way.
+	case ifEmpty && left.Ready+left.Unacked > 0: // Unacked messages may be in transit to the new group.
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
 	}
 	g := m.Gateways.Get(q.Group)
@@ -177,7 +175,7 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 	return ready + left.Ready, nil
 }
 
-// PurgeQueue removes the ready messages of q and returns how many they were.
+// PurgeQueue removes the ready messages of q and returns their number.
 func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error) {
 	q = m.now(q)
 	g := m.Gateways.Get(q.Group)
@@ -195,7 +193,7 @@ func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, erro
 	return left + n, err
 }
 
-// leftOf counts what a queue's former group has of it.
+// leftOf returns q's message and consumer counts in its former group.
 func (m *Store) leftOf(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
@@ -230,8 +228,8 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 // maxUnregistered bounds the queues of one submission to the topology.
 const maxUnregistered = 1000
 
-// DeleteMemoryQueues deletes the in-memory queues of a broker, but for those of its process
-// boot: the others' are gone.
+// DeleteMemoryQueues unregisters a broker's in-memory queues, except the queues of the process
+// identified by boot. The other queues died with their processes.
 func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
 	var gone []*topology.Queue
 	m.View(func(s *topology.State) {
@@ -244,7 +242,7 @@ func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint
 		for _, q := range part {
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}
-		// Later the broker may be back: then it keeps them.
+		// Don't retry in the background: a broker that reconnects keeps its queues.
 		o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
 		if err == nil {
 			err = m.replica.await(ctx, o.Index)
@@ -262,15 +260,15 @@ func (m *Store) HasMemoryQueues(broker string) (has bool) {
 	return has
 }
 
-// orphanPatience is how long a client that was an auto-delete queue's last consumer waits for
-// the queue's deletion. That waits for the queue's dead letters, which may take long.
+// orphanPatience is how long an auto-delete queue's last consumer waits for the queue's deletion.
+// The deletion waits for the queue's dead letters, which may take a long time.
 const orphanPatience = time.Second
 
-// maxAbandoned bounds the deletions that take longer.
+// maxAbandoned bounds the deletions that keep running after orphanPatience.
 const maxAbandoned = 4096
 
-// LastConsumerGone deletes an auto-delete queue whose last consumer went. then is called when
-// it is deleted, or after orphanPatience.
+// LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
+// when the queue is deleted, or after orphanPatience.
 func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := m.Spawn(func() {
@@ -297,11 +295,11 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 		}
 	})
 	if !spawned {
-		then() // The broker stops, and the queue goes with it.
+		then() // The broker is stopping, which deletes the queue anyway.
 	}
 }
 
-// leads reports whether a queue is this broker's to count: it leads it, or has it in memory.
+// leads reports whether this broker leads q or holds it in memory, and so counts it in metrics.
 func (m *Store) leads(q *topology.Queue) bool {
 	leader := q.Broker
 	if w := m.Gateways.Get(q.Group); leader == "" && w != nil {
@@ -310,9 +308,8 @@ func (m *Store) leads(q *topology.Queue) bool {
 	return leader == m.Layout.Self()
 }
 
-// discard drops the contents of queues that left the registry, where this
-// broker leads their group: deleted with their vhost, connection or broker, or
-// (then there is nothing left to drop) by DeleteQueue.
+// discard drops the contents of unregistered queues from the groups led here. This matters for
+// queues deleted with their vhost, connection or broker; after DeleteQueue nothing is left to drop.
 func (m *Store) discard(queues []*topology.Queue) {
 	for _, q := range queues {
 		if m.leads(q) {

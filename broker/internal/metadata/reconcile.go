@@ -18,16 +18,15 @@ import (
 )
 
 // Reconcile makes a group's queues and the registry agree after a crash:
+//   - A queue that only the group has comes from an unfinished declare. It is removed if removable
+//     is nil or contains it. Otherwise it is kept and returned in left, because the declare may
+//     still be running. The same applies to the remnant of a queue that is registered in another
+//     group.
+//   - A queue whose settings differ from its policies is updated.
+//   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is
+//     recreated, empty.
 //
-//   - A queue that only the group has is unregistered: its declaration was not
-//     finished. It is removed if removable has it, or is nil. Otherwise it stays,
-//     since somebody may be declaring it right now, and is among those returned. So is one that
-//     another group has, and that was to come here.
-//   - A queue whose settings are not those that policies say gets them.
-//   - A queue that only the registry has was deleted, and its deletion was not
-//     confirmed yet. It is made again, empty.
-//
-// On an error removable is returned, for the next try.
+// If the registry can't be brought up to date, removable is returned for the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
 	there, err := raftgroup.Look(m.Context, g.Loop(), func() []entry.QueueID {
@@ -41,8 +40,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	if err != nil {
 		return nil, err
 	}
-	// The registry here may be behind, and would be for as long as its leader
-	// can't be reached: what it does not have yet may be registered.
+	// Catch up first. A queue that a stale local registry lacks may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
 	if err := m.Learn(ctx); err != nil {
@@ -75,7 +73,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 		switch {
 		case registered[id] != nil:
 			delete(registered, id)
-		case !has(numbers, id): // It is on its way.
+		case !has(numbers, id): // The queue is moving into or out of this group.
 		case elsewhere[id] && (removable == nil || removable[id]):
 			ops = queue.AppendAbandon(ops, id, numbers[id])
 			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())
@@ -103,11 +101,11 @@ func has[K comparable, V any](m map[K]V, key K) bool {
 	return ok
 }
 
-// sweepInterval is longer than a declare may take: a queue that two sweeps in a
-// row find in its group and not in the registry is nobody's.
+// sweepInterval is longer than a declare may take. A queue that two consecutive sweeps find in its
+// group but not in the registry is therefore an orphan.
 const sweepInterval = 2 * gateway.CallTimeout
 
-// Sweep reconciles the groups that are led here, again and again.
+// Sweep periodically reconciles the groups led here, until the broker stops.
 func (m *Store) Sweep() {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()

@@ -15,35 +15,34 @@ import (
 )
 
 const (
-	// removalInterval is how often removals are tried, and removalPatience how long one try may
-	// take.
+	// removalInterval is the time between attempts; removalPatience is the timeout of one attempt.
 	removalInterval = time.Second
 	removalPatience = 3 * time.Second
-	// askingTime is for how long a group is asked about queues before those that are gone are
-	// removed: that may change meanwhile.
+	// askingTime limits how long a group is queried before its missing queues are unregistered,
+	// because its answers go stale.
 	askingTime = 300 * time.Millisecond
-	// maxOwners bounds the connections that are remembered though this broker knows of no queue of
-	// theirs. One may have been registered when it was cut off.
+	// maxOwners bounds the remembered connections that own no queue in the local topology. They are
+	// remembered because a queue may have been registered while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
-// removals are what is to leave the registry once most brokers are there: queues that their
-// groups may have deleted, and those of connections that are gone.
+// removals holds the work of unregistering queues until the topology has a majority again. It
+// covers queues that their groups may have deleted, and exclusive queues of closed connections.
 //
-// Nothing is left with a gateway for a later leader. By then a queue may have been made again
-// (see Store.Reconcile), and have messages: so its group is asked anew in each try.
+// The ops are not left pending in a gateway for a later leader. By then a queue may have been
+// recreated (see Store.Reconcile) and have messages. So each attempt asks the group again.
 type removals struct {
 	mu sync.Mutex
-	// queues were registered when they came, or at the last try that reached the topology's leader:
-	// the registry's bound is theirs.
+	// queues is bounded by the registry's size. Each queue was still registered when it was added, or
+	// at the last attempt that reached the topology's leader.
 	queues map[entry.QueueID]*topology.Queue
 	owners map[string]struct{}
-	// running says that finishRemovals does.
+	// running is true while finishRemovals runs.
 	running bool
 }
 
-// unregister removes from the registry a queue that its group has just deleted. If that fails it
-// is done later.
+// unregister removes a queue from the registry after its group has deleted it. On failure it
+// retries in the background.
 func (m *Store) unregister(ctx context.Context, q *topology.Queue) error {
 	err := m.tryChange(ctx, topology.AppendDeleteQueue(raftgroup.TakeOps(), q.Vhost, q.Name, q.ID))
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -55,7 +54,7 @@ func (m *Store) unregister(ctx context.Context, q *topology.Queue) error {
 	return err
 }
 
-// UnregisterMissing removes a queue from the registry if its group has it no more.
+// UnregisterMissing removes a queue from the registry if its group no longer has it.
 func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error {
 	for {
 		if _, err := m.counted(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
@@ -68,13 +67,13 @@ func (m *Store) UnregisterMissing(ctx context.Context, q *topology.Queue) error 
 	}
 }
 
-// unregisterLater removes a queue from the registry if its group has it no more.
+// unregisterLater is like UnregisterMissing but works in the background, with retries.
 func (m *Store) unregisterLater(q *topology.Queue) {
 	m.removeLater(func(r *removals) { r.queues[q.ID] = q })
 }
 
-// DeleteOwned deletes the exclusive queues of a connection that is gone. If that fails it is done
-// later.
+// DeleteOwned deletes the exclusive queues of a closed connection. On failure it retries in the
+// background.
 func (m *Store) DeleteOwned(ctx context.Context, owner string) error {
 	_, err := m.Change(ctx, topology.AppendDeleteOwned(raftgroup.TakeOps(), owner))
 	if err != nil {
@@ -102,7 +101,7 @@ func (m *Store) removeLater(add func(*removals)) {
 	}
 }
 
-// finishRemovals tries until nothing is left.
+// finishRemovals retries until no removal is pending.
 func (m *Store) finishRemovals() {
 	ticker := time.NewTicker(removalInterval)
 	defer ticker.Stop()
@@ -115,10 +114,10 @@ func (m *Store) finishRemovals() {
 	}
 }
 
-// tryRemovals reports whether something is left. What comes meanwhile is.
+// tryRemovals makes one attempt and reports whether removals remain, including newly added ones.
 func (m *Store) tryRemovals() bool {
 	if m.tryChange(m.Context, raftgroup.TakeOps()) != nil {
-		return true // What is found out now about queues would be old when it can be used.
+		return true // The topology is unavailable; answers from the groups would go stale.
 	}
 	r := &m.removals
 	r.mu.Lock()
@@ -136,7 +135,7 @@ func (m *Store) tryRemovals() bool {
 		for len(of) > 0 {
 			n, err := m.removeMissing(of)
 			if err != nil {
-				break // The group may have no leader, and others have one.
+				break // This group may have no leader. Try the other groups.
 			}
 			for _, q := range of[:n] {
 				delete(queues, q.ID)
@@ -164,7 +163,8 @@ func (m *Store) tryRemovals() bool {
 	return r.running
 }
 
-// removeMissing unregisters those of a group's first n queues that the group does not have.
+// removeMissing checks the first n of one group's queues, and unregisters any that the group lacks.
+// It chooses n and returns it.
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(m.Context, removalPatience)
 	defer cancel()
@@ -187,7 +187,7 @@ func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	return n, m.tryChange(m.Context, ops)
 }
 
-// tryChange is Change for who tries again: it gives up after removalPatience.
+// tryChange is Change with a timeout of removalPatience, for callers that retry.
 func (m *Store) tryChange(ctx context.Context, ops []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, removalPatience)
 	defer cancel()

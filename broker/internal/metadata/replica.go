@@ -17,17 +17,17 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Entries are the log's entries of the topology. All that an entry says is in the state once
-// it is applied: a restart replays only those above the checkpoint.
+// Entries releases the topology's log entries. The state never refers back to an applied entry, and
+// a restart replays only the entries above the checkpoint.
 type Entries interface {
-	// Release gives up entries. They stay readable until a checkpoint has passed them.
+	// Release releases entries. They stay readable until a checkpoint has passed them.
 	Release(g entry.GroupID, indexes ...uint64)
-	// ReleaseExcept gives up those below the checkpoint that are not live.
+	// ReleaseExcept releases the entries below the checkpoint that are not live.
 	ReleaseExcept(g entry.GroupID, live func(index uint64) bool)
 }
 
 // replica is the topology's raft group on this broker: a loop whose state every
-// connection reads. Its methods are what the loop calls.
+// connection reads. The loop calls its methods.
 type replica struct {
 	store  *Store
 	loop   *raftgroup.Loop
@@ -36,31 +36,30 @@ type replica struct {
 	node        *replicate.Node
 	checkpoints *raftgroup.Checkpointer
 	entries     Entries
-	// toRelease are the entries that were applied in this round. trimmed says that those of
-	// before the start have been given up.
+	// toRelease lists the entries applied in this round. trimmed is true once the entries from before
+	// this start have been released.
 	toRelease   []uint64
 	trimmed     bool
 	effects     topology.Effects
 	quorums     smallestQuorums
 	moves       moves
 	formatLevel atomic.Uint64 // of state
-	// members are those that the broker was told of last, aligned is when they were last held
-	// against the cluster's.
+	// members is the value last passed to OnMembers. aligned is when alignMembers last checked it.
 	members *topology.Members
 	aligned time.Time
-	// proposing says that this broker, as the topology's leader, has proposed something itself.
+	// proposing is true while a submission from propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
 	// started says that clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
-	// announced is the last entry that the other brokers were told to be applied here.
+	// announced is the applied index last announced to the other brokers.
 	announced uint64
 
 	mu struct {
 		sync.RWMutex
 		state *topology.State
 	}
-	// applied is signalled with every entry; its lock is mu's for writing.
+	// applied is signalled after every entry. It uses mu's write lock.
 	applied sync.Cond
 }
 
@@ -77,24 +76,22 @@ func (m *Store) open(state *topology.State) {
 	r.loop.SetMachine(r)
 }
 
-// Join tells the replica which raft member it is, what writes its checkpoints, and where
-// its entries are.
+// Join attaches the replica's raft node, checkpointer and log.
 func (m *Store) Join(node *replicate.Node, checkpoints *raftgroup.Checkpointer, entries Entries) {
 	r := &m.replica
 	r.node, r.checkpoints, r.entries = node, checkpoints, entries
 	checkpoints.SetState(r)
 }
 
-// Loop owns the replica, and Server serves the gateways of all brokers while this
-// one leads.
+// Loop returns the loop that owns the replica. Server returns the server that handles all brokers'
+// gateways while this broker leads.
 func (m *Store) Loop() *raftgroup.Loop                { return m.replica.loop }
 func (m *Store) Server() *gateway.Server              { return m.replica.server }
 func (m *Store) Node() *replicate.Node                { return m.replica.node }
 func (m *Store) Checkpoints() *raftgroup.Checkpointer { return m.replica.checkpoints }
 
-// View runs f with the topology as it is here, under a read lock: f must neither
-// block nor keep what it reads, but for records of queues and exchanges, which are
-// immutable.
+// View runs f on the local topology under a read lock. f must not block. It may retain only the
+// records of queues and exchanges, which are immutable.
 func (m *Store) View(f func(*topology.State)) {
 	r := &m.replica
 	r.mu.RLock()
@@ -105,9 +102,9 @@ func (m *Store) View(f func(*topology.State)) {
 // Version changes with every change of the topology.
 func (m *Store) Version() uint64 { return m.replica.version.Load() }
 
-// Change proposes ops to whoever leads the topology and waits until they are applied
-// here, and by all living brokers for at most a second. When ctx ends first they may be applied
-// all the same, but by no later leader.
+// Change proposes ops to the topology's leader and waits until they are applied locally. It then
+// waits up to a second for all living brokers to apply them. If ctx ends first, the ops may still
+// be applied, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
 	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
 	if err != nil {
@@ -122,7 +119,7 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	return o.Topology, nil
 }
 
-// Learn waits until all that is in the topology by now is applied here.
+// Learn waits until every topology change committed so far is applied locally.
 func (m *Store) Learn(ctx context.Context) error {
 	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, raftgroup.TakeOps())
 	if err != nil {
@@ -184,7 +181,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		r.store.configure(fx.QueuesConfigured)
 	}
 	if fx.LimitsChanged {
-		r.store.Cluster.AnnounceSoon() // The others count with what is here.
+		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
 	if len(fx.UsersDeleted)+len(fx.VhostsDeleted) > 0 {
 		r.store.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
@@ -201,7 +198,7 @@ func (r *replica) AfterRound() {
 		r.announce()
 	}
 	if r.node != nil && !r.quorums.known.Load() {
-		// Who has applied an entry of the leader's term has what was there before.
+		// Applying an entry of the leader's term proves that this replica has caught up.
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
 			if r.mu.state.HadPolicies() {
@@ -217,11 +214,11 @@ func (r *replica) AfterRound() {
 	r.checkpoints.AfterRound(r.loop)
 }
 
-// isCurrent reports whether the topology here is not one of before this broker started. Policies that were
-// in force then may have been deleted since, and would drop messages.
+// isCurrent reports whether the local topology has caught up since this broker started. A stale
+// topology may contain deleted policies, and applying those could drop messages.
 func (r *replica) isCurrent() bool { return r.node == nil || r.quorums.known.Load() }
 
-// release gives up the entries that are applied.
+// release releases the applied entries.
 func (r *replica) release() {
 	if r.entries != nil {
 		if !r.trimmed {
@@ -233,12 +230,12 @@ func (r *replica) release() {
 	r.toRelease = r.toRelease[:0]
 }
 
-// trim gives up all entries below the checkpoint.
+// trim releases all entries below the checkpoint.
 func (r *replica) trim() {
 	r.entries.ReleaseExcept(entry.Topology, func(uint64) bool { return false })
 }
 
-// Announce tells the other brokers how far the topology is here.
+// Announce sends the local applied index to the other brokers.
 func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 
 func (r *replica) announce() {
@@ -255,19 +252,20 @@ func (r *replica) Lead(term uint64) {
 
 func (r *replica) Follow() { r.server.Follow() }
 
-// NextDue: what the leader does about members and the format level can wait for a quiescent loop's ticks.
+// NextDue sets no deadline: the leader's work on members and format level can wait for a quiescent
+// loop's ticks.
 func (r *replica) NextDue() (due time.Time, idle bool) {
 	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Moving()) == 0)
 }
 
 func (r *replica) LoopEnded(error) {
-	r.mu.Lock() // Who waits has either seen that the loop ended, or waits by now.
+	r.mu.Lock() // Under the lock, no caller of await can miss the wakeup.
 	r.applied.Broadcast()
 	r.mu.Unlock()
 }
 
-// Snapshot encodes the state at once: unlike a queue group's it is small, and
-// by the time it is written the state has gone on.
+// Snapshot encodes the state immediately, because the state changes before the result is written.
+// Unlike a queue group's state, it is small.
 func (r *replica) Snapshot() func(io.Writer) error {
 	var b bytes.Buffer
 	err := r.mu.state.Checkpoint(&b) // Only this goroutine changes it.
@@ -292,15 +290,15 @@ func (r *replica) Restore(at entry.Position, in io.Reader) (adopt func(), err er
 	return func() { r.adopt(state) }, nil
 }
 
-// Installed is called when the log has the checkpoint whose state was adopted.
+// Installed is called once the adopted checkpoint is written to the log.
 func (r *replica) Installed() {
 	if r.entries != nil {
 		r.trim()
 	}
 }
 
-// adopt goes on with another state, and does what the entries between would have
-// done about queues, users and vhosts.
+// adopt switches to a received state. It also performs the side effects that the skipped entries
+// would have had on queues, users and vhosts.
 func (r *replica) adopt(state *topology.State) {
 	r.mu.Lock()
 	old := r.mu.state
@@ -321,10 +319,10 @@ func (r *replica) adopt(state *topology.State) {
 		r.store.configure(state.AllQueues())
 	}
 	r.store.OnDeleted(nil, nil)
-	r.store.Cluster.AnnounceSoon() // There may be other limits.
+	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }
 
-// missing are the queues of one state that another one does not have.
+// missing returns the queues of the first state that the second lacks.
 func missing(from, in *topology.State) (queues []*topology.Queue) {
 	for _, q := range from.AllQueues() {
 		if in.QueueByID(q.ID) == nil {

@@ -9,14 +9,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// smallestQuorums knows the smallest number that queues of each group have as their
-// ack quorum, the leader's alone left out: an election in a group with one below
-// the majority has to hear of more positions than a majority's (see elect).
+// smallestQuorums tracks, per group, the smallest numeric ack quorum above 1 that any queue uses.
+// If it is below the majority, an election must compare the positions of more than a majority of
+// the copies (see elect).
 type smallestQuorums struct {
-	// counts is the queues of each group by their number; the topology's loop
-	// owns it.
+	// counts holds the number of queues by group and ack quorum. The topology's loop owns it.
 	counts map[entry.GroupID]map[int]int
-	// smallest is made anew with each change of it. Any goroutine reads it.
+	// smallest is rebuilt whenever counts changes. Any goroutine may read it.
 	smallest atomic.Pointer[map[entry.GroupID]int]
 	// known is set once the topology here is up to date.
 	known atomic.Bool
@@ -28,8 +27,8 @@ func (u *smallestQuorums) open(state *topology.State) {
 	u.change(state.AllQueues(), nil)
 }
 
-// change counts queues that came and went. Called on the topology's loop. O(1) a
-// queue; O(numbers in use) more for each that has one.
+// change accounts for added and deleted queues. Called on the topology's loop. It costs O(1) per
+// queue, plus O(quorums in use) if any of the queues has a numeric quorum.
 func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
 	changed := false
 	count := func(q *topology.Queue, by int) {
@@ -65,14 +64,13 @@ func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
 	u.smallest.Store(&smallest)
 }
 
-// of is the smallest number in use in a group, 0 for none.
+// of returns the smallest numeric quorum in use in a group, or 0.
 func (u *smallestQuorums) of(g entry.GroupID) int { return (*u.smallest.Load())[g] }
 
-// SmallestQuorum is the smallest number of disks above one that what is
-// published to a group is confirmed at, 0 where no queue has a number. It may
-// be that of a majority or more, which elections have no need to know. Until
-// this broker has the whole topology, as after a restart of all brokers, it is
-// the smallest there can be. Cheap: it is asked for in every round of a loop.
+// SmallestQuorum returns the smallest numeric ack quorum above 1 in use in a group, or 0 if there
+// is none. The result may be a majority or more, which does not affect elections. Until the local
+// topology has caught up, as after a restart of all brokers, it returns the worst case, 2. It is
+// cheap, because every round of a loop calls it.
 func (m *Store) SmallestQuorum(g entry.GroupID) int {
 	switch {
 	case g == entry.Topology:
@@ -87,7 +85,7 @@ func (m *Store) SmallestQuorum(g entry.GroupID) int {
 	return n
 }
 
-// AckQuorums says what ack quorums mean here.
+// AckQuorums returns the rules for interpreting ack quorums in this cluster.
 func (m *Store) AckQuorums() queueargs.AckQuorums {
 	return queueargs.NewAckQuorums(m.Layout.PresentCopies(), m.AckQuorum)
 }

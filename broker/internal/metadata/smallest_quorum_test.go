@@ -24,7 +24,7 @@ func TestTheSmallestNumberInUseIsKnown(t *testing.T) {
 	} {
 		u.change(step.added, step.deleted)
 		if u.of(1) != step.want || u.of(2) != 0 || u.of(entry.Volatile) != 0 {
-			t.Errorf("%d, %d, %d, want %d, 0, 0", u.of(1), u.of(2), u.of(entry.Volatile), step.want)
+			t.Errorf("the smallest quorums of groups 1, 2 and the in-memory group are %d, %d, %d, want %d, 0, 0", u.of(1), u.of(2), u.of(entry.Volatile), step.want)
 		}
 	}
 }
@@ -32,17 +32,17 @@ func TestTheSmallestNumberInUseIsKnown(t *testing.T) {
 func TestAnElectionIsToldWhatMayBeInUse(t *testing.T) {
 	m := New(Config{Layout: cluster.NewLayout(cluster.LayoutConfig{Self: "a", Cluster: []string{"a", "b", "c", "d", "e"}, Copies: 5}, nil, 0)}, topology.New())
 	if n := m.SmallestQuorum(1); n != 2 {
-		t.Errorf("%d while the topology is not known", n)
+		t.Errorf("SmallestQuorum = %d before the topology has caught up, want 2", n)
 	}
 	if n := m.SmallestQuorum(entry.Topology); n != 0 {
-		t.Errorf("topology: %d", n)
+		t.Errorf("SmallestQuorum of the topology = %d, want 0", n)
 	}
 	m.replica.quorums.known.Store(true)
 	m.replica.quorums.change([]*topology.Queue{{Group: 1, AckQuorum: "4"}}, nil)
 	for usual, want := range map[string][2]int{"majority": {4, 0}, "leader": {4, 0}, "2": {2, 2}, "all": {4, 0}} {
 		m.AckQuorum = usual
 		if one, two := m.SmallestQuorum(1), m.SmallestQuorum(2); one != want[0] || two != want[1] {
-			t.Errorf("default %s: %d and %d, want %v", usual, one, two, want)
+			t.Errorf("default %s: the smallest quorums are %d and %d, want %v", usual, one, two, want)
 		}
 	}
 }

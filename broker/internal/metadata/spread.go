@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// spreadInterval is how often the topology's leader looks whether queues are to move, and spreadPause how long it
-	// waits when they can't.
+	// spreadInterval is how often the topology's leader checks whether queues should change groups.
+	// spreadPause is the delay after a failed attempt.
 	spreadInterval = time.Second
 	spreadPause    = 10 * time.Second
-	// maxSpread is how many queues move together: publishers wait for a moment.
+	// maxSpread bounds how many queues move together, because their publishers have to wait.
 	maxSpread = 32
 )
 
-// Spread has queues go to other groups, where this broker leads the topology and the groups have uneven numbers. Where
-// there are new groups, as for a broker that was alone, they get as many as the others. Else a group may have more, as
-// for queues that are declared near their clients.
+// Spread moves queues between groups to even out the queue counts, while this broker leads the
+// topology. After groups are added, as when a standalone broker becomes a cluster, it evens them
+// out fully. Otherwise it tolerates the imbalance that comes from placing queues near their
+// clients.
 func (m *Store) Spread() {
 	pause := spreadInterval
 	for base.Sleep(m.Context, pause) == nil {
@@ -35,7 +36,7 @@ func (m *Store) Spread() {
 	}
 }
 
-// spreadSome has some queues move, and reports whether that could be done.
+// spreadSome moves one batch of queues if necessary. It returns false if that failed.
 func (m *Store) spreadSome() bool {
 	allowed := cluster.MostUneven
 	if m.evenly.Load() {
@@ -54,15 +55,16 @@ func (m *Store) spreadSome() bool {
 	defer cancel()
 	moved, err := m.MoveQueues(ctx, queues, to)
 	if err != nil {
-		m.Logger.Debug("queues are to move to another group, and can't yet", "group", to, "err", err)
+		m.Logger.Debug("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
 	m.Logger.Info("queues move, so that all groups have their share", "queues", len(moved), "to", to)
 	return true
 }
 
-// toSpread chooses queues of the group that has most for the one that has fewest, which is 0 if the difference is
-// allowed. There are none while those that could go are on their way.
+// toSpread chooses queues to move from the fullest group to the emptiest, and returns them with the
+// destination. The destination is 0 if the difference is at most allowed. The list is empty while
+// all candidates are still moving.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

@@ -14,60 +14,60 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Config is what the store needs of its broker.
+// Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *cluster.Layout
-	// Boot numbers this process: in-memory queues of earlier ones are gone.
+	// Boot identifies this process. In-memory queues of earlier processes are gone.
 	Boot uint64
-	// AckQuorum is that of queues without one.
+	// AckQuorum is the default for queues that set none.
 	AckQuorum string
-	// MaxTopology is the size of the topology, in bytes as topology.State.Size has it, from
-	// which nothing is added; 0 for no limit.
+	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
+	// no limit.
 	MaxTopology int64
-	// Gateways are the ways to all groups, and Groups those of which this broker has a copy.
+	// Gateways holds the gateway to every group. Groups holds this broker's copies of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	// Living names the brokers that can be reached.
 	Living func() []string
-	// Cluster may be nil for a broker alone.
+	// Cluster may be nil for a standalone broker.
 	Cluster  *cluster.Cluster
 	Counters *queuegroup.Counters
-	// OnDeleted is told, on the topology's loop, of users and vhosts that were deleted,
-	// and with none of either that some may be gone.
+	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
+	// that any user or vhost may have been deleted.
 	OnDeleted func(users, vhosts []string)
-	// OnMoved is told of queues that have moved, and returns when none of this broker's clients has a publish left
-	// that is to go to where they were. moves is Store.Moves of then.
+	// OnMoved is called with queues that have changed groups. It returns once no local client has an
+	// unsubmitted publish for their old groups. moves is the value of Store.Moves after the change.
 	OnMoved func(moves uint64, queues []topology.MovedQueue)
-	// OnMembers is told, on the topology's loop, of the members when they have changed, before anybody
-	// can see queues in groups that are new. It must not read the topology.
+	// OnMembers is called on the topology's loop when the members change, before queues in new groups
+	// become visible. It must not read the topology.
 	OnMembers func(*topology.Members)
 
-	// Context ends when the broker stops; Spawn runs a function until then, and reports
-	// whether it does.
+	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
+	// the broker is stopping.
 	Context context.Context
 	Spawn   func(func()) bool
 	Logger  *slog.Logger
 }
 
-// Store is this broker's replica of the topology, and what is done with it.
+// Store is this broker's replica of the topology and the operations on it.
 type Store struct {
 	Config
 	replica replica
 	placing placing
 	alarm   memoryAlarm
 	logins  logins
-	// abandoned counts the deletions of auto-delete queues that nobody waits for any more.
+	// abandoned counts the running deletions of auto-delete queues that no client waits for.
 	abandoned atomic.Int64
 	removals  removals
-	// evenly says that there are new groups, which are to get as many queues as the others.
+	// evenly is true after groups were added, until all groups have equally many queues.
 	evenly atomic.Bool
-	// moving has something while queues go to another group for this broker.
+	// moving is a semaphore that allows one call of MoveQueues at a time.
 	moving chan struct{}
 }
 
-// New returns a store that goes on from a state. Its loop has yet to be run.
+// New returns a store that starts from state. The caller must run its loop.
 func New(config Config, state *topology.State) *Store {
 	m := &Store{Config: config, moving: make(chan struct{}, 1)}
 	m.open(state)

@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// ForgetTransient deletes the exchanges that aren't durable, and their bindings, if no broker has
-// lived since they were declared. It is called before clients are served, and the others are told
-// that they are only when the deletion is committed: what is declared from then on stays.
+// ForgetTransient deletes the non-durable exchanges and their bindings after a restart of the whole
+// cluster. It is called before clients are served. This broker announces PhaseServes only after the
+// deletion is committed, so exchanges declared from then on are kept.
 func (m *Store) ForgetTransient(ctx context.Context) error {
 	if m.Cluster.Alone() {
 		_, err := m.Change(ctx, topology.AppendDeleteTransient(raftgroup.TakeOps()))
@@ -27,18 +27,18 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 		}
 		m.Logger.Info("all brokers had been stopped: exchanges that are not durable are gone")
 	default:
-		// Another broker may have deleted them before it served clients. Those of this one must not
-		// find them any more.
+		// Another broker may have deleted the exchanges at its own start. Catch up, so that local
+		// clients don't see them.
 		if err := m.Learn(ctx); err != nil {
 			return err
 		}
 	}
 	m.replica.started.Store(true)
-	m.Announce() // Others may wait for it.
+	m.Announce() // Other brokers may be waiting in AllStart.
 	return ctx.Err()
 }
 
-// phase is what the other brokers are told.
+// phase returns the startup phase to announce to the other brokers.
 func (r *replica) phase() cluster.Phase {
 	switch {
 	case r.formatLevel.Load() < 1:

@@ -9,19 +9,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// saltSize is that of a password's salt in bytes: RabbitMQ's, so that hashes can
-// be taken there.
+// saltSize is the size of a password's salt in bytes. It matches RabbitMQ's, so that hashes can be
+// exported to RabbitMQ.
 const saltSize = 4
 
-// HashPassword is a password's hash with a salt of its own.
+// HashPassword hashes a password with a new random salt.
 func HashPassword(password string) []byte {
 	salt := make([]byte, saltSize)
 	_, _ = rand.Read(salt) // Never fails (crypto/rand since Go 1.24).
 	return topology.HashPassword(salt, password)
 }
 
-// MakeFirstUser makes an administrator in place of guest, unless somebody but guest is
-// there already or name is "". Brokers of a cluster may do so at the same time.
+// MakeFirstUser replaces guest with an administrator, unless another user exists or name is "".
+// Several brokers of a cluster may call it at the same time.
 // REQUIRES: the topology here is up to date.
 func (m *Store) MakeFirstUser(ctx context.Context, name, password string) (made bool, err error) {
 	users := 0
