@@ -21,7 +21,7 @@ type messageKind byte
 //	state    … | bytes of the checkpoint
 //	entries  … | n × (term uvarint | index uvarint | kind 1 | length uvarint | payload)
 //	end      … | bytes of the checkpoint uvarint | crc32c of them 4, little-endian
-//	result   … | what is wrong, nothing if the checkpoint is installed
+//	result   … | error text, empty if the checkpoint is installed
 //	abort    …
 const (
 	kindOffer messageKind = iota + 1
@@ -35,7 +35,7 @@ const (
 
 var errMalformed = errors.New("broker: malformed message of a transfer")
 
-// message is a decoded head, and what follows it.
+// message is a decoded head plus the remaining bytes.
 type message struct {
 	kind  messageKind
 	id    uint64
@@ -78,13 +78,13 @@ func parsePosition(b []byte) (at entry.Position, rest []byte, err error) {
 	return entry.Position{}, nil, fmt.Errorf("%w: position", errMalformed)
 }
 
-// appendEntryHead appends an entry but for its payload, which follows.
+// appendEntryHead appends an entry's header. The caller appends the payload.
 func appendEntryHead(dst []byte, e *log.Entry) []byte {
 	dst = append(appendPosition(dst, entry.Position{Term: e.Term, Index: e.Index}), e.Kind)
 	return binary.AppendUvarint(dst, uint64(len(e.Payload)))
 }
 
-// parseEntries decodes entries, whose payloads are parts of b.
+// parseEntries decodes entries. Their payloads alias b.
 func parseEntries(b []byte) ([]log.Entry, error) {
 	var entries []log.Entry
 	for len(b) > 0 {
@@ -107,7 +107,7 @@ func parseEntries(b []byte) ([]log.Entry, error) {
 	return entries, nil
 }
 
-// parseEnd decodes an end: how many bytes the checkpoint has, and their sum.
+// parseEnd decodes an end message: the checkpoint's size and checksum.
 func parseEnd(b []byte) (size uint64, sum uint32, err error) {
 	size, n := binary.Uvarint(b)
 	if n <= 0 || len(b) != n+4 {

@@ -1,15 +1,15 @@
-// Package snapshot brings a mirror up to date that lacks more than the log keeps for it:
-// raft's InstallSnapshot, with the bodies of the messages that are still in queues.
+// Package snapshot catches up a mirror that is too far behind for the log. It implements raft's
+// InstallSnapshot, extended by the bodies of the messages that are still in queues.
 //
-// A checkpoint has the state of a group: who its members are, and of each message a
-// reference to the log entry with its body. So a mirror needs both, the checkpoint and
-// the live entries below it. Package replicate (install.go) has raft's side.
+// A checkpoint holds a group's state: its members and, for each message, a reference to the log
+// entry with the body. A mirror therefore needs both the checkpoint and the live entries below it.
+// Package replicate (install.go) has raft's side.
 //
 //	leader                                         mirror
 //	1  Transfers.Tick: raft says that a mirror
 //	   needs a checkpoint; a sender takes the
 //	   group's state as it is now
-//	2  offer: the state's position          ────▶  asks raft whether that brings it further
+//	2  offer: the state's position          ────▶  asks raft whether it needs that state
 //	3                                       ◀────  answer: needed or not, and up to which
 //	                                               index it has the bodies
 //	4  state, in pieces                     ────▶  goes to a temporary file
@@ -17,21 +17,18 @@
 //	   mirror lacks, in pieces
 //	6  end: size and checksum               ────▶  reads the state back and installs it:
 //	                                               first in memory, then in the log
-//	7                                       ◀────  result: nothing, or what is wrong
-//	8  raft goes on behind the checkpoint   ────▶  as any mirror
+//	7                                       ◀────  result: empty, or an error text
+//	8  raft continues after the checkpoint  ────▶  as any mirror
 //
-// The log takes the checkpoint by one rename. Whatever ends a transfer before, a crash
-// included, leaves the mirror's group as it was: until then the entries that came mean
-// nothing to it.
+// The log installs the checkpoint with one rename. If a transfer ends before that, even by a crash,
+// the mirror's group is unchanged, because nothing refers to the received entries yet.
 //
-// Three things bound what a transfer costs the clients. The messages have a class of links
-// of their own (backbone.Transfer). The mirror gives the link's window back only when the
-// entries are on its disk, so the leader sends no faster than that disk writes. And the
-// leader's throttle relates what mirrors get to what clients commit meanwhile. A Feeder
-// obeys the same throttle: it reads what the log still has for a mirror that is behind, but
-// needs no checkpoint.
+// Three things bound a transfer's cost to clients. Transfers have their own class of links
+// (backbone.Transfer). The mirror gives link credit back only once the entries are on its disk, so
+// the leader sends no faster than that disk writes. And the leader's throttle ties the transfer
+// rate to the clients' commit rate. The same throttle limits a Feeder, which reads old log entries
+// for a mirror that is behind but needs no checkpoint.
 //
-// Package cluster calls this package: with messages, with lost and writable links, and
-// once a tick from each group's loop. This package calls the group's loop and its
-// checkpointer (package raftgroup).
+// Package cluster passes messages and link events to this package, and calls it at each tick of a
+// group's loop. This package calls the group's loop and its checkpointer (package raftgroup).
 package snapshot

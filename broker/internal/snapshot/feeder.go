@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Feeder reads entries from the log for a group's mirrors that are far behind, beside the
-// group's loop and no faster than the throttle allows. It implements replicate.Feeder.
+// Feeder reads log entries for a group's mirrors that are far behind. It reads outside the group's
+// loop, no faster than the throttle allows. It implements replicate.Feeder.
 type Feeder struct {
 	transfers *Transfers
 	loop      *raftgroup.Loop

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// messageTimeout is how long a leader may send nothing in the midst of a transfer.
+	// messageTimeout is how long a leader may be silent during a transfer.
 	messageTimeout = time.Minute
-	// replyPoll is how often a link is tried that has no room for an answer.
+	// replyPoll is the retry interval for a reply while the link is full.
 	replyPoll = 20 * time.Millisecond
-	// maxLogWrites bounds the messages with entries that wait for the disk: what the
-	// log's other users wait behind.
+	// maxLogWrites bounds a transfer's pending log writes, because other users of the log queue
+	// behind them.
 	maxLogWrites = 4
 )
 
-// receiver is a transfer to here. The entries go to the log as they come; they mean nothing
-// to the group until the checkpoint is installed. The checkpoint goes to a temporary file.
+// receiver is an incoming transfer. Entries go to the log as they arrive, but the group does not
+// use them until the checkpoint is installed. The checkpoint goes to a temporary file.
 type receiver struct {
 	transfers *Transfers
 	replica   *Replica
@@ -45,8 +45,8 @@ type receiver struct {
 		ended bool
 	}
 
-	file      *stateFile    // nil before a checkpoint that is needed was offered
-	logWrites chan struct{} // has one for each message that waits for the disk
+	file      *stateFile    // nil until an offer is accepted
+	logWrites chan struct{} // semaphore: one element per pending log write
 }
 
 func newReceiver(u *Transfers, r *Replica, from string, id uint64, at entry.Position) *receiver {
@@ -58,7 +58,7 @@ func newReceiver(u *Transfers, r *Replica, from string, id uint64, at entry.Posi
 	return s
 }
 
-// push enqueues a message, false when the transfer has ended.
+// push enqueues a message. It returns false if the transfer has ended.
 func (s *receiver) push(m message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +97,7 @@ func (s *receiver) next() ([]message, error) {
 	}
 }
 
-// run makes the transfer, after an earlier one of the group has ended.
+// run waits for the group's earlier transfer to end, then receives this one.
 func (s *receiver) run(earlier *receiver) {
 	defer close(s.done)
 	if earlier != nil {
@@ -117,7 +117,7 @@ func (s *receiver) run(earlier *receiver) {
 	s.reply(kindResult, result)
 }
 
-// release gives back what the transfer holds here.
+// release frees the transfer's resources.
 func (s *receiver) release() {
 	s.transfers.removeReceiver(s)
 	s.cancel(nil)
@@ -129,7 +129,7 @@ func (s *receiver) release() {
 		s.transfers.consumed(s.from, m)
 	}
 	for range maxLogWrites {
-		s.logWrites <- struct{}{} // Each write that was under way has ended.
+		s.logWrites <- struct{}{} // Wait for all pending writes.
 	}
 	if s.file != nil {
 		s.file.remove()
@@ -155,7 +155,7 @@ func (s *receiver) receive() (installed bool, err error) {
 	}
 }
 
-// handle handles one message, and has consumed called for it.
+// handle processes one message and ensures that consumed is called for it.
 func (s *receiver) handle(m message) (over bool, err error) {
 	if m.kind == kindEntries {
 		return false, s.writeEntries(m)
@@ -177,9 +177,9 @@ func (s *receiver) handle(m message) (over bool, err error) {
 	}
 }
 
-// answerOffer asks raft whether the checkpoint brings this mirror further. The answer also
-// tells the leader which bodies need not be sent: those up to the commit index that the
-// mirror's log knows. The mirror has applied these entries and keeps what is live of them.
+// answerOffer asks raft whether this mirror needs the checkpoint. The answer also carries the
+// commit index in the mirror's log. The leader skips the bodies up to that index, because the
+// mirror has applied those entries and keeps the live ones.
 func (s *receiver) answerOffer() (needed bool, err error) {
 	type outcome struct {
 		needed bool
@@ -236,9 +236,9 @@ func (s *receiver) complete(end []byte) error {
 		return fmt.Errorf("%w: end before the offer", errMalformed)
 	}
 	if size != s.file.size || sum != s.file.sum {
-		return fmt.Errorf("%w: the checkpoint has %d bytes, sum %x; %d, %x came", errMalformed, size, sum, s.file.size, s.file.sum)
+		return fmt.Errorf("%w: the checkpoint has %d bytes, sum %x; received %d bytes, sum %x", errMalformed, size, sum, s.file.size, s.file.sum)
 	}
-	for range maxLogWrites { // Then every body is on the disk.
+	for range maxLogWrites { // Wait until every body is on disk.
 		s.logWrites <- struct{}{}
 	}
 	for range maxLogWrites {
@@ -257,7 +257,7 @@ func (s *receiver) complete(end []byte) error {
 	}
 	adopt, err := s.replica.checkpoints.State().Restore(s.at, state)
 	if err == nil {
-		_, err = io.Copy(io.Discard, content) // To its end, where the sum is checked.
+		_, err = io.Copy(io.Discard, content) // The checksum is verified at EOF.
 	}
 	if err != nil {
 		return err
@@ -265,7 +265,7 @@ func (s *receiver) complete(end []byte) error {
 	return s.install(members, adopt)
 }
 
-// install makes the checkpoint the group's: in memory, and then in the log.
+// install installs the checkpoint, first in memory and then in the log.
 func (s *receiver) install(members replicate.Members, adopt func()) error {
 	type outcome struct {
 		adopted bool
@@ -275,7 +275,7 @@ func (s *receiver) install(members replicate.Members, adopt func()) error {
 	ticker := time.NewTicker(raftgroup.TickInterval)
 	defer ticker.Stop()
 	for {
-		// Without the transfer's end: once the loop is asked, the checkpoint may be adopted.
+		// Ignore cancellation: once the loop has the request, it may adopt the checkpoint.
 		o, err := raftgroup.Ask(context.WithoutCancel(s.context), s.replica.loop, func() outcome {
 			adopted, err := s.replica.checkpoints.Install(s.replica.loop, s.at, members, adopt, written)
 			return outcome{adopted, err}
@@ -297,8 +297,8 @@ func (s *receiver) install(members replicate.Members, adopt func()) error {
 	}
 }
 
-// persist writes the checkpoint to the log. A crash before its end brings back the group
-// as it was before the transfer.
+// persist writes the checkpoint to the log. If a crash interrupts it, the group restarts in its
+// state from before the transfer.
 func (s *receiver) persist(written chan struct{}) error {
 	k := s.replica.checkpoints
 	content, err := s.file.content()
@@ -316,8 +316,8 @@ func (s *receiver) persist(written chan struct{}) error {
 	return err
 }
 
-// reply answers the leader, once the link has room, or until the leader has given up. Whatever else keeps the answer from
-// arriving breaks the link, which ends the transfer there too.
+// reply sends an answer to the leader. While the link is full, it retries for as long as the leader
+// waits. Any other failure breaks the link, which also ends the transfer at the leader.
 func (s *receiver) reply(kind messageKind, payload []byte) {
 	head := appendHead(nil, kind, s.id, s.group)
 	waits, cancel := context.WithTimeout(s.transfers.Context, installTimeout)

@@ -16,11 +16,10 @@ import (
 )
 
 const (
-	// pieceBytes is how large a message becomes, except for one with a single larger
-	// entry.
+	// pieceBytes is the target size of a message. A single entry may exceed it.
 	pieceBytes = 256 << 10
-	// answerTimeout is how long a mirror may take to answer an offer, and to make room
-	// for a message; installTimeout, to install a complete checkpoint.
+	// answerTimeout is how long a mirror may take to answer an offer or to make room for a message.
+	// installTimeout is how long it may take to install a complete checkpoint.
 	answerTimeout  = 30 * time.Second
 	installTimeout = 5 * time.Minute
 	// throttlePoll is how often a sender asks the throttle again.
@@ -48,7 +47,7 @@ type sender struct {
 	bodyBytes uint64 // sent
 }
 
-// newSender takes the group's state as it is. Called on the group's loop.
+// newSender captures the group's current state. Called on the group's loop.
 func newSender(u *Transfers, r *Replica, term, mirror uint64, name string) *sender {
 	k := r.checkpoints
 	s := &sender{
@@ -69,7 +68,7 @@ func (s *sender) run() {
 	s.state = nil
 	s.replica.loop.Call(func() {
 		s.replica.checkpoints.Node().SnapshotEnded(s.mirror)
-		// After a success too: raft's own answer may be on its way.
+		// Delay a retry even after success: the mirror's raft response may still be in flight.
 		s.replica.retry[s.mirror] = s.replica.loop.Now().Add(transferRetry)
 	})
 	if err != nil {
@@ -80,7 +79,7 @@ func (s *sender) run() {
 	logger.Info("a mirror has its checkpoint", "bodies", s.bodyBytes, "took", time.Since(s.started).Round(time.Millisecond))
 }
 
-// transfer makes the whole transfer.
+// transfer runs the leader's side of the protocol.
 func (s *sender) transfer() error {
 	if err := s.send(kindOffer, appendPosition(nil, s.at)); err != nil {
 		return err
@@ -100,7 +99,7 @@ func (s *sender) transfer() error {
 	if err := state.flush(); err != nil {
 		return err
 	}
-	s.state = nil // The state machine no longer has to copy what it changes.
+	s.state = nil // The state machine can stop copying on write.
 	if err := s.sendEntries(commit); err != nil {
 		return err
 	}
@@ -115,9 +114,9 @@ func (s *sender) transfer() error {
 	return err
 }
 
-// sendEntries sends the live entries above an index and up to the checkpoint. An entry
-// that is released meanwhile may be left out: the entry that released it is committed and
-// lies behind the checkpoint, so the mirror applies that before it could need the body.
+// sendEntries sends the live entries above the given index, up to the checkpoint. It may skip an
+// entry that is released meanwhile. The releasing entry is committed and follows the checkpoint, so
+// the mirror applies it before it could need the body.
 func (s *sender) sendEntries(after uint64) (err error) {
 	entries := s.replica.checkpoints.Log()
 	var piece []byte
@@ -161,7 +160,7 @@ func (s *sender) send(kind messageKind, payload []byte) error {
 		select {
 		case <-s.writable:
 		case <-timeout.C:
-			return fmt.Errorf("%w: it took nothing for %v", errTransferLost, answerTimeout)
+			return fmt.Errorf("%w: the link stayed full for %v", errTransferLost, answerTimeout)
 		case <-s.context.Done():
 			return context.Cause(s.context)
 		}
@@ -187,7 +186,7 @@ func (s *sender) awaitThrottle(size int) error {
 	return nil
 }
 
-// await waits for the mirror's answer of a kind.
+// await waits for a reply of the given kind from the mirror.
 func (s *sender) await(kind messageKind, timeout time.Duration) (message, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -208,7 +207,7 @@ func (s *sender) await(kind messageKind, timeout time.Duration) (message, error)
 	}
 }
 
-// stateWriter sends what is written to it, in pieces.
+// stateWriter is an io.Writer that sends the checkpoint in pieces.
 type stateWriter struct {
 	sender *sender
 	piece  []byte

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-var errCorrupted = errors.New("a checkpoint that came from another broker reads otherwise from the disk: see whether that is full, or fails")
+var errCorrupted = errors.New("a checkpoint that came from another broker is corrupt on disk: check whether the disk is full or failing")
 
 // castagnoli is the polynomial of the checksum over a checkpoint.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -34,9 +34,9 @@ func (f *stateFile) write(b []byte) error {
 	return err
 }
 
-// content reads the file from its beginning, and returns errCorrupted at its end if that is
-// not what was written. The file is never synced: when the disk is full, a write may fail in
-// the background and nobody is told.
+// content returns a reader of the whole file. At EOF the reader returns errCorrupted if the bytes
+// differ from those written. The file is never synced, so on a full disk a write may fail silently
+// in the background.
 func (f *stateFile) content() (io.Reader, error) {
 	_, err := f.file.Seek(0, io.SeekStart)
 	return &checkedReader{in: f.file, want: f.sum}, err

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// The file is never synced: a page that could not be written may be read again as what the
-// disk has in its place.
+// The file is never synced, so a page whose write failed may read back as the disk's old content.
 func TestACheckpointThatReadsOtherwiseFromTheDiskIsRefused(t *testing.T) {
 	s, err := newStateFile(t.TempDir())
 	if err != nil {
@@ -30,13 +29,13 @@ func TestACheckpointThatReadsOtherwiseFromTheDiskIsRefused(t *testing.T) {
 	}
 	for range 2 { // For the state machine, and for the log.
 		if b, err := read(); err != nil || !bytes.Equal(b, came) {
-			t.Fatalf("%d bytes of %d: %v", len(b), len(came), err)
+			t.Fatalf("read %d bytes, want the %d written bytes unchanged (error %v)", len(b), len(came), err)
 		}
 	}
 	if _, err := s.file.WriteAt(make([]byte, 4096), 8192); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := read(); !errors.Is(err, errCorrupted) {
-		t.Fatalf("a lost page: %v", err)
+		t.Fatalf("reading after a lost page returned %v, want errCorrupted", err)
 	}
 }

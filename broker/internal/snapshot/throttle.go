@@ -8,26 +8,23 @@ import (
 )
 
 const (
-	// throttleShare is how much mirrors that catch up get of what clients commit
-	// meanwhile. It is above 1, or a mirror would never catch up; and it is small, for the
-	// clients' sake. What they publish is written and sent for each mirror anyway, so that
-	// this share costs them less than a fifth.
+	// throttleShare is the catch-up rate as a multiple of the clients' commit rate. It must be above
+	// 1, or a mirror would never catch up. It is kept small to protect the clients. Their messages
+	// are written and sent for each mirror anyway, so this share costs them less than 20 %.
 	throttleShare = 1.5
-	// minThrottleRate is what mirrors get in any case, in bytes a second.
+	// minThrottleRate is the minimum catch-up rate, in bytes per second.
 	minThrottleRate = 32 << 20
 	// rateWindow is the time over which the rate of commits is measured.
 	rateWindow = 100 * time.Millisecond
-	// maxBurst is the time for which unused tokens are kept: more than it takes until
-	// raft asks again.
+	// maxBurst is how long unused tokens accumulate. It exceeds the interval between raft's requests.
 	maxBurst = 2 * raftgroup.TickInterval
-	// idleTime is how long nothing has to be committed until mirrors get all that they
-	// take: there are no clients to yield to, or commits wait for this very mirror. Most
-	// stalls of a disk are shorter.
+	// idleTime is how long after the last commit the throttle is lifted. By then either no client is
+	// active, or commits are waiting for this very mirror. Most disk stalls are shorter.
 	idleTime = 500 * time.Millisecond
 )
 
-// throttle is a token bucket for what mirrors get that are far behind. Its rate follows
-// what clients commit in the groups that this broker leads. Safe for concurrent use.
+// throttle is a token bucket for catch-up traffic to mirrors. Its rate follows the commit rate of
+// the groups that this broker leads. Safe for concurrent use.
 type throttle struct {
 	now func() time.Time
 	mu  struct {
@@ -36,7 +33,7 @@ type throttle struct {
 		windowBytes float64 // committed since windowStart
 		commitRate  float64 // bytes a second
 		lastCommit  time.Time
-		tokens      float64   // bytes that may be sent; below 0 after a message that was larger
+		tokens      float64   // bytes that may be sent; negative after a large message
 		refilled    time.Time // when tokens was computed
 	}
 }
@@ -53,7 +50,7 @@ func (p *throttle) Committed(size int) {
 	p.mu.lastCommit = now
 }
 
-// measure ends the window when it is time. REQUIRES: mu held.
+// measure updates commitRate if the window has ended. REQUIRES: mu held.
 func (p *throttle) measure(now time.Time) {
 	took := now.Sub(p.mu.windowStart)
 	if took < rateWindow {
@@ -63,12 +60,12 @@ func (p *throttle) measure(now time.Time) {
 	if took > idleTime {
 		p.mu.commitRate = rate
 	}
-	// A moving average: a stall of the disk in one window is no lack of traffic.
+	// Use a moving average, so that a short disk stall does not look like low traffic.
 	p.mu.commitRate += (rate - p.mu.commitRate) / 4
 	p.mu.windowStart, p.mu.windowBytes = now, 0
 }
 
-// Take reports whether so many bytes may be sent now, and counts them.
+// Take reports whether size bytes may be sent now, and counts them.
 func (p *throttle) Take(size uint64) bool {
 	now := p.now()
 	p.mu.Lock()

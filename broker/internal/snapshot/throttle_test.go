@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// throttled is how many bytes mirrors get in the last of so many seconds, in which they
-// take all that they may while clients commit commits bytes a second.
+// throttled simulates mirrors that take all they can, and returns the bytes they get in the last
+// second. commits is the clients' rate in bytes per second.
 func throttled(seconds int, commits float64) float64 {
 	now := time.Unix(1000, 0)
 	p := newThrottle(func() time.Time { return now })
@@ -35,6 +35,6 @@ func TestMirrorsGetMoreThanClientsCommitAndLeaveTheRest(t *testing.T) {
 		}
 	}
 	if got := throttled(2, 0); got < 1<<30 {
-		t.Errorf("mirrors get %.0f bytes a second though clients do nothing", got)
+		t.Errorf("mirrors get %.0f bytes a second while clients are idle, want at least 1 GiB", got)
 	}
 }

@@ -15,25 +15,23 @@ import (
 )
 
 const (
-	// maxSenders bounds the transfers that a broker makes at a time. Those of the
-	// topology don't count: it is small, and everything else waits for it.
+	// maxSenders bounds a broker's concurrent outgoing transfers. The topology is exempt: it is
+	// small, and everything else waits for it.
 	maxSenders = 2
-	// transferRetry is how long after a transfer, complete or not, a mirror may get
-	// another.
+	// transferRetry is the minimum pause between two transfers to a mirror, successful or not.
 	transferRetry = time.Second
-	// receivedPattern names the files in the data directory that hold the checkpoints
-	// of transfers to here.
+	// receivedPattern matches the files in the data directory that hold incoming checkpoints.
 	receivedPattern = "transfer-*.tmp"
 )
 
 var (
-	errTransferLost    = errors.New("broker: messages of the transfer are lost, or the other broker is")
+	errTransferLost    = errors.New("broker: messages of the transfer were lost, or the other broker is down")
 	errTransferAborted = errors.New("broker: the transfer was given up by the other broker")
 	errNotLeading      = errors.New("broker: the group is led elsewhere now")
 	errSuperseded      = errors.New("broker: another transfer of the group has begun")
 )
 
-// Transfers are all transfers of checkpoints from and to this broker.
+// Transfers manages all checkpoint transfers from and to this broker.
 type Transfers struct {
 	Config
 	cancel   context.CancelFunc
@@ -50,10 +48,10 @@ type Transfers struct {
 	}
 }
 
-// Config is what transfers need of their broker.
+// Config holds the dependencies of Transfers.
 type Config struct {
 	base.Runtime
-	// Data is the directory for the checkpoints of transfers to here.
+	// Data is the directory for incoming checkpoints.
 	Data  string
 	Peers Peers
 	Now   func() time.Time
@@ -62,14 +60,14 @@ type Config struct {
 // Peers are the other brokers.
 type Peers interface {
 	// SendTransfer sends the pieces of one message. It returns backbone.ErrFull while
-	// the link has no room; Transfers.Writable tells when it has.
+	// the link is full; Transfers.Writable is called when it has room again.
 	SendTransfer(to string, pieces ...[]byte) error
-	// TransferConsumed gives so many bytes of a link's window back.
+	// TransferConsumed gives credit for consumed bytes back to the link.
 	TransferConsumed(from string, bytes int)
 	// AcceptsRaft reports whether a broker's raft messages, and so its transfers, are
 	// accepted.
 	AcceptsRaft(from string) bool
-	// BrokerOf is the broker with a raft id, "" for none.
+	// BrokerOf returns the name of the broker with a raft id, or "".
 	BrokerOf(id uint64) string
 }
 
@@ -78,13 +76,13 @@ type Replica struct {
 	loop        *raftgroup.Loop
 	checkpoints *raftgroup.Checkpointer
 
-	// Owned by the loop. behind are the mirrors that need a checkpoint, by raft id;
-	// retry is when a mirror that had a transfer may get another.
+	// The loop owns these fields. behind lists the raft ids of mirrors that need a checkpoint. retry
+	// holds the earliest time for each mirror's next transfer.
 	behind []uint64
 	retry  map[uint64]time.Time
 }
 
-// New removes the files of transfers that a crash has ended.
+// New creates a Transfers and removes temporary files left by a crash.
 func New(config Config) (*Transfers, error) {
 	left, err := filepath.Glob(filepath.Join(config.Data, receivedPattern))
 	for _, path := range left {
@@ -97,7 +95,7 @@ func New(config Config) (*Transfers, error) {
 	return u, err
 }
 
-// Add has a group's copy take part in transfers. Called before its loop runs.
+// Add registers a group's local copy for transfers. Called before its loop runs.
 func (u *Transfers) Add(l *raftgroup.Loop, k *raftgroup.Checkpointer) *Replica {
 	k.OnCommitted(u.throttle.Committed)
 	r := &Replica{loop: l, checkpoints: k, retry: make(map[uint64]time.Time)}
@@ -105,7 +103,7 @@ func (u *Transfers) Add(l *raftgroup.Loop, k *raftgroup.Checkpointer) *Replica {
 	return r
 }
 
-// Remove ends the transfers of a group whose loop has ended, and waits for what they write.
+// Remove cancels the transfers of a group whose loop has ended, and waits for their pending writes.
 func (u *Transfers) Remove(g entry.GroupID) {
 	u.replicas.Delete(g)
 	u.cancelSenders(func(s *sender) bool { return s.group == g }, errNotLeading)
@@ -118,7 +116,7 @@ func (u *Transfers) Remove(g entry.GroupID) {
 	}
 }
 
-// Stop ends all transfers and waits for them. The groups' loops still run.
+// Stop cancels all transfers and waits for them. The groups' loops must still be running.
 func (u *Transfers) Stop() {
 	u.mu.Lock()
 	u.mu.stopped = true
@@ -127,8 +125,8 @@ func (u *Transfers) Stop() {
 	u.running.Wait()
 }
 
-// Tick begins transfers to the mirrors that need them, and ends those of an earlier term
-// or leader. Called on the group's loop.
+// Tick starts transfers to the mirrors that need them. It cancels outgoing transfers if the term or
+// the leader has changed. Called on the group's loop.
 func (u *Transfers) Tick(r *Replica, now time.Time) {
 	node, status := r.checkpoints.Node(), r.checkpoints.Node().Status()
 	r.behind = node.NeedSnapshot(r.behind[:0])
@@ -145,7 +143,7 @@ func (u *Transfers) Tick(r *Replica, now time.Time) {
 	u.cancelSenders(func(s *sender) bool { return s.replica == r && (!leads || s.term != status.Term) }, errNotLeading)
 }
 
-// send starts a transfer to a mirror; nil when there are enough.
+// send starts a transfer to a mirror. It returns nil if too many are running.
 func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 	topology := r.checkpoints.Group() == entry.Topology
 	u.mu.Lock()
@@ -196,7 +194,7 @@ func (u *Transfers) LinkBroken(name string) {
 	}
 }
 
-// Writable tells the transfers to a broker that its link has room.
+// Writable wakes the senders that wait for room on the link to a broker.
 func (u *Transfers) Writable(name string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -222,7 +220,7 @@ func (u *Transfers) Receive(from string, payload []byte) error {
 	return nil
 }
 
-// enqueue hands a message to its transfer, and reports whether that will call consumed.
+// enqueue passes a message to its transfer, and reports whether the transfer will call consumed.
 func (u *Transfers) enqueue(from string, m message) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -231,7 +229,7 @@ func (u *Transfers) enqueue(from string, m message) bool {
 		if s := u.mu.senders[m.id]; s != nil && s.name == from {
 			select {
 			case s.answers <- m:
-			default: // It is not waiting for one.
+			default: // The sender expects no answer.
 			}
 		}
 		return false
@@ -246,7 +244,7 @@ func (u *Transfers) enqueue(from string, m message) bool {
 	}
 }
 
-// receive starts a transfer to here. An earlier one of the group ends. REQUIRES: mu held.
+// receive starts an incoming transfer and cancels the group's earlier one. REQUIRES: mu held.
 func (u *Transfers) receive(from string, offer message) bool {
 	r := u.replicas.Get(offer.group)
 	at, _, err := parsePosition(offer.rest)
@@ -272,12 +270,12 @@ func (u *Transfers) removeReceiver(s *receiver) {
 	}
 }
 
-// Receiving reports whether a checkpoint of a group is on its way here.
+// Receiving reports whether a group has an incoming transfer.
 func (u *Transfers) Receiving(g entry.GroupID) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.mu.receivers[g] != nil
 }
 
-// consumed gives back what a message took of the link's window.
+// consumed gives a message's credit back to the link.
 func (u *Transfers) consumed(from string, m message) { u.Peers.TransferConsumed(from, m.size) }
