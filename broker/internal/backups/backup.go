@@ -17,14 +17,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// replyQueues begins the names of the queues that brokers make for direct reply-to. No client has
-// declared them, and none misses them.
+// replyQueues is the name prefix of the internal queues for direct reply-to. Clients don't declare
+// them, so they are not reported as left out.
 const replyQueues = "amq.rabbitmq.reply-to."
 
-// Backup writes a backup of what is selected. The cluster goes on meanwhile. Once something is
-// written, an error is written, too: what w got then is no backup.
+// Backup writes a backup of the selection to w while the cluster keeps running. An error that
+// occurs after writing has begun is also written to w, and marks the backup as invalid.
 //
-// Errors: ErrNotFound, ErrRefused, w's, and those of brokers that can't be reached.
+// Errors: ErrNotFound, ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
 	if err := s.learn(ctx); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	return out.End()
 }
 
-// groupsOf are the groups that may have selected queues.
+// groupsOf returns the groups that may hold selected queues.
 func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, err error) {
 	s.Metadata.View(func(state *topology.State) {
 		_, there := state.Vhost(selected.Vhost)
@@ -93,7 +93,7 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 		case q == nil:
 			err = fmt.Errorf("%w: there is no queue %q in vhost %q", ErrNotFound, selected.Queue, selected.Vhost)
 		case q.Group >= entry.Volatile:
-			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and goes with it or with its connection: it is in no backup", ErrRefused, q.Name)
+			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", ErrRefused, q.Name)
 		default:
 			if groups = []entry.GroupID{q.Group}; q.Former != 0 {
 				groups = []entry.GroupID{q.Former, q.Group}
@@ -103,10 +103,10 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 	return groups, err
 }
 
-// captureInOrder captures the groups. One that queues have left comes before the one where they are: a message that is on
-// its way between the two is in one of the captures, or in both.
+// captureInOrder captures the groups, taking a moving queue's former group before its new one. A
+// message in transit between the two is then in at least one capture.
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
-	left := make(map[entry.GroupID][]entry.GroupID) // which groups have queues that come from others, and these
+	left := make(map[entry.GroupID][]entry.GroupID) // destination group to former groups
 	s.Metadata.View(func(state *topology.State) {
 		for _, q := range state.Moving() {
 			if q.Former != 0 {
@@ -131,7 +131,7 @@ func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, sele
 	return backlogs, nil
 }
 
-// capture captures groups at the same time. It returns what was captured with an error, too.
+// capture captures groups concurrently. On an error it still returns the successful captures.
 func (s *Store) capture(ctx context.Context, groups []entry.GroupID, selected topology.Selection) ([]bodies.Backlog, error) {
 	elsewhere := s.Metadata.FormatLevel() >= 1
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
@@ -159,10 +159,10 @@ func (s *Store) write(ctx context.Context, out *backup.Writer, backlogs []bodies
 				return context.Cause(ctx)
 			}
 			if alarm := s.Alarm(); strings.Contains(alarm, "disk") {
-				return fmt.Errorf("%s, and a backup keeps what is consumed while it runs", alarm)
+				return fmt.Errorf("%s, and a running backup keeps consumed messages on disk", alarm)
 			}
 		}
-		b.Close() // What it holds is not needed while the others are written.
+		b.Close() // Release its log entries before writing the next group.
 	}
 	return nil
 }

@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// submissionBytes is about how much is submitted to a group at a time, and maxSubmissions how
-	// many submissions wait for their quorum.
+	// submissionBytes is the approximate size of one submission. maxSubmissions bounds the
+	// submissions in flight.
 	submissionBytes = 256 << 10
 	maxSubmissions  = 16
-	// alarmPatience is how long a restore waits while publishers have to.
+	// alarmPatience is how long a restore waits for a resource alarm to end.
 	alarmPatience = 30 * time.Second
 )
 
-// targets are the queues that messages go to, by the ids that a backup has for them.
+// targets maps a queue's id in the backup to the queue that receives its messages.
 type targets map[entry.QueueID]target
 
 type target struct {
@@ -39,7 +39,7 @@ type target struct {
 
 func (t targets) add(s *Store, of entry.QueueID, q *topology.Queue) {
 	quorums := queueargs.NewAckQuorums(s.Layout.PresentCopies(), s.AckQuorum)
-	// No less than a commit: nobody publishes these messages again.
+	// Require at least a majority: no publisher would resend these messages.
 	t[of] = target{q.ID, q.Group, quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority)}
 }
 
@@ -48,14 +48,14 @@ type enqueuer struct {
 	*restoration
 	context context.Context
 	pending map[entry.GroupID]*raftgroup.Submission
-	places  chan struct{} // has one for each submission that is under way
-	moves   uint64        // Metadata.Moves when the targets were right
+	places  chan struct{} // semaphore: one element per submission in flight
+	moves   uint64        // value of Metadata.Moves when targets was last updated
 
 	mu  sync.Mutex
 	err error // of the first submission that failed
 }
 
-// enqueue enqueues the messages of a backup, to its end.
+// enqueue enqueues all remaining messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*raftgroup.Submission), places: make(chan struct{}, maxSubmissions)}
 	var m backup.Message
@@ -79,7 +79,7 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 			return err
 		}
 	}
-	for range cap(e.places) { // Until none is under way.
+	for range cap(e.places) { // Wait for all submissions in flight.
 		if err := e.take(); err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 	return e.failed()
 }
 
-// follow has messages go where their queues are by now.
+// follow updates the targets if queues have changed groups.
 func (e *enqueuer) follow() error {
 	moves := e.Metadata.Moves()
 	if moves == e.moves {
@@ -110,8 +110,8 @@ func (e *enqueuer) follow() error {
 	return nil
 }
 
-// add adds a message to the submissions of its queues' groups. Places that are alike share an op,
-// and so the content.
+// add appends a message to the pending submissions of its queues' groups. Copies with the same
+// group and state share one op, so the content is stored once.
 func (e *enqueuer) add(m *backup.Message) error {
 	content, err := entry.ParseContent(m.Content)
 	if err != nil {
@@ -128,7 +128,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 		first := m.Copies[i]
 		to, wanted := e.targets[first.Queue]
 		if !wanted {
-			continue // It is not selected, was deleted while the backup was made, or is done.
+			continue // The queue is not selected or was deleted during the backup, or this copy is done.
 		}
 		queues := []entry.QueueID{to.id}
 		quorum := to.quorum
@@ -138,7 +138,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 			if other.Queue = first.Queue; wanted && also.group == to.group && other == first {
 				queues = append(queues, also.id)
 				quorum = e.stronger(quorum, also.quorum)
-				m.Copies[k].Queue = 0 // No queue has that id.
+				m.Copies[k].Queue = 0 // Mark the copy as done: no queue has id 0.
 			}
 		}
 		e.done.Messages += uint64(len(queues))
@@ -176,7 +176,7 @@ func appendMessage(ops []byte, c *backup.Copy, queues []entry.QueueID, priority 
 	return append(ops, content...)
 }
 
-// submit hands a group what is pending for it, once there is a place.
+// submit sends a group's pending submission as soon as a slot is free.
 func (e *enqueuer) submit(group entry.GroupID) error {
 	s := e.pending[group]
 	delete(e.pending, group)
@@ -198,7 +198,7 @@ func (e *enqueuer) submit(group entry.GroupID) error {
 	return nil
 }
 
-// take takes a place.
+// take acquires a slot for one submission.
 func (e *enqueuer) take() error {
 	select {
 	case e.places <- struct{}{}:
@@ -214,7 +214,7 @@ func (e *enqueuer) failed() error {
 	return e.err
 }
 
-// awaitAlarm waits while publishers have to.
+// awaitAlarm waits while a resource alarm blocks publishers.
 func (e *enqueuer) awaitAlarm() error {
 	alarm := e.Alarm()
 	for since := time.Now(); alarm != ""; alarm = e.Alarm() {

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// plan is what a restore has to make, and what speaks against it.
+// plan lists the objects that a restore must create, and the conflicts that prevent it.
 type plan struct {
 	vhosts      []topology.Vhost
 	policies    []topology.Policy
@@ -23,17 +23,17 @@ type plan struct {
 	users       []topology.User
 	permissions []topology.Permission
 	rules       rules
-	// dropsGuest says that the user with which every cluster begins goes: the backup has none, and
-	// has others who can manage users.
+	// dropsGuest is true if the default guest user will be deleted: the backup has no guest, and has
+	// another user that can manage users.
 	dropsGuest bool
-	// there are the queues that exist and are the same, by those of the backup.
+	// there maps queues of the backup to their existing counterparts.
 	there map[*topology.Queue]*topology.Queue
 	kept  int
-	// conflicts are what exists and is different.
+	// conflicts describes the objects that exist but differ from the backup.
 	conflicts []string
 }
 
-// maxConflicts bounds those that an error names.
+// maxConflicts bounds the conflicts listed in an error.
 const maxConflicts = 20
 
 func (p *plan) err() error {
@@ -44,14 +44,14 @@ func (p *plan) err() error {
 	if more := len(p.conflicts) - maxConflicts; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	return fmt.Errorf("%w: nothing was changed, since this is there and is not the same: %s", ErrRefused, text)
+	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", ErrRefused, text)
 }
 
 func (p *plan) conflict(format string, args ...any) {
 	p.conflicts = append(p.conflicts, fmt.Sprintf(format, args...))
 }
 
-// check takes the answer of a comparison of something that exists.
+// check counts an existing object as kept, or records its difference as a conflict.
 func (p *plan) check(difference *amqp.Error) {
 	if difference != nil {
 		p.conflict("%s", difference.Text)
@@ -60,7 +60,8 @@ func (p *plan) check(difference *amqp.Error) {
 	p.kept++
 }
 
-// compare finds out what of a backup there is. by is the user who restores it.
+// compare builds a plan by comparing the backup with the current topology. by is the restoring
+// user.
 func compare(wanted, now *topology.State, by string) *plan {
 	p := &plan{there: make(map[*topology.Queue]*topology.Queue)}
 	for _, v := range wanted.Vhosts() {
@@ -94,7 +95,7 @@ func (p *plan) comparePolicies(wanted, now *topology.State) {
 		case reflect.DeepEqual(there[at], one):
 			p.kept++
 		default:
-			p.conflict("policy %q in vhost %q says something else", one.Name, one.Vhost)
+			p.conflict("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
 		}
 	}
 }
@@ -104,7 +105,7 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 	same := existing.Description == v.Description && existing.DefaultQueueType == v.DefaultQueueType && slices.Equal(existing.Tags, v.Tags)
 	inUse := len(now.Queues(v.Name)) > 0 || slices.ContainsFunc(now.Exchanges(v.Name), func(x *topology.Exchange) bool { return !x.Predeclared })
 	switch {
-	case !there, !same && !inUse: // What a new cluster begins with has nothing to say yet.
+	case !there, !same && !inUse: // An unused vhost, such as a new cluster's default, may be overwritten.
 		p.vhosts = append(p.vhosts, v)
 	case existing.DefaultQueueType != v.DefaultQueueType:
 		p.conflict("vhost %q has another default queue type", v.Name)
@@ -130,8 +131,9 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 	}
 }
 
-// compareUsers leaves the one who restores as he is: a new cluster has him, with a password that is
-// hashed anew. Guest as every cluster begins with it makes room for that of the backup, if any.
+// compareUsers plans users and permissions. It keeps the restoring user, because a new cluster
+// already has that user with a different hash. An unmodified default guest is replaced by the
+// backup's guest, if there is one.
 func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	same := func(a, b *topology.User) bool {
 		return a.Hashing == b.Hashing && bytes.Equal(a.PasswordHash, b.PasswordHash) && slices.Equal(a.Tags, b.Tags)
@@ -153,7 +155,7 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 			p.conflict("user %q has another password or other tags", u.Name)
 		}
 	}
-	// Else guest might be the last one who can manage users, and could not become another.
+	// Create managers first. Otherwise guest might be the only manager and could not be demoted.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
 	type place struct{ user, vhost string }
 	permitted := make(map[place]topology.Permission)
@@ -173,10 +175,10 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	}
 }
 
-// atOnce is how many queues are declared, or asked for their messages, at a time.
+// atOnce is how many queues are declared or counted concurrently.
 const atOnce = 32
 
-// eachAtOnce calls f for all of list, atOnce at a time, and returns the first error.
+// eachAtOnce calls f for each element of list, atOnce at a time, and returns the first error.
 func eachAtOnce[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -202,7 +204,7 @@ func eachAtOnce[T any](ctx context.Context, list []T, f func(context.Context, T)
 	return context.Cause(ctx)
 }
 
-// findMessages adds the queues that are not empty to the conflicts.
+// findMessages records a conflict for each existing queue that is not empty.
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
 	var there []*topology.Queue

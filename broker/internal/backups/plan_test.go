@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// withUsers is a new cluster's state after some ops.
+// withUsers returns a new cluster's state after applying ops.
 func withUsers(t *testing.T, ops []byte) *topology.State {
 	t.Helper()
 	s, fx := topology.New(), new(topology.Effects)
@@ -17,7 +17,7 @@ func withUsers(t *testing.T, ops []byte) *topology.State {
 	}
 	for _, r := range fx.Results[0].Ops {
 		if r.Code != topology.OK {
-			t.Fatal(r.Code, r.Name)
+			t.Fatalf("the op for %s returned %s, want OK", r.Name, r.Code)
 		}
 	}
 	return s
@@ -32,15 +32,15 @@ func TestUsersComeBackAsTheyWere(t *testing.T) {
 		what        string
 		wanted, now []byte
 		by          string
-		users       string // that are put, in this order
+		users       string // the users that the plan should put, in order
 		dropsGuest  bool
 		conflict    string
 	}{
-		{what: "nobody but guest", by: "guest"},
+		{what: "only guest", by: "guest"},
 		{what: "guest manages nothing any more", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
 		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
-		{what: "who restores has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
-		{what: "somebody has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
+		{what: "the restoring user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
+		{what: "another user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
 		{what: "guest was changed here", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
 	} {
 		now := withUsers(t, r.now)
@@ -52,10 +52,10 @@ func TestUsersComeBackAsTheyWere(t *testing.T) {
 			ops = topology.AppendPutUser(ops, u)
 		}
 		if !slices.Equal(names, strings.Fields(r.users)) || p.dropsGuest != r.dropsGuest {
-			t.Errorf("%s: puts %q, drops guest: %v", r.what, names, p.dropsGuest)
+			t.Errorf("%s: the plan puts %q, drops guest: %v; want %q, %v", r.what, names, p.dropsGuest, r.users, r.dropsGuest)
 		}
 		if all := strings.Join(p.conflicts, "; "); (all == "") != (r.conflict == "") || !strings.Contains(all, r.conflict) {
-			t.Errorf("%s: conflicts %q", r.what, all)
+			t.Errorf("%s: the conflicts are %q, want %q", r.what, all, r.conflict)
 		}
 		if p.dropsGuest {
 			ops = topology.AppendDeleteUser(ops, topology.Guest)
@@ -66,7 +66,7 @@ func TestUsersComeBackAsTheyWere(t *testing.T) {
 		}
 		for _, result := range fx.Results[0].Ops {
 			if result.Code != topology.OK {
-				t.Errorf("%s: %s is %s", r.what, result.Name, result.Code)
+				t.Errorf("%s: the op for %s returned %s, want OK", r.what, result.Name, result.Code)
 			}
 		}
 	}
@@ -99,7 +99,7 @@ func TestRulesComeBackAsTheyWere(t *testing.T) {
 		}
 		made := len(p.rules.limits) + len(p.rules.parameters) + len(p.rules.topics)
 		if made != r.new || p.kept != r.kept || len(p.conflicts) != r.conflicts {
-			t.Errorf("%s: %d are made, %d kept, conflicts %q", r.what, made, p.kept, p.conflicts)
+			t.Errorf("%s: %d created, %d kept, conflicts %q; want %d, %d and %d conflicts", r.what, made, p.kept, p.conflicts, r.new, r.kept, r.conflicts)
 		}
 	}
 }

@@ -17,22 +17,22 @@ import (
 
 // Options say how a backup is restored.
 type Options struct {
-	// Selected is what of the backup is wanted.
+	// Selected is the part of the backup to restore.
 	Selected topology.Selection
-	// Append allows that queues have messages: those of the backup come behind them.
+	// Append allows restoring into non-empty queues, after their existing messages.
 	Append bool
-	// By is the user who restores it.
+	// By is the user that runs the restore.
 	By string
 }
 
 // cleanTime is how long it may take to delete the queues of a restore that failed.
 const cleanTime = time.Minute
 
-// Restore makes what a backup has: in this cluster, whatever its size. What is there and is the
-// same is kept.
+// Restore recreates a backup's objects and messages in this cluster, which may have any size.
+// Existing objects that match the backup are kept.
 //
-// Errors: those of package backup; ErrNotFound, ErrRefused, both before anything is changed. After
-// that ErrStopped wraps them: the queues that the restore has made are deleted again.
+// Before it changes anything, it may return ErrNotFound, ErrRefused or an error of package backup.
+// Later errors wrap ErrStopped, and the queues that the restore created are deleted.
 func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done httpapi.Restored, err error) {
 	r, err := backup.NewReader(from)
 	if err != nil {
@@ -83,7 +83,7 @@ func choose(state *topology.State, selected topology.Selection) (*topology.State
 	return chosen, nil
 }
 
-// restoration is a restore that changes things.
+// restoration carries out a plan.
 type restoration struct {
 	*Store
 	plan    *plan
@@ -114,7 +114,7 @@ func (j *restoration) declare(ctx context.Context) error {
 	for _, v := range j.plan.vhosts {
 		c.add(topology.AppendPutVhost(c.ops, v), nil)
 	}
-	for i := range j.plan.policies { // Queues are to have them from their beginning.
+	for i := range j.plan.policies { // Policies come first, so that they apply to new queues from the start.
 		c.add(topology.AppendPutPolicy(c.ops, &j.plan.policies[i]))
 	}
 	for _, x := range j.plan.exchanges {
@@ -134,7 +134,7 @@ func (j *restoration) declare(ctx context.Context) error {
 			Vhost: q.Vhost, Name: q.Name, Durable: true, Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
 		})
 		if err == nil && !created {
-			err = errors.New("somebody else has declared it just now")
+			err = errors.New("another client declared it during the restore")
 		}
 		if err != nil {
 			return fmt.Errorf("queue %q in vhost %q: %w", q.Name, q.Vhost, err)
@@ -148,7 +148,8 @@ func (j *restoration) declare(ctx context.Context) error {
 	})
 }
 
-// bind comes before the messages: some may expire at once, and their dead letters need a way.
+// bind creates the bindings. It runs before enqueue, because messages may expire immediately and
+// their dead letters need routes.
 func (j *restoration) bind(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for i := range j.plan.bindings {
@@ -161,14 +162,14 @@ func (j *restoration) bind(ctx context.Context) error {
 	return err
 }
 
-// open lets users in. Who restores a vhost without permissions may do everything in it, as if he
-// had made it.
+// open creates users, permissions and rules, which lets clients in. If there are no permissions to
+// restore, the restoring user gets full access to the restored vhosts, as their creator would.
 func (j *restoration) open(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for _, u := range j.plan.users {
 		c.add(topology.AppendPutUser(c.ops, u), nil)
 	}
-	j.plan.rules.ofUsers(&c) // Before they may enter a vhost.
+	j.plan.rules.ofUsers(&c) // Restrict users before granting them access.
 	for _, p := range j.plan.permissions {
 		c.add(topology.AppendPutPermission(c.ops, p), nil)
 	}
@@ -188,8 +189,8 @@ func (j *restoration) open(ctx context.Context) error {
 	return err
 }
 
-// undo deletes the queues that were made, so that the restore can be tried again, and says how far
-// that went.
+// undo deletes the created queues so that the restore can be retried. It returns a description of
+// the outcome, to append to the error.
 func (j *restoration) undo(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTime)
 	defer cancel()
@@ -204,12 +205,12 @@ func (j *restoration) undo(ctx context.Context) string {
 	case ctx.Err() != nil || left.Load() > 0:
 		return fmt.Sprintf("; some of the %d queues that were made are still there, with a part of their messages: delete them", len(j.made))
 	case j.done.Messages > 0 && len(j.plan.there) > 0:
-		return "; the queues that were made are deleted again, and those that were there may have some messages more"
+		return "; the queues that were made are deleted again, and existing queues may have received some messages"
 	}
 	return "; the queues that were made are deleted again"
 }
 
-// changes are ops for the topology, many at a time.
+// changes batches ops for the topology.
 type changes struct {
 	*restoration
 	context context.Context
@@ -223,7 +224,7 @@ const (
 	maxChangeBytes = 256 << 10
 )
 
-// add takes ops with one more, as the topology's Append functions return them.
+// add takes the result of a topology Append function called on c.ops, and flushes a full batch.
 func (c *changes) add(ops []byte, err error) {
 	if c.err != nil {
 		return

@@ -20,7 +20,7 @@ type limit struct {
 	most int64
 }
 
-// compareRules finds out what of the rules there is.
+// compareRules plans the limits, parameters and topic permissions.
 func (p *plan) compareRules(wanted, now *topology.State, by string) {
 	for _, of := range wanted.Limited() {
 		there, limits := now.LimitsOf(of), wanted.LimitsOf(of)
@@ -69,7 +69,7 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 	}
 }
 
-// ofUsers adds what users are held to.
+// ofUsers adds the user limits and topic permissions.
 func (r *rules) ofUsers(c *changes) {
 	for _, l := range r.limits {
 		if l.of.User {
@@ -81,7 +81,8 @@ func (r *rules) ofUsers(c *changes) {
 	}
 }
 
-// ofVhosts adds the rest: after the queues, which may be more than a limit.
+// ofVhosts adds the vhost limits and parameters. It runs after the queues are created, because
+// their number may exceed a limit.
 func (r *rules) ofVhosts(c *changes) {
 	for _, l := range r.limits {
 		if !l.of.User {
@@ -93,7 +94,7 @@ func (r *rules) ofVhosts(c *changes) {
 	}
 }
 
-// findFull adds the vhosts to the conflicts whose limit has no room for the queues that are to be made.
+// findFull records a conflict for each vhost whose queue limit the restore would exceed.
 func (p *plan) findFull(now *topology.State) {
 	more := make(map[string]int)
 	for _, q := range p.queues {

@@ -4,17 +4,17 @@
 //	backup   1. capture all queue groups, each at one committed index   bodies.Source.Backlog
 //	         2. then the topology, so that no captured queue lacks its record
 //	         3. write the topology, and the groups' messages one after the other
-//	restore  1. read the topology, and compare it with what is there: plan
+//	restore  1. read the topology, and compare it with the current one: plan
 //	         2. declare vhosts, exchanges, queues and bindings
-//	         3. enqueue the messages, through the groups' gateways as any publish
-//	         4. users and permissions, so that clients come to what is whole
+//	         3. enqueue the messages, through the groups' gateways like any publish
+//	         4. create users and permissions last, so that clients see only complete data
 //
-// The captures are made at almost the same time, and what they refer to stays in the log until it
-// is read: see queuegroup.Capture.
+// The groups are captured at almost the same time. The entries that a capture refers to stay in the
+// log until they are read: see queuegroup.Capture.
 //
-// What producers with sequence numbers have published is not in a backup. A producer is
-// remembered by the group of a queue, and a restored queue may be in another: there the number of
-// a publish that only half of its queues have would pass for one that all have.
+// A backup does not include producers' sequence numbers. Each group tracks these for its own
+// queues, and a restored queue may land in another group. There, a publish that had reached only
+// some of its queues could be mistaken for a complete one.
 package backups
 
 import (
@@ -31,18 +31,18 @@ import (
 )
 
 var (
-	// ErrNotFound is that of a vhost or a queue which isn't there.
+	// ErrNotFound is returned when the selected vhost or queue does not exist.
 	ErrNotFound = errors.New("backups: not found")
-	// ErrRefused is that of what can't be done as things are.
+	// ErrRefused is returned when the cluster's current state does not allow the operation.
 	ErrRefused = errors.New("backups: refused")
-	// ErrStopped is that of a restore which has begun to change things.
+	// ErrStopped is returned when a restore fails after it has begun to make changes.
 	ErrStopped = errors.New("backups: stopped")
 )
 
-// Config is what the store needs of its broker.
+// Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {
 	Name, Version string
-	// AckQuorum is that of queues without one.
+	// AckQuorum is the default for queues that set none.
 	AckQuorum string
 	// MaxMessageSize bounds a message's body, in bytes.
 	MaxMessageSize int64
@@ -50,7 +50,7 @@ type Config struct {
 	Gateways       *base.Table[entry.GroupID, *gateway.Client]
 	Metadata       *metadata.Store
 	Bodies         *bodies.Source
-	// Alarm is why publishers have to wait, "" if they don't: "b1 is low on disk".
+	// Alarm returns why publishers are blocked, such as "b1 is low on disk", or "".
 	Alarm func() string
 	// CallContext bounds how long a change may wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
@@ -61,7 +61,7 @@ type Store struct{ Config }
 
 func New(c Config) *Store { return &Store{c} }
 
-// learn waits until all that is in the topology by now is applied here.
+// learn waits until every topology change committed so far is applied locally.
 func (s *Store) learn(ctx context.Context) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
