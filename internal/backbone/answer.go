@@ -8,31 +8,32 @@ import (
 	"time"
 )
 
-// What comes in answer to a request begins with one of these bytes.
+// Every reply to a request begins with one of these bytes.
 const (
 	answerFollows byte = 1 + iota // the rest is the answer
-	answerWorks                   // it is being worked on
-	answerNone                    // this broker has none: another may
-	answerFails                   // nor will there be one: the rest says why
+	answerWorks                   // the request is still being processed
+	answerNone                    // this broker has no answer; another may
+	answerFails                   // permanent failure; the rest is the reason
 )
 
 const (
-	// worksEvery is how often a broker says that it works on an answer, and quietFor after how
-	// long without a word another one is asked.
+	// worksEvery is how often a broker sends answerWorks. After quietFor without any reply, the
+	// caller tries another broker.
 	worksEvery = 500 * time.Millisecond
 	quietFor   = 5 * time.Second
-	// maxAnswers is how many requests are worked on at a time. Whoever sends more asks again.
+	// maxAnswers bounds concurrent requests. Further requests are dropped, and their senders retry.
 	maxAnswers = 16
 )
 
-// askSubject is that of requests to join. It has no hash: who asks does not know the founders yet.
+// askSubject returns the subject for join requests. It has no hash, because the sender does not
+// know the founders yet.
 func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
 
-// answers are the calls of Config.Answer under way.
+// answers tracks the running calls of Config.Answer.
 type answers struct {
 	running sync.WaitGroup
 	slots   chan struct{}
-	// begin starts a call, stop has the context of all end. Both are nil without Config.Answer.
+	// begin starts a call; stop cancels all calls. Both are nil without Config.Answer.
 	begin func(reply string, request []byte)
 	stop  context.CancelFunc
 }
@@ -56,7 +57,7 @@ func (b *Backbone) startAnswering() {
 	}
 }
 
-// asked takes a request, which it may keep. It is called on the goroutine of the class Beats.
+// asked handles a request and may retain its bytes. It runs on the goroutine of the class Beats.
 func (b *Backbone) asked(reply string, request []byte) {
 	if !b.enter() {
 		return
@@ -67,7 +68,7 @@ func (b *Backbone) asked(reply string, request []byte) {
 	}
 }
 
-// answer has the owner answer a request.
+// answer calls Config.Answer and sends the result, with keepalives until then.
 func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	say := func(kind byte, text []byte) {
 		b.conns[Beats].w.control(item{subject: reply, bytes: append([]byte{kind}, text...)})
@@ -97,7 +98,7 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	}
 }
 
-// awaitAnswer reads what comes after a request, until the answer. next waits for the next message.
+// awaitAnswer reads replies until the final one. next waits for the next reply.
 func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)) ([]byte, error) {
 	for {
 		quiet, cancel := context.WithTimeout(ctx, quietFor)
@@ -106,7 +107,7 @@ func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)
 		cancel()
 		switch {
 		case err != nil && silent && ctx.Err() == nil:
-			return nil, fmt.Errorf("it has said nothing for %v", quietFor)
+			return nil, fmt.Errorf("no reply for %v", quietFor)
 		case err != nil:
 			return nil, err
 		case len(b) > 0 && b[0] == answerFollows:

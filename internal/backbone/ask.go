@@ -9,30 +9,30 @@ import (
 )
 
 const (
-	// reachTime bounds how long an address may take to let this broker in.
+	// reachTime is the timeout for connecting and logging in to one address.
 	reachTime = 1500 * time.Millisecond
 	// askPause is the time between attempts.
 	askPause = 300 * time.Millisecond
 )
 
-// ErrRefused is wrapped by errors of Ask that trying on would not mend: a wrong secret, a
-// certificate that one end refuses, another cluster's name.
+// ErrRefused is wrapped by errors of Ask that a retry would not fix: a wrong secret, a rejected
+// certificate or a wrong cluster name.
 var ErrRefused = errors.New("backbone: refused")
 
-// refusal is a reason to give up.
+// refusal marks an error as permanent.
 type refusal struct{ error }
 
 func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 
-// Ask sends a request to a cluster of which this broker is no member yet, and returns the answer of
-// one of its brokers (Config.Answer). addresses are backbone addresses (host:port) of any of them;
-// with external NATS they are not used. c has Name, Listen (where this broker will listen: Ask
-// checks that it can), Cluster, Secret, TLS, NATS and Logger.
+// Ask sends a request to a cluster that this broker has not joined yet, and returns one broker's
+// answer (Config.Answer). addresses are backbone addresses (host:port) of any members; they are not
+// used with external NATS. Ask uses c's Name, Listen, Cluster, Secret, TLS, NATS and Logger. It
+// checks that this broker will be able to listen on Listen.
 //
-// It tries until ctx ends: brokers may start later, or be upgraded so that they answer. A broker that
-// dies while it works on an answer has another one asked, so a request may be answered more than once.
-// Where clusters share an external NATS, any of them may get it: it should say which one is meant.
-// Errors wrap ErrConfig, ErrTooLarge, ErrRefused, or the context's error and say what is wrong with each
+// Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
+// before it answers, Ask tries another, so a request may be processed more than once. If clusters
+// share an external NATS, any of them may get the request, so it should name its cluster. Errors
+// wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give the reason for each
 // address.
 func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
 	c = c.withDefaults()
@@ -50,7 +50,7 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 	} else if err := tryListening(c.Listen); err != nil {
 		return nil, err
 	}
-	why, told := errors.New("nobody was reached yet"), time.Time{}
+	why, told := errors.New("no broker was reached yet"), time.Time{}
 	for {
 		answer, err := attempt()
 		if err == nil {
@@ -61,7 +61,7 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 		}
 		if end, ends := ctx.Deadline(); ctx.Err() == nil && (!ends || time.Now().Before(end)) {
 			if why = err; time.Since(told) > tellEvery {
-				c.Logger.Warn("the cluster does not answer yet: trying on", "err", err)
+				c.Logger.Warn("the cluster does not answer yet: retrying", "err", err)
 				told = time.Now()
 			}
 		}
@@ -70,7 +70,7 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 		case <-pause.C:
 		case <-ctx.Done():
 			pause.Stop()
-			return nil, fmt.Errorf("backbone: no answer of the cluster: %w; %w", why, ctx.Err())
+			return nil, fmt.Errorf("backbone: no answer from the cluster: %w; %w", why, ctx.Err())
 		}
 	}
 }
@@ -89,7 +89,7 @@ func (c Config) validateAsking(addresses []string) error {
 	return c.validateLinks()
 }
 
-// askRoutes asks the first broker that takes requests.
+// askRoutes tries the reachable brokers in turn until one answers.
 func askRoutes(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
 	routes, problems := logIn(ctx, c, addresses)
 	defer func() {
@@ -107,8 +107,8 @@ func askRoutes(ctx context.Context, c Config, addresses []string, request []byte
 	return nil, joined{problems}
 }
 
-// logIn connects to all addresses at the same time, and returns the connections of those that let
-// this broker in. A refusal counts only if there are none: the others may know a new secret.
+// logIn logs in to all addresses in parallel and returns the successful connections. A refusal is
+// permanent only if no login succeeded, because some brokers may already use a new secret.
 func logIn(ctx context.Context, c Config, addresses []string) (in []*route, problems []error) {
 	type outcome struct {
 		r   *route
@@ -139,7 +139,7 @@ func logIn(ctx context.Context, c Config, addresses []string) (in []*route, prob
 	return in, problems
 }
 
-// joined has the problems of several addresses in one line.
+// joined combines the errors of several addresses into one line.
 type joined struct{ errs []error }
 
 func (j joined) Error() string {

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testcert"
 )
 
-// answering has brokers answer with their name and the request, and counts.
+// answering makes brokers answer with their name and the request. n counts the answers.
 func answering(n *atomic.Int64) func(c *Config) {
 	return func(c *Config) {
 		name := c.Name
@@ -26,7 +26,7 @@ func answering(n *atomic.Int64) func(c *Config) {
 	}
 }
 
-// asker is the configuration of a broker that wants to join, and the addresses of the cluster's.
+// asker returns the configuration of a joining broker, and the addresses of the members.
 func (c *cluster) asker() (Config, []string) {
 	var addresses []string
 	for name, config := range c.configs {
@@ -50,11 +50,11 @@ func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
 	for range 3 {
 		answer, err := c.ask(config, addresses, patience)
 		if err != nil || !strings.HasSuffix(answer, " heard a request") {
-			t.Fatalf("%q, %v", answer, err)
+			t.Fatalf("Ask = %q, %v; want a broker's answer", answer, err)
 		}
 	}
 	if n := answered.Load(); n != 3 {
-		t.Errorf("%d answers to 3 requests", n)
+		t.Errorf("%d answers to 3 requests, want 3", n)
 	}
 	l, err := net.Listen("tcp", config.Listen)
 	if err != nil {
@@ -62,11 +62,11 @@ func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
 	}
 	defer l.Close()
 	if _, err := c.ask(config, addresses, patience); err == nil || !strings.Contains(err.Error(), config.Listen) || answered.Load() != 3 {
-		t.Errorf("from an address in use: %v", err)
+		t.Errorf("Ask returned %v, want an error that names the listen address in use, and no request sent", err)
 	}
 	c.eachPair(func(name string, r *recorder, peer string) {
 		if n := r.count("broken", peer) + r.count("down", peer); n != 0 {
-			t.Errorf("%s lost %s %d times meanwhile", name, peer, n)
+			t.Errorf("%s lost %s %d times during the requests, want 0", name, peer, n)
 		}
 	})
 }
@@ -76,12 +76,12 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for _, test := range []struct {
 		name   string
-		tls    *testcert.Authority // of the cluster, nil for none
-		hosts  string              // for which the cluster takes certificates
+		tls    *testcert.Authority // the cluster's authority, nil for no TLS
+		hosts  string              // hosts whose certificates the cluster accepts
 		change func(c *Config)
-		want   string // "" for an answer
+		want   string // the expected error, "" for success
 	}{
-		{"another secret", nil, "", func(c *Config) { c.Secret = "another" }, "secret is another one"},
+		{"another secret", nil, "", func(c *Config) { c.Secret = "another" }, "has a different secret"},
 		{"another cluster", nil, "", func(c *Config) { c.Cluster = "other" }, `the cluster "mirrormq", not "other"`},
 		{"a certificate where none is wanted", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "tls:"},
 		{"a good certificate", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, ""},
@@ -102,9 +102,9 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 			answer, err := c.ask(config, addresses, patience)
 			switch {
 			case test.want == "" && (err != nil || answer != "b1 heard a request"):
-				t.Errorf("%q, %v", answer, err)
+				t.Errorf("Ask = %q, %v; want b1's answer", answer, err)
 			case test.want != "" && (!errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), addresses[0])):
-				t.Errorf("%v does not say %s: %s", err, addresses[0], test.want)
+				t.Errorf("Ask returned %v, want ErrRefused with %s and %q", err, addresses[0], test.want)
 			}
 			t.Logf("after %v: %v", time.Since(began), err)
 		})
@@ -113,12 +113,12 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 
 func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	b1 := c.start("b1") // As one of an earlier release it takes nobody in.
+	b1 := c.start("b1") // Like an earlier release, b1 accepts no join requests.
 	config, addresses := c.asker()
 	const short = 700 * time.Millisecond
 	if _, err := c.ask(config, addresses, short); !errors.Is(err, context.DeadlineExceeded) ||
-		!strings.Contains(err.Error(), c.configs["b1"].Peers["b1"]+": it takes nobody in") || !strings.Contains(err.Error(), c.configs["b2"].Peers["b2"]+": dial tcp") {
-		t.Errorf("%v", err)
+		!strings.Contains(err.Error(), c.configs["b1"].Peers["b1"]+": it accepts no join requests") || !strings.Contains(err.Error(), c.configs["b2"].Peers["b2"]+": dial tcp") {
+		t.Errorf("Ask returned %v, want a timeout with the reason for each address", err)
 	}
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -126,15 +126,15 @@ func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 	}
 	defer silent.Close()
 	if _, err := c.ask(config, []string{silent.Addr().String()}, reachTime+askPause); err == nil || !strings.Contains(err.Error(), silent.Addr().String()+": it listens and says nothing") {
-		t.Errorf("%v", err)
+		t.Errorf("Ask returned %v, want an error about the silent listener", err)
 	}
 
-	// One that answers starts meanwhile.
+	// A broker that answers starts while Ask retries.
 	var answered atomic.Int64
 	b2 := c.configs["b2"]
 	answering(&answered)(&b2)
 	c.configs["b2"] = b2
-	waits := &lines{wake: make(chan struct{}, 1), want: "trying on"}
+	waits := &lines{wake: make(chan struct{}, 1), want: "retrying"}
 	config.Logger = slog.New(slog.NewTextHandler(waits, nil))
 	answer := make(chan string)
 	go func() {
@@ -144,11 +144,11 @@ func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 	waits.await(t)
 	c.start("b2")
 	if got := <-answer; got != "b2 heard a request<nil>" {
-		t.Error(got)
+		t.Errorf("Ask = %q, want b2's answer and no error", got)
 	}
 	c.awaitMesh()
 	if n := b1.count("down", "b2") + b1.count("broken", "b2"); n != 0 {
-		t.Errorf("b1 lost b2 %d times", n)
+		t.Errorf("b1 lost b2 %d times, want 0", n)
 	}
 }
 
@@ -175,11 +175,11 @@ func TestAnotherBrokerIsAskedWhereOneDies(t *testing.T) {
 		answer <- fmt.Sprint(text, err)
 	}()
 	first := <-asked
-	c.stop(first) // It dies while it works on it: the other one is asked.
+	c.stop(first) // The first broker dies before it answers, so Ask tries the other.
 	second := <-asked
 	close(slow)
 	if got := <-answer; first == second || got != second+"<nil>" {
-		t.Errorf("after %s and %s: %s", first, second, got)
+		t.Errorf("asked %s, then %s, and got %q; want the other broker's answer", first, second, got)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestABrokerWithoutAnAnswerIsAskedAgain(t *testing.T) {
 	c.start("b1")
 	config, addresses := c.asker()
 	if answer, err := c.ask(config, addresses, patience); answer != "" || err != nil || asked.Load() != 3 {
-		t.Errorf("%q, %v after %d requests", answer, err, asked.Load())
+		t.Errorf("Ask = %q, %v after %d requests, want an empty answer after 3", answer, err, asked.Load())
 	}
 }
 
@@ -214,7 +214,7 @@ func TestAnAnswerIsAwaitedWhileItsBrokerWorksOnIt(t *testing.T) {
 				return []byte{answerWorks}, nil
 			})
 			if took, want := time.Since(began), time.Duration(works)*worksEvery+quietFor; err == nil || took != want {
-				t.Errorf("given up after %v, want %v: %v", took, want, err)
+				t.Errorf("awaitAnswer gave up after %v, want %v: %v", took, want, err)
 			}
 		})
 	}
@@ -228,12 +228,12 @@ func TestWhatIsTooLargeIsRefused(t *testing.T) {
 	c.start("b1")
 	config, addresses := c.asker()
 	if _, err := c.ask(config, addresses, patience); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "an answer of 1025 bytes") {
-		t.Errorf("%v", err)
+		t.Errorf("Ask returned %v, want ErrRefused with the answer's size", err)
 	}
 	if _, err := Ask(t.Context(), config, addresses, make([]byte, mebibyte+1)); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("a large request: %v", err)
+		t.Errorf("a large request: got %v, want ErrTooLarge", err)
 	}
 	if _, err := Ask(t.Context(), config, nil, nil); !errors.Is(err, ErrConfig) {
-		t.Errorf("nobody to ask: %v", err)
+		t.Errorf("no addresses: got %v, want ErrConfig", err)
 	}
 }

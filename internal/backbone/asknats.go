@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// askNATS asks by way of the external servers. One of the brokers that take requests gets it.
+// askNATS sends the request through the external servers, which deliver it to one broker.
 func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 	nc, err := nats.Connect(c.NATS, append(c.remoteTLS(), nats.Name("mirrormq "+c.Name+" asks to join"), nats.Timeout(reachTime), nats.NoReconnect())...)
 	if err != nil {
@@ -37,15 +37,15 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 		return m.Data, nil
 	})
 	if errors.Is(err, nats.ErrNoResponders) {
-		err = errors.New("no broker there takes others in: its release can't, or none is ready yet")
+		err = errors.New("no broker there accepts join requests: the release is too old, or no broker is ready yet")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("by way of NATS at %s: %w", natsHosts(c.NATS), err)
+		return nil, fmt.Errorf("through NATS at %s: %w", natsHosts(c.NATS), err)
 	}
 	return answer, nil
 }
 
-// natsHosts are the servers of URLs that may have a password.
+// natsHosts returns only the hosts of a list of URLs, which may contain passwords.
 func natsHosts(urls string) string {
 	var hosts []string
 	for text := range strings.SplitSeq(urls, ",") {

@@ -14,11 +14,11 @@ import (
 type Backbone struct {
 	config Config
 	self   uint8  // this broker's number
-	epoch  uint64 // that of this process
+	epoch  uint64 // random, identifies this process
 	*subjects
 
 	rosterNow atomic.Pointer[roster]
-	joining   sync.Mutex // held by who changes the roster
+	joining   sync.Mutex // held while the roster changes
 
 	running  atomic.Pointer[embedded] // see embedded
 	watching sync.WaitGroup           // watchRoutes
@@ -27,7 +27,7 @@ type Backbone struct {
 	members  *membership
 	detours  detours
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the epoch of a peer that hears this broker, else 0
-	epochs   [maxBrokers]atomic.Uint64 // the same of a peer that is up: no link to it is dead
+	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but also 0 while a link to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead link, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when it was last heard, relative to began
 	began    time.Time
@@ -38,13 +38,13 @@ type Backbone struct {
 	closing   atomic.Bool // Leave or Close was called
 	once      sync.Once
 	callbacks struct {
-		sync.RWMutex // held for reading by what NATS calls
+		sync.RWMutex // held for reading by NATS callbacks
 		closed       bool
 	}
 }
 
-// Start starts the embedded server, or connects to the external ones, and returns. Where the
-// address to listen on is a name that is unknown yet, it waits for it until ctx ends.
+// Start starts the embedded server, or connects to the external ones. If the listen address has a
+// host name that does not resolve yet, Start waits until it does or ctx ends.
 // Peers come up later (Handler.PeerUp). Brokers may be started in any order. Handlers
 // may be called before Start has returned. Errors wrap ErrConfig, or say why the
 // address can't be listened on.
@@ -106,10 +106,10 @@ func newBackbone(config Config) *Backbone {
 
 func (b *Backbone) roster() *roster { return b.rosterNow.Load() }
 
-// name is that of the broker with a number.
+// name returns the name of broker n.
 func (b *Backbone) name(n uint8) string { return b.roster().names[n] }
 
-// other is the number of another broker.
+// other returns a peer's number. It returns false for this broker and for unknown names.
 func (b *Backbone) other(name string) (uint8, bool) {
 	n, ok := b.roster().numbers[name]
 	return n, ok && n != b.self
@@ -125,8 +125,8 @@ func (b *Backbone) Addr() string {
 }
 
 // Send sends a datagram to a peer. It may get lost. Send never blocks, and copies the
-// payload. Errors: ErrUnknownPeer, ErrDown, ErrTooLarge, ErrFull (dropped, since too
-// much waits), ErrClosed.
+// payload. Errors: ErrUnknownPeer, ErrDown, ErrTooLarge, ErrFull (dropped because the send queue is
+// full), ErrClosed.
 func (b *Backbone) Send(c Class, to string, payload []byte) error {
 	n, ok := b.other(to)
 	if !ok {
@@ -171,7 +171,7 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 // peers. It is published once for all links that can take it now. SendLink never
 // blocks. It copies the pieces into a pooled buffer: O(bytes). A *SendError names the
 // peers that did not get the message, with ErrDown, ErrFull or ErrHeld; ErrUnknownPeer,
-// ErrTooLarge and ErrClosed are for all of them.
+// ErrTooLarge and ErrClosed apply to all peers.
 func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
 	if b.closing.Load() {
 		return ErrClosed
@@ -208,8 +208,8 @@ func (b *Backbone) Writable(c Class, to string, size int) bool {
 		b.conns[c].out.refusals([]uint8{n}, int64(size+messageCost)) == nil
 }
 
-// Heard is when a peer that is up last sent anything, of any kind and class, or when it
-// came up; zero if it is down. A peer that is alive is heard at least every 100 ms.
+// Heard returns when a peer last sent any frame, or else when it came up. It returns zero if the
+// peer is down. A live peer is heard at least every 100 ms.
 func (b *Backbone) Heard(from string) time.Time {
 	n, ok := b.other(from)
 	if !ok || b.epochs[n].Load() == 0 {
@@ -218,15 +218,15 @@ func (b *Backbone) Heard(from string) time.Time {
 	return b.began.Add(time.Duration(b.heard[n].Load()))
 }
 
-// DeadLink is the class of a link because of which a peer that lives counts as down; false if
-// there is none.
+// DeadLink returns the class of the dead link that makes a live peer count as down. It returns
+// false if there is no such link.
 func (b *Backbone) DeadLink(to string) (Class, bool) {
 	n, ok := b.other(to)
 	dead := b.dead[n].Load()
 	return Class(dead - 1), ok && dead > 0
 }
 
-// Detour is the broker that passes frames on because the way to a peer is cut, "" if it is not.
+// Detour returns the broker that relays frames to a peer, or "" if the direct route is in use.
 func (b *Backbone) Detour(to string) string {
 	if n, ok := b.other(to); ok && b.detours.has(n) {
 		return b.name(uint8(b.detours.via[n].Load()))
@@ -234,29 +234,28 @@ func (b *Backbone) Detour(to string) string {
 	return ""
 }
 
-// noteHeard records that something came from a peer.
+// noteHeard records that a frame arrived from a peer.
 func (b *Backbone) noteHeard(n uint8) { b.heard[n].Store(int64(time.Since(b.began))) }
 
-// Consumed returns credit: the owner has consumed this many payload bytes of the
-// messages from a peer. Every message must be returned, including those that the owner
-// drops and those from before a LinkReset.
+// Consumed gives credit back to a peer: the owner has consumed this many payload bytes. The owner
+// must report every message, including dropped messages and messages from before a LinkReset.
 func (b *Backbone) Consumed(c Class, from string, bytes int) {
 	if n, ok := b.other(from); ok {
 		b.conns[c].in.consumed(n, bytes)
 	}
 }
 
-// Reopen lets a broken link take messages again (Config.HoldBroken). The owner calls it
-// after LinkBroken, and then sends again, in order, what may be lost.
+// Reopen lets a broken link accept messages again (Config.HoldBroken). The owner calls it after
+// LinkBroken, and then resends the possibly lost messages in order.
 func (b *Backbone) Reopen(c Class, to string) {
 	if n, ok := b.other(to); ok {
 		b.conns[c].out.reopen(n)
 	}
 }
 
-// Leave announces a planned stop. It waits until all peers that are up know, or until
-// the context ends, whose error it then returns. Links neither send nor receive
-// afterwards; Close has to follow.
+// Leave announces a planned stop and waits until every peer that is up has acknowledged it. If ctx
+// ends first, Leave returns its error. Links neither send nor receive afterwards. The caller must
+// still call Close.
 func (b *Backbone) Leave(ctx context.Context) error {
 	if b.closing.Swap(true) {
 		return ErrClosed
@@ -298,8 +297,7 @@ func (b *Backbone) Close() error {
 	return nil
 }
 
-// stopNATS first disables what NATS may call, then closes the connections, then stops
-// the server.
+// stopNATS disables the NATS callbacks, closes the connections and stops the server, in that order.
 func (b *Backbone) stopNATS() {
 	b.callbacks.Lock()
 	b.callbacks.closed = true
@@ -334,7 +332,7 @@ func (b *Backbone) exit() { b.callbacks.RUnlock() }
 
 func (b *Backbone) head(k kind) head { return head{kind: k, sender: b.self, epoch: b.epoch} }
 
-// frameSize is how many payload bytes fit behind a header of this size.
+// frameSize returns how many payload bytes fit after a header of the given size.
 func (b *Backbone) frameSize(header int) int {
 	size := int64(b.config.MaxPayload)
 	if limit := b.serverPayload.Load(); limit > 0 {
@@ -354,5 +352,5 @@ var errMalformed = errors.New("malformed frame")
 
 func (b *Backbone) malformed(c Class, from uint8) {
 	b.counters.malformed.Add(1)
-	b.config.Logger.Warn("ignored what a broker sent", "class", c.String(), "from", b.name(from), "err", errMalformed)
+	b.config.Logger.Warn("ignored a frame from another broker", "class", c.String(), "from", b.name(from), "err", errMalformed)
 }

@@ -18,7 +18,7 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 		r.mu.Lock()
 		for peer, incarnation := range r.up {
 			if incarnation != uint64(peer[1]) {
-				t.Errorf("%s has incarnation %d", peer, incarnation)
+				t.Errorf("%s has incarnation %d, want %d", peer, incarnation, peer[1])
 			}
 		}
 		r.mu.Unlock()
@@ -34,10 +34,10 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 	b2.awaitCount(t, "datagram", "b1", 2)
 	b3.awaitCount(t, "datagram", "b1", 1)
 	if got := b3.last("datagram", "b1"); string(got.payload) != "beat" || got.class != Beats {
-		t.Errorf("got %+v", got)
+		t.Errorf("the last datagram is %+v, want the beat in class Beats", got)
 	}
 	if err := b1.b.Send(Beats, "b1", nil); !errors.Is(err, ErrUnknownPeer) {
-		t.Errorf("to oneself: %v", err)
+		t.Errorf("Send to self returned %v, want ErrUnknownPeer", err)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestALinkKeepsTheOrderOfMessagesForOneAndForSeveral(t *testing.T) {
 		}
 	}
 	if s := b1.b.Status(); s.SentFrames != n {
-		t.Errorf("%d frames for %d messages: several recipients are not one publish", s.SentFrames, n)
+		t.Errorf("%d frames for %d messages, want one per message for any number of recipients", s.SentFrames, n)
 	}
 }
 
@@ -115,10 +115,10 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 		}
 	}
 	if err := b1.b.SendLink(Replication, []string{"b2"}, make([]byte, 257<<20)); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("257 MiB: %v", err)
+		t.Errorf("sending 257 MiB returned %v, want ErrTooLarge", err)
 	}
 	if s := b1.b.Status(); s.Broken != 0 {
-		t.Errorf("%d links broke", s.Broken)
+		t.Errorf("%d links broke, want 0", s.Broken)
 	}
 }
 
@@ -141,11 +141,11 @@ func TestAReceiverThatTakesNothingFillsItsLink(t *testing.T) {
 		break
 	}
 	if want := (1 << 20) / (64<<10 + messageCost); sent != want {
-		t.Errorf("took %d messages, want %d", sent, want)
+		t.Errorf("the link accepted %d messages, want %d", sent, want)
 	}
-	// Another peer's link and another class's are not concerned.
+	// Links to other peers and of other classes are not affected.
 	if err := b1.b.SendLink(Gateway, []string{"b2", "b3"}, payload); !errors.Is(err, ErrFull) || len(err.(*SendError).Refusals) != 1 {
-		t.Errorf("to a full link and a free one: %v", err)
+		t.Errorf("sending to a full link and a free one returned %v, want one ErrFull", err)
 	}
 	if err := b1.b.SendLink(Replication, []string{"b2"}, payload); err != nil {
 		t.Error(err)
@@ -175,11 +175,11 @@ func TestAKilledBrokerIsDownAtOnceAndUpAgainWithAnotherLife(t *testing.T) {
 	took := b1.last("down", "b3").at.Sub(killed)
 	t.Logf("down after %v", took)
 	if took > 500*time.Millisecond {
-		t.Errorf("down only after %v", took)
+		t.Errorf("the peer was down after %v, want at most 500ms", took)
 	}
 	b1.awaitCount(t, "broken", "b3", 1)
 	if err := b1.b.SendLink(Replication, []string{"b2", "b3"}, []byte("without b3")); !errors.Is(err, ErrDown) {
-		t.Errorf("to a peer that is down: %v", err)
+		t.Errorf("sending to a peer that is down returned %v, want ErrDown", err)
 	}
 	c.live["b2"].awaitCount(t, "message", "b1", 2)
 
@@ -190,18 +190,18 @@ func TestAKilledBrokerIsDownAtOnceAndUpAgainWithAnotherLife(t *testing.T) {
 	}
 	b3.awaitCount(t, "message", "b1", 1)
 	if n := b3.count("reset", "b1"); n != 0 {
-		t.Errorf("a fresh broker was told of %d resets", n)
+		t.Errorf("a fresh broker got %d resets, want 0", n)
 	}
 	if n := c.live["b2"].count("reset", "b1"); n != 0 {
-		t.Errorf("b2 was told of %d resets", n)
+		t.Errorf("b2 got %d resets, want 0", n)
 	}
-	// b1 and b3 again: now b1 has had a link from b3 that ended.
+	// In the other direction, b1 had links from the old b3, so it must see resets.
 	if err := b3.b.SendLink(Replication, []string{"b1"}, []byte("hello")); err != nil {
 		t.Fatal(err)
 	}
 	b1.awaitCount(t, "message", "b3", 1)
 	if n := b1.count("reset", "b3"); n != classes {
-		t.Errorf("b1 was told of %d resets, want one a class", n)
+		t.Errorf("b1 got %d resets, want one per class", n)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestAnAnnouncedLeaveIsKnownToAllBeforeItReturns(t *testing.T) {
 		r.mu.Unlock()
 	}
 	if err := c.live["b3"].b.SendLink(Gateway, []string{"b1"}, nil); !errors.Is(err, ErrClosed) {
-		t.Errorf("after leaving: %v", err)
+		t.Errorf("SendLink after Leave returned %v, want ErrClosed", err)
 	}
 	c.stop("b3")
 	c.start("b3")
@@ -237,7 +237,7 @@ func TestCloseTwiceAndLeaveAfterClose(t *testing.T) {
 	r.b.Close()
 	r.b.Close()
 	if err := r.b.Leave(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("leave after close: %v", err)
+		t.Errorf("Leave after Close returned %v, want ErrClosed", err)
 	}
 	if err := r.b.Send(Beats, "b1", nil); !errors.Is(err, ErrUnknownPeer) {
 		t.Error(err)

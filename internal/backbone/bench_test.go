@@ -36,8 +36,8 @@ func (c *counter) LinkWritable(Class, string) {
 	}
 }
 
-// BenchmarkOnePublisherTwoMirrors has all three brokers in this process; the
-// CPU time is of all of them.
+// BenchmarkOnePublisherTwoMirrors runs three brokers in this process and reports their total CPU
+// time.
 func BenchmarkOnePublisherTwoMirrors(b *testing.B) {
 	for _, size := range []int{1 << 10, 16 << 10, 64 << 10, 512 << 10, 4 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) { benchmarkMirrors(b, size) })
@@ -83,7 +83,7 @@ func benchmarkMirrors(b *testing.B, size int) {
 	b.ReportMetric(float64((cpu()-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }
 
-// BenchmarkRoundTrip is the time of a small message there and back again.
+// BenchmarkRoundTrip measures the round trip time of a small message.
 func BenchmarkRoundTrip(b *testing.B) {
 	c := newCluster(b, 2, nil)
 	back := make(chan struct{}, 1)
@@ -112,8 +112,8 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkBeatBesideBulk is the round trip of a beat while another class's
-// links are full; p99-µs is of the same.
+// BenchmarkBeatBesideBulk measures a beat's round trip time, mean and p99, while another class's
+// links are full.
 func BenchmarkBeatBesideBulk(b *testing.B) {
 	c := newCluster(b, 3, nil)
 	back := make(chan struct{}, 1)

@@ -17,8 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/certificates"
 )
 
-// Config configures a Backbone. Optional fields that are zero have the defaults in
-// their comments.
+// Config configures a Backbone. An optional field that is zero gets the default in its comment.
 type Config struct {
 	// Name is this broker's name, one of Peers.
 	Name string
@@ -28,12 +27,11 @@ type Config struct {
 	// this one included; at most 64. Others may join and leave later: AddPeer, RemovePeer.
 	// With NATS the addresses are not used.
 	Peers map[string]string
-	// Founders are the names of the brokers with which the cluster was made, sorted: subjects
-	// and the first places follow from them. One that has left since is no longer in Peers.
+	// Founders are the sorted names of the brokers that created the cluster. They determine the
+	// subjects and the first places. A founder that has left stays here but is not in Peers.
 	// Default: the names of Peers.
 	Founders []string
-	// Places has the places of those in Peers that joined later, by name: from len(Founders)
-	// to 63.
+	// Places holds the places of the Peers that joined later, by name: from len(Founders) to 63.
 	Places map[string]uint8
 	// Listen is the address for routes (host:port). Default: this broker's in Peers.
 	// Without TLS and Secret it must be a loopback address.
@@ -41,23 +39,23 @@ type Config struct {
 	// Cluster names the cluster: letters, digits, '-' and '_'. Default "mirrormq".
 	Cluster string
 	// Secret is shared by the brokers; the password of the routes is derived from it.
-	// Without TLS whoever reads a route can use that password as well.
+	// Without TLS, an eavesdropper on a route can reuse that password.
 	Secret string
-	// NextSecret is a secret that other brokers may log in with too, "" for none. It is
-	// called at each login. Default: none.
+	// NextSecret returns a second secret that other brokers may log in with, or "". It is called at
+	// each login. Default: none.
 	NextSecret func() string
-	// TLS has the certificates of mutual TLS on the routes, with Peers, or with NATS
-	// those for the external servers. Default: no TLS.
+	// TLS supplies the certificates for mutual TLS on the routes or, if NATS is set, for the external
+	// servers. Default: no TLS.
 	TLS *certificates.Source
 	// NATS is the URL of an external NATS cluster, or a comma-separated list of URLs,
 	// to use in place of the embedded server. Its MaxPending must be at least twice
 	// Transit per broker. Its max_payload bounds the size of frames.
 	NATS string
 
-	// Answer answers a request of a broker that has no place yet (see Ask), with at most MaxPayload
-	// bytes; nil has it ask again, another broker if there is one. Called on a goroutine of its own, and
-	// may take seconds; its context ends with the backbone, whose Close waits for it. Default: nobody
-	// can join.
+	// Answer handles a request from a broker that has no place yet (see Ask), and returns at most
+	// MaxPayload bytes. A nil result makes the sender retry, at another broker if possible. Answer
+	// runs on its own goroutine and may take seconds. Close cancels its context and waits for it.
+	// Default: no broker can join.
 	Answer func(ctx context.Context, request []byte) []byte
 
 	// Handler gets everything that arrives. Required.
@@ -76,7 +74,7 @@ type Config struct {
 	Part int
 	// MaxMessage bounds a message in bytes. Default 256 MiB.
 	MaxMessage int
-	// Window bounds, for each link, the bytes that are on their way or not yet consumed
+	// Window bounds, for each link, the bytes that are in flight or not yet consumed
 	// by the receiver's owner. Each message counts 64 bytes more than its length. A
 	// message larger than three quarters of the window is accepted when a quarter or
 	// less is in use, so that a busy link takes it too. Default 16 MiB.
@@ -85,17 +83,16 @@ type Config struct {
 	// They must fit through the route within its write deadline of 1 s, also on a slow
 	// network or a busy machine. Default 4 MiB.
 	Transit int
-	// Detours reports whether all brokers can pass frames on for those between which the way is
-	// cut. Called now and then. Default: no. With NATS there are none: its servers find their way.
+	// Detours reports whether all brokers can relay frames around a cut route. It is called
+	// periodically. Default: false. External NATS does its own routing and never uses detours.
 	Detours func() bool
-	// Beat, if set, returns what is to go along with the hellos to peers that are up, nil for nothing: they get
-	// it as a datagram of the class Beats. The membership's goroutine calls it each time.
+	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
+	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
 	Beat func() []byte
-	// Silence is how long a peer may send nothing before it counts as down. Default 1
-	// s.
+	// Silence is how long a peer may send nothing before it counts as down. Default 1 s.
 	Silence time.Duration
 
-	// Logger gets what the operator should know. Default: none.
+	// Logger receives messages for the operator. Default: none.
 	Logger *slog.Logger
 }
 
@@ -150,7 +147,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate checks a Config that has its defaults.
+// validate checks a Config after withDefaults.
 func (c Config) validate() error {
 	switch _, known := c.Peers[c.Name]; {
 	case !known:
@@ -176,7 +173,7 @@ func (c Config) validate() error {
 	return c.validateLinks()
 }
 
-// validatePlaces checks that each of the peers has one place of its own.
+// validatePlaces checks that every peer has a unique place.
 func (c Config) validatePlaces() error {
 	if !slices.IsSorted(c.Founders) || len(slices.Compact(slices.Clone(c.Founders))) != len(c.Founders) || len(c.Founders) > maxBrokers {
 		return fmt.Errorf("%w: founders %q: sorted, each once, at most %d", ErrConfig, c.Founders, maxBrokers)
@@ -187,13 +184,13 @@ func (c Config) validatePlaces() error {
 		place, joined := c.Places[name]
 		switch {
 		case founder && joined:
-			return fmt.Errorf("%w: %s is a founder, and has place %d of those who joined", ErrConfig, name, place)
+			return fmt.Errorf("%w: %s is a founder, but also has place %d in Places", ErrConfig, name, place)
 		case founder:
 			continue
 		case !joined:
-			return fmt.Errorf("%w: %s is no founder, and has no place", ErrConfig, name)
+			return fmt.Errorf("%w: %s is not a founder, and has no place", ErrConfig, name)
 		case int(place) < len(c.Founders) || place >= maxBrokers:
-			return fmt.Errorf("%w: place %d of %s: %d to %d are for those who joined", ErrConfig, place, name, len(c.Founders), maxBrokers-1)
+			return fmt.Errorf("%w: place %d of %s: %d to %d are for joined brokers", ErrConfig, place, name, len(c.Founders), maxBrokers-1)
 		case taken[place] != "":
 			return fmt.Errorf("%w: %s and %s have place %d", ErrConfig, min(name, taken[place]), max(name, taken[place]), place)
 		}
@@ -202,7 +199,7 @@ func (c Config) validatePlaces() error {
 	return nil
 }
 
-// ValidateLinks checks what a Config says of the way to the other brokers. Start does so too.
+// ValidateLinks checks the settings for reaching the other brokers. Start checks them too.
 func (c Config) ValidateLinks() error { return c.withDefaults().validateLinks() }
 
 func (c Config) validateLinks() error {
@@ -228,23 +225,23 @@ func (c Config) validateAddresses() error {
 	return nil
 }
 
-// validateNATS checks the URLs. It repeats nothing of what net/url says, in which there may
-// be a part of the password.
+// validateNATS checks the URLs. It does not include net/url's error, which may quote part of the
+// password.
 func (c Config) validateNATS() error {
 	for i, text := range strings.Split(c.NATS, ",") {
 		text = strings.TrimSpace(text)
 		if text != "" && !strings.Contains(text, "://") {
-			text = "nats://" + text // As nats.go reads it.
+			text = "nats://" + text // The same default as in nats.go.
 		}
 		if u, err := url.Parse(text); err != nil || text != "" && u.Hostname() == "" {
-			return fmt.Errorf("%w: NATS URL %d can't be read: it looks like nats://user:password@host:4222, and has %%2F for a / in the password, %%40 for an @, %%23 for a #",
+			return fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
 				ErrConfig, i+1)
 		}
 	}
 	return nil
 }
 
-// IsLoopback reports whether only this machine can reach a host. It looks no name up.
+// IsLoopback reports whether only this machine can reach a host. It does no DNS lookup.
 func IsLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()

@@ -18,11 +18,10 @@ type conn struct {
 	bus   natsConn // nil until it is connected
 }
 
-// natsConn is a connection to NATS. It hands what it receives to conn.receive and
-// conn.noResponders, each on one goroutine.
+// natsConn is a connection to NATS. It passes incoming messages to conn.receive and
+// conn.noResponders, calling each from a single goroutine.
 type natsConn interface {
-	// publish sends an item with the next flush at the latest. Only the writer's
-	// goroutine calls both.
+	// publish sends an item, or buffers it until flush. Only the writer goroutine calls the two.
 	publish(item) error
 	flush() error
 	close()
@@ -40,7 +39,7 @@ func newConn(b *Backbone, class Class) *conn {
 	return c
 }
 
-// takesRequests reports whether who wants to join is heard on this connection.
+// takesRequests reports whether this connection receives join requests.
 func (c *conn) takesRequests() bool { return c.class == Beats && c.b.config.Answer != nil }
 
 // connect makes the connection and subscribes. External servers may not be reachable yet.
@@ -86,8 +85,9 @@ func (c *conn) publish(i item) {
 	}
 }
 
-// publishToAll publishes an item a second time if it goes to founders and others: no subject reaches
-// both, so that brokers need one subscription, and frames stay in order.
+// publishToAll publishes an item, twice if it goes to both founders and joined brokers. No subject
+// reaches both kinds; that way each broker needs only one subscription, which keeps frames in
+// order.
 func (c *conn) publishToAll(i item) error {
 	founders := c.b.foundersOf(i.to)
 	if founders == 0 || founders == i.to {
@@ -98,12 +98,12 @@ func (c *conn) publishToAll(i item) error {
 	return errors.Join(c.bus.publish(first), c.bus.publish(i))
 }
 
-// flush is called on the writer's goroutine. Its error is ignored: disconnected reports
-// what may be lost.
+// flush is called on the writer's goroutine. It ignores the error, because disconnected reports
+// possible losses.
 func (c *conn) flush() { _ = c.bus.flush() }
 
-// receive handles a frame. It may keep the frame's memory, except for that of a frame
-// with only a part of a message.
+// receive handles a frame. It may retain the frame's memory, unless the frame holds only part of a
+// message.
 func (c *conn) receive(frame []byte) {
 	if !c.b.enter() {
 		return
@@ -112,8 +112,8 @@ func (c *conn) receive(frame []byte) {
 	c.receiveFrame(frame, noDetour)
 }
 
-// receiveFrame is receive without the check whether the backbone is closed. via is the broker that
-// has passed the frame on, noDetour for none.
+// receiveFrame is like receive but does not check whether the backbone is closed. via is the broker
+// that relayed the frame, or noDetour.
 func (c *conn) receiveFrame(b []byte, via uint8) {
 	h, rest, err := parseHead(b)
 	if err != nil || h.sender == c.b.self {
@@ -121,7 +121,7 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		return
 	}
 	if !c.b.roster().has(h.sender) {
-		return // It has left, or this broker has yet to hear that it joined.
+		return // The sender has left, or its join is not known here yet.
 	}
 	if c.b.epochs[h.sender].Load() == h.epoch {
 		c.b.noteHeard(h.sender)
@@ -178,8 +178,8 @@ func (c *conn) receiveMember(h head, rest []byte, via uint8) {
 	c.b.members.post(e)
 }
 
-// receiveLink handles a control frame of a link. It is ignored unless it is from the
-// present epoch of the sender and for ours.
+// receiveLink handles a link's control frame. It ignores the frame unless both the sender's and the
+// recipient's epochs are current.
 func (c *conn) receiveLink(h head, rest []byte) {
 	v, err := parseControl(h.kind, rest)
 	if err != nil {
@@ -197,12 +197,12 @@ func (c *conn) receiveLink(h head, rest []byte) {
 	case kindAck:
 		c.out.ack(h.sender, h.epoch, v, time.Now())
 	case kindGap:
-		c.out.lost(h.sender, v.generation, "the receiver misses some")
+		c.out.lost(h.sender, v.generation, "the receiver reported a gap")
 	}
 }
 
-// noResponders is called when no broker was subscribed to a message that asked for it
-// (NATS' "no responders"). The last token of the reply subject names the recipient.
+// noResponders handles NATS's "no responders" reply, which means that the recipient was not
+// subscribed. The last token of the reply subject is the recipient's number.
 func (c *conn) noResponders(subject string) {
 	if !c.b.enter() {
 		return
@@ -213,9 +213,9 @@ func (c *conn) noResponders(subject string) {
 		return
 	}
 	if c.b.detours.has(n) {
-		return // It is known that the straight way is cut.
+		return // The direct route is already known to be cut.
 	}
-	c.out.lost(n, 0, "nobody listens")
+	c.out.lost(n, 0, "the receiver is not subscribed")
 	if c.class == Beats {
 		c.b.members.post(event{kind: eventUnreachable, peer: n})
 	}

@@ -45,7 +45,7 @@ func (r *routeTo) await(verb string) {
 	}
 }
 
-// name is how the server names the connection in its log.
+// name returns the connection's name in the server's log.
 func (r *routeTo) name() string { return r.LocalAddr().String() }
 
 // send writes a line of the protocol between servers.
@@ -60,7 +60,7 @@ func (r *routeTo) send(verb string, content any) {
 	}
 }
 
-// connect logs in as the server with an id.
+// connect logs in as the server with the given id.
 func (r *routeTo) connect(b *Backbone, id string) {
 	r.t.Helper()
 	r.send("CONNECT", map[string]any{"user": routeUser, "pass": routePassword(b.config.Cluster, b.config.Secret), "name": id, "cluster": b.config.Cluster, "headers": true})
@@ -68,7 +68,7 @@ func (r *routeTo) connect(b *Backbone, id string) {
 	r.await("PONG")
 }
 
-// register has the other end register the connection as a class's route to the server id.
+// register makes the other end register the connection as a class's route to the server id.
 func (r *routeTo) register(b *Backbone, id string, class Class) {
 	r.t.Helper()
 	r.send("INFO", server.Info{
@@ -76,8 +76,8 @@ func (r *routeTo) register(b *Backbone, id string, class Class) {
 	})
 }
 
-// stoppingLogger stops the server's goroutines where they log something of a connection: stops
-// are by its address and that.
+// stoppingLogger blocks a server goroutine when it logs a chosen line about a connection. stops is
+// keyed by the connection's address and the line's text.
 type stoppingLogger struct {
 	*serverLogger
 	mu    sync.Mutex
@@ -102,8 +102,8 @@ func (l *stoppingLogger) Debugf(format string, args ...any) {
 	}
 }
 
-// leaveDeadRoute has b's server close a route connection to the server id after it has checked
-// it and before it has registered it, which nats-server 2.15 does without a lock in between.
+// leaveDeadRoute makes b's server close a route connection to the server id between checking and
+// registering it. nats-server 2.15 holds no lock between those steps.
 func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	for range 10 {
@@ -112,12 +112,13 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 			return
 		}
 	}
-	t.Skip("the server forgets routes that close before they are registered: restarting it is needed no more")
+	t.Skip("the server forgets routes that close before they are registered: restarting it is no longer needed")
 }
 
-// closeUnregistered has three goroutines take turns on one processor. One has the server's lock,
-// and stops where it logs. The one that registers the connection waits for the lock. When it is
-// free, the one that closes the connection takes it first: mostly, since others want it too.
+// closeUnregistered interleaves three goroutines on one processor. The first holds the server's
+// lock and blocks in the logger. The second waits for the lock to register the connection. When the
+// lock is released, the third takes it first and closes the connection. This can fail, because
+// other goroutines also compete for the lock.
 func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -154,7 +155,7 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	b.embedded().SetLoggerV2(l, true, false, false)
 	first.register(b, first.name(), Transfer)
 	<-has[0]
-	// Both wait for the lock twice: to read, and to register. Whoever came last reads first.
+	// Both wait for the lock twice: to read, and to register. The last to arrive reads first.
 	dead.register(b, id, class)
 	awaitGoroutines("(*Server).ClusterName(", 1)
 	second.register(b, second.name(), Transfer)
@@ -172,7 +173,7 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	awaitGoroutines("(*Server).addRoute(", 0)
 }
 
-// awaitGoroutines waits until so many goroutines are in a function, for a while.
+// awaitGoroutines waits, for a limited time, until n goroutines are in the given function.
 func awaitGoroutines(function string, n int) {
 	stacks := make([]byte, 1<<20)
 	for begun := time.Now(); time.Since(begun) < 300*time.Millisecond; runtime.Gosched() {
@@ -182,7 +183,7 @@ func awaitGoroutines(function string, n int) {
 	}
 }
 
-// The classes' routes are made one by one: the other ones work.
+// Each class has its own route, so the other classes keep working.
 func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
 	for _, class := range []Class{Replication, Beats} {
 		t.Run(class.String(), func(t *testing.T) {

@@ -6,43 +6,43 @@ import (
 	"time"
 )
 
-// Detours. While the way to a peer is cut, a broker that both ends reach passes their frames on.
-// Neither end needs to trust it with more than that: numbers, acks and credit of a link are
-// between its ends, which notice what gets lost on the detour as they do elsewhere.
+// Detours. While the route to a peer is cut, a broker that both ends reach relays their frames. The
+// relay only forwards. A link's numbers, acks and credit are end to end, so losses on a detour are
+// detected like any others.
 //
-// A hello says whether its sender has lately heard the recipient's straight, that is without a
-// detour. So each end knows whether both directions work. If not, both send their hellos by way of
-// all others too, and take the first way on which the peer's arrive.
+// A hello says whether its sender has recently received a direct hello from the recipient. Each end
+// thus knows whether both directions work. If not, both ends also send their hellos through all
+// other brokers, and use the first relay that delivers the peer's hellos.
 
 const (
-	// detourAfter is how long the straight way must be silent. It is below the time after which
-	// the owner's leaders move away from a broker that not all reach.
+	// detourAfter is how long the direct route must be silent to count as cut. It is shorter than the
+	// time after which package cluster moves leadership away from a partly reachable broker.
 	detourAfter = 300 * time.Millisecond
-	// provedAfter is for how long hellos have to come by way of others alone. Where the peer stood still, or is
-	// slow, those that went straight come with them.
+	// provedAfter is how long only relayed hellos must arrive before a detour is used. If the peer
+	// was merely paused or slow, its direct hellos arrive along with the relayed ones.
 	provedAfter = 200 * time.Millisecond
-	// busyProvedAfter replaces provedAfter for busyFor after a pause of this process. On a busy machine
-	// hellos come late on any way, and each change of ways breaks the links.
+	// After a pause of this process, busyProvedAfter replaces provedAfter until busyFor has passed.
+	// On a busy machine hellos are late on every path, and each change of path breaks the links.
 	busyProvedAfter = 2 * time.Second
 	busyFor         = 10 * time.Second
-	// straightFor is how long the straight way has to work before it is taken again.
+	// straightFor is how long the direct route must work before it is used again.
 	straightFor = time.Second
-	// firstDetourAfter is how long a broker that has started tries the straight ways alone: each
-	// route is tried about once a second.
+	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
+	// dialed about once a second.
 	firstDetourAfter = 2 * time.Second
-	// searchEvery is in how many hellos to a peer that is down one goes by way of others.
+	// searchEvery limits relayed hellos to a peer that is down: one in this many is relayed.
 	searchEvery = 5
 )
 
-// peerWay is how a peer is reached. It is pure: time is an argument.
+// peerWay chooses the path to a peer. It is pure: time is an argument.
 type peerWay struct {
-	heard  time.Time             // the last hello that came straight
-	mutual time.Time             // the last one that said the same of this broker's
-	since  time.Time             // since when these come without a gap
-	by     [maxBrokers]time.Time // by broker number: the last hello that came by way of it
-	others time.Time             // the first hello by way of another since the last mutual one, zero for none
+	heard  time.Time             // last direct hello
+	mutual time.Time             // last direct hello saying that the peer also hears this broker directly
+	since  time.Time             // start of the current unbroken run of mutual hellos
+	by     [maxBrokers]time.Time // by broker number: last hello relayed by that broker
+	others time.Time             // first relayed hello since the last mutual one, or zero
 	paused time.Time             // the end of this process's last pause
-	via    uint8                 // the broker that passes frames on, noDetour for none
+	via    uint8                 // the current relay, or noDetour
 }
 
 const noDetour = maxBrokers
@@ -51,8 +51,8 @@ func newWay(now time.Time) *peerWay {
 	return &peerWay{mutual: now.Add(firstDetourAfter - detourAfter), via: noDetour}
 }
 
-// hello notes a hello of the peer. via is the broker that has passed it on, noDetour for none;
-// hearsUs is whether the peer hears this broker straight.
+// hello records a hello from the peer. via is the broker that relayed it, or noDetour. hearsUs is
+// true if the peer hears this broker directly.
 func (w *peerWay) hello(now time.Time, via uint8, hearsUs bool) {
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {
@@ -69,8 +69,8 @@ func (w *peerWay) hello(now time.Time, via uint8, hearsUs bool) {
 	}
 }
 
-// pause adds the time for which this process stood still: that others were not heard meanwhile
-// does not prove that a way is cut, nor that one which is cut works.
+// pause discounts the time for which this process was paused. A pause must neither make a working
+// route look cut, nor make a cut route look healthy.
 func (w *peerWay) pause(now time.Time, late time.Duration) {
 	if late == 0 {
 		return
@@ -84,7 +84,7 @@ func (w *peerWay) pause(now time.Time, late time.Duration) {
 	w.others, w.paused = time.Time{}, now
 }
 
-// isDetourProved reports whether hellos have come only by way of others for long enough.
+// isDetourProved reports whether only relayed hellos have arrived for long enough.
 func (w *peerWay) isDetourProved(now time.Time) bool {
 	needed := provedAfter
 	if now.Sub(w.paused) < busyFor {
@@ -93,17 +93,17 @@ func (w *peerWay) isDetourProved(now time.Time) bool {
 	return !w.others.IsZero() && now.Sub(w.others) >= needed
 }
 
-// isCut reports whether one of the straight way's directions does not work.
+// isCut reports whether the direct route fails in either direction.
 func (w *peerWay) isCut(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
 
-// choose decides whether the peer is reached straight, and otherwise by way of whom.
+// choose returns the relay to use for the peer, or noDetour for the direct route.
 func (w *peerWay) choose(now time.Time) uint8 {
 	switch {
 	case !w.isCut(now) && (w.via == noDetour || now.Sub(w.since) > straightFor):
 		w.via = noDetour
 	case w.via == noDetour && !w.isDetourProved(now):
 	case w.via == noDetour || now.Sub(w.by[w.via]) > detourAfter:
-		for n := range w.by { // If there is none the last one is as good as the straight way.
+		for n := range w.by { // If no relay works, keep the last one: the direct route is no better.
 			if now.Sub(w.by[n]) <= detourAfter {
 				w.via = uint8(n)
 				break
@@ -113,9 +113,9 @@ func (w *peerWay) choose(now time.Time) uint8 {
 	return w.via
 }
 
-// detours are the peers that are reached by way of another, for whoever publishes.
+// detours tells the writers which peers are reached through a relay.
 type detours struct {
-	set atomic.Uint64             // of their numbers
+	set atomic.Uint64             // bit n is set if broker n needs a relay
 	via [maxBrokers]atomic.Uint32 // by broker number
 }
 
@@ -132,8 +132,7 @@ func (d *detours) take(n, via uint8) (changed bool) {
 
 func (d *detours) has(n uint8) bool { return d.set.Load()&(1<<n) != 0 }
 
-// chooseWays looks for detours where the straight way is cut, and ends those that are no longer
-// needed.
+// chooseWays finds detours for cut routes, and ends detours that are no longer needed.
 func (m *membership) chooseWays(now time.Time, late time.Duration) {
 	allowed := m.b.config.Detours()
 	for _, n := range m.b.roster().others {
@@ -152,11 +151,11 @@ func (m *membership) chooseWay(n uint8, now time.Time) {
 	case via == noDetour:
 		m.b.config.Logger.Info("a broker is no longer reached by way of another", "broker", m.b.name(n))
 	default:
-		m.b.config.Logger.Warn("the way to a broker is cut: another passes on what they send", "broker", m.b.name(n), "by way of", m.b.name(via))
+		m.b.config.Logger.Warn("the way to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "by way of", m.b.name(via))
 	}
 }
 
-// helloOnDetours sends a hello to a peer by way of all others, if the straight way is cut.
+// helloOnDetours sends a hello to a peer through all other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	if !m.b.config.Detours() || !m.way(n).isCut(time.Now()) && !m.b.detours.has(n) ||
 		m.b.epochs[n].Load() == 0 && m.hellos%searchEvery != 0 {
@@ -169,19 +168,19 @@ func (m *membership) helloOnDetours(n uint8, hello []byte) {
 	}
 }
 
-// passOn is a frame on its way to the broker that passes it on.
+// passOn wraps a frame in a detour frame addressed to the relay via.
 func (b *Backbone) passOn(c Class, to, via uint8, frame []byte) item {
 	bytes := append(appendHead(make([]byte, 0, detourSize+len(frame)), b.head(kindDetour)), to, via)
 	return item{subject: b.subject(c, 1<<via), bytes: append(bytes, frame...)}
 }
 
-// publishOnDetours publishes an item to those of its recipients that are reached by way of others,
-// and returns what is left of it; without a subject if that is nothing. It is called on the
+// publishOnDetours publishes an item to the recipients in set through their relays. It returns the
+// item for the remaining recipients, with an empty subject if there are none. It is called on the
 // writer's goroutine.
 func (c *conn) publishOnDetours(i item, set uint64) item {
 	for left := set; left != 0; left &= left - 1 {
 		n := uint8(bits.TrailingZeros64(left))
-		// What gets lost is found out by the ends of the link.
+		// The ends of the link detect any loss.
 		_ = c.bus.publish(c.b.passOn(c.class, n, uint8(c.b.detours.via[n].Load()), i.bytes))
 	}
 	i.to &^= set
@@ -192,8 +191,8 @@ func (c *conn) publishOnDetours(i item, set uint64) item {
 	return i
 }
 
-// receiveOnDetour takes a frame that came by way of another broker, or passes it on. whole is all
-// of it.
+// receiveOnDetour unwraps a detour frame, or forwards it if this broker is the relay. whole is the
+// frame including its head.
 func (c *conn) receiveOnDetour(h head, rest, whole []byte) {
 	if len(rest) < detourSize || rest[0] >= maxBrokers || rest[1] >= maxBrokers {
 		c.b.malformed(c.class, h.sender)

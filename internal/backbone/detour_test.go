@@ -11,19 +11,19 @@ import (
 func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 	type step struct {
 		ms   int
-		via  uint8 // of a hello, noHello for none
-		both bool  // the hello says that the peer hears us straight
+		via  uint8 // the hello's relay, or noHello if no hello arrives
+		both bool  // the hello says that the peer hears us directly
 		want uint8
 	}
 	const noHello = noDetour + 1
 	for name, steps := range map[string][]step{
 		"a start without hellos":     {{500, noHello, false, noDetour}, {1900, 2, false, noDetour}},
 		"it works":                   {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
-		"cut, and nobody helps":      {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
+		"cut, without a relay":       {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
 		"cut":                        {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
 		"the peer stood still":       {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
 		"cut in one direction":       {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
-		"who helps is lost too":      {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
+		"the relay is lost too":      {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
 		"back, but only for a while": {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
 		"back": {
 			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2690, 3, true, 3}, {2750, noDetour, true, 3}, {2980, 3, true, 3}, {3000, noDetour, true, 3}, {3250, 3, true, 3},
@@ -39,7 +39,7 @@ func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 					w.hello(now, s.via, s.both)
 				}
 				if got := w.choose(now); got != s.want {
-					t.Fatalf("step %d: by way of %d, want %d", k, got, s.want)
+					t.Fatalf("step %d: the relay is %d, want %d", k, got, s.want)
 				}
 			}
 		})
@@ -61,7 +61,7 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 			b2.awaitOpen(t, Gateway, "b1")
 			t.Logf("goes on after %v", time.Since(cut))
 
-			// More than a frame, and to both at once.
+			// Send a message larger than one frame to both peers at once.
 			large := bytes.Repeat([]byte("0123456789abcdef"), 100<<10/16)
 			b3, before, downs := c.live["b3"], b2.count("message", "b1"), b1.count("down", "b2")
 			broken2, broken3 := b1.count("broken", "b2"), b1.count("broken", "b3")
@@ -74,7 +74,7 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 			b2.sendAll(t, []string{"b1"}, []byte("back"))
 			b2.awaitArrival(t, b1, 1, broken1)
 			if got := b1.count("down", "b2"); got != downs || b1.b.Heard("b2").Before(cut) {
-				t.Errorf("b2 was down %d times, then %d, and heard last %v after the cut", downs, got, b1.b.Heard("b2").Sub(cut))
+				t.Errorf("b2 was down %d times, then %d, and heard last %v after the cut; want it to stay up and be heard", downs, got, b1.b.Heard("b2").Sub(cut))
 			}
 
 			w.between("b1", "b2", wirePasses)
@@ -111,8 +111,9 @@ func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 	}
 }
 
-// awaitArrival waits until another broker has so many messages in all. Where the machine is busy the way may change once
-// more, which can cost some: this one is told so, and sends others in their place. broken is how often it was before.
+// awaitArrival waits until the receiver has the given total of messages. On a busy machine the path
+// may change again and lose some; r then sees LinkBroken and sends replacements. broken is the
+// number of LinkBroken calls before sending.
 func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int) {
 	t.Helper()
 	self, name := r.b.config.Name, to.b.config.Name
@@ -126,7 +127,7 @@ func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int
 			}
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s has %d messages of %s, want %d", name, to.count("message", self), self, messages)
+			t.Fatalf("%s has %d messages from %s, want %d", name, to.count("message", self), self, messages)
 		}
 	}
 }
@@ -142,7 +143,7 @@ func (r *recorder) awaitWay(t testing.TB, to string, detour bool) {
 	defer ticker.Stop()
 	for r.b.Detour(to) != "" != detour {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: the way to %s has a detour: %t", r.b.config.Name, to, !detour)
+			t.Fatalf("%s: the path to %s is a detour: %t, want %t", r.b.config.Name, to, !detour, detour)
 		}
 		<-ticker.C
 	}

@@ -1,82 +1,81 @@
-// Package backbone carries bytes between brokers, by datagrams, which may get lost, and by
-// links, which are ordered, numbered and flow-controlled. It knows nothing of raft, groups
-// or queues. Package cluster owns it and implements [Handler].
+// Package backbone carries bytes between brokers. It offers datagrams, which may be lost, and
+// links, which are ordered, numbered and flow-controlled. It knows nothing of raft, groups or
+// queues. Package cluster owns it and implements [Handler].
 //
-// Underneath is NATS: a server embedded in each broker, all connected by routes to a full
-// mesh, or an external NATS cluster. NATS delivers at most once, and drops messages silently
-// if a buffer is full. The guarantees of a link are therefore made here. If the receiver
-// misses a number it says so, and the sender's owner hears that messages may be lost
-// (Handler.LinkBroken). Nothing is sent twice: only the owner knows what a loss means. raft
-// probes again; a gateway sends its submissions again, and the state machine drops those
-// that it has seen.
+// The transport is NATS: either a server embedded in each broker, with routes that form a full
+// mesh, or an external NATS cluster. NATS delivers at most once and silently drops messages when a
+// buffer is full, so this package implements the guarantees of a link. The receiver reports any gap
+// in the numbers, and the sender tells its owner that messages may be lost (Handler.LinkBroken).
+// Nothing is retransmitted, because only the owner knows how to recover: raft probes again; a
+// gateway resends its submissions, and the state machine drops the duplicates.
 //
-// nats.go is used for an external cluster. For the embedded server there is a client of our
-// own ([local]), over the server's in-process pipe: the class's writer writes what is sent,
-// its reader calls the handler, and there is no goroutine in between.
+// An external cluster is reached with nats.go. The embedded server is reached with our own client
+// ([local]) over an in-process pipe. For each class, a writer goroutine writes to the pipe and a
+// reader goroutine calls the handler, with no other goroutine in between.
 //
 // # Cost of a message
 //
-// From one group's loop to another broker's, a message passes seven goroutines: the class's
-// writer, the server's reader, the route's writer, the other server's reader, the client's
-// writer, our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two
-// system calls take as much again. Where messages come one at a time, two things therefore
-// count: how many there are, and whether the next goroutine runs on the thread that the last
-// one has left (package processors).
+// From one group's loop to another broker's, a message passes through seven goroutines: the class's
+// writer, the server's reader, the route's writer, the other server's reader, the client's writer,
+// our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls take
+// as much again. When messages come one at a time, the cost therefore depends on their number, and
+// on whether each goroutine runs on the same thread as the previous one (package processors).
 //
 // # Classes
 //
 // Each [Class] has an account, a client connection and, with the embedded server, a TCP
 // connection of its own for each pair of brokers. So beats never queue behind bulk traffic.
-// One of them may be closed while the others are open. A peer therefore counts as up only
-// while the links of all classes open: membership.checkLinks. Why one can stay closed for
-// good, and what is done about it, is at Backbone.watchRoutes.
+// One connection may be closed while the others are open. A peer therefore counts as up only while
+// the links of all classes can be opened: see membership.checkLinks. Backbone.watchRoutes explains
+// how a connection can stay closed forever, and repairs that.
 //
 // # Names
 //
-// Peers may be given by names, which are looked up at each attempt to connect: a broker that
-// comes back with another address is found. Names may be unknown at first, and lead to the wrong
-// broker for a while: Backbone.forgotten has what follows from that.
+// Peers may be given by host name. Names are resolved at each connection attempt, so a broker that
+// comes back with a new IP address is found. A name may not resolve at first, or may resolve to the
+// wrong broker for a while: see Backbone.forgotten.
 //
-// # Who joins, and who leaves
+// # Joining and leaving
 //
-// A broker's number is its place. The founders, with which the cluster was made, have theirs by the
-// sorted list of their names; who joins later gets one of those behind, up to 63, and keeps it. So
-// nobody is renumbered, and links between others go on. Package cluster knows who has joined or left
-// and says so (AddPeer, RemovePeer); a [roster] is who is there at one time.
+// Each broker has a number, also called its place. The founders, which created the cluster, are
+// numbered in the order of their names. A broker that joins later gets a higher place, up to 63,
+// and keeps it. No broker is ever renumbered, so existing links are not disturbed. Package cluster
+// reports joins and removals (AddPeer, RemovePeer); a [roster] is a snapshot of the members.
 //
-// Who joins, or starts, dials all others that it knows. A NATS server that runs is not told of new
-// ones: they come to it. It stops dialing those who left, and follows those whose address changes.
+// A broker that joins or starts dials all the brokers it knows. A running NATS server does not dial
+// new brokers; they dial it. It stops dialing brokers that left, and follows changes of address.
 //
-// The place of one that joined and left may be given to another, while the first still runs and
-// knows nothing of it. Hellos from and to brokers that joined therefore have both ends' names, as a
-// hash.
+// The place of a joined broker may be reused after its removal, while that broker is still running
+// and unaware of it. Hellos from and to joined brokers therefore carry a hash of both ends' names.
 //
-// A broker that has no place yet can't subscribe or send. [Ask] has one request taken to a broker, and
-// its answer back: by a route of its own, as a NATS server would make it, so whoever asks proves that it
-// knows the secret or has a certificate. The subject has no hash, since the founders are what it asks for:
+// A broker without a place can't subscribe or send. It can use [Ask] to send one request to a
+// member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
+// have the secret or a certificate. The subject has no hash, because the caller does not know the
+// founders yet:
 //
 //	mirrormq.CLUSTER.ask                in the account of the class beats
 //	mirrormq.CLUSTER.ask.RANDOM         the answer: kind 1 | …
 //
 // # Subjects
 //
-// A subject ends with one token for each broker: 1 if it gets the message, otherwise 0. As long as
-// all that get it are founders there are as many tokens as founders:
+// A subject ends with one token per broker: 1 for a recipient, otherwise 0. If all recipients are
+// founders, there is one token per founder:
 //
 //	mirrormq.CLUSTER.HASH.CLASS.0.1.1      to the second and the third
 //
 // The third broker subscribes to mirrormq.CLUSTER.HASH.CLASS.*.*.1. So one publish reaches any set
-// of recipients. HASH is that of the founders' names: brokers of clusters that were made with
-// others do not hear one another, and so can't mistake one broker for another.
+// of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
+// hear each other, so they can't confuse their brokers.
 //
-// Brokers that joined later are reached by subjects of their own, with tokens from the first of their
-// places to the last that gets the message:
+// Brokers that joined later have separate subjects. Their tokens run from the first place after the
+// founders to the last recipient:
 //
-//	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth, of three founders and others
+//	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth, with three founders
 //
-// The fifth subscribes to mirrormq.CLUSTER.HASH.CLASS-joined.*.1.> alone. So a subject depends on
-// nothing but its recipients, and nobody subscribes anew when others join. What goes to founders and
-// others is published once for each kind. Founders of release 0.1 need not know the second.
+// The fifth broker subscribes only to mirrormq.CLUSTER.HASH.CLASS-joined.*.1.>. A subject thus
+// depends only on its recipients, and no broker has to resubscribe when others join. A message for
+// both founders and joined brokers is published twice, once per kind of subject. Founders running
+// release 0.1 need not know the second kind.
 //
 // # Frames
 //
@@ -93,18 +92,18 @@
 //	ack       … | your epoch 8 | generation 4 | received 8 | consumed 8
 //	gap       … | your epoch 8 | generation 4
 //	beat      … | size of the hello 1 | hello without its head | datagram's payload
-//	detour    … | recipient 1 | who passes it on 1 | frame
+//	detour    … | recipient 1 | relay 1 | frame
 //
-// sender is a broker's number, and epoch a random number that it drew at its start. heard is
-// the epoch of the recipient that the sender hears, 0 for none. A peer is up when its hello
-// says that it hears this broker's epoch, so only while both directions work, and until a link
-// to it stays closed. The hash is left out between founders, and a last 0 with it.
+// sender is a broker's number, and epoch is a random number that it chose at startup. heard is the
+// recipient's epoch as the sender hears it, or 0. A peer is up when its hello echoes this broker's
+// epoch, which proves that both directions work, unless a link to it stays closed. Hellos between
+// founders omit the hash, and also the byte before it if that is 0.
 //
 // # Detours
 //
-// The servers of a full mesh pass nothing on for others. So if the way between two brokers is
-// cut, a third that both reach does: within half a second each end puts its frames for the other
-// into detour frames (detour.go).
+// NATS servers in a full mesh do not forward for each other. If the route between two brokers is
+// cut, a third broker that reaches both acts as a relay. Within half a second, each end starts
+// wrapping its frames for the other in detour frames (detour.go).
 //
 // # Generations of a link
 //

@@ -15,15 +15,15 @@ import (
 type embedded struct {
 	*server.Server
 	users   []*server.User    // by Class
-	dialed  map[string]string // the addresses that it dials for ever, by name
-	options *server.Options   // of now
+	dialed  map[string]string // the addresses that the server keeps dialing, by broker name
+	options *server.Options   // current options
 	dials   *dials
 }
 
-// embedded is the server of now, nil with external NATS.
+// embedded returns the current server, or nil with external NATS.
 func (b *Backbone) embedded() *embedded { return b.running.Load() }
 
-// startEmbedded starts a server that dials all brokers of now. Those who join later dial it.
+// startEmbedded starts a server that dials all current peers. Brokers that join later dial it.
 func (b *Backbone) startEmbedded(listen string) error {
 	config := b.config
 	config.Listen, config.Peers = listen, b.roster().peers()
@@ -41,24 +41,24 @@ func (b *Backbone) startEmbedded(listen string) error {
 }
 
 const (
-	// routeCheck is how often dead routes and forgotten brokers are looked for, and deadChecks how often in a row one
-	// must be found: a route that is just being closed looks the same, and so does a broker that was paused until the
-	// server dials it again.
+	// routeCheck is the interval between checks for dead routes and forgotten brokers. A problem must
+	// show in deadChecks consecutive checks, because a closing route, or a paused broker that is
+	// about to be redialed, looks the same.
 	routeCheck = 500 * time.Millisecond
-	// calmRouteCheck is the same while all others are up.
+	// calmRouteCheck replaces routeCheck while all peers are up.
 	calmRouteCheck = 2 * time.Second
 	deadChecks     = 4
-	// startPause is the time between attempts to start the server anew.
+	// startPause is the time between attempts to restart the server.
 	startPause = time.Second
 )
 
-// watchRoutes starts the embedded server anew when it has a dead route, or has given a broker up: see
-// forgotten.
+// watchRoutes restarts the embedded server when it has a dead route or has stopped dialing a broker
+// (see forgotten).
 //
-// nats-server 2.15 checks a new route connection, and registers it later. One that closes in
-// between, as on an overloaded machine, stays registered, and all later ones of its class to the
-// same broker are refused as duplicates. Nothing else makes the server forget it. A server that
-// is started anew has another id, so this also helps where the other broker's has the dead route.
+// nats-server 2.15 checks a new route connection and registers it later. A connection that closes
+// in between, as happens on an overloaded machine, stays registered. The server then refuses every
+// later connection of that class to the same broker as a duplicate. Only a restart clears this. A
+// restarted server has a new id, so a restart also helps if the dead route is in the peer's server.
 func (b *Backbone) watchRoutes() {
 	ticker := pulse.New(routeCheck)
 	defer ticker.Stop()
@@ -74,7 +74,7 @@ func (b *Backbone) watchRoutes() {
 		found = make(map[uint64]int)
 		for _, r := range b.embedded().deadRoutes() {
 			if found[r.Rid] = before[r.Rid] + 1; found[r.Rid] == deadChecks {
-				b.config.Logger.Warn("the NATS server refuses a route to a broker since it takes a closed one for open: it is started anew",
+				b.config.Logger.Warn("restarting the NATS server: a closed route to a broker is still registered and blocks new ones",
 					"broker", r.RemoteName, "class", r.Account)
 				b.restartEmbedded()
 				break
@@ -84,7 +84,7 @@ func (b *Backbone) watchRoutes() {
 			b.config.Logger.Error("the NATS server goes on dialing an address that a broker has left", "err", err)
 		}
 		if name := b.forgotten(); forgotten.found(name) == deadChecks {
-			b.config.Logger.Warn("the NATS server has given a broker up, whose name has led to another one: it is started anew", "broker", name)
+			b.config.Logger.Warn("restarting the NATS server: it stopped dialing a broker whose name had resolved to the wrong host", "broker", name)
 			b.restartEmbedded()
 		}
 		if len(found) == 0 && b.allUp() {
@@ -95,18 +95,18 @@ func (b *Backbone) watchRoutes() {
 	}
 }
 
-// allUp reports whether no other broker is missing.
+// allUp reports whether all peers are up.
 func (b *Backbone) allUp() bool {
 	return !slices.ContainsFunc(b.roster().others, func(n uint8) bool { return b.epochs[n].Load() == 0 })
 }
 
-// inRow counts how often in a row the same is found.
+// inRow counts consecutive occurrences of the same name.
 type inRow struct {
 	name  string
 	times int
 }
 
-// found returns the count with this time: 0 if nothing was found, which is "".
+// found records one occurrence of name and returns the count. "" resets the count to 0.
 func (r *inRow) found(name string) int {
 	if name != r.name {
 		*r = inRow{name: name}
@@ -117,9 +117,9 @@ func (r *inRow) found(name string) int {
 	return r.times
 }
 
-// updateRoutes has the server dial brokers that have moved at their new addresses, and stop dialing the addresses
-// that brokers have left. It would never give up, and a stranger may have such an address by now. If another broker
-// has it, the routes to it stay.
+// updateRoutes makes the server dial the brokers' new addresses and stop dialing their old ones.
+// Otherwise it would dial an old address forever, and an unrelated host may own that address by
+// now. The route is kept if another broker has taken over the address.
 func (e *embedded) updateRoutes(self string, r *roster) error {
 	routes := slices.Clone(e.options.Routes)
 	for name, before := range e.dialed {
@@ -149,14 +149,14 @@ func (e *embedded) updateRoutes(self string, r *roster) error {
 	return e.ReloadOptions(&next)
 }
 
-// deadRoutes are the classes' registered routes that have no socket any more.
+// deadRoutes returns the registered routes of any class that no longer have a socket.
 func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 	routes, err := e.Routez(nil)
 	if err != nil {
 		return nil // It never fails.
 	}
 	for _, r := range routes.Routes {
-		// The default account's carry nothing, and who asks to join never comes back by that name.
+		// Skip the default account's routes, which are unused, and Ask's, whose names are never reused.
 		if r.IP == "" && r.Account != "" && !strings.HasPrefix(r.RemoteName, askerName) {
 			dead = append(dead, r)
 		}

@@ -68,7 +68,7 @@ func TestAnExternalNATSCarriesTheSame(t *testing.T) {
 			c.Peers[name] = ""
 		}
 	})
-	// The brokers are there before their NATS.
+	// The brokers start before NATS does.
 	for name := range c.configs {
 		c.start(name)
 	}
@@ -83,17 +83,17 @@ func TestAnExternalNATSCarriesTheSame(t *testing.T) {
 	b2.awaitCount(t, "message", "b1", 1)
 	b3.awaitCount(t, "message", "b1", 1)
 	if h := b3.last("message", "b1"); len(h.payload) != len(large) || h.payload[len(large)-1] != 7 {
-		t.Errorf("got %d bytes", len(h.payload))
+		t.Errorf("got %d bytes, want the large message unchanged", len(h.payload))
 	}
 
-	// A broker that dies is known by nobody listening.
+	// A dead broker is detected through "no responders".
 	killed := time.Now()
 	c.stop("b3")
 	b1.awaitCount(t, "down", "b3", 1)
 	took := b1.last("down", "b3").at.Sub(killed)
 	t.Logf("down after %v", took)
 	if took > 600*time.Millisecond {
-		t.Errorf("down only after %v", took)
+		t.Errorf("the peer was down after %v, want at most 600ms", took)
 	}
 	b1.awaitCount(t, "broken", "b3", 1)
 
@@ -102,7 +102,7 @@ func TestAnExternalNATSCarriesTheSame(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 	b1.awaitCount(t, "broken", "b2", 1)
 	if err := b1.b.SendLink(Replication, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
-		t.Errorf("without NATS: %v", err)
+		t.Errorf("SendLink without NATS returned %v, want ErrDown", err)
 	}
 	s.start()
 	b1.awaitCount(t, "up", "b2", 2)
@@ -113,12 +113,12 @@ func TestAnExternalNATSCarriesTheSame(t *testing.T) {
 	b2.awaitCount(t, "message", "b1", 2)
 }
 
-// lateLogins refuses logins, and lets in who comes after so many.
+// lateLogins refuses a number of logins and accepts all later ones.
 type lateLogins struct{ left atomic.Int64 }
 
 func (l *lateLogins) Check(server.ClientAuthentication) bool { return l.left.Add(-1) < 0 }
 
-// newNATS is a server in this process.
+// newNATS starts a NATS server in this process.
 func newNATS(t *testing.T, options server.Options) *server.Server {
 	t.Helper()
 	options.Host, options.Port, options.NoSigs, options.NoLog = "127.0.0.1", server.RANDOM_PORT, true, true
@@ -150,20 +150,20 @@ func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
 	c.late("b3", "b4")
 	config := Config{Name: "b3", NATS: c.configs["b3"].NATS}
 	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no broker there") {
-		t.Errorf("before there are brokers: %v", err)
+		t.Errorf("Ask returned %v, want a timeout that says no broker is there", err)
 	}
 	c.start("b1")
 	c.start("b2")
 	c.awaitMesh()
 	if answer, err := c.ask(config, nil, patience); err != nil || answered.Load() != 1 {
-		t.Errorf("%q, %v, answered by %d", answer, err, answered.Load())
+		t.Errorf("Ask = %q, %v, answered by %d brokers; want exactly one answer", answer, err, answered.Load())
 	}
 	config.NATS = "nats://broker:wrong@" + s.Addr().String()
 	if _, err := c.ask(config, nil, patience); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), s.Addr().String()) || strings.Contains(err.Error(), "wrong") {
-		t.Errorf("with a wrong password: %v", err)
+		t.Errorf("with a wrong password: got %v, want ErrRefused with the address and without the password", err)
 	}
 
-	// Founders are reached by other subjects than those who join, and hear all in order.
+	// Founders and joined brokers use different subjects. Both must receive all messages in order.
 	c.join("b3")
 	c.join("b4")
 	c.awaitMesh()
@@ -184,7 +184,7 @@ func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
 
 func TestCredentialsThatAreRefusedForAWhileAreTriedAgain(t *testing.T) {
 	logins := &lateLogins{}
-	logins.left.Store(2 * 4 * int64(classes)) // nats.go gives up at a connection's second refusal, if it may.
+	logins.left.Store(2 * 4 * int64(classes)) // By default nats.go gives up at a connection's second refusal.
 	s := newNATS(t, server.Options{CustomClientAuthentication: logins})
 	refused := &lines{wake: make(chan struct{}, 1), want: "Authorization Violation"}
 	c := newCluster(t, 2, func(c *Config) {

@@ -22,15 +22,15 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
 	t.Logf("down after %v", took)
 	if took > 500*time.Millisecond {
-		t.Errorf("down only after %v", took)
+		t.Errorf("the peer was down after %v, want at most 500ms", took)
 	}
-	// The third hears both, and nothing goes around through it.
+	// b3 still hears both ends, but relays nothing.
 	if err := b1.b.SendLink(Gateway, []string{"b3"}, []byte("still here")); err != nil {
 		t.Fatal(err)
 	}
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 	if err := b1.b.Send(Gateway, "b2", nil); !errors.Is(err, ErrDown) {
-		t.Errorf("across the cut: %v", err)
+		t.Errorf("Send across the cut returned %v, want ErrDown", err)
 	}
 
 	healed := time.Now()
@@ -59,10 +59,10 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 	b2.awaitCount(t, "down", "b1", 1)
 	if class, is := b1.b.DeadLink("b2"); !is || class != Replication {
-		t.Errorf("the dead link is that of %v (%t)", class, is)
+		t.Errorf("DeadLink = %v, %t; want replication, true", class, is)
 	}
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrDown) {
-		t.Errorf("over another class: %v", err)
+		t.Errorf("SendLink in another class returned %v, want ErrDown", err)
 	}
 	dead.Store(false)
 	b1.awaitCount(t, "up", "b2", 2)
@@ -73,7 +73,7 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	}
 	b2.awaitCount(t, "message", "b1", 1)
 	if _, is := b1.b.DeadLink("b2"); is {
-		t.Error("a link is still called dead")
+		t.Error("a link is still reported as dead")
 	}
 }
 
@@ -89,7 +89,7 @@ func TestARestartedBrokerDoesNotGetAroundACut(t *testing.T) {
 	c.live["b3"].awaitCount(t, "up", "b2", ups+1)
 	c.live["b2"].awaitUp(t, "b3")
 	if n := c.live["b1"].count("up", "b2"); n != 1 {
-		t.Errorf("b2 was up %d times for b1", n)
+		t.Errorf("b2 was up %d times for b1, want 1", n)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestASwallowedRouteIsDownAfterItsSilence(t *testing.T) {
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
 	t.Logf("down after %v", took)
 	if took > 1600*time.Millisecond {
-		t.Errorf("down only after %v", took)
+		t.Errorf("the peer was down after %v, want at most 1.6s", took)
 	}
 	b1.awaitCount(t, "broken", "b2", 1)
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
@@ -125,7 +125,7 @@ func TestASwallowedRouteIsDownAfterItsSilence(t *testing.T) {
 	}
 	b2.awaitCount(t, "message", "b1", 2)
 	if n := b2.count("reset", "b1"); n < 1 {
-		t.Error("b2 was not told that something is missing")
+		t.Error("b2 got no LinkReset although messages were lost")
 	}
 }
 
@@ -148,7 +148,7 @@ func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
 		sent++
 	}
 	if sent*len(payload) > 4<<20 {
-		t.Errorf("took %d bytes", sent*len(payload))
+		t.Errorf("the link accepted %d bytes, want at most 4 MiB", sent*len(payload))
 	}
 	b1.awaitCount(t, "down", "b2", 1)
 	b1.awaitCount(t, "broken", "b2", 1)
@@ -156,7 +156,7 @@ func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
 	b1.awaitCount(t, "up", "b2", 2)
 	c.awaitMesh()
 	if s := b1.b.Status(); s.Peers[0].Links[Replication].Waiting != 0 {
-		t.Errorf("a fresh link: %+v", s.Peers[0])
+		t.Errorf("the peer's status is %+v, want no bytes waiting on the new link", s.Peers[0])
 	}
 }
 
@@ -178,7 +178,7 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 	b1.awaitCount(t, "up", "b2", 2)
 	b1.awaitOpen(t, Replication, "b2")
 	if err := b1.b.SendLink(Gateway, []string{"b2"}, []byte("two")); !errors.Is(err, ErrHeld) {
-		t.Errorf("on a held link: %v", err)
+		t.Errorf("SendLink on a held link returned %v, want ErrHeld", err)
 	}
 	b1.b.Reopen(Gateway, "b2")
 	b1.awaitOpen(t, Gateway, "b2")
@@ -223,7 +223,7 @@ func TestALostFrameIsFound(t *testing.T) {
 			number(4)
 			b2.awaitCount(t, "message", "b1", 2)
 			if h := b2.last("message", "b1"); binary.LittleEndian.Uint32(h.payload) != 4 {
-				t.Errorf("got %v after the gap", h.payload)
+				t.Errorf("got %v after the gap, want message 4", h.payload)
 			}
 		})
 	}

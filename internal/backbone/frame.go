@@ -24,18 +24,15 @@ func (f *frame) setHeader(header []byte) {
 	f.bytes = f.buffer[start:]
 }
 
-// publishRoom is left in front of a frame's header for the line that publishes
-// it, and lineEnd after its payload for the end of what is published.
 const (
-	// publishRoom is the space in front of a frame's header for the PUB line, lineEnd
-	// what follows the payload.
+	// publishRoom is the space reserved for the PUB line in front of a frame's header. lineEnd
+	// follows the payload.
 	publishRoom = 256
 	lineEnd     = "\r\n"
 )
 
-// published returns the frame with a PUB line in front of it and a line end behind it,
-// in one piece; false if the line does not fit. Only for the writer's goroutine, and
-// valid until the next call.
+// published returns the PUB line, the frame and lineEnd as one slice, valid until the next call. It
+// returns false if the line does not fit. Only the writer's goroutine may call it.
 func (f *frame) published(line []byte) (whole []byte, ok bool) {
 	start := len(f.buffer) - len(f.bytes) - len(line)
 	if start < 0 {

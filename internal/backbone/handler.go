@@ -8,10 +8,10 @@ import (
 // Class is a kind of traffic, with an account and connections of its own.
 type Class uint8
 
-// The classes. Beats carries beats, votes for who is alive and the backbone's
-// own hellos: small and urgent. Replication carries the logs. Gateway carries
-// submissions and deliveries. Transfer carries what mirrors need that fell
-// behind the logs: gigabytes, which nothing else may wait for.
+// The classes. Beats carries small, urgent messages: beats, elector messages and the backbone's own
+// hellos. Replication carries the logs. Gateway carries submissions and deliveries. Transfer
+// carries catch-up data for lagging mirrors, which can be gigabytes and must not delay other
+// traffic.
 const (
 	Beats Class = iota
 	Replication
@@ -22,7 +22,7 @@ const (
 
 var classNames = [classes]string{"beats", "replication", "gateway", "transfer"}
 
-// String is the class's name as subjects, accounts and log lines have it.
+// String returns the class's name as used in subjects, accounts and log lines.
 func (c Class) String() string {
 	if c < classes {
 		return classNames[c]
@@ -30,22 +30,21 @@ func (c Class) String() string {
 	return fmt.Sprintf("class(%d)", uint8(c))
 }
 
-// Handler gets what arrives, and hears of links and peers. Its methods are called on
-// the backbone's goroutines, at the same time for different classes and peers. They
-// must only enqueue: one that blocks blocks its class. They may call Send, SendLink,
-// Consumed and Reopen, but neither Leave nor Close. A payload belongs to the receiver.
+// Handler receives messages, and events about links and peers. Its methods run on the backbone's
+// goroutines, concurrently for different classes and peers. They must only enqueue work, because a
+// blocked method stalls its whole class. They may call Send, SendLink, Consumed and Reopen, but not
+// Leave or Close. The handler owns each payload.
 type Handler interface {
-	// Datagram is one payload that the peer gave to Send or Broadcast.
+	// Datagram delivers one payload that the peer passed to Send or Broadcast.
 	Datagram(c Class, from string, payload []byte)
-	// Message is the next message of the link from a peer, in the order of its SendLink
-	// calls. Each must be returned with Backbone.Consumed.
+	// Message delivers the next message on the link from a peer, in the order of the peer's SendLink
+	// calls. The handler must call Backbone.Consumed for each.
 	Message(c Class, from string, payload []byte)
-	// LinkReset says that messages may be lost between the earlier ones and those to
-	// come: the link has a new generation. It is called between them, on the goroutine
-	// that calls Message.
+	// LinkReset reports that an incoming link has a new generation, so messages may be missing at
+	// this point in the stream. It runs on the goroutine that calls Message.
 	LinkReset(c Class, from string)
-	// LinkBroken says that of the messages given to SendLink for that peer before this
-	// call, those from some point on may be lost.
+	// LinkBroken reports that a suffix of the messages passed to SendLink for that peer so far may
+	// have been lost.
 	LinkBroken(c Class, to string)
 	// LinkWritable says that a link which refused a message with ErrFull has half of
 	// its window free again.
@@ -60,17 +59,17 @@ type Handler interface {
 
 // Errors of Send and SendLink.
 var (
-	// ErrFull refuses a message because the receiver has not consumed enough earlier
-	// ones. LinkWritable says when to try again.
+	// ErrFull is returned when the receiver has not consumed enough earlier messages. LinkWritable
+	// signals when to retry.
 	ErrFull = errors.New("backbone: link is full")
-	// ErrDown refuses a message to a peer that is not up.
+	// ErrDown is returned when the peer is not up.
 	ErrDown = errors.New("backbone: peer is down")
-	// ErrHeld refuses a message on a broken link until Reopen (Config.HoldBroken).
+	// ErrHeld is returned for a broken link until Reopen is called (Config.HoldBroken).
 	ErrHeld = errors.New("backbone: link is broken and not reopened")
-	// ErrTooLarge refuses a message larger than Config.MaxMessage, or a
-	// datagram larger than MaxPayload.
+	// ErrTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
+	// MaxPayload.
 	ErrTooLarge = errors.New("backbone: message is too large")
-	// ErrUnknownPeer is for a name that is not in Config.Peers, or this broker's.
+	// ErrUnknownPeer is returned for an unknown name, and for this broker's own.
 	ErrUnknownPeer = errors.New("backbone: unknown peer")
 	// ErrClosed is returned after Leave or Close.
 	ErrClosed = errors.New("backbone: closed")

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const patience = 60 * time.Second
 
-// happening is one call of a handler, as it was.
+// happening records one call of a handler.
 type happening struct {
 	what    string
 	class   Class
@@ -26,15 +26,15 @@ type happening struct {
 	at      time.Time
 }
 
-// recorder is a Handler that remembers, and lets tests wait for a condition.
+// recorder is a Handler that records its calls and lets tests wait for a condition.
 type recorder struct {
 	b        *Backbone
-	take     bool // gives every message back at once
+	take     bool // calls Consumed for every message immediately
 	forget   bool // keeps no payloads
 	onArrive func(c Class, from string, payload []byte)
 	watch    func(h happening)
-	drop     func(i item) bool // loses what is published
-	echo     chan struct{}     // datagrams are answered, and answers told here
+	drop     func(i item) bool // reports whether to drop a published item
+	echo     chan struct{}     // if set, datagrams are echoed and replies are signaled here
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -124,12 +124,12 @@ func (r *recorder) await(t testing.TB, what string, condition func() bool) {
 		select {
 		case <-changed:
 		case <-timeout.C:
-			t.Fatalf("%s: waited %v in vain for %s", r.b.config.Name, patience, what)
+			t.Fatalf("%s: timed out after %v waiting for %s", r.b.config.Name, patience, what)
 		}
 	}
 }
 
-// count is how many events of a kind there were.
+// count returns the number of events of a kind.
 func (r *recorder) count(what, peer string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,7 +142,7 @@ func (r *recorder) count(what, peer string) int {
 	return n
 }
 
-// last is the latest event of a kind.
+// last returns the latest event of a kind.
 func (r *recorder) last(what, peer string) happening {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +173,7 @@ func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
 	r.await(t, fmt.Sprintf("%d × %s %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
 }
 
-// freePorts are addresses that were free a moment ago.
+// freePorts returns addresses that were free a moment ago.
 func freePorts(t testing.TB, n int) []string {
 	t.Helper()
 	addresses, err := freeport.Addresses(n)
@@ -188,10 +188,10 @@ type cluster struct {
 	t       testing.TB
 	configs map[string]Config
 	live    map[string]*recorder
-	joining map[string]Config // before late has changed them
+	joining map[string]Config // the configurations from before the call of late
 }
 
-// newCluster has brokers b1…bn, none of them started.
+// newCluster configures brokers b1…bn without starting them.
 func newCluster(t testing.TB, n int, change func(c *Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, configs: map[string]Config{}, live: map[string]*recorder{}}
@@ -249,7 +249,7 @@ func (c *cluster) start(name string, prepare ...func(r *recorder)) *recorder {
 	return r
 }
 
-// startAll starts every broker and waits until all see all with open links.
+// startAll starts every broker and waits until all links between them are open.
 func (c *cluster) startAll(prepare ...func(r *recorder)) {
 	c.t.Helper()
 	for name := range c.configs {

@@ -47,7 +47,7 @@ type target struct {
 	number     uint64
 }
 
-// control is what follows the head in a frame without a payload. doc.go says which
+// control holds the fields after the head of a frame without a payload. doc.go says which
 // fields each kind uses.
 type control struct {
 	incarnation, heard uint64 // hello
@@ -55,7 +55,7 @@ type control struct {
 	pair               uint64 // hello, unless both are founders: see pairOf
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
-	number             uint64 // probe: the last one written
+	number             uint64 // probe: number of the last frame written
 	received           uint64 // ack: bytes that have arrived in this generation
 	consumed           int64  // ack: cost consumed in this generation, less the unconsumed cost of earlier ones
 }
@@ -71,7 +71,7 @@ func appendHead(dst []byte, h head) []byte {
 	return binary.LittleEndian.AppendUint64(dst, h.epoch)
 }
 
-// parseHead decodes a frame's head and returns what follows it.
+// parseHead decodes a frame's head and returns the remaining bytes.
 func parseHead(b []byte) (h head, rest []byte, err error) {
 	if len(b) < headSize {
 		return head{}, nil, errFrame
@@ -83,7 +83,7 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 	return h, b[headSize:], nil
 }
 
-// appendControl encodes a frame of any kind but gram and data.
+// appendControl encodes a frame of any kind but datagram and data.
 func appendControl(dst []byte, h head, c control) []byte {
 	le := binary.LittleEndian
 	dst = appendHead(dst, h)
@@ -118,7 +118,7 @@ func appendControl(dst []byte, h head, c control) []byte {
 	return dst
 }
 
-// appendBeat encodes a datagram that goes along with a hello.
+// appendBeat combines a hello and a datagram into a beat frame.
 func appendBeat(hello, datagram []byte) []byte {
 	b := make([]byte, 0, len(hello)+1+len(datagram))
 	b = append(append(b, hello[:headSize]...), byte(len(hello)-headSize))
@@ -126,7 +126,7 @@ func appendBeat(hello, datagram []byte) []byte {
 	return append(append(b, hello[headSize:]...), datagram...)
 }
 
-// parseBeat returns what follows the head of the hello in such a frame, and the datagram.
+// parseBeat splits the body of a beat frame into the hello's body and the datagram.
 func parseBeat(b []byte) (hello, datagram []byte, err error) {
 	if len(b) == 0 || len(b)-1 < int(b[0]) {
 		return nil, nil, errFrame
@@ -134,13 +134,13 @@ func parseBeat(b []byte) (hello, datagram []byte, err error) {
 	return b[1 : 1+b[0]], b[1+b[0]:], nil
 }
 
-// controlSizes is the size of what follows the head, by kind.
+// controlSizes is the size of a control frame without its head, by kind.
 var controlSizes = [...]int{
 	kindHello: 16, kindLeave: 0, kindLeft: 8, kindDatagram: -1, kindData: -1,
 	kindOpen: 12, kindProbe: 20, kindAck: 28, kindGap: 12, kindDetour: -1, kindBeat: -1,
 }
 
-// parseControl decodes what follows the head of a control frame.
+// parseControl decodes the bytes after the head of a control frame.
 func parseControl(k kind, b []byte) (control, error) {
 	le := binary.LittleEndian
 	var c control
@@ -172,7 +172,7 @@ func parseControl(k kind, b []byte) (control, error) {
 	return c, nil
 }
 
-// parseLongHello decodes a hello of more than its first fields.
+// parseLongHello decodes a hello that has optional fields.
 func parseLongHello(b []byte) (control, error) {
 	const size, long = 16 + 1, 16 + 1 + 8
 	if len(b) != size && len(b) != long || b[size-1] > 1 {
@@ -184,7 +184,7 @@ func parseLongHello(b []byte) (control, error) {
 		c.pair = le.Uint64(b[size:])
 	}
 	if c.pair == 0 && (len(b) == long || !c.straight) {
-		return control{}, errFrame // It has a shorter form.
+		return control{}, errFrame // Only the shortest encoding is valid.
 	}
 	return c, nil
 }
@@ -205,7 +205,7 @@ func appendData(dst []byte, h head, total, offset uint32, targets []target) []by
 	return dst
 }
 
-// parseData decodes what follows the head of a data frame. The payload shares b's
+// parseData decodes the bytes after the head of a data frame. The payload shares b's
 // memory.
 func parseData(b []byte) (d data, payload []byte, err error) {
 	le := binary.LittleEndian

@@ -17,21 +17,21 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		b := appendControl(nil, h, v)
 		got, rest, err := parseHead(b)
 		if err != nil || got != h {
-			t.Fatalf("kind %d: %+v, %v", k, got, err)
+			t.Fatalf("kind %d: parseHead = %+v, %v; want %+v", k, got, err, h)
 		}
 		c, err := parseControl(k, rest)
 		if err != nil || !bytes.Equal(appendControl(nil, h, c), b) {
-			t.Errorf("kind %d: %+v, %v", k, c, err)
+			t.Errorf("kind %d: parseControl = %+v, %v; want the fields that were encoded", k, c, err)
 		}
 		if _, err := parseControl(k, append(rest, 0)); !errors.Is(err, errFrame) {
-			t.Errorf("kind %d with a byte too much: %v", k, err)
+			t.Errorf("kind %d with an extra byte: got %v, want errFrame", k, err)
 		}
 	}
 
 	for _, c := range []control{{heard: 1, pair: 2}, {heard: 1, pair: 2, straight: true}, {heard: 1, straight: true}} {
 		b := appendControl(nil, head{kind: kindHello}, c)
 		if got, err := parseControl(kindHello, b[headSize:]); err != nil || got != c {
-			t.Errorf("%+v became %+v, %v", c, got, err)
+			t.Errorf("the hello %+v decodes as %+v, %v; want it unchanged", c, got, err)
 		}
 	}
 
@@ -42,18 +42,18 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 	}
 	d, payload, err := parseData(append(b[headSize:], "0123456789"...))
 	if err != nil || string(payload) != "0123456789" || d.total != 100 || d.offset != 90 {
-		t.Fatalf("%+v %q %v", d, payload, err)
+		t.Fatalf("parseData = %+v, %q, %v; want total 100, offset 90 and the ten digits", d, payload, err)
 	}
 	for _, want := range targets {
 		if got, ok := d.target(want.recipient); !ok || got != want {
-			t.Errorf("got %+v, want %+v", got, want)
+			t.Errorf("the target is %+v, want %+v", got, want)
 		}
 	}
 	if _, ok := d.target(2); ok {
 		t.Error("found a recipient that is not there")
 	}
 	if _, _, err := parseData(append(b[headSize:], "01234567890"...)); !errors.Is(err, errFrame) {
-		t.Errorf("a payload beyond the total: %v", err)
+		t.Errorf("a payload beyond the total: got %v, want errFrame", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func FuzzFrame(f *testing.F) {
 				targets = append(targets, found)
 			}
 			if again := append(appendData(nil, h, d.total, d.offset, targets), payload...); !bytes.Equal(again, b) {
-				t.Fatalf("%x became %x", b, again)
+				t.Fatalf("the frame %x re-encodes as %x, want the same bytes", b, again)
 			}
 		default:
 			c, err := parseControl(h.kind, rest)
@@ -94,13 +94,13 @@ func FuzzFrame(f *testing.F) {
 				return
 			}
 			if again := appendControl(nil, h, c); !bytes.Equal(again, b) {
-				t.Fatalf("%x became %x", b, again)
+				t.Fatalf("the frame %x re-encodes as %x, want the same bytes", b, again)
 			}
 		}
 	})
 }
 
-// FuzzReceive gives whatever bytes to a backbone that has peers, as a broker
+// FuzzReceive feeds arbitrary bytes to a backbone that has peers, as a broker
 // of another version or a bug might.
 func FuzzReceive(f *testing.F) {
 	r := newRecorder()
@@ -149,7 +149,7 @@ func TestOnlyAPartOfAMessageIsAPart(t *testing.T) {
 		{nil, false},
 	} {
 		if got := isPart(row.frame[:min(len(row.frame), dataFixed)], len(row.frame)); got != row.part {
-			t.Errorf("%d bytes of kind %v: %t", len(row.frame), row.frame[:min(len(row.frame), 1)], got)
+			t.Errorf("%d bytes of kind %v: isPart = %t, want %t", len(row.frame), row.frame[:min(len(row.frame), 1)], got, row.part)
 		}
 	}
 }
@@ -160,19 +160,19 @@ func TestABeatGoesAlongWithAHello(t *testing.T) {
 		frame := appendBeat(appendControl(nil, h, hello), []byte("datagram"))
 		got, rest, err := parseHead(frame)
 		if err != nil || got.kind != kindBeat || got.sender != h.sender || got.epoch != h.epoch {
-			t.Fatalf("%+v, %v", got, err)
+			t.Fatalf("parseHead = %+v, %v; want a beat with the hello's sender and epoch", got, err)
 		}
 		first, datagram, err := parseBeat(rest)
 		if err != nil || string(datagram) != "datagram" {
-			t.Fatalf("%q, %v", datagram, err)
+			t.Fatalf("parseBeat = %q, %v; want the original datagram", datagram, err)
 		}
 		if back, err := parseControl(kindHello, first); err != nil || back != hello {
-			t.Errorf("%+v, %v", back, err)
+			t.Errorf("the hello decodes as %+v, %v; want %+v", back, err, hello)
 		}
 	}
 	for _, bad := range [][]byte{nil, {1}, {17, 0}} {
 		if _, _, err := parseBeat(bad); err == nil {
-			t.Errorf("% x is taken for a beat", bad)
+			t.Errorf("parseBeat accepted % x, want an error", bad)
 		}
 	}
 }

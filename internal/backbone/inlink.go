@@ -9,8 +9,8 @@ type inLink struct {
 	epoch      uint64 // the sender's
 	generation uint32 // 0: none yet
 
-	// Of this generation:
-	next          uint64 // number of the frame to come
+	// State of the current generation:
+	next          uint64 // number of the next expected frame
 	broken        bool   // a number was skipped: later frames are ignored
 	received      uint64 // payload bytes
 	ackedReceived uint64 // received, as of the last ack
@@ -18,7 +18,7 @@ type inLink struct {
 	ackedConsumed int64  // consumed, as of the last ack
 	partial       []byte // a message of several frames. Invariant: len < cap == its total
 
-	// Of all generations: messages that the owner got and has not consumed.
+	// Across generations: messages delivered to the owner and not yet consumed.
 	sizes      fifo[uint32]
 	unconsumed int64 // their cost
 	taken      int   // bytes consumed of the oldest one
@@ -72,7 +72,7 @@ func (l *inLink) begin(epoch uint64, generation uint32) {
 	}
 }
 
-// sendAck tells the sender all counts. REQUIRES: mu held.
+// sendAck sends the received and consumed counts. REQUIRES: mu held.
 func (in *incoming) sendAck(to uint8, l *inLink) {
 	l.ackedReceived, l.ackedConsumed = l.received, l.consumed
 	in.w.control(item{
@@ -204,14 +204,14 @@ func (in *incoming) down(from uint8) {
 	in.mu.links[from].broken = true
 }
 
-// forget frees all that there is of a broker that has left.
+// forget frees the link state of a broker that has left.
 func (in *incoming) forget(n uint8) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.mu.links[n] = inLink{}
 }
 
-// tick sends the acks that were not worth a frame of their own, and reports whether there were any.
+// tick sends the acks that were delayed as too small, and reports whether it sent any.
 func (in *incoming) tick() (any bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -14,15 +14,15 @@ type way struct {
 	from, to string
 }
 
-// ledger knows what was sent and what was heard, and judges it. Messages begin
-// with a table: their number on the way to each recipient.
+// ledger checks received messages against sent ones. Each message begins with a table of its
+// sequence numbers, one per recipient.
 type ledger struct {
 	mu      sync.Mutex
 	next    map[way]uint64
-	last    map[way]uint64          // that arrived
+	last    map[way]uint64          // last number that arrived
 	missing map[way]map[uint64]bool // accepted, above last; true: its loss is explained
 	skipped map[way]map[uint64]bool // accepted, below last, loss not explained
-	mayGap  map[way]bool            // the receiver was told, or is fresh
+	mayGap  map[way]bool            // the receiver got a LinkReset, or has just started
 
 	faults                             []string
 	accepted, arrived, excused, broken int
@@ -35,7 +35,7 @@ func newLedger() *ledger {
 	}
 }
 
-// sending numbers a message on its way to each recipient.
+// sending assigns a message its sequence number for each recipient.
 func (l *ledger) sending(c Class, from string, to []string) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +77,7 @@ next:
 	}
 }
 
-// heard judges what a broker's handler was told.
+// heard checks one call of a broker's handler.
 func (l *ledger) heard(at string, h happening) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +121,7 @@ func (l *ledger) arrive(w way, number uint64) {
 	l.last[w], l.mayGap[w] = number, false
 }
 
-// excuse: the sender knows that what it has sent until now may be lost.
+// excuse records that the sender was told that its messages so far may be lost.
 func (l *ledger) excuse(w way) {
 	l.excused += len(l.skipped[w])
 	delete(l.skipped, w)
@@ -133,7 +133,7 @@ func (l *ledger) excuse(w way) {
 	}
 }
 
-// born: a fresh receiver has nothing that could have a gap.
+// born records a broker's start. Its incoming links may begin at any number.
 func (l *ledger) born(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -144,7 +144,7 @@ func (l *ledger) born(name string) {
 	}
 }
 
-// died: a dead sender need not be told.
+// died records a broker's death, which excuses the loss of the messages it sent.
 func (l *ledger) died(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,7 +179,7 @@ func (l *ledger) report(t *testing.T) {
 	defer l.mu.Unlock()
 	for k, f := range l.faults {
 		if k < 20 {
-			t.Error(f)
+			t.Errorf("a link broke its guarantees: %s", f)
 		}
 	}
 	t.Logf("%d accepted, %d arrived, %d of them reported as perhaps lost, %d links broken",

@@ -40,24 +40,23 @@ var pong = []byte("PONG\r\n")
 
 var (
 	errNotConnected = errors.New("backbone: no connection to the embedded server")
-	errProtocol     = errors.New("backbone: the embedded server said what is not understood")
+	errProtocol     = errors.New("backbone: unexpected message from the embedded server")
 )
 
-// local is one class's connection to the embedded server: a NATS client for this
-// purpose alone. nats.go passes what it sends through its flusher's goroutine, and what
-// it receives through two more, and copies it each time. Here the writer's goroutine
-// writes to the server's pipe, and the reader's calls the handler. A frame is copied
-// twice: by the server's read, and out of the server's write.
+// local is one class's connection to the embedded server, a minimal NATS client. nats.go passes
+// outgoing messages through one extra goroutine and incoming messages through two, with a copy each
+// time. Here the writer's goroutine writes to the server's pipe, and the reader's goroutine calls
+// the handler. A frame is copied twice: into the server and out of it.
 //
 // It speaks the client protocol (docs.nats.io, "Client Protocol"): INFO, CONNECT, SUB,
 // PUB, MSG and HMSG, PING and PONG.
 type local struct {
 	c *conn
 
-	// joined has the items for the next write, line is a buffer for a PUB line. Only
+	// joined buffers the items for the next write, line is a buffer for a PUB line. Only
 	// the writer's goroutine uses them.
 	joined, line []byte
-	// requests is how the line of a request to join begins, nil if there are none.
+	// requests is the prefix that marks a join request's line; nil if this connection gets none.
 	requests []byte
 
 	stop chan struct{}
@@ -127,7 +126,7 @@ func (l *local) dial() (*bufio.Reader, error) {
 	return r, nil
 }
 
-// setPipe makes pipe the one that is written to; false if the backbone is closed.
+// setPipe installs pipe for writing. It returns false if the backbone is closed.
 func (l *local) setPipe(pipe net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +193,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 	return bytes.TrimSuffix(line[:len(line)-1], []byte("\r")), nil
 }
 
-// read handles what the server sends, until an error.
+// read handles the server's messages until an error occurs.
 func (l *local) read(r *bufio.Reader) error {
 	for {
 		line, err := readLine(r)
@@ -261,7 +260,7 @@ func (l *local) message(r *bufio.Reader, rest []byte) error {
 	return nil
 }
 
-// request handles one of a broker that wants to join. line has subject, id, reply and size.
+// request handles a join request. line holds subject, id, reply subject and size.
 func (l *local) request(r *bufio.Reader, line string, size int) error {
 	request := make([]byte, size)
 	if _, err := io.ReadFull(r, request); err != nil {
@@ -275,7 +274,7 @@ func (l *local) request(r *bufio.Reader, line string, size int) error {
 }
 
 // messageWithHeaders handles a message with headers: subject, id, size of the headers,
-// size of all. Only the server sends them, to say that there were no responders.
+// total size. Only the server sends them, to say that there were no responders.
 func (l *local) messageWithHeaders(r *bufio.Reader, rest []byte) error {
 	fields := bytes.Fields(rest)
 	if len(fields) < 4 {
@@ -300,8 +299,8 @@ func (l *local) messageWithHeaders(r *bufio.Reader, rest []byte) error {
 	return nil
 }
 
-// publish writes an item, or adds it to those that flush writes. A frame whose buffer
-// has space for the PUB line is written without copying.
+// publish writes an item or buffers it for flush. A frame whose buffer has space for the PUB line
+// is written without copying.
 func (l *local) publish(i item) error {
 	l.mu.Lock()
 	pipe := l.mu.pipe
@@ -330,7 +329,7 @@ func (l *local) publish(i item) error {
 	return l.flush()
 }
 
-// flush writes the items that were joined.
+// flush writes the buffered items.
 func (l *local) flush() error {
 	if len(l.joined) == 0 {
 		return nil
@@ -366,7 +365,8 @@ func appendPublishLine(dst []byte, i item) []byte {
 	return append(strconv.AppendInt(append(dst, ' '), int64(len(i.bytes)), 10), lineEnd...)
 }
 
-// drop closes the pipe; if which is not nil, only if that is still the pipe.
+// drop closes the current pipe. Given a non-nil pipe, it does so only if that pipe is still
+// current.
 func (l *local) drop(which net.Conn) {
 	l.mu.Lock()
 	pipe := l.mu.pipe

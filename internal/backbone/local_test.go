@@ -12,21 +12,20 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// TestAServerThatDropsOurConnectionIsConnectedAgain has the embedded server
-// close every client, as it does with one that takes nothing for 10 s.
+// The embedded server closes every client, as it does when a client reads nothing for 10 s.
 func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b1, b2 := c.live["b1"], c.live["b2"]
 	b1.b.RemovePeer("b3")
-	b1.awaitNoDials(t, "b3") // The server has other options now.
+	b1.awaitNoDials(t, "b3") // The server has now reloaded its options.
 	if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("before")); err != nil {
 		t.Fatal(err)
 	}
 	b2.awaitCount(t, "message", "b1", 1)
 	clients, err := b1.b.embedded().Connz(&server.ConnzOptions{})
 	if err != nil || len(clients.Conns) != classes {
-		t.Fatalf("%d clients, %v", len(clients.Conns), err)
+		t.Fatalf("the server has %d clients (%v), want one per class", len(clients.Conns), err)
 	}
 	for _, client := range clients.Conns {
 		if err := b1.b.embedded().DisconnectClientByID(client.Cid); err != nil {
@@ -34,8 +33,7 @@ func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
 		}
 	}
 	b1.awaitCount(t, "broken", "b2", 1)
-	// Links may be opened more than once, as each side finds out: a message that
-	// was lost with one is sent again.
+	// A link may reopen more than once, as each side notices the disconnect. Resend lost messages.
 	again := func(from, to *recorder) {
 		name, ticker := to.b.config.Name, time.NewTicker(20*time.Millisecond)
 		defer ticker.Stop()
@@ -48,8 +46,8 @@ func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
 	again(b2, b1)
 }
 
-// TestWhatTheServerSays reads lines of the client protocol. A frame that came
-// is told by the count of malformed ones: these bytes are none of ours.
+// TestWhatTheServerSays parses lines of the client protocol. The payloads are not valid frames, so
+// the malformed counter shows how many arrived.
 func TestWhatTheServerSays(t *testing.T) {
 	for _, row := range []struct {
 		says   string
@@ -76,10 +74,10 @@ func TestWhatTheServerSays(t *testing.T) {
 		l := &local{c: b.conns[Gateway]}
 		err := l.read(bufio.NewReaderSize(strings.NewReader(row.says), readBytes))
 		if !errors.Is(err, row.err) {
-			t.Errorf("%.40q: %v", row.says, err)
+			t.Errorf("%.40q: read returned %v, want %v", row.says, err, row.err)
 		}
 		if n := b.counters.malformed.Load(); n != row.frames {
-			t.Errorf("%.40q: %d frames", row.says, n)
+			t.Errorf("%.40q: %d frames arrived, want %d", row.says, n, row.frames)
 		}
 	}
 }
@@ -95,8 +93,8 @@ func (w *wireRecorder) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestWhatIsPublished joins small items and writes a large frame from where it
-// is, before and after which comes what was joined, in order.
+// Small items are batched into one write, and a large frame is written without copying. The order
+// is preserved.
 func TestWhatIsPublished(t *testing.T) {
 	b := newBackbone(Config{Name: "b1", Peers: map[string]string{"b1": "", "b2": ""}}.withDefaults())
 	l := &local{c: b.conns[Gateway]}
@@ -126,17 +124,17 @@ func TestWhatIsPublished(t *testing.T) {
 		"PUB e 5\r\nthree\r\n",
 	}
 	if got := wire.writes; len(got) != len(want) {
-		t.Fatalf("%d writes", len(got))
+		t.Fatalf("got %d writes, want %d", len(got), len(want))
 	}
 	for k, w := range want {
 		if wire.writes[k] != w {
-			t.Errorf("write %d: %.60q", k, wire.writes[k])
+			t.Errorf("write %d is %.60q, want %.60q", k, wire.writes[k], w)
 		}
 	}
 }
 
-// Our subscriptions count before the server's PONG: what comes in between may look
-// like anything.
+// Subscriptions are active before the server's PONG. A payload that arrives in between may look
+// like a protocol line.
 func TestMessagesDuringTheGreetingAreNotTakenForLines(t *testing.T) {
 	ours, theirs := net.Pipe()
 	defer ours.Close()
@@ -156,6 +154,6 @@ func TestMessagesDuringTheGreetingAreNotTakenForLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line, err := readLine(r); err != nil || string(line) != "last" {
-		t.Errorf("%q, %v follow the greeting", line, err)
+		t.Errorf("the line after the handshake is %q, %v; want \"last\"", line, err)
 	}
 }

@@ -8,11 +8,11 @@ import (
 
 const (
 	tickEvery  = 50 * time.Millisecond
-	calmTick   = 100 * time.Millisecond // the same while no link has anything on its way
-	aloneTick  = time.Second            // the same while there is nobody else
+	calmTick   = 100 * time.Millisecond // replaces tickEvery while no link has data in flight
+	aloneTick  = time.Second            // replaces tickEvery while there are no peers
 	helloEvery = 100 * time.Millisecond
-	lateAfter  = 250 * time.Millisecond // between ticks: this process was paused
-	deadAfter  = 3 * time.Second        // that a link is closed; a broken route takes 1 s to come back
+	lateAfter  = 250 * time.Millisecond // a tick this late means that the process was paused
+	deadAfter  = 3 * time.Second        // a link closed this long is dead; a route reconnects in 1 s
 )
 
 // event is news about a peer, for the membership's goroutine.
@@ -24,7 +24,7 @@ type event struct {
 	heard       uint64
 	pair        uint64 // see pairOf
 	straight    bool   // the peer hears this broker without a detour
-	via         uint8  // who has passed the hello on, noDetour for none
+	via         uint8  // the broker that relayed the hello, or noDetour
 }
 
 type eventKind uint8
@@ -43,17 +43,17 @@ const (
 type membership struct {
 	b        *Backbone
 	events   chan event
-	leave    chan chan struct{} // each is closed when all peers that are up know
+	leave    chan chan struct{} // each is closed once all live peers have acked the leave
 	removals chan removal
 	stop     chan struct{}
 	done     chan struct{}
 
 	peers        [maxBrokers]peer     // by broker number; this broker's is unused
-	ways         [maxBrokers]*peerWay // the same, nil before the first use: see way
+	ways         [maxBrokers]*peerWay // by broker number; created lazily by way
 	leaving      chan struct{}
 	leaveUnacked map[uint8]bool // peers that have not answered this broker's leave
 	helloSlot    int64          // the multiple of helloEvery in which all peers were last sent a hello
-	hellos       int            // how often that was
+	hellos       int            // rounds of hellos so far
 }
 
 func newMembership(b *Backbone) *membership {
@@ -63,7 +63,7 @@ func newMembership(b *Backbone) *membership {
 	}
 }
 
-// way is how a peer is reached.
+// way returns the path state for peer n.
 func (m *membership) way(n uint8) *peerWay {
 	if m.ways[n] == nil {
 		m.ways[n] = newWay(time.Now())
@@ -131,13 +131,13 @@ func (m *membership) handle(e event, now time.Time) {
 	}
 	r := m.b.roster()
 	if !r.has(e.peer) || e.kind == eventHello && e.pair != r.pairs[e.peer] {
-		return // It has left, or is another one than it was when this was said.
+		return // The peer has left, or its place now belongs to another broker.
 	}
 	p := &m.peers[e.peer]
 	switch e.kind {
 	case eventHello:
 		if m.way(e.peer).hello(now, e.via, e.straight); e.via != noDetour {
-			m.chooseWay(e.peer, now) // Before the straight way is found to be cut once more.
+			m.chooseWay(e.peer, now) // Choose now, before the direct route is reported lost again.
 		}
 		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it lost us or was restarted")
 	case eventLeave:
@@ -145,7 +145,7 @@ func (m *membership) handle(e event, now time.Time) {
 		m.b.control(Beats, e.peer, kindLeft, control{yours: e.epoch})
 	case eventUnreachable:
 		if m.b.detours.has(e.peer) {
-			return // It was said of the straight way, before there was another.
+			return // The event is about the direct route and predates the detour.
 		}
 		m.apply(e.peer, p.unreachable(), "its route is lost")
 		m.leaveAcked(e.peer)
@@ -154,7 +154,7 @@ func (m *membership) handle(e event, now time.Time) {
 	}
 }
 
-// apply carries out a change of a peer.
+// apply carries out a change of a peer's state.
 func (m *membership) apply(n uint8, c change, why string) {
 	p, name := &m.peers[n], m.b.name(n)
 	if c.down {
@@ -186,7 +186,7 @@ func (m *membership) apply(n uint8, c change, why string) {
 	}
 }
 
-// tick does what is due, and returns when to call it again.
+// tick does the periodic work and returns the time until the next tick.
 func (m *membership) tick(now time.Time, late time.Duration) (interval time.Duration) {
 	others := m.b.roster().others
 	for _, n := range others {
@@ -194,7 +194,7 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		m.apply(n, p.tick(now, late, m.b.config.Silence), "it is silent")
 	}
 	m.chooseWays(now, late)
-	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // The first tick in each.
+	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // The first tick in each slot.
 		m.helloSlot = slot
 		m.hellos++
 		m.beatAll()
@@ -216,9 +216,9 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	return interval
 }
 
-// checkLinks has a peer count as down while the link of a class to it is dead, though it is
-// heard: what needs that class would wait for ever. Messages of the peer are still taken, since it
-// may not have noticed, and the links are still opened.
+// checkLinks marks a peer as down while any class's link to it is dead, even though its hellos
+// arrive. Otherwise users of that class would wait forever. The peer may not have noticed, so its
+// messages are still accepted. Attempts to open the links continue.
 func (m *membership) checkLinks(n uint8, now time.Time) {
 	closed, longest := 0, time.Duration(0)
 	var class Class
@@ -251,7 +251,7 @@ func (m *membership) helloAll() {
 	}
 }
 
-// beatAll is helloAll with what is to go along.
+// beatAll is like helloAll but attaches the payload from Config.Beat.
 func (m *membership) beatAll() {
 	beat := m.b.config.Beat()
 	for _, n := range m.b.roster().others {
@@ -259,8 +259,8 @@ func (m *membership) beatAll() {
 	}
 }
 
-// hello sends a hello to one peer. Each gets its own, so that the embedded server can
-// answer at once that there are no responders. A peer that is up gets a datagram with it, if there is one.
+// hello sends a hello to one peer, with beat attached if the peer is up. Each peer gets a separate
+// publish, so that the embedded server can report "no responders" immediately.
 func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {
 		return

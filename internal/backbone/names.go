@@ -19,16 +19,16 @@ import (
 )
 
 const (
-	// dialEvery is more than the server takes from one attempt at a route to the next.
+	// dialEvery is an upper bound on the time between the server's attempts to dial a route.
 	dialEvery = 5 * time.Second
-	// findTime bounds how long a broker may take to say who it is.
+	// findTime is the timeout for a dialed broker to send its name.
 	findTime = time.Second
 	// tellEvery is how often the log says that a name can't be resolved.
 	tellEvery = 30 * time.Second
 )
 
-// awaitAddress waits until a name to listen on is one of this machine's: where many start at
-// once, or with new addresses, the name service may be the last to know.
+// awaitAddress waits until the host name in the listen address resolves to this machine. DNS may
+// lag when many machines start at once or get new addresses.
 func awaitAddress(ctx context.Context, address string, logger *slog.Logger) error {
 	host, _, _ := net.SplitHostPort(address) // It was validated.
 	ticker := time.NewTicker(startPause)
@@ -40,10 +40,10 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 			return l.Close()
 		}
 		if !Awaits(address, err) {
-			return nil // The server's start says what is wrong.
+			return nil // Starting the server will report the error.
 		}
 		if time.Since(told) > tellEvery {
-			logger.Warn("waiting until the name by which other brokers reach this one leads here", "host", host, "err", err)
+			logger.Warn("waiting until the name in this broker's backbone address resolves to this machine", "host", host, "err", err)
 			told = time.Now()
 		}
 		select {
@@ -54,21 +54,20 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 	}
 }
 
-// Awaits reports whether a broker that can't listen on address, for err, waits until it can.
+// Awaits reports whether a broker waits and retries when listening on address fails with err.
 func Awaits(address string, err error) bool {
 	host, _, _ := net.SplitHostPort(address)
 	var unresolved *net.DNSError
 	return host != "" && net.ParseIP(host) == nil && (errors.As(err, &unresolved) || errors.Is(err, syscall.EADDRNOTAVAIL))
 }
 
-// dials is when the server last tried to reach other brokers. It is known from the server's log
-// alone.
+// dials records when the server last dialed each broker. The server reveals this only in its log.
 type dials struct {
 	logger *slog.Logger
 	mu     struct {
 		sync.Mutex
 		last map[string]time.Time // by host
-		told map[string]time.Time // by host: that it can't be resolved
+		told map[string]time.Time // by host: when a failed lookup was last logged
 	}
 }
 
@@ -78,7 +77,7 @@ func newDials(logger *slog.Logger) *dials {
 	return d
 }
 
-// watch takes a line of the server's log.
+// watch inspects a line of the server's log.
 func (d *dials) watch(format string, args []any) {
 	if len(args) != 2 {
 		return
@@ -110,11 +109,11 @@ func (d *dials) unresolved(host, why string) {
 	defer d.mu.Unlock()
 	if time.Since(d.mu.told[host]) > tellEvery {
 		d.mu.told[host] = time.Now()
-		d.logger.Warn("the name of another broker can't be resolved yet: trying on", "host", host, "err", why)
+		d.logger.Warn("the name of another broker can't be resolved yet: retrying", "host", host, "err", why)
 	}
 }
 
-// ended reports whether the server has tried to reach a host, and does so no more.
+// ended reports whether the server has dialed a host before and has since stopped.
 func (d *dials) ended(host string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -122,18 +121,18 @@ func (d *dials) ended(host string) bool {
 	return ever && time.Since(last) > dialEvery
 }
 
-// forgotten is a broker that can't be reached straight, though its name leads to it, and that the
-// server does not dial; "" for none.
+// forgotten returns a broker that the server has stopped dialing, although there is no direct route
+// to it and its host name resolves correctly. It returns "" if there is none.
 //
-// While brokers change their addresses a name may lead to the wrong one: to this one, or to one
-// that has a route already. nats-server 2.15 closes that connection as one too many, and never
-// looks the name up again. If the other broker has done the same, both wait for ever.
+// While brokers change addresses, a name may resolve to this broker or to a peer that already has a
+// route. nats-server 2.15 closes such a connection as a duplicate and never resolves the name
+// again. If the other broker has done the same, both wait forever.
 func (b *Backbone) forgotten() string {
 	r, s := b.roster(), b.embedded()
 	for _, n := range r.others {
 		name, address := r.names[n], r.addresses[n]
 		if s.dialed[name] != address || b.epochs[n].Load() != 0 && !b.detours.has(n) {
-			continue // Where it is not dialed it is the other one that dials.
+			continue // The peer is connected directly, or is the side that dials.
 		}
 		host, _, _ := net.SplitHostPort(address)
 		if s.dials.ended(host) && !s.hasRoutes(name) && b.leadsTo(address, name) {
@@ -158,7 +157,7 @@ func (e *embedded) hasRoutes(name string) bool {
 	return found == classes
 }
 
-// leadsTo reports whether an address leads to a broker: each says its name to whoever connects.
+// leadsTo reports whether the named broker listens at address. A server sends its name on connect.
 func (b *Backbone) leadsTo(address, name string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), findTime)
 	defer cancel()

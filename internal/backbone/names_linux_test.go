@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testdns"
 )
 
-// newNamedCluster has brokers b1…bn on hosts of their own, 127.0.0.1…n, with one port for all.
-// The peers are b1.test and so on, which nobody knows yet.
+// newNamedCluster configures brokers b1…bn on 127.0.0.1…n, all with the same port. Their host names
+// are b1.test and so on, and don't resolve yet.
 func newNamedCluster(t *testing.T, n int) (*cluster, *testdns.Server) {
 	t.Helper()
 	dns, err := testdns.Listen("127.0.0.1:0")
@@ -58,7 +58,7 @@ func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
 	c, dns := newNamedCluster(t, 2)
 	b1, b2 := c.configs["b1"], c.configs["b2"]
 	b1.Logger = slog.New(slog.NewTextHandler(unknown, nil))
-	b2.Peers["b1"] = freePorts(t, 1)[0] // Nobody is there: b1 has to find b2.
+	b2.Peers["b1"] = freePorts(t, 1)[0] // Nothing listens there, so b1 has to find b2.
 	c.configs["b1"] = b1
 	c.start("b1")
 	unknown.await(t)
@@ -75,7 +75,7 @@ func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
 	c.awaitMesh()
 }
 
-// Each broker finds another one, or itself, where it looks for the rest.
+// At first, the names of each broker's peers resolve to the wrong peer or to the broker itself.
 func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -91,7 +91,7 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 				c.start(name)
 			}
 			for _, r := range c.live {
-				r.awaitServer(t, "dials nobody any more", func(_, host string) bool { return r.b.embedded().dials.ended(host) })
+				r.awaitServer(t, "stops dialing", func(_, host string) bool { return r.b.embedded().dials.ended(host) })
 			}
 			named(t, dns, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}[:len(test.stale)]...)
 			c.awaitMesh()
@@ -102,7 +102,7 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 	}
 }
 
-// awaitServer waits until something holds for the server and each of the other brokers.
+// awaitServer waits until the condition holds for every peer.
 func (r *recorder) awaitServer(t *testing.T, what string, holds func(name, host string) bool) {
 	t.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
@@ -117,13 +117,12 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name, host 
 			return
 		}
 		if time.Since(begun) > patience {
-			t.Fatalf("waited %v in vain for the time when %s %s", patience, r.b.config.Name, what)
+			t.Fatalf("timed out after %v waiting until %s %s", patience, r.b.config.Name, what)
 		}
 	}
 }
 
-// A broker that is refused is dialed on: starting the server anew would only break its routes to the
-// others.
+// The server keeps dialing after a refused login. Restarting it would only break its other routes.
 func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 	c, dns := newNamedCluster(t, 2)
 	named(t, dns, "127.0.0.1", "127.0.0.2")
@@ -133,7 +132,7 @@ func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 	b1 := c.start("b1")
 	c.start("b2")
 	if !b1.b.leadsTo(b1.b.config.Peers["b2"], "b2") {
-		t.Error("b2 does not say who it is")
+		t.Error("leadsTo did not find b2 at its address")
 	}
 	dials, ticker := b1.b.embedded().dials, time.NewTicker(10*time.Millisecond)
 	defer ticker.Stop()
@@ -146,7 +145,7 @@ func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 		if now := newest(); now != last {
 			times, last = times+1, now
 		} else if time.Since(last) > dialEvery && !last.IsZero() {
-			t.Fatal("b2 is dialed no more")
+			t.Fatal("b2 is no longer dialed")
 		}
 	}
 }
@@ -154,7 +153,7 @@ func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 func TestAnOwnNameIsWaitedFor(t *testing.T) {
 	c, dns := newNamedCluster(t, 1)
 	address := c.configs["b1"].Peers["b1"]
-	for _, leadsTo := range []string{"", "192.0.2.1"} { // The second is nobody's address.
+	for _, leadsTo := range []string{"", "192.0.2.1"} { // The second address belongs to no host.
 		named(t, dns, leadsTo)
 		waits := &lines{wake: make(chan struct{}, 1), want: "waiting until the name"}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -163,7 +162,7 @@ func TestAnOwnNameIsWaitedFor(t *testing.T) {
 		waits.await(t)
 		cancel()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
-			t.Errorf("leads to %q: %v", leadsTo, err)
+			t.Errorf("with the name resolving to %q, Start returned %v, want context.Canceled", leadsTo, err)
 		}
 	}
 	named(t, dns, "127.0.0.1")

@@ -16,11 +16,11 @@ const (
 // outLink is the sending end of a link.
 type outLink struct {
 	state        linkState
-	awaitsReopen bool      // it broke, and the owner has not called Reopen yet
+	awaitsReopen bool      // the link broke, and the owner has not called Reopen yet
 	epoch        uint64    // the peer's, while it is up
-	closed       time.Time // since when it is opening, of all generations in a row
+	closed       time.Time // when the link entered linkOpening; kept across failed generations
 
-	// Of this generation:
+	// State of the current generation:
 	generation uint32
 	used       bool   // a message was accepted
 	accepted   uint64 // number of the last frame that was accepted
@@ -28,7 +28,7 @@ type outLink struct {
 	sent       uint64 // payload bytes that went to the writer
 	received   uint64 // payload bytes that have arrived. Invariant: received <= sent
 	cost       int64  // of messages accepted
-	consumed   int64  // of messages consumed; negative while the receiver has unconsumed ones of earlier generations
+	consumed   int64  // cost of messages consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
 
 	writableDue bool      // ErrFull was returned, so LinkWritable has to follow
@@ -55,8 +55,8 @@ func newOutgoing(b *Backbone, c Class, w *writer, hold bool) *outgoing {
 	return o
 }
 
-// admit returns nil if a link takes a message of this cost now, and otherwise the
-// reason. REQUIRES: mu held.
+// admit returns nil if a link can accept a message of this cost now, and otherwise the reason.
+// REQUIRES: mu held.
 func (o *outgoing) admit(n uint8, cost int64) error {
 	l := &o.mu.links[n]
 	waiting, window := l.cost-l.consumed, int64(o.b.config.Window)
@@ -220,8 +220,8 @@ func (o *outgoing) ack(from uint8, epoch uint64, c control, now time.Time) {
 	}
 }
 
-// newGeneration ends a link's generation and begins the next. tell is whether the owner
-// has to hear that messages may be lost. REQUIRES: mu held.
+// newGeneration ends a link's generation and begins the next. It returns true if the caller must
+// report LinkBroken. REQUIRES: mu held.
 func (o *outgoing) newGeneration(n uint8, state linkState, epoch uint64) (tell bool) {
 	l := &o.mu.links[n]
 	tell = l.used
@@ -262,7 +262,7 @@ func (o *outgoing) request(n uint8, k kind, c control) {
 func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, linkOpening, epoch) }
 func (o *outgoing) down(n uint8)             { o.restart(n, linkDown, 0) }
 
-// forget frees all that there is of a broker that has left. REQUIRES: the link is down.
+// forget frees the link state of a broker that has left. REQUIRES: the link is down.
 func (o *outgoing) forget(n uint8) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -278,7 +278,7 @@ func (o *outgoing) restart(n uint8, state linkState, epoch uint64) {
 	}
 }
 
-// lost ends the generation of an open link, if it has that number; 0 is any.
+// lost ends the given generation of an open link. Generation 0 matches any.
 func (o *outgoing) lost(n uint8, generation uint32, why string) {
 	o.mu.Lock()
 	l := &o.mu.links[n]
@@ -319,7 +319,7 @@ func (o *outgoing) reopen(n uint8) {
 	}
 }
 
-// takeWritable reports whether LinkWritable is to be called: once after a refusal, when
+// takeWritable reports whether LinkWritable is due: once after a refusal, when
 // half of the window is free. REQUIRES: mu held.
 func (o *outgoing) takeWritable(l *outLink) bool {
 	owes := l.writableDue && !l.awaitsReopen && l.cost-l.consumed <= int64(o.b.config.Window/2)
@@ -331,15 +331,15 @@ func (o *outgoing) takeWritable(l *outLink) bool {
 
 // Timeouts of the sender.
 const (
-	probeAfter  = 60 * time.Millisecond  // without an ack that moves; receivers ack each tick
-	creditAfter = 500 * time.Millisecond // without any ack while credit is out: one may be lost
-	idleAfter   = 2 * time.Second        // without any ack: the link may be dead, though nothing is sent
+	probeAfter  = 60 * time.Millisecond  // without progress in the acks; receivers ack each tick
+	creditAfter = 500 * time.Millisecond // without any ack while credit is outstanding: an ack may be lost
+	idleAfter   = 2 * time.Second        // without any ack: an idle link may be dead too
 	lostAfter   = 2 * time.Second        // of probing without an ack
 )
 
-// tick repeats opens, probes receivers that do not ack, and ends the generation after
-// lostAfter. late is how long this process was paused, which counts for nobody. It reports whether an ack
-// is due.
+// tick repeats opens, probes receivers that do not ack, and ends the generation after lostAfter.
+// late is how long this process was paused; that time does not count toward timeouts. tick reports
+// whether an ack is outstanding.
 func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	var lost []uint8
 	o.mu.Lock()
@@ -367,7 +367,7 @@ func (o *outgoing) tick(now time.Time, late time.Duration) (busy bool) {
 	return busy
 }
 
-// closedFor is how long a link has not been open; false if it is.
+// closedFor returns how long a link has been trying to open, and whether it still is.
 func (o *outgoing) closedFor(n uint8, now time.Time) (time.Duration, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -380,7 +380,7 @@ func (o *outgoing) probe(n uint8, l *outLink) {
 	o.request(n, kindProbe, control{yours: l.epoch, generation: l.generation, number: l.written})
 }
 
-// probeAll asks all receivers whether they are there.
+// probeAll probes every open link.
 func (o *outgoing) probeAll() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -11,13 +11,13 @@ const retireFor = 5 * time.Second
 // On a busy machine, a peer that counts as down costs more time than its silence does.
 const busySilenceFactor = 3
 
-// peer is what this broker knows of another one's process. It is pure: time is an
-// argument, and each method returns what changed.
+// peer tracks the liveness of another broker's process. It is pure: time is an argument, and each
+// method returns the resulting change.
 type peer struct {
 	up          bool
-	epoch       uint64 // while up: the one that hears this broker
+	epoch       uint64 // while up: the epoch of the process that hears this broker
 	incarnation uint64
-	heardAt     time.Time // the last hello of epoch (while up) or of seen
+	heardAt     time.Time // time of the last hello from epoch (while up) or from seen
 
 	seen    uint64 // epoch of the last hello that was not ignored
 	seenAt  time.Time
@@ -31,7 +31,7 @@ type retirement struct {
 	until time.Time
 }
 
-// change is what an event leads to, in this order.
+// change lists the actions that an event requires, in the order in which they run.
 type change struct{ down, up, answer bool }
 
 func (p *peer) isRetired(epoch uint64, now time.Time) bool {
@@ -74,7 +74,7 @@ func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) cha
 		p.up, p.epoch, p.incarnation, p.heardAt = true, epoch, incarnation, now
 		return change{down: replaced, up: true, answer: true}
 	case p.up && epoch == p.epoch:
-		// It no longer hears this broker: messages may be lost, and its links are new.
+		// The peer no longer hears this broker: messages may be lost, and it has reset its links.
 		p.up = false
 		return change{down: true, answer: true}
 	}
@@ -94,7 +94,7 @@ func (p *peer) leave(now time.Time, epoch uint64) change {
 	return change{down: true}
 }
 
-// unreachable handles the news that the peer gets no messages.
+// unreachable handles a report that messages don't reach the peer.
 func (p *peer) unreachable() change {
 	down := p.up
 	p.up, p.seen = false, 0
@@ -120,7 +120,7 @@ func (p *peer) tick(now time.Time, late, silence time.Duration) change {
 	return change{}
 }
 
-// heardEpoch is what this broker's hellos tell the peer: the epoch that it hears, or 0.
+// heardEpoch returns the peer's epoch to echo in this broker's hellos, or 0.
 func (p *peer) heardEpoch() uint64 {
 	if p.up {
 		return p.epoch

@@ -76,19 +76,19 @@ func TestThePeerIsToldWhomWeHear(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var p peer
 	if p.heardEpoch() != 0 {
-		t.Error("hears somebody at the start")
+		t.Error("heardEpoch is not 0 before any hello")
 	}
 	p.hello(now, 7, 1, false)
 	if p.heardEpoch() != 7 {
-		t.Error("does not tell the first one")
+		t.Error("heardEpoch is not 7, the epoch of the first hello")
 	}
 	p.hello(now, 7, 1, true)
 	p.hello(now, 8, 1, false)
 	if p.heardEpoch() != 7 {
-		t.Error("forgets the one that is up for one that is not")
+		t.Error("heardEpoch changed from 7, which is up, to an epoch that is not")
 	}
 	p.tick(now.Add(2*time.Second), 0, time.Second)
 	if p.heardEpoch() != 0 {
-		t.Error("hears a silent one")
+		t.Error("heardEpoch is not 0 after the peer fell silent")
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// proxy is the wire from one broker to another's listener. It can be cut, and
-// it can swallow what goes in either direction while connections stay open.
+// proxy sits between one broker and another's listener. It can cut connections, or keep them open
+// and discard the bytes in both directions.
 type proxy struct {
 	t        testing.TB
 	listener net.Listener
@@ -64,7 +64,7 @@ func (p *proxy) accept() {
 			continue
 		}
 		p.mu.Lock()
-		if p.mode == wireCut { // It was cut meanwhile, and breaks no connections any more.
+		if p.mode == wireCut { // The cut happened during the dial and missed this connection.
 			p.mu.Unlock()
 			from.Close()
 			to.Close()

@@ -9,12 +9,11 @@ import (
 	"time"
 )
 
-// TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while
-// routes are cut, swallow and hold bytes and brokers are restarted. What must
-// hold: a link's messages arrive in order and once; where one is missing, the
-// receiver was told before the next and the sender was told after it had sent
-// it. MIRRORMQ_SEED repeats a run's choices (not its timing), MIRRORMQ_DURATION
-// lengthens it.
+// TestRandomTrafficThroughFaultsLosesNothingSilently sends on all links while brokers restart and
+// routes are cut, drop bytes or stall. A link's messages must arrive in order and at most once. If
+// a message is lost, the receiver must get LinkReset before the next message, and the sender must
+// get LinkBroken after sending it. MIRRORMQ_SEED repeats a run's choices (not its timing);
+// MIRRORMQ_DURATION lengthens the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	seed, duration := uint64(time.Now().UnixNano()), 6*time.Second
 	if s, err := strconv.ParseUint(os.Getenv("MIRRORMQ_SEED"), 10, 64); err == nil {
@@ -60,7 +59,7 @@ func (x *chaos) start(name string) {
 	x.cluster.start(name, func(r *recorder) {
 		r.forget = true
 		r.watch = func(h happening) { x.ledger.heard(name, h) }
-		// NATS drops data, acks and all else where a buffer is full.
+		// NATS may drop any frame, data or control, when a buffer is full.
 		r.drop = func(item) bool { return rand.IntN(1000) == 0 }
 	})
 }
@@ -139,7 +138,7 @@ func (x *chaos) finish() {
 			break
 		}
 		if time.Now().After(deadline) {
-			x.t.Fatalf("not settled: %s", missing)
+			x.t.Fatalf("messages or credit are still outstanding: %s", missing)
 		}
 	}
 	x.ledger.report(x.t)

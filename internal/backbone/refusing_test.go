@@ -9,15 +9,15 @@ import (
 
 var errRefused = errors.New("refused")
 
-// refusing is a bus that takes nothing, as one that has lost its connection.
+// refusing is a natsConn whose publishes all fail, as after a lost connection.
 type refusing struct{}
 
 func (refusing) publish(item) error { return errRefused }
 func (refusing) flush() error       { return nil }
 func (refusing) close()             {}
 
-// A sender may hold what its handler needs to hear of a broken link: it hears it
-// on another goroutine.
+// A sender may hold a lock that its LinkBroken handler needs, so the handler must run on another
+// goroutine.
 func TestWhoSendsIsNotToldThatItsLinkBroke(t *testing.T) {
 	var held sync.Mutex
 	r := newRecorder()
@@ -45,6 +45,6 @@ func TestWhoSendsIsNotToldThatItsLinkBroke(t *testing.T) {
 	}
 	r.awaitCount(t, "broken", "b2", 1)
 	if err := b.SendLink(Gateway, []string{"b2"}, nil); !errors.Is(err, ErrHeld) {
-		t.Errorf("on a broken link: %v", err)
+		t.Errorf("SendLink on a broken link returned %v, want ErrHeld", err)
 	}
 }

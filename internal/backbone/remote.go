@@ -17,14 +17,13 @@ type remote struct {
 }
 
 // newRemote connects, and subscribes to this broker's messages and to "no responders".
-// If the servers can't be reached, that happens once they can.
+// If the servers are unreachable, nats.go retries in the background.
 func newRemote(c *conn) (*remote, error) {
 	config := c.b.config
 	o := []nats.Option{
 		nats.Name("mirrormq " + config.Name + " " + c.class.String()),
 		nats.NoEcho(), nats.SkipSubjectValidation(),
-		// For ever, also when the servers refuse the credentials: they may be about to
-		// change.
+		// Reconnect forever, even if the servers refuse the credentials: those may be about to change.
 		nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.ReconnectBufSize(-1),
 		nats.ReconnectWait(reconnectWait), nats.ReconnectJitter(20*time.Millisecond, 20*time.Millisecond),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { c.disconnected(err) }),
@@ -46,7 +45,7 @@ func newRemote(c *conn) (*remote, error) {
 	return &remote{nc}, nil
 }
 
-// remoteTLS has external servers checked, and this broker's certificate shown to them.
+// remoteTLS returns options that verify the external servers and present this broker's certificate.
 func (c Config) remoteTLS() []nats.Option {
 	if c.TLS == nil {
 		return nil
@@ -57,9 +56,9 @@ func (c Config) remoteTLS() []nats.Option {
 	)}
 }
 
-// unreachable logs why the servers can't be used: when the reason changes, and otherwise
-// every minute. One class speaks for all, which have the same servers and credentials.
-// nats.go calls it on one goroutine.
+// unreachable returns a handler that logs connection errors: when the error changes, and otherwise
+// once a minute. Only one class logs, since all use the same servers and credentials. nats.go calls
+// the handler on one goroutine.
 func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 	last, told := "", time.Time{}
 	return func(_ *nats.Conn, err error) {
@@ -67,7 +66,7 @@ func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 			return
 		}
 		last, told = err.Error(), time.Now()
-		logger.Warn("can't connect to NATS: trying on", "err", err)
+		logger.Warn("can't connect to NATS: retrying", "err", err)
 	}
 }
 

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// roster is who is in the cluster at one time. It is never changed: who joins or leaves makes
-// another one. So whoever sends or receives needs no lock to look somebody up.
+// roster is an immutable snapshot of the cluster's brokers. A join or removal creates a new one, so
+// senders and receivers can look up peers without a lock.
 type roster struct {
 	numbers map[string]uint8 // of all brokers
 	others  []uint8          // all but this one, in order
-	set     uint64           // the same
-	// names, addresses and pairs are by number. Those of a broker that has left stay until another
-	// one has its number, for calls of the handler that are under way.
+	set     uint64           // others, as a bit set
+	// names, addresses and pairs are indexed by number. A removed broker's entries stay until its
+	// number is reused, because handler calls in progress may need them.
 	names, addresses [maxBrokers]string
 	pairs            [maxBrokers]uint64 // see pairOf
 }
 
-// newRoster has the brokers of a Config that was validated.
+// newRoster returns the roster for a validated Config.
 func newRoster(c Config) *roster {
 	r := &roster{numbers: map[string]uint8{}}
 	for _, name := range slices.Sorted(maps.Keys(c.Peers)) {
@@ -35,7 +35,7 @@ func newRoster(c Config) *roster {
 	return r
 }
 
-// with is the roster after a broker has joined, or has changed its address.
+// with returns a copy of the roster with a broker added or its address changed.
 func (r *roster) with(c Config, name string, n uint8, address string) *roster {
 	next := *r
 	next.numbers = maps.Clone(r.numbers)
@@ -48,7 +48,7 @@ func (r *roster) with(c Config, name string, n uint8, address string) *roster {
 	return &next
 }
 
-// without is the roster after a broker has left.
+// without returns a copy of the roster without broker n.
 func (r *roster) without(n uint8) *roster {
 	next := *r
 	next.numbers = maps.Clone(r.numbers)
@@ -64,10 +64,10 @@ func (r *roster) setOthers(set uint64) {
 	}
 }
 
-// has reports whether a number is another broker's.
+// has reports whether n is the number of a peer.
 func (r *roster) has(n uint8) bool { return r.set>>n&1 != 0 }
 
-// peers are the addresses by name, as Config.Peers has them.
+// peers returns the addresses by name, in the form of Config.Peers.
 func (r *roster) peers() map[string]string {
 	peers := make(map[string]string, len(r.numbers))
 	for name, n := range r.numbers {
@@ -76,9 +76,9 @@ func (r *roster) peers() map[string]string {
 	return peers
 }
 
-// pairOf is in each hello between this broker and another, unless both are founders. A number of
-// one that joined is given to another after it has left, and the first may not know that yet: the
-// hash of both names tells them apart. It is not 0.
+// pairOf returns the nonzero hash of both names that hellos between two brokers carry, or 0 if both
+// are founders. A joined broker's number may be reused before that broker learns of its removal;
+// the hash distinguishes the old holder from the new one.
 func pairOf(c Config, other string) uint64 {
 	if slices.Contains(c.Founders, c.Name) && slices.Contains(c.Founders, other) {
 		return 0
@@ -88,9 +88,9 @@ func pairOf(c Config, other string) uint64 {
 	return h.Sum64() | 1
 }
 
-// AddPeer takes a broker in that has joined, at a place from len(Config.Founders) to 63 that no
-// other has, or a founder that comes back, at its own. Called again with the same name and place
-// it changes the address. It does not block. Errors wrap ErrConfig.
+// AddPeer adds a broker. A joined broker needs a free place from len(Config.Founders) to 63; a
+// founder that comes back needs its original place. Calling AddPeer again with the same name and
+// place changes the address. It does not block. Errors wrap ErrConfig.
 func (b *Backbone) AddPeer(name string, place uint8, address string) error {
 	b.joining.Lock()
 	defer b.joining.Unlock()
@@ -99,13 +99,13 @@ func (b *Backbone) AddPeer(name string, place uint8, address string) error {
 	before, known := r.numbers[name]
 	switch {
 	case founder && int(place) != own:
-		return fmt.Errorf("%w: %s was there from the beginning: its place is %d, not %d", ErrConfig, name, own, place)
+		return fmt.Errorf("%w: %s is a founder: its place is %d, not %d", ErrConfig, name, own, place)
 	case !founder && (int(place) < len(b.config.Founders) || place >= maxBrokers):
-		return fmt.Errorf("%w: place %d of %s: %d to %d are for those who join", ErrConfig, place, name, len(b.config.Founders), maxBrokers-1)
+		return fmt.Errorf("%w: place %d of %s: %d to %d are for joined brokers", ErrConfig, place, name, len(b.config.Founders), maxBrokers-1)
 	case known && before != place:
 		return fmt.Errorf("%w: %s has place %d, not %d", ErrConfig, name, before, place)
 	case !known && (r.has(place) || place == b.self):
-		return fmt.Errorf("%w: place %d of %s is that of %s", ErrConfig, place, name, r.names[place])
+		return fmt.Errorf("%w: place %d of %s is taken by %s", ErrConfig, place, name, r.names[place])
 	}
 	if b.config.NATS == "" {
 		if _, _, err := net.SplitHostPort(address); err != nil {
@@ -117,9 +117,9 @@ func (b *Backbone) AddPeer(name string, place uint8, address string) error {
 	return nil
 }
 
-// RemovePeer forgets a broker that has left for good: Handler.PeerDown is called if it was up, and
-// what it sends later is ignored. It waits until no call of the handler is about that broker any
-// more, so it must not be called by one, nor while one waits for its caller.
+// RemovePeer removes a broker permanently. Handler.PeerDown is called if the broker was up, and its
+// later frames are ignored. RemovePeer waits for running handler calls to return. It must therefore
+// not be called from a handler, or while a handler waits for the caller.
 func (b *Backbone) RemovePeer(name string) {
 	forgotten := make(chan struct{})
 	select {
@@ -135,7 +135,7 @@ type removal struct {
 	forgotten chan struct{}
 }
 
-// remove ends all that there is of a broker.
+// remove drops all state about a broker.
 func (m *membership) remove(name string) {
 	b := m.b
 	b.joining.Lock()
@@ -150,7 +150,7 @@ func (m *membership) remove(name string) {
 	}
 	m.apply(n, change{down: true}, "it was removed")
 	b.detours.take(n, noDetour)
-	b.callbacks.Lock() // Frames of that broker may be under way to the handler. Later ones are ignored.
+	b.callbacks.Lock() // Wait for frames that are being handled. Later ones are ignored.
 	for _, c := range b.conns {
 		c.out.forget(n)
 		c.in.forget(n)

@@ -28,7 +28,7 @@ func (c *cluster) late(names ...string) {
 	}
 }
 
-// join has a broker join those that run.
+// join starts a broker and adds it to the running cluster.
 func (c *cluster) join(name string, prepare ...func(r *recorder)) *recorder {
 	c.t.Helper()
 	own := c.configs[name]
@@ -41,7 +41,7 @@ func (c *cluster) join(name string, prepare ...func(r *recorder)) *recorder {
 	return c.start(name, prepare...)
 }
 
-// introduce tells a broker that runs of one that joins.
+// introduce adds a joining broker to a running broker's peers.
 func (c *cluster) introduce(name, to string) {
 	c.t.Helper()
 	config, place, address := c.configs[to], c.configs[name].Places[name], c.joining[to].Peers[name]
@@ -51,7 +51,7 @@ func (c *cluster) introduce(name, to string) {
 	}
 }
 
-// traffic has brokers send to one another, in all classes.
+// traffic sends messages between the brokers in all classes.
 type traffic struct {
 	*ledger
 	stop    chan struct{}
@@ -60,7 +60,7 @@ type traffic struct {
 	names   []string
 }
 
-// watch has the ledger hear what a broker is told.
+// watch forwards a broker's handler calls to the ledger.
 func (x *traffic) watch(name string) func(r *recorder) {
 	return func(r *recorder) {
 		r.forget = true
@@ -99,7 +99,7 @@ func (x *traffic) send(from string, r *recorder) {
 	}
 }
 
-// between is how many messages have come from one broker to another.
+// between returns how many messages have arrived from one broker at another.
 func (x *traffic) between(from, to string) (n uint64) {
 	x.ledger.mu.Lock()
 	defer x.ledger.mu.Unlock()
@@ -109,7 +109,7 @@ func (x *traffic) between(from, to string) (n uint64) {
 	return n
 }
 
-// A machine that has no time for its brokers breaks links too, but not each time.
+// An overloaded machine can also break links, so the test makes several attempts.
 func TestBrokersJoinAndLeaveWhileTheOthersGoOn(t *testing.T) {
 	const attempts = 4
 	for attempt := range attempts {
@@ -118,12 +118,12 @@ func TestBrokersJoinAndLeaveWhileTheOthersGoOn(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("links were lost each of %d times", attempts)
+	t.Errorf("links were lost in all %d attempts, want one without loss", attempts)
 }
 
-// joinAndLeave returns how many times brokers were told that something is lost.
+// joinAndLeave returns the number of losses reported to the brokers.
 func joinAndLeave(t *testing.T) (lost int) {
-	// What is slow, as many brokers in a busy process are, does not count as lost.
+	// Many brokers in one busy process are slow. Don't mistake that for a lost peer.
 	c := newCluster(t, 5, func(c *Config) { c.Silence = 20 * time.Second })
 	c.late("b4", "b5")
 	x := &traffic{ledger: newLedger(), stop: make(chan struct{})}
@@ -165,11 +165,11 @@ func joinAndLeave(t *testing.T) (lost int) {
 		return lost
 	}
 	if missing := x.unexplained(); missing != "" {
-		t.Errorf("did not arrive: %s", missing)
+		t.Errorf("messages did not arrive: %s", missing)
 	}
 	b1 := c.live["b1"]
 	if s := b1.b.Status(); len(s.Peers) != 3 || s.Malformed != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("b1's status is %+v, want 3 peers and no malformed frames", s)
 	}
 	frames := b1.b.Status().SentFrames
 	if err := b1.b.SendLink(Gateway, []string{"b2", "b4", "b5"}, x.sending(Gateway, "b1", nil)); err != nil {
@@ -177,7 +177,7 @@ func joinAndLeave(t *testing.T) (lost int) {
 	}
 	c.awaitIdle()
 	if n := b1.b.Status().SentFrames - frames; n != 1 {
-		t.Errorf("%d frames for a message to founders and others", n)
+		t.Errorf("%d frames for a message to founders and joined brokers, want 1", n)
 	}
 	return 0
 }
@@ -193,14 +193,14 @@ func (c *cluster) eachPair(f func(name string, r *recorder, peer string)) {
 	}
 }
 
-// awaitIdle waits until all that was sent has arrived and was consumed.
+// awaitIdle waits until all sent messages have been consumed.
 func (c *cluster) awaitIdle() {
 	c.t.Helper()
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 	for begun := time.Now(); c.owed() != ""; <-ticker.C {
 		if time.Since(begun) > patience {
-			c.t.Fatalf("not consumed: %s", c.owed())
+			c.t.Fatalf("a link still has unconsumed messages: %s", c.owed())
 		}
 	}
 }
@@ -217,22 +217,22 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	b2.b.RemovePeer("b3")
 	w.between("b1", "b3", wirePasses)
 	if n := b1.count("down", "b3"); n != 1 {
-		t.Errorf("b1 was told %d times that b3 is down", n)
+		t.Errorf("b1 was told %d times that b3 is down, want 1", n)
 	}
 	if err := b1.b.SendLink(Transfer, []string{"b3"}, nil); !errors.Is(err, ErrUnknownPeer) {
-		t.Errorf("to a broker that was removed: %v", err)
+		t.Errorf("sending to a removed broker returned %v, want ErrUnknownPeer", err)
 	}
 	if l := b1.b.conns[Transfer].out.status(2); l != (LinkStatus{}) {
-		t.Errorf("what is left of the link: %+v", l)
+		t.Errorf("the removed link's status is %+v, want the zero value", l)
 	}
-	// b3 does not know it: it goes on, and is soon alone.
+	// b3 is unaware of its removal. It keeps sending until it sees its peers as down.
 	for b3.b.SendLink(Gateway, []string{"b1", "b2"}, []byte("still here")) == nil {
 	}
 	b3.awaitCount(t, "down", "b1", 1)
 	b3.awaitCount(t, "down", "b2", 1)
 	for _, r := range []*recorder{b1, b2} {
 		if ups, messages := r.count("up", "b3"), r.count("message", "b3"); ups != 1 || messages != 0 {
-			t.Errorf("%s was told %d times that b3 is up, and got %d messages", r.b.config.Name, ups, messages)
+			t.Errorf("%s was told %d times that b3 is up, and got %d messages; want 1 and 0", r.b.config.Name, ups, messages)
 		}
 	}
 
@@ -240,7 +240,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 		r.awaitNoDials(t, "b3")
 	}
 
-	// It comes back at its own place, with nothing of what was before.
+	// b3 comes back at its old place, with fresh state.
 	c.stop("b3")
 	for _, r := range []*recorder{b1, b2} {
 		if err := r.b.AddPeer("b3", 2, r.b.config.Peers["b3"]); err != nil {
@@ -255,7 +255,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 }
 
-// awaitNoDials waits until a broker's server has an address no more.
+// awaitNoDials waits until r's server no longer dials the named broker.
 func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
@@ -274,7 +274,7 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	}
 }
 
-// b4 was removed, and does not know it. b5 has its place now.
+// b3 is removed and does not know it. b4 takes over its place.
 func TestAPlaceThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.late("b3", "b4")
@@ -298,10 +298,10 @@ func TestAPlaceThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
 		}
 		b4.awaitCount(t, "message", name, 1)
 		if ups, downs := r.count("up", "b4"), r.count("down", "b4"); ups != 1 || downs != 0 {
-			t.Errorf("for %s b4 was up %d times and down %d times", name, ups, downs)
+			t.Errorf("for %s b4 was up %d times and down %d times, want 1 and 0", name, ups, downs)
 		}
 		if n := b3.count("message", name); n != 0 {
-			t.Errorf("b3 got %d messages of %s", n, name)
+			t.Errorf("b3 got %d messages from %s, want 0", n, name)
 		}
 	}
 }
@@ -340,7 +340,7 @@ func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
 	}
 	b2.awaitCount(t, "message", "b1", 1)
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
-	// Without b3 there is no other way.
+	// Without b3 there is no relay.
 	b1.b.RemovePeer("b3")
 	b1.awaitStraight(t, "b2")
 	b1.awaitCount(t, "down", "b2", 1)
@@ -366,7 +366,7 @@ func TestPlacesThatCannotBeAreRefused(t *testing.T) {
 		config := good
 		change(&config)
 		if err := config.withDefaults().validate(); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: validate returned %v, want ErrConfig", what, err)
 		}
 	}
 
@@ -390,11 +390,11 @@ func TestPlacesThatCannotBeAreRefused(t *testing.T) {
 	} {
 		err := b.AddPeer(row.name, row.place, row.address)
 		if fits := err == nil; fits != row.fits || err != nil && !errors.Is(err, ErrConfig) {
-			t.Errorf("%+v: %v", row, err)
+			t.Errorf("%+v: AddPeer returned %v, want nil if the place fits and ErrConfig otherwise", row, err)
 		}
 	}
 	want := map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:0", "c": "127.0.0.1:1", "d": "127.0.0.1:2"}
 	if got := b.roster().peers(); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("the peers are %v, want %v", got, want)
 	}
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// askerName is how the name begins by which a route of Ask is known to the servers.
+// askerName is the prefix of the server name that Ask's routes use.
 const askerName = "asks-to-join-"
 
-// route is a connection to a broker's NATS server, as another server of its cluster would make it
-// (docs.nats.io, "NATS Cluster Protocol"). Ask needs one, for the class Beats alone, and no server: so
-// it can wait until the connection is registered before it closes it. One that closes earlier may stay
-// registered for good (see watchRoutes), and a broker of an earlier release would break all its
-// links to be rid of it.
+// route is a connection to a broker's NATS server that behaves like another server of its cluster
+// (docs.nats.io, "NATS Cluster Protocol"). Ask uses one, for the class Beats only, instead of
+// running a server. This lets Ask wait until the connection is registered before closing it. A
+// connection closed earlier may stay registered forever (see watchRoutes), and a broker of an
+// earlier release would break all its links to clear it.
 type route struct {
 	net.Conn
 	address string
@@ -53,7 +53,7 @@ func openRoute(ctx context.Context, c Config, address string) (*route, error) {
 	return r, nil
 }
 
-// until has reads and writes fail once ctx ends, until the returned function is called.
+// until makes reads and writes fail once ctx ends. Calling release detaches ctx.
 func (r *route) until(ctx context.Context) (release func()) {
 	_ = r.SetDeadline(time.Time{})
 	stop := context.AfterFunc(ctx, func() { _ = r.SetDeadline(time.Unix(1, 0)) })
@@ -74,7 +74,7 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 	case err != nil:
 		return certain(ctx, err)
 	case !is || json.Unmarshal(text, &remote) != nil:
-		return errors.New("it is no broker's backbone address")
+		return errors.New("it is not a broker's backbone address")
 	case remote.Cluster != c.Cluster:
 		return refusal{fmt.Errorf("it belongs to the cluster %q, not %q", remote.Cluster, c.Cluster)}
 	}
@@ -88,8 +88,8 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 	return r.settle(nil)
 }
 
-// certain is a refusal if an error is about a certificate, or about TLS at all: not one of the
-// network, nor one after ctx has ended.
+// certain marks certificate and other TLS errors as permanent refusals. It returns network errors,
+// and errors after ctx has ended, unchanged.
 func certain(ctx context.Context, err error) error {
 	var network net.Error
 	if remote := strings.Contains(err.Error(), "remote error: tls"); !remote && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
@@ -106,7 +106,8 @@ func (r *route) say(verb string, content any) error {
 	return err
 }
 
-// settle waits until the other server has done all that it was told. heard gets its other lines.
+// settle sends PING and waits for PONG, which proves that the server has processed all earlier
+// lines. Other lines are passed to heard.
 func (r *route) settle(heard func(line []byte)) error {
 	if _, err := io.WriteString(r, "PING\r\n"); err != nil {
 		return err
@@ -124,7 +125,7 @@ func (r *route) settle(heard func(line []byte)) error {
 	}
 }
 
-// line is the next one that is not about the connection itself.
+// line returns the next protocol line. It answers PING and turns -ERR into an error.
 func (r *route) line() ([]byte, error) {
 	for {
 		line, err := readLine(r.r)
@@ -136,7 +137,7 @@ func (r *route) line() ([]byte, error) {
 				return nil, err
 			}
 		case string(verb) == "-ERR" && bytes.Contains(rest, []byte("Authorization")):
-			return nil, refusal{errors.New("the cluster's secret is another one")}
+			return nil, refusal{errors.New("the cluster has a different secret")}
 		case string(verb) == "-ERR":
 			return nil, errors.New(string(bytes.Trim(rest, "'")))
 		default:
@@ -145,13 +146,13 @@ func (r *route) line() ([]byte, error) {
 	}
 }
 
-// register makes the connection one of the class Beats, and reports whether the broker takes requests
-// on a subject.
+// register registers the connection as a route of the class Beats, and reports whether the broker
+// subscribes to subject.
 func (r *route) register(ctx context.Context, subject string) (takes bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, quietFor)
 	defer cancel()
 	defer r.until(ctx)()
-	const noGossip = 1 // The others need not hear of this one.
+	const noGossip = 1 // Don't announce this route to the other servers.
 	if err := r.say("INFO", server.Info{
 		ID: r.id, Name: r.id, Cluster: r.cluster, Headers: true, Proto: 1, Host: "127.0.0.1", Port: 1,
 		RoutePoolSize: 1, RouteAccount: Beats.String(), GossipMode: noGossip,
@@ -169,7 +170,7 @@ func (r *route) ask(ctx context.Context, subject string, request []byte) ([]byte
 		return nil, err
 	}
 	if !takes {
-		return nil, errors.New("it takes nobody in: its release can't, or it is not ready yet")
+		return nil, errors.New("it accepts no join requests: its release is too old, or it is not ready yet")
 	}
 	inbox := subject + "." + r.id
 	message := fmt.Appendf(nil, "RS+ %s\r\nRMSG %s %s %d\r\n%s\r\n", inbox, subject, inbox, len(request), request)
@@ -186,7 +187,7 @@ func (r *route) ask(ctx context.Context, subject string, request []byte) ([]byte
 	})
 }
 
-// message is the next one.
+// message returns the payload of the next RMSG.
 func (r *route) message() ([]byte, error) {
 	for {
 		line, err := r.line()

@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testcert"
 )
 
-// certificatesOf are a new certificate's for a broker on 127.0.0.1.
+// certificatesOf returns a source with a new certificate for a broker on 127.0.0.1.
 func certificatesOf(t *testing.T, a *testcert.Authority, name string) *certificates.Source {
 	t.Helper()
 	return certificatesFor(t, a, name, "127.0.0.1")
 }
 
-// certificatesFor take the others' for one host alone.
+// certificatesFor is like certificatesOf, but accepts peer certificates only for host.
 func certificatesFor(t *testing.T, a *testcert.Authority, name, host string) *certificates.Source {
 	t.Helper()
 	c := a.Issue(name)
@@ -88,11 +88,11 @@ func TestABrokerWithAnotherSecretIsRefused(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.up) != 0 {
-		t.Errorf("it sees %v", r.up)
+		t.Errorf("with different secrets the peers %v are up, want none", r.up)
 	}
 }
 
-// lines is a log that waits for a line.
+// lines is a log writer that lets a test wait for a line.
 type lines struct {
 	want string
 	wake chan struct{}
@@ -113,7 +113,7 @@ func (l *lines) await(t *testing.T) {
 	select {
 	case <-l.wake:
 	case <-time.After(patience):
-		t.Fatalf("no line about %q", l.want)
+		t.Fatalf("the log has no line with %q", l.want)
 	}
 }
 
@@ -136,15 +136,15 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 		config := good
 		change(&config)
 		if _, err := Start(t.Context(), config); !errors.Is(err, ErrConfig) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Start returned %v, want ErrConfig", what, err)
 		} else if strings.Contains(err.Error(), "pass/") || strings.Contains(err.Error(), ":pass\"") {
-			t.Errorf("%s: the password is told: %v", what, err)
+			t.Errorf("%s: the error reveals the password: %v", what, err)
 		}
 	}
 	config := good
 	config.Listen = listener.Addr().String()
 	if _, err := Start(t.Context(), config); err == nil || errors.Is(err, ErrConfig) {
-		t.Errorf("an address in use: %v", err)
+		t.Errorf("an address in use: Start returned %v, want a listen error", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestTheNextSecretLetsBrokersIn(t *testing.T) {
 func TestThePasswordOfARouteStaysAsItWas(t *testing.T) {
 	// Brokers of an earlier version log in with it.
 	if got, want := routePassword("mirrormq", "secret"), "9d8b3b1935076599b7de69acc625a0b442b44eabdf411fdfa8a88c8b53a16dd8"; got != want {
-		t.Errorf("%s, want %s", got, want)
+		t.Errorf("routePassword = %s, want %s", got, want)
 	}
 }
 

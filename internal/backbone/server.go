@@ -36,7 +36,7 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 	if err != nil {
 		return nil, nil, fmt.Errorf("backbone: embedded server: %w", err)
 	}
-	s.SetLoggerV2(logger, true, false, false) // Debugf tells of dials.
+	s.SetLoggerV2(logger, true, false, false) // Dial attempts are logged only at debug level.
 	s.Start()
 	for deadline := time.Now().Add(10 * time.Second); !s.ReadyForConnections(50 * time.Millisecond); {
 		select {
@@ -56,7 +56,7 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 	return s, options, nil
 }
 
-// tryListening says why an address can't be listened on.
+// tryListening returns an error if it can't listen on address.
 func tryListening(address string) error {
 	l, err := net.Listen("tcp", address)
 	if err == nil {
@@ -68,8 +68,8 @@ func tryListening(address string) error {
 	return nil
 }
 
-// serverOptions are the embedded server's: routes to all peers, and for each class an
-// account whose route connections it has for itself.
+// serverOptions returns the embedded server's options: routes to all peers, and one account per
+// class with dedicated route connections.
 func serverOptions(c Config) (*server.Options, error) {
 	host, portText, err := net.SplitHostPort(c.Listen)
 	if err != nil {
@@ -89,14 +89,13 @@ func serverOptions(c Config) (*server.Options, error) {
 		Host: "127.0.0.1", Port: server.RANDOM_PORT,
 		NoSigs: true, NoSystemAccount: true,
 		MaxPayload: int32(c.MaxPayload),
-		// Where more waits than that, a client connection is closed; at three
-		// quarters of it, a publisher is stalled. Transit keeps traffic far below.
+		// The server closes a client connection with more than MaxPending bytes pending, and stalls
+		// publishers at three quarters of that. Transit keeps traffic far below.
 		MaxPending: 4*maxBrokers*int64(c.Transit+c.MaxPayload) + 64*mebibyte,
 		Cluster: server.ClusterOpts{
 			Name: c.Cluster, Host: host, Port: port, NoAdvertise: true,
-			// Gossip would make further routes, past the addresses that the
-			// operator chose. All servers advertise the same place, which
-			// each of them takes for itself and so does not dial.
+			// Gossip would add routes that bypass the operator's addresses. So all servers advertise the
+			// same address, which each considers its own and does not dial.
 			Advertise: "127.0.0.1:1",
 			// One pooled connection for the default account, which carries
 			// nothing, and one for each class.
@@ -126,13 +125,13 @@ func serverOptions(c Config) (*server.Options, error) {
 			options.Routes = withRoute(options.Routes, &options.Cluster, address)
 		}
 	}
-	// The server sorts them when options change (updateRoutes), while others read them.
+	// Sort them now, or a reload (updateRoutes) would sort them while other goroutines read them.
 	slices.SortFunc(options.Accounts, func(a, b *server.Account) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(options.Users, func(a, b *server.User) int { return strings.Compare(a.Username, b.Username) })
 	return options, nil
 }
 
-// withRoute adds the route to an address, and keeps the routes in the order into which the server sorts them.
+// withRoute adds a route to address, keeping the routes in the server's sort order.
 func withRoute(routes []*url.URL, cluster *server.ClusterOpts, address string) []*url.URL {
 	route := &url.URL{Scheme: "nats-route", Host: address}
 	if cluster.Username != "" {
@@ -143,14 +142,14 @@ func withRoute(routes []*url.URL, cluster *server.ClusterOpts, address string) [
 	return routes
 }
 
-// routePassword is derived from the secret, which therefore never travels itself.
+// routePassword derives the password from the secret, so the secret itself is never sent.
 func routePassword(cluster, secret string) string {
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write([]byte("mirrormq route " + cluster))
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// routeLogin lets brokers in that know the secret, or the next one.
+// routeLogin admits brokers that know the current or the next secret.
 type routeLogin struct {
 	password, cluster string
 	next              func() string // may be nil
@@ -173,9 +172,8 @@ func (l routeLogin) Check(c server.ClientAuthentication) bool {
 	return secret != "" && is(routePassword(l.cluster, secret))
 }
 
-// serverLogger passes on the embedded server's log lines. Most of them repeat what the
-// backbone logs itself, so their level is debug. The line about a closed route is also
-// the only way to learn of it.
+// serverLogger forwards the embedded server's log lines. Most repeat the backbone's own, so they
+// get level debug. It also watches for closed routes, which the server reports only in its log.
 type serverLogger struct {
 	logger    *slog.Logger
 	routeLost func()
@@ -184,7 +182,7 @@ type serverLogger struct {
 
 	mu struct {
 		sync.Mutex
-		reason string // the last one that was told
+		reason string // the last reason that refused logged
 		told   time.Time
 	}
 }
@@ -210,10 +208,10 @@ func (l *serverLogger) Errorf(format string, args ...any) {
 	l.watch(text)
 }
 
-// refused tells of a broker that can't log in, at one of the two ends. It tries again several
-// times a second: the same reason is told every ten seconds.
+// refused logs a failed login, incoming or outgoing. Brokers retry several times a second, so the
+// same reason is logged only every ten seconds.
 func (l *serverLogger) refused(text string) {
-	reason := text[strings.LastIndex(text, " - ")+1:] // Behind address and connection.
+	reason := text[strings.LastIndex(text, " - ")+1:] // Strip the address and connection id.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if reason == l.mu.reason && time.Since(l.mu.told) < 10*time.Second {

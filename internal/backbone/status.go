@@ -10,7 +10,7 @@ type counters struct {
 	dropped, malformed            atomic.Uint64
 }
 
-// Status is what operators and metrics see.
+// Status describes the backbone for operators and metrics.
 type Status struct {
 	Peers []PeerStatus
 	// Data frames of links with their headers, since the start. One publish to several
@@ -34,14 +34,14 @@ type PeerStatus struct {
 // LinkStatus is the sending end of a link.
 type LinkStatus struct {
 	Open bool
-	// Waiting is what counts against the window: the bytes that the peer has not
-	// consumed, plus 64 for each message. InTransit is the bytes that were written and
-	// have not arrived, Queued the number of frames behind them.
+	// Waiting is the part of the window in use: the bytes that the peer has not consumed, plus 64 for
+	// each message. InTransit is the bytes written that have not arrived. Queued is the number of
+	// frames not yet written.
 	Waiting, InTransit int64
 	Queued             int
 }
 
-// Status takes the lock of each class once per peer.
+// Status returns the current status. It takes the lock of each class once per peer.
 func (b *Backbone) Status() Status {
 	s := Status{
 		SentFrames: b.counters.sentFrames.Load(), SentBytes: b.counters.sentBytes.Load(),

@@ -32,8 +32,8 @@ func newSubjects(cluster string, founders []string, self uint8, epoch uint64) *s
 	return s
 }
 
-// subject is the one that reaches every broker of a set (bit n for broker n); of a set with founders and
-// others, the others alone.
+// subject returns the subject that reaches a set of brokers (bit n for broker n). If the set has
+// both founders and joined brokers, the subject reaches only the joined ones.
 func (s *subjects) subject(c Class, set uint64) string {
 	s.mu.RLock()
 	subject, ok := s.mu.sets[c][set]
@@ -55,10 +55,10 @@ func (s *subjects) subject(c Class, set uint64) string {
 	return subject
 }
 
-// foundersOf is the part of a set that are founders.
+// foundersOf returns the founders in a set.
 func (s *subjects) foundersOf(set uint64) uint64 { return set & (1<<s.founders - 1) }
 
-// ownSubject is the one to which this broker subscribes.
+// ownSubject returns the subject that this broker subscribes to.
 func (s *subjects) ownSubject(c Class) string {
 	token := func(n int) string {
 		if n == int(s.self) {
@@ -75,7 +75,7 @@ func (s *subjects) ownSubject(c Class) string {
 // joinedPrefix has a class token of its own, so that no founder's subscription matches.
 func (s *subjects) joinedPrefix(c Class) string { return s.prefix[c] + "-joined" }
 
-// tokens has one for each number from first to before end.
+// tokens appends one token to prefix for each number in [first, end).
 func tokens(prefix string, first, end int, token func(n int) string) string {
 	var b strings.Builder
 	b.WriteString(prefix)

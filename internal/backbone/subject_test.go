@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// matches is what NATS says of a subscription and a subject.
+// matches reports whether a subscription matches a subject under NATS's rules.
 func matches(subscription, subject string) bool {
 	want, got := strings.Split(subscription, "."), strings.Split(subject, ".")
 	for k, token := range want {
@@ -29,7 +29,7 @@ func TestTheSubjectsOfFoundersStayAsTheyWere(t *testing.T) {
 		s.noRespondersReply(Beats, 2): "mirrormq.c.3fae43fc84999e96.beats-nobody.2a.2",
 	} {
 		if got != want {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("the subject is %s, want %s", got, want)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func TestSubjectsReachTheirRecipientsAlone(t *testing.T) {
 	}
 }
 
-// publishedSubjects are those of what is published.
+// publishedSubjects is a natsConn that records the subject of each publish.
 type publishedSubjects []string
 
 func (p *publishedSubjects) publish(i item) error { *p = append(*p, i.subject); return nil }

@@ -5,9 +5,9 @@ import (
 	"unsafe"
 )
 
-// unzeroed allocates n bytes without clearing them. make clears them first, which took
-// a mirror as long as writing the message over them. A strings.Builder does not clear
-// its memory; the one byte that is written makes it accessible.
+// unzeroed allocates n bytes without clearing them. With make, a mirror spent as long clearing the
+// memory as copying the message into it. A strings.Builder does not clear its memory; writing one
+// byte makes that memory accessible.
 func unzeroed(n int) []byte {
 	if n == 0 {
 		return nil

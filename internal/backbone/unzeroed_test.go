@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// Memory of every size is the caller's alone, to its last byte, and survives a
-// collection.
+// Allocations of any size don't overlap, and survive a garbage collection.
 func TestUnzeroedMemory(t *testing.T) {
 	var all [][]byte
 	for _, size := range []int{0, 1, 7, 8, 9, 33, 4096, 32<<10 - 1, 32 << 10, 32<<10 + 1, 1<<20 + 3} {

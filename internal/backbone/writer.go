@@ -2,22 +2,21 @@ package backbone
 
 import "sync"
 
-// Bounds of what waits for a class's connection. Data frames are bounded by the Transit
-// of their links.
+// Limits of a class's send queues. Data frames are bounded by the Transit of their links.
 const (
 	maxControls      = 4096
 	maxDatagrams     = 4096
 	maxDatagramBytes = 8 * mebibyte
-	writeBurst       = 256 << 10 // data bytes before control frames are looked for again
+	writeBurst       = 256 << 10 // data bytes written between checks for control frames
 )
 
 // item is one NATS message to publish. Without a subject, bytes are written as they
 // are, as part of the client protocol.
 type item struct {
 	subject, reply string
-	to             uint64 // the recipients that may be reached by way of others
+	to             uint64 // the set of recipients for which a detour may be used
 	bytes          []byte
-	frame          *frame // that of a data frame, which owns bytes
+	frame          *frame // set for a data frame; owns bytes
 	datagram       bool
 }
 
@@ -141,7 +140,7 @@ func (w *writer) take(burst []item) (_ []item, closed bool) {
 	return burst, w.mu.closed
 }
 
-// close drops what waits and waits for run to end.
+// close drops the queued items and waits for run to end.
 func (w *writer) close() {
 	w.mu.Lock()
 	w.mu.closed = true
