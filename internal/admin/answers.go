@@ -13,35 +13,36 @@ import (
 )
 
 const (
-	// makersOfAnswers is how many answers are made at a time: one takes memory and a processor
-	// in proportion to the queues. The others wait, maxRequests of one address and for
-	// answerPatience at most.
+	// makersOfAnswers limits how many responses are built concurrently. Each costs memory and CPU in
+	// proportion to the number of queues. Other requests wait for up to answerPatience; at most
+	// maxRequests may be pending per client address.
 	makersOfAnswers = 2
-	// makersOfMessages is how many requests of a kind are carried out at a time that wait for
-	// queues, most with messages in them or in their answers.
+	// makersOfMessages limits the concurrent requests of each kind that waits for queues. Most of
+	// these requests, or their responses, carry messages.
 	makersOfMessages = 4
-	// makersOfImports is how many imports are.
+	// makersOfImports limits concurrent imports.
 	makersOfImports = 2
 	maxRequests     = 32
 	answerPatience  = 15 * time.Second
-	// maxUnread bounds the answers that clients have yet to read, in bytes: where there are
-	// more, the oldest are cut off. One alone may be larger.
+	// maxUnread limits the bytes of responses that clients have not read yet. Above it, the oldest
+	// responses are aborted. A single response may be larger.
 	maxUnread = 64 << 20
-	// minCompressed is from how many bytes on an answer is compressed.
+	// minCompressed is the size in bytes from which a response is compressed.
 	minCompressed = 2 << 10
-	// A client has to read answerPiece bytes in pieceTime, and all within answerTime.
+	// A client must read answerPiece bytes within pieceTime, and the whole response within
+	// answerTime.
 	answerPiece = 64 << 10
 	pieceTime   = 10 * time.Second
 	answerTime  = time.Minute
 )
 
-// places are where requests are carried out, by what they wait for. During an alarm publishes
-// wait, and without a majority most do: who drains a queue or watches the broker needs another's
-// place then.
+// places holds a separate concurrency limit for each kind of request. Publishes block during an
+// alarm, and most requests block without a majority. Separate limits let users still drain a queue
+// or monitor the broker.
 type places struct {
-	reads                            *answers // they wait for nothing
+	reads                            *answers // never block
 	publishes, gets, imports, probes *answers
-	browses, moves                   *answers // they read the disk, and may wait for other brokers
+	browses, moves                   *answers // read the disk, and may wait for other brokers
 }
 
 func newPlaces() places {
@@ -51,12 +52,12 @@ func newPlaces() places {
 	}
 }
 
-// answers bounds what the answers of a kind take together. Each is made whole in memory, and no
-// longer costs more than its bytes while the client reads it, or doesn't.
+// answers limits the resources that the responses of one kind use. Each response is built
+// completely in memory, so a slow reader costs only the response's bytes.
 type answers struct {
 	makers   chan struct{}
 	mu       sync.Mutex
-	requests map[string]int // by address, those whose answers are not made yet
+	requests map[string]int // requests whose response is not built yet, by client address
 	unread   []*answer      // oldest first
 	bytes    int
 }
@@ -65,14 +66,14 @@ func newAnswers(makers int) *answers {
 	return &answers{makers: make(chan struct{}, makers), requests: make(map[string]int)}
 }
 
-// answer is an http.ResponseWriter that keeps what is written.
+// answer is an http.ResponseWriter that buffers the response.
 type answer struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
-	waited time.Duration // for other brokers
+	waited time.Duration // time spent waiting for other brokers
 
-	// out is the client's connection; answers.mu guards the others.
+	// out controls the client's connection. answers.mu guards size and cut.
 	out  *http.ResponseController
 	size int
 	cut  bool
@@ -91,12 +92,12 @@ func (a *answer) Write(b []byte) (int, error) {
 	return a.body.Write(b)
 }
 
-// bounded has next make its answers a few at a time.
+// bounded wraps next in the concurrency limit.
 func (s *answers) bounded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, next) })
 }
 
-// inTurn is bounded for a handler of the API.
+// inTurn is like bounded, for an API handler.
 func (s *answers) inTurn(next handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		s.serve(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { next(w, r, args) }))
@@ -112,7 +113,7 @@ func (s *answers) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	}
 }
 
-// enter counts a request, or returns false if too many of its address wait.
+// enter counts a request. It returns false if the host has too many pending.
 func (s *answers) enter(host string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +132,7 @@ func (s *answers) leave(host string) {
 	}
 }
 
-// make has the answer made in its turn, or returns nil if that doesn't come.
+// make waits for a free slot and builds the response. It returns nil if it gets no slot.
 func (s *answers) make(w http.ResponseWriter, r *http.Request, next http.Handler) *answer {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	if !s.enter(host) {
@@ -151,7 +152,7 @@ func (s *answers) make(w http.ResponseWriter, r *http.Request, next http.Handler
 	a := &answer{header: w.Header(), out: http.NewResponseController(w)}
 	begun := time.Now()
 	next.ServeHTTP(a, r)
-	// Who asks again and again can see what it costs.
+	// This header shows a polling client how much each request costs.
 	a.header.Set("Server-Timing", "made;dur="+strconv.FormatFloat(float64((time.Since(begun)-a.waited).Microseconds())/1000, 'f', 1, 64))
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		a.compress()
@@ -159,13 +160,13 @@ func (s *answers) make(w http.ResponseWriter, r *http.Request, next http.Handler
 	return a
 }
 
-// compress makes a long answer shorter: lists of queues and connections become a twentieth.
+// compress gzips a long response. Lists of queues and connections shrink to a twentieth.
 func (a *answer) compress() {
 	if a.body.Len() < minCompressed || a.header.Get("Content-Encoding") != "" {
 		return
 	}
 	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // There is such a level, and a buffer takes all.
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // The level is valid, and writes to a buffer can't fail.
 	_, _ = w.Write(a.body.Bytes())
 	_ = w.Close()
 	a.body = b
@@ -173,11 +174,11 @@ func (a *answer) compress() {
 	a.header.Add("Vary", "Accept-Encoding")
 }
 
-// send writes an answer for as long as its client reads it.
+// send writes the response. It gives up if the client stops reading.
 func (s *answers) send(w http.ResponseWriter, a *answer) {
 	s.add(a)
 	defer s.remove(a)
-	if a.body.Len() > 0 { // By it the client sees that an answer was cut off.
+	if a.body.Len() > 0 { // The length lets the client detect a truncated response.
 		w.Header().Set("Content-Length", strconv.Itoa(a.body.Len()))
 	}
 	a.WriteHeader(http.StatusOK)
@@ -190,7 +191,7 @@ func (s *answers) send(w http.ResponseWriter, a *answer) {
 	}
 }
 
-// add counts an answer, and cuts off the oldest where that makes too many.
+// add tracks an unread response, and aborts the oldest ones to stay within maxUnread.
 func (s *answers) add(a *answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,7 +200,7 @@ func (s *answers) add(a *answer) {
 		oldest := s.unread[0]
 		s.forget(0)
 		oldest.cut = true
-		_ = oldest.out.SetWriteDeadline(time.Now()) // Its write ends with an error.
+		_ = oldest.out.SetWriteDeadline(time.Now()) // This fails the pending write.
 	}
 	s.unread = append(s.unread, a)
 	s.bytes += a.size
@@ -210,7 +211,7 @@ func (s *answers) forget(i int) {
 	s.unread = slices.Delete(s.unread, i, i+1)
 }
 
-// remove ends the counting of an answer that wasn't cut off.
+// remove stops tracking a response, unless add has already aborted it.
 func (s *answers) remove(a *answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +220,7 @@ func (s *answers) remove(a *answer) {
 	}
 }
 
-// extend gives a client time for the next piece, unless it was cut off.
+// extend sets the write deadline for the next piece. It returns false if the response was aborted.
 func (s *answers) extend(a *answer, latest time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,6 +231,6 @@ func (s *answers) extend(a *answer, latest time.Time) bool {
 	if deadline.After(latest) {
 		deadline = latest
 	}
-	_ = a.out.SetWriteDeadline(deadline) // Only a test's writer has none.
+	_ = a.out.SetWriteDeadline(deadline) // Only writers in tests lack deadlines.
 	return true
 }

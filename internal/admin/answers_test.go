@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// started serves on a socket of its own.
+// started starts a server on its own socket.
 func started(t *testing.T, f *fakeSource) (s *Server, address string) {
 	t.Helper()
 	s = newServer(f)
@@ -27,7 +27,7 @@ func started(t *testing.T, f *fakeSource) (s *Server, address string) {
 	s.Start(l)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // Nobody reads what is under way.
+		cancel() // Don't wait for the unread responses.
 		_ = s.Close(ctx)
 	})
 	return s, l.Addr().String()
@@ -55,7 +55,7 @@ func fetch(t *testing.T, address, path string) (int, string) {
 
 func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 	f := newFake()
-	for i := range 4000 { // Some MB, which no socket's buffers take.
+	for i := range 4000 { // Several MB, more than a socket's buffers hold.
 		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprint(strings.Repeat("n", 200), i)})
 	}
 	s, address := started(t, f)
@@ -77,28 +77,28 @@ func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 		defer s.places.reads.mu.Unlock()
 		return len(s.places.reads.unread), int(s.places.reads.bytes)
 	}
-	for n, _ := unread(); n == 0; n, _ = unread() { // A loaded machine takes its time.
+	for n, _ := unread(); n == 0; n, _ = unread() { // This can be slow on a loaded machine.
 		<-time.After(time.Millisecond)
 	}
-	for range DefaultMaxSockets - 10 { // They say nothing, and take the places of some.
+	for range DefaultMaxSockets - 10 { // These connections send nothing, and evict some of the others.
 		open("")
 	}
 	if code, text := fetch(t, address, "/healthz"); code != 200 || text != "ok\n" {
-		t.Errorf("/healthz: %d %s", code, text)
+		t.Errorf("/healthz: %d %s, want 200 ok", code, text)
 	}
 	if code, text := fetch(t, address, "/api/queues"); code != 200 || len(text) < 3<<20 {
-		t.Errorf("/api/queues: %d, %d bytes", code, len(text))
+		t.Errorf("/api/queues: %d, %d bytes, want 200 and at least 3 MiB", code, len(text))
 	}
 	s.sockets.mu.Lock()
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
 	if answers, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || answers == 0 {
-		t.Errorf("%d sockets, %d answers of %d bytes unread", sockets, answers, bytes)
+		t.Errorf("%d sockets, %d answers of %d bytes unread; want some answers, within DefaultMaxSockets and maxUnread", sockets, answers, bytes)
 	}
 }
 
-// stuckSource lets as many connections and imports wait until the test ends as stuck has room for, and
-// refuses the others.
+// stuckSource blocks connections and imports until the test ends. Once stuck is full, it refuses
+// further ones.
 type stuckSource struct {
 	*fakeSource
 	stuck chan struct{}
@@ -123,7 +123,7 @@ func (s *stuckSource) Import(ctx context.Context, d *Definitions, by string) (ht
 	return s.fakeSource.Import(ctx, d, by)
 }
 
-// During an alarm publishes wait, and without a majority what is declared.
+// Publishes block during an alarm, and declarations block without a majority.
 func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 	const message = `{"properties":{},"routing_key":"q","payload":"m","payload_encoding":"string"}`
 	const drain = `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`
@@ -155,11 +155,11 @@ func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 		<-time.After(time.Millisecond)
 	}
 	if w := ask("POST", "/api/queues/%2f/q/get", drain); !strings.Contains(w.Body.String(), "no AMQP here") {
-		t.Errorf("/get: %d %s", w.Code, w.Body)
+		t.Errorf("/get: %d %s, want the fake's error from Connect", w.Code, w.Body)
 	}
 	for _, path := range []string{"/api/overview", "/api/health/checks/alarms", "/metrics"} {
 		if w := ask("GET", path, ""); w.Code != 200 {
-			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			t.Errorf("%s: %d %s, want 200", path, w.Code, w.Body)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestNamesAreLookedForByShortExpressions(t *testing.T) {
 	for text, code := range map[string]int{"^q": 200, strings.Repeat("a{1000}", 3000): 400, "(a{30}){30}b{200}": 400} {
 		w := serve(s, request("GET", "/api/queues?page=1&use_regex=true&name="+strings.ReplaceAll(text, "{", "%7B")))
 		if w.Code != code || w.Body.Len() > 2000 {
-			t.Errorf("%.30s: %d %.200s", text, w.Code, w.Body)
+			t.Errorf("%.30s: %d %.200s, want %d and at most 2000 bytes", text, w.Code, w.Body, code)
 		}
 	}
 }
@@ -186,7 +186,7 @@ func TestLongAnswersAreCompressedForWhoTakesIt(t *testing.T) {
 		w := serve(s, r)
 		body := io.Reader(w.Body)
 		if got := w.Header().Get("Content-Encoding") == "gzip"; got != compressed {
-			t.Errorf("%s: %v", path, w.Header())
+			t.Errorf("%s: headers %v, want gzip: %v", path, w.Header(), compressed)
 		}
 		if compressed {
 			unpacked, err := gzip.NewReader(body)
@@ -196,7 +196,7 @@ func TestLongAnswersAreCompressedForWhoTakesIt(t *testing.T) {
 			body = unpacked
 		}
 		if text, err := io.ReadAll(body); err != nil || string(text) != plain.Body.String() {
-			t.Errorf("%s: %v, %.100s", path, err, text)
+			t.Errorf("%s: error %v, body %.100s, want the same body as without compression", path, err, text)
 		}
 	}
 }

@@ -11,31 +11,32 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Backups is the part of a Source that copies the cluster, and makes it anew of a copy.
+// Backups is the part of a Source that makes and restores backups.
 type Backups interface {
-	// Backup writes a backup, which is whole only without an error. ErrNotFound and ErrRefused come
-	// before anything is written.
+	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
+	// ErrRefused are returned before anything is written.
 	Backup(ctx context.Context, selected BackupSelection, w io.Writer) error
-	// Restore reads a backup and makes what it has. ErrInvalid says that it is damaged or none,
-	// ErrNotFound and ErrRefused that nothing was changed; another error may come after changes.
+	// Restore reads a backup and recreates its contents. It returns ErrInvalid if the input is
+	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
+	// leave a partial restore.
 	Restore(ctx context.Context, from io.Reader, r Restoration) (httpapi.Restored, error)
 }
 
-// BackupSelection is a vhost, or a queue in it; the zero value is all.
+// BackupSelection selects a vhost, or one queue in it. The zero value selects everything.
 type BackupSelection struct{ Vhost, Queue string }
 
-// Restoration says how a backup is restored.
+// Restoration holds the options of a restore.
 type Restoration struct {
 	BackupSelection
-	Append bool   // also to queues that have messages
+	Append bool   // also restore into queues that are not empty
 	By     string // the user who restores it
 }
 
 const (
-	// streamPatience is how long the other end of a stream may take nothing, or send nothing.
+	// streamPatience is the timeout for each read or write on a stream.
 	streamPatience = time.Minute
-	// drainTime is how long the rest of a backup is read that was refused: who sends it reads the
-	// answer before it sees a broken connection.
+	// drainTime is how long the server keeps reading a backup that it has refused, so that the client
+	// gets the response before the connection breaks.
 	drainTime = 5 * time.Second
 )
 
@@ -46,7 +47,7 @@ func (s *Server) backupRoutes() []route {
 	}
 }
 
-// selectionOf reads which part is asked for, or answers why it can't be.
+// selectionOf parses the request's selection. On failure it writes the error response.
 func selectionOf(w http.ResponseWriter, r *http.Request) (selected BackupSelection, ok bool) {
 	query := r.URL.Query()
 	selected = BackupSelection{query.Get("vhost"), query.Get("queue")}
@@ -64,7 +65,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	out := s.streams.newStream(w, r)
 	defer out.close()
-	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // The request's: at its end the request would be taken for given up.
+	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // An expired read deadline would cancel the request.
 	started := time.Now()
 	err := s.config.Source.Backup(r.Context(), selected, out)
 	switch {
@@ -73,7 +74,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request, _ []string) {
 	case err != nil:
 		s.config.Logger.Warn("a backup was not finished", "by", viewerOf(r).name, "bytes", out.written, "error", err)
 		_ = out.control.Flush()
-		panic(http.ErrAbortHandler) // The client must not take it for whole.
+		panic(http.ErrAbortHandler) // The client must see that the backup is incomplete.
 	default:
 		s.config.Logger.Info("a backup was made", "by", viewerOf(r).name, "vhost", selected.Vhost, "queue", selected.Queue,
 			"bytes", out.written, "took", time.Since(started).Round(time.Millisecond))
@@ -87,7 +88,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	both := s.streams.newStream(w, r)
 	defer both.close()
-	_ = both.control.EnableFullDuplex() // Only a test's writer has none.
+	_ = both.control.EnableFullDuplex() // This fails only for writers in tests.
 	started, by := time.Now(), viewerOf(r).name
 	restored, err := s.config.Source.Restore(r.Context(), both, Restoration{selected, r.URL.Query().Get("append") == "true", by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamPatience))
@@ -104,7 +105,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 }
 
-// streams are the backups that are made and restored now.
+// streams tracks the backups and restores in progress.
 type streams struct {
 	mu      sync.Mutex
 	open    map[*stream]struct{}
@@ -113,7 +114,7 @@ type streams struct {
 
 var errServerStops = errors.New("the broker stops")
 
-// stop ends all, also those whose other end does nothing.
+// stop aborts all streams, including those blocked on an idle client.
 func (s *streams) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +125,7 @@ func (s *streams) stop() {
 	}
 }
 
-// stream is a request or an answer that takes as long as it has to, while it goes on.
+// stream is a request or response body that has no time limit as long as it makes progress.
 type stream struct {
 	of      *streams
 	w       http.ResponseWriter
@@ -133,7 +134,7 @@ type stream struct {
 	written int64
 }
 
-// newStream makes a stream, which is to be closed.
+// newStream registers a stream. The caller must close it.
 func (s *streams) newStream(w http.ResponseWriter, r *http.Request) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,7 +152,8 @@ func (s *stream) close() {
 	delete(s.of.open, s)
 }
 
-// extend gives the other end time by one of control's methods, which only a test's writer lacks.
+// extend sets a deadline unless the server is stopping. set is a method of control, and fails only
+// for writers in tests.
 func (s *stream) extend(set func(time.Time) error, until time.Time) error {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()
@@ -181,7 +183,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	}
 	n, err := s.body.Read(b)
 	if err != nil {
-		_ = s.extend(s.control.SetReadDeadline, time.Time{}) // As in backup.
+		_ = s.extend(s.control.SetReadDeadline, time.Time{}) // An expired read deadline would cancel the request.
 	}
 	return n, err
 }

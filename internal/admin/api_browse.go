@@ -18,17 +18,17 @@ import (
 
 const (
 	defaultBrowsed, maxBrowsed = 50, 1000
-	// defaultPayload is how many bytes of a body are shown unless more are asked for.
+	// defaultPayload is the number of body bytes shown by default.
 	defaultPayload, maxPayload = 50_000, 2 << 20
-	// browseTime is how long messages are looked for, where a queue has no leader for example.
+	// browseTime is the timeout for browsing. It expires if the queue has no leader, for example.
 	browseTime = 5 * time.Second
-	// leaderTime is how long the broker that leads a queue may take to move messages.
+	// leaderTime is how long a queue's leader may take to move messages.
 	leaderTime = 30 * time.Second
-	// leaderLook is how often it is looked whether that can be reached.
+	// leaderLook is the interval between checks that the leader is still reachable.
 	leaderLook = 500 * time.Millisecond
 )
 
-// browse shows messages of a queue without taking them.
+// browse lists messages of a queue without consuming them.
 func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
 	defer cancel()
@@ -63,7 +63,7 @@ func messageID(text string) (uint64, error) {
 	return strconv.ParseUint(text, 10, 64)
 }
 
-// idText is a message's id, nil for none.
+// idText formats a message id. It returns nil for 0.
 func idText(id uint64) *string {
 	if id == 0 {
 		return nil
@@ -87,10 +87,11 @@ func browsedView(m *BrowsedMessage) httpapi.BrowsedMessage {
 	return v
 }
 
-// payloadView is a body, or the beginning of one of that size, as text if it is text.
+// payloadView encodes body as text if it is UTF-8, else as base64. body may be truncated; size is
+// its full length.
 func payloadView(body []byte, size int) (payload, encoding string) {
 	text := body
-	if len(body) < size { // It may end within a letter.
+	if len(body) < size { // The cut may have split a character.
 		for cut := 0; cut < utf8.UTFMax && len(text) > 0 && !utf8.Valid(text[max(len(text)-utf8.UTFMax, 0):]); cut++ {
 			text = text[:len(text)-1]
 		}
@@ -113,7 +114,7 @@ func propertiesView(m *amqp.Properties) properties {
 	return p
 }
 
-// moveRequest is the body of a request to move messages. Ids are text.
+// moveRequest is the body of a request to move messages. Ids are strings.
 type moveRequest struct {
 	To    string   `json:"to"`
 	IDs   []string `json:"ids"`
@@ -140,12 +141,12 @@ func (m *moveRequest) move(user string, args []string) (move MessageMove, err er
 	return move, nil
 }
 
-// moveMessages brings messages to another queue.
+// moveMessages moves messages to another queue.
 func (s *Server) moveMessages(w http.ResponseWriter, r *http.Request, args []string) {
 	s.moving(w, r, args, true)
 }
 
-// retryMessages brings messages back to where they have died.
+// retryMessages moves messages back to the queues that dead-lettered them.
 func (s *Server) retryMessages(w http.ResponseWriter, r *http.Request, args []string) {
 	s.moving(w, r, args, false)
 }
@@ -179,8 +180,8 @@ func (s *Server) moving(w http.ResponseWriter, r *http.Request, args []string, n
 	})
 }
 
-// askedLeader has the broker that leads a queue answer a request about its messages, and reports whether the request is
-// answered: not where this broker leads it.
+// askedLeader forwards a request about a queue's messages to the queue's leader, and reports
+// whether it wrote a response. It returns false if this broker must handle the request itself.
 func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
 	q, _, err := s.config.Source.Queue(args[0], args[1])
 	if err != nil {
@@ -201,14 +202,15 @@ func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []stri
 	cancel()
 	watching.Wait()
 	if len(replies) == 0 || replies[0].status == 0 {
-		writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer of "+q.Node+", which has led the queue: try again")
+		writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer from "+q.Node+", the queue's last known leader: try again")
 		return true
 	}
 	writeRaw(w, replies[0].status, replies[0].body)
 	return true
 }
 
-// watchLeader calls lost when a broker can't be reached any more: it answers nothing, and another one leads soon.
+// watchLeader calls lost when the broker becomes unreachable. No reply will come then, and another
+// broker will soon be the leader.
 func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
 	look := time.NewTicker(leaderLook)
 	defer look.Stop()

@@ -11,15 +11,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// transferTime is how long a transfer of leadership may take: it takes
-// milliseconds where all is well.
+// transferTime is the timeout for a leadership transfer, which normally takes milliseconds.
 const transferTime = 5 * time.Second
 
-// cluster shows the cluster as this broker sees it. With ?mirrors=true the other brokers say how far the mirrors are of the
-// groups that they lead.
+// cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
+// brokers for the mirrors' progress in the groups that they lead.
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan Shares, 1)
-	go func() { asked <- s.config.Source.Shares() }() // It may wait for other brokers, as groups may for those here.
+	go func() { asked <- s.config.Source.Shares() }() // Shares may wait for other brokers, and s.groups for local groups.
 	cluster := s.config.Source.Cluster()
 	slices.SortFunc(cluster.Brokers, func(a, b Broker) int { return cmp.Compare(a.Name, b.Name) })
 	slices.Reverse(cluster.Promotions)
@@ -43,7 +42,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeJSON(w, shown)
 }
 
-// addMirrors adds what leaders elsewhere know of their mirrors.
+// addMirrors fills in the mirrors of groups that other brokers lead, from those brokers' replies.
 func addMirrors(groups []httpapi.ClusterGroup, others []reply) {
 	for _, a := range others {
 		var there httpapi.Cluster
@@ -65,7 +64,7 @@ type transferRequest struct {
 	To    string  `json:"to"`
 }
 
-// transfer has another broker lead a group. It answers when that broker does.
+// transfer hands a group's leadership to another broker, and responds once that broker leads.
 func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request transferRequest
 	if !decode(w, r, &request) {
@@ -81,13 +80,13 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 }
 
 const (
-	// replaceTime is how long a newcomer may take to become a member.
+	// replaceTime is how long a replacement broker may take to become a member.
 	replaceTime = 20 * time.Second
-	// decisionTime is how long the brokers may take to decide on a change.
+	// decisionTime is the timeout for committing a change of the cluster.
 	decisionTime = 5 * time.Second
 )
 
-// onMember has something done with the broker that a request names, within a time.
+// onMember returns a handler that calls do, with a timeout, for the broker named in the request.
 func (s *Server) onMember(within time.Duration, do func(context.Context, string) error) handler {
 	return func(w http.ResponseWriter, r *http.Request, _ []string) {
 		var request httpapi.Member
@@ -104,7 +103,8 @@ func (s *Server) onMember(within time.Duration, do func(context.Context, string)
 	}
 }
 
-// resize changes how many copies and queue groups the cluster has. It answers when that is decided.
+// resize changes the number of copies and of queue groups. It responds once the change is
+// committed.
 func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
 		Copies *int `json:"copies"`
@@ -128,7 +128,7 @@ func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	done(w, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
 }
 
-// place says which brokers have a queue group. It answers when that is decided.
+// place assigns a queue group to brokers. It responds once the change is committed.
 func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
 		Group   *uint32  `json:"group"`
@@ -138,7 +138,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 		return
 	}
 	if request.Group == nil || request.Brokers == nil {
-		badRequest(w, `want {"group": NUMBER, "brokers": ["BROKER", …]}, the one that is to lead it first; without brokers the cluster chooses them`)
+		badRequest(w, `want {"group": NUMBER, "brokers": ["BROKER", …]}, with the preferred leader first; without brokers the cluster chooses them`)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
@@ -146,7 +146,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	done(w, s.config.Source.Place(ctx, *request.Group, request.Brokers), httpapi.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
-// moveQueue has a queue go to another group. It answers when clients use it there.
+// moveQueue moves a queue to another group. It responds once clients use the new group.
 func (s *Server) moveQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	var m httpapi.QueueMove
 	if !decode(w, r, &m) {
@@ -161,14 +161,14 @@ func (s *Server) moveQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	done(w, s.config.Source.MoveQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
-// openCluster has others be able to join this broker, which is alone. It answers once they can.
+// openCluster lets other brokers join this standalone broker. It responds once they can join.
 func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	var o httpapi.Opening
 	if !decode(w, r, &o) {
 		return
 	}
 	if o.Backbone == "" || o.Secret == "" {
-		badRequest(w, `want {"backbone": "HOST:PORT", "cluster_secret": "SECRET"}, with "copies" and "groups" if they are to be others than 3`)
+		badRequest(w, `want {"backbone": "HOST:PORT", "cluster_secret": "SECRET"}, and optionally "copies" and "groups" (both default to 3)`)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
@@ -177,7 +177,7 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	done(w, err, httpapi.Opening{Backbone: o.Backbone, Copies: o.Copies, Groups: o.Groups})
 }
 
-// done answers what came of an order.
+// done responds with err, or with answer if err is nil.
 func done(w http.ResponseWriter, err error, answer any) {
 	if err != nil {
 		writeFailure(w, err)

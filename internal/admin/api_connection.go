@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// defaultCloseReason is what a client is told where the request gives no
-// X-Reason; RabbitMQ says the same.
+// defaultCloseReason is sent to the AMQP client if the request has no X-Reason header. The text is
+// RabbitMQ's.
 const defaultCloseReason = "Closed via management plugin"
 
 func connectionName(c *Connection) string { return c.Name }
@@ -50,12 +50,12 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
 	for _, c := range s.sortedConnections(func(c *Connection) bool { return c.User == args[0] }) {
-		_ = s.config.Source.CloseConnection(c.Name, reason) // It may have ended by itself.
+		_ = s.config.Source.CloseConnection(c.Name, reason) // The connection may already be closed.
 	}
 	s.config.Logger.Info("connections closed over http", "user", args[0], "by", viewerOf(r).name, "reason", reason)
 	others := s.ask(w, r, inquiry{method: r.Method, path: func(string) string { return pathOf(r) }, to: s.config.Source.Others(), all: true})
 	if silent := silentOf(others); silent != nil {
-		noAnswer(w, silent) // They may be open there.
+		noAnswer(w, silent) // The user may still have connections at these brokers.
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -67,8 +67,8 @@ func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []strin
 	}
 }
 
-// shownConnection is the connection of a name, for its own user and for those
-// who have a right. Others are told why not.
+// shownConnection returns the named connection if the viewer owns it or has the needed right.
+// Otherwise it writes the response, possibly by forwarding the request, and returns false.
 func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (Connection, bool) {
 	list := s.sortedConnections(func(c *Connection) bool { return c.Name == name })
 	if len(list) == 0 {
@@ -80,8 +80,8 @@ func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name st
 	return list[0], mayTouch(w, r, list[0].User, need)
 }
 
-// mayTouch says whether something is the viewer's own, or whether the viewer has
-// a right; else it answers that it may not be touched.
+// mayTouch reports whether the viewer is the owner or has the needed right. If not, it responds
+// with 401.
 func mayTouch(w http.ResponseWriter, r *http.Request, owner string, need right) bool {
 	v := viewerOf(r)
 	if v.name == owner || v.has(need) {

@@ -12,7 +12,8 @@ func (s *Server) consumers(w http.ResponseWriter, r *http.Request, _ []string) {
 	s.writeConsumers(w, r, func(*Consumer) bool { return true })
 }
 
-// consumersOf asks for no permissions in the vhost, as RabbitMQ: everybody sees the own ones.
+// consumersOf lists a vhost's consumers. As in RabbitMQ, users need no permissions in the vhost to
+// see their own consumers.
 func (s *Server) consumersOf(w http.ResponseWriter, r *http.Request, args []string) {
 	if _, ok := s.findVhost(args[0]); !ok {
 		notFound(w)
@@ -21,7 +22,7 @@ func (s *Server) consumersOf(w http.ResponseWriter, r *http.Request, args []stri
 	s.writeConsumers(w, r, func(c *Consumer) bool { return c.Vhost == args[0] })
 }
 
-// writeConsumers lists consumers, and to those who may not monitor only their own.
+// writeConsumers lists consumers. Users without the monitoring right see only their own.
 func (s *Server) writeConsumers(w http.ResponseWriter, r *http.Request, wanted func(*Consumer) bool) {
 	viewer := viewerOf(r)
 	list := filter(s.config.Source.Consumers(), func(c *Consumer) bool { return viewer.owns(c.User) && wanted(c) })

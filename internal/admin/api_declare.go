@@ -47,7 +47,8 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 	}
 }
 
-// queueExists answers 404 where there is no such queue: to AMQP that is no error.
+// queueExists reports whether the queue exists, and responds with 404 if not. Over AMQP, deleting a
+// missing queue is not an error.
 func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []string) bool {
 	if !s.entersVhost(w, r, args[0]) {
 		return false
@@ -95,7 +96,7 @@ func (s *Server) deleteExchange(w http.ResponseWriter, r *http.Request, args []s
 
 func isSet(r *http.Request, flag string) bool { return r.URL.Query().Get(flag) == "true" }
 
-// ends are a path's vhost, source and destination, and which binding between them it means.
+// ends holds the vhost, source, destination and properties key from the path of a binding.
 type ends struct {
 	vhost, source, destination string
 	toExchange                 bool
@@ -115,7 +116,7 @@ func (s *Server) between(e ends) []Binding {
 	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *Binding) bool { return b.Source == e.source })
 }
 
-// bindingRoutes are the bindings between an exchange and a queue, or another exchange.
+// bindingRoutes returns the routes for bindings from an exchange to a queue or another exchange.
 func (s *Server) bindingRoutes(path string, toExchange bool) []route {
 	with := func(h func(http.ResponseWriter, *http.Request, ends)) handler {
 		return func(w http.ResponseWriter, r *http.Request, args []string) { h(w, r, endsOf(args, toExchange)) }
@@ -150,7 +151,7 @@ func (s *Server) binding(w http.ResponseWriter, r *http.Request, e ends) {
 	}
 }
 
-// bind makes a binding, and says in Location by which key it is found.
+// bind creates a binding and returns its properties key in the Location header.
 func (s *Server) bind(w http.ResponseWriter, r *http.Request, e ends) {
 	var d declaration
 	if !decode(w, r, &d) {
@@ -184,7 +185,8 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 	}
 }
 
-// queueAction is asked to synchronise a queue's mirrors: they are at it all the time.
+// queueAction accepts a request to synchronise a queue's mirrors. It does nothing, because mirrors
+// synchronise continuously.
 func (s *Server) queueAction(w http.ResponseWriter, r *http.Request, args []string) {
 	var body struct{ Action string }
 	if !decode(w, r, &body) || !s.queueExists(w, r, args) {

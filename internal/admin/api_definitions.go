@@ -15,10 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// importTime is how long an import may take, less than the answer may.
+// importTime is the timeout for an import. It is shorter than the response's write timeout.
 const importTime = 30 * time.Second
 
-// definitions are all that is declared, in the format of RabbitMQ's exports.
+// definitions holds all declared objects, in RabbitMQ's export format.
 type definitions struct {
 	RabbitVersion   string `json:"rabbit_version"`
 	RabbitMQVersion string `json:"rabbitmq_version"`
@@ -39,7 +39,7 @@ type definitions struct {
 	TopicPermissions []httpapi.TopicPermission `json:"topic_permissions,omitzero"`
 }
 
-// Permissions have to have all their fields.
+// All fields of a permission are required. Pointers reveal the missing ones.
 type (
 	permissionDefinition      struct{ Configure, Write, Read *string }
 	topicPermissionDefinition struct{ Exchange, Write, Read *string }
@@ -59,7 +59,7 @@ type userDefinition struct {
 type vhostDefinition struct {
 	Name string `json:"name"`
 	vhostRequest
-	// Metadata has the same once more: some releases of RabbitMQ write and read it alone.
+	// Metadata repeats the fields above, because some RabbitMQ releases read and write only it.
 	Metadata *vhostRequest `json:"metadata,omitempty"`
 }
 
@@ -90,7 +90,7 @@ type bindingDefinition struct {
 	Arguments       arguments `json:"arguments"`
 }
 
-// export writes the definitions of everything, or of one vhost without its name.
+// export writes the definitions of the cluster, or of one vhost. A vhost's export omits its name.
 func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	d := definitions{
 		RabbitVersion: FollowedRabbitMQ, RabbitMQVersion: FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,
@@ -113,7 +113,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	for _, q := range queues {
 		kept[QueueName{q.Vhost, q.Name}] = true
 		table := jsonTable(q.Arguments)
-		table["x-queue-type"] = q.Type // The vhost's default may be another one by now.
+		table["x-queue-type"] = q.Type // The vhost's default may have changed since the declaration.
 		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
 	}
 	for _, x := range s.sortedExchanges(func(x *Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
@@ -176,7 +176,7 @@ func (s *Server) exportAccess(d *definitions) {
 	}
 }
 
-// importing makes what definitions have: all of it at once, or nothing.
+// importing imports definitions atomically.
 func (s *Server) importing(w http.ResponseWriter, r *http.Request, args []string) {
 	in := definedIn{}
 	if len(args) > 0 {
@@ -210,7 +210,8 @@ func (s *Server) importing(w http.ResponseWriter, r *http.Request, args []string
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// definitionsIn reads the definitions of a request: its body, or the file of a form.
+// definitionsIn reads the definitions from the request's body, or from the file in a multipart
+// form.
 func definitionsIn(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	r.Body = http.MaxBytesReader(w, r.Body, MaxDefinitions)
 	if !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/form-data") {

@@ -12,8 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// defaultExchange is how the default exchange, whose name is empty, is named
-// in a path.
+// defaultExchange stands in paths for the default exchange, whose name is empty.
 const defaultExchange = "amq.default"
 
 func exchangeName(e *Exchange) string { return e.Name }
@@ -32,7 +31,8 @@ func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
-// exchangeViewer shows the exchanges of a request, which are some or is one, with what all brokers have counted.
+// exchangeViewer returns a function that builds an exchange's view with the counters of all
+// brokers. The request may be for one exchange or for a list.
 func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Exchange) httpapi.Exchange {
 	if ownOnly(r) {
 		return s.exchangeView
@@ -83,7 +83,7 @@ func (s *Server) exchangesOf(w http.ResponseWriter, r *http.Request, args []stri
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
-// exchangeIn is the exchange that a path names.
+// exchangeIn converts a path segment to an exchange name.
 func exchangeIn(name string) string {
 	if name == defaultExchange {
 		return ""
@@ -91,7 +91,7 @@ func exchangeIn(name string) string {
 	return name
 }
 
-// findExchange is the exchange that a path's vhost and name mean.
+// findExchange looks up an exchange by the vhost and name in a path.
 func (s *Server) findExchange(vhost, name string) (Exchange, bool) {
 	name = exchangeIn(name)
 	list := s.sortedExchanges(func(e *Exchange) bool { return e.Vhost == vhost && e.Name == name })
@@ -107,8 +107,8 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string)
 	}
 }
 
-// shownExchange is findExchange for a viewer, who is told where there is none or
-// it is not to be seen.
+// shownExchange is like findExchange, but writes an error response if the exchange is missing or
+// the viewer may not see it.
 func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (Exchange, bool) {
 	if !s.entersVhost(w, r, args[0]) {
 		return Exchange{}, false
@@ -120,8 +120,8 @@ func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []st
 	return e, ok
 }
 
-// exchangeBindings lists the bindings whose source, or whose destination, an
-// exchange is; the path's last segment says which.
+// exchangeBindings lists the bindings from or to an exchange. The path's last segment selects the
+// direction.
 func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args []string) {
 	e, ok := s.shownExchange(w, r, args)
 	if !ok {
@@ -153,7 +153,7 @@ func writeBindings(w http.ResponseWriter, r *http.Request, list []Binding) {
 	writeUnsorted(w, r, list, compareBindings, func(b *Binding) string { return b.Destination }, newBindingView)
 }
 
-// compareBindings is the order of lists. Unlike cmp.Or it stops at the first difference.
+// compareBindings orders bindings in lists. Unlike cmp.Or it stops at the first difference.
 func compareBindings(a, b Binding) int {
 	switch {
 	case a.Vhost != b.Vhost:

@@ -11,8 +11,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// healthRoutes are RabbitMQ's health checks, which load balancers, monitoring and scripts for
-// rolling restarts ask. MirrorMQ's own are /healthz and /readyz.
+// healthRoutes returns RabbitMQ's health checks, used by load balancers, monitoring and rolling
+// restart scripts. MirrorMQ's own checks are /healthz and /readyz.
 func (s *Server) healthRoutes() []route {
 	var routes []route
 	add := func(path string, check func(args []string) object) {
@@ -49,8 +49,8 @@ func (s *Server) healthRoutes() []route {
 // object is a JSON object.
 type object = map[string]any
 
-// failed is the answer of a check, with names and values that say more. A check that is passed
-// returns nil, or such an object without a reason.
+// failed builds the result of a failed check; more holds key/value pairs with details. A check that
+// passes returns nil, or an object without a "reason".
 func failed(reason string, more ...any) object {
 	answer := object{"reason": reason}
 	for pair := range slices.Chunk(more, 2) {
@@ -59,7 +59,8 @@ func failed(reason string, more ...any) object {
 	return answer
 }
 
-// wrongParameter is the answer of a check that can't read its parameters. It says nothing about the broker's health.
+// wrongParameter builds the result of a check with invalid parameters. It says nothing about the
+// broker's health.
 func wrongParameter(reason string) object { return object{"error": reason} }
 
 func writeCheck(w http.ResponseWriter, answer object) {
@@ -114,7 +115,8 @@ func (s *Server) checkPort(args []string) object {
 	return object{"port": wanted}
 }
 
-// checkProtocol looks for one of some protocols, by any name that RabbitMQ has for it.
+// checkProtocol passes if any protocol in a comma-separated list has a listener. It accepts
+// RabbitMQ's aliases.
 func (s *Server) checkProtocol(args []string) object {
 	names := map[string]string{"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
 	protocols := []string{}
@@ -161,7 +163,7 @@ func (s *Server) checkCritical([]string) object {
 		up[b.Name] = b.Up
 	}
 	if len(up) < 2 {
-		return nil // Nobody asks whether the only one may go.
+		return nil // The check does not apply to a standalone broker.
 	}
 	groups := []object{}
 	for _, g := range s.groups() {
@@ -181,7 +183,7 @@ func (s *Server) checkCritical([]string) object {
 	return failed("There are quorum queues that would lose their quorum if the target node is shut down", "queues", groups)
 }
 
-// checkSize fails while a broker of the cluster is away.
+// checkSize fails while any broker of the cluster is down.
 func (s *Server) checkSize([]string) object {
 	away := []string{}
 	for _, b := range s.brokers() {
@@ -195,7 +197,8 @@ func (s *Server) checkSize([]string) object {
 	return failed("There are brokers that can't be reached", "nodes", away)
 }
 
-// checkLeaders looks at all groups, whatever vhost or pattern is asked for: each has queues of any.
+// checkLeaders fails if any group has no leader. It ignores the requested vhost and pattern,
+// because any group may hold matching queues.
 func (s *Server) checkLeaders([]string) object {
 	groups := []object{}
 	for _, g := range s.groups() {
@@ -209,8 +212,8 @@ func (s *Server) checkLeaders([]string) object {
 	return failed("There are quorum queues without an elected leader", "queues", groups)
 }
 
-// aliveQueue is what a message goes through to see that a vhost works; RabbitMQ's has the same
-// name, and stays too.
+// aliveQueue carries the test message of the aliveness check. RabbitMQ uses the same name, and also
+// leaves the queue in place.
 const aliveQueue = "aliveness-test"
 
 func (s *Server) alive(w http.ResponseWriter, r *http.Request, args []string) {

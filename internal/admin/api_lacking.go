@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// lackingRoutes answer for what RabbitMQ has and MirrorMQ doesn't: there is none of it. Tools ask
-// for all of it to show a vhost, and take a 404 for a vhost that is gone.
+// lackingRoutes returns routes that serve empty lists for RabbitMQ features that MirrorMQ lacks.
+// Tools request them to show a vhost, and would conclude from a 404 that the vhost is gone.
 func (s *Server) lackingRoutes() []route {
 	var routes []route
 	for _, list := range []struct {

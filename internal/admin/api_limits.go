@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// limitNames are the limits that vhosts and users have.
+// limitNames lists the valid limits of vhosts (false) and of users (true).
 var limitNames = map[bool][]string{false: {"max-connections", "max-queues"}, true: {"max-connections", "max-channels"}}
 
 func (s *Server) limitRoutes() []route {
@@ -38,7 +38,7 @@ func (s *Server) limitRoutes() []route {
 	}
 }
 
-// limited lists the vhosts or users that have limits, or the one that is named.
+// limited returns the limits of all vhosts or users, or only of the one named in args.
 func (s *Server) limited(user bool, args []string, sees func(name string) bool) []Limits {
 	list := filter(s.config.Source.Limits(), func(l *Limits) bool {
 		return l.Of.User == user && (len(args) == 0 || l.Of.Name == args[0]) && sees(l.Of.Name)
@@ -76,7 +76,7 @@ func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []strin
 	})
 }
 
-// parseLimit returns a limit, or in RabbitMQ's words why there can't be such a one.
+// parseLimit parses one limit. If it is invalid, problem holds RabbitMQ's error text.
 func parseLimit(of LimitOf, name string, text json.RawMessage) (most int64, problem string) {
 	switch {
 	case !slices.Contains(limitNames[of.User], name) && of.User:
@@ -92,7 +92,8 @@ func parseLimit(of LimitOf, name string, text json.RawMessage) (most int64, prob
 	return 0, problem
 }
 
-// decodeLimits decodes limits by name, or an empty list, as which RabbitMQ exports none.
+// decodeLimits decodes an object of limits. It also accepts [], which RabbitMQ exports for no
+// limits.
 func decodeLimits(text []byte) (values map[string]json.RawMessage, ok bool) {
 	var list []any
 	if json.Unmarshal(text, &list) == nil && list != nil {
@@ -101,7 +102,7 @@ func decodeLimits(text []byte) (values map[string]json.RawMessage, ok bool) {
 	return values, json.Unmarshal(text, &values) == nil && values != nil
 }
 
-// parseLimits returns limits of a vhost or a user as PutLimits takes them.
+// parseLimits converts the limits of a vhost or a user to the argument of PutLimits.
 func parseLimits(of LimitOf, values map[string]json.RawMessage) (change map[string]*int64, problem string) {
 	change = make(map[string]*int64)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -114,12 +115,12 @@ func parseLimits(of LimitOf, values map[string]json.RawMessage) (change map[stri
 	return change, ""
 }
 
-// valueRequest is the body of what sets a value.
+// valueRequest is the body of a request that sets a value.
 type valueRequest struct {
 	Value json.RawMessage `json:"value"`
 }
 
-// decodeValue answers where a request has no value.
+// decodeValue returns the request's value. If there is none, it writes the error response.
 func decodeValue(w http.ResponseWriter, r *http.Request) (json.RawMessage, bool) {
 	var body valueRequest
 	if !decode(w, r, &body) {
@@ -151,7 +152,7 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of LimitOf, na
 	})
 }
 
-// deleteLimit takes a limit away, there or not.
+// deleteLimit removes a limit. A missing limit is not an error.
 func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, of LimitOf, name string) {
 	s.change(w, r, "limit deleted over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
 		if !slices.Contains(limitNames[of.User], name) {

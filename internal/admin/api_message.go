@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// maxGot bounds the answer to one request for messages, in bytes: the rest stays in the queue.
+// maxGot limits the response to one get request, in bytes. Further messages stay in the queue.
 const maxGot = 4 << 20
 
 // publication is the body of a request to publish.
@@ -25,7 +25,7 @@ type publication struct {
 	Encoding   string      `json:"payload_encoding"`
 }
 
-// properties are a message's, named as in AMQP.
+// properties holds a message's properties, named as in AMQP.
 type properties struct {
 	ContentType     string    `json:"content_type,omitempty"`
 	ContentEncoding string    `json:"content_encoding,omitempty"`
@@ -42,7 +42,7 @@ type properties struct {
 	AppID           string    `json:"app_id,omitempty"`
 }
 
-// UnmarshalJSON implements json.Unmarshaler: no properties may be [], as PHP and Erlang print it.
+// UnmarshalJSON implements json.Unmarshaler. It accepts [], the empty object of PHP and Erlang.
 func (p *properties) UnmarshalJSON(text []byte) error {
 	type plain properties
 	if string(text) == "[]" {
@@ -51,7 +51,7 @@ func (p *properties) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*plain)(p))
 }
 
-// message is what is to be published, or why it can't be.
+// message validates the request and returns the message to publish.
 func (p *publication) message() (amqp.Publishing, error) {
 	if p.Properties == nil || p.RoutingKey == nil || p.Payload == nil {
 		return amqp.Publishing{}, errors.New("properties, routing_key, payload and payload_encoding are required")
@@ -62,7 +62,7 @@ func (p *publication) message() (amqp.Publishing, error) {
 	case "base64":
 		var err error
 		if body, err = base64.StdEncoding.DecodeString(*p.Payload); err != nil {
-			return amqp.Publishing{}, errors.New("payload is no base64")
+			return amqp.Publishing{}, errors.New("payload is not valid base64")
 		}
 	default:
 		return amqp.Publishing{}, errors.New("payload_encoding: want string or base64")
@@ -79,7 +79,7 @@ func (p *publication) message() (amqp.Publishing, error) {
 	return publishing, nil
 }
 
-// publish publishes a message, and answers whether a queue has it.
+// publish publishes a message. The response says whether it was routed to a queue.
 func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) {
 	var p publication
 	if !decodeUpTo(w, r, maxPublication, &p) {
@@ -110,14 +110,14 @@ func (s *Server) publish(w http.ResponseWriter, r *http.Request, args []string) 
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		routed = confirm.Acked() && len(returned) == 0 // It comes before its confirm.
+		routed = confirm.Acked() && len(returned) == 0 // A basic.return arrives before the confirm.
 		return nil
 	}) {
 		writeJSON(w, httpapi.Routed{Routed: routed})
 	}
 }
 
-// route says where a message would go that nobody publishes.
+// route lists the queues that a message would reach, without publishing it.
 func (s *Server) route(w http.ResponseWriter, r *http.Request, args []string) {
 	var asked struct {
 		RoutingKey string    `json:"routing_key"`
@@ -145,7 +145,7 @@ type getting struct {
 	Truncate *number `json:"truncate"`
 }
 
-// problem is what is wrong with the request, "" for nothing.
+// problem returns why the request is invalid, or "" if it is valid.
 func (g *getting) problem() string {
 	switch {
 	case g.Count == nil || *g.Count < 0:
@@ -162,7 +162,7 @@ func (g *getting) problem() string {
 	return "ackmode: want ack_requeue_true, ack_requeue_false, reject_requeue_true or reject_requeue_false"
 }
 
-// get gets messages, and then acks, rejects or returns them.
+// get fetches messages, and then acks, rejects or requeues them.
 func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 	var g getting
 	if !decode(w, r, &g) {
@@ -183,7 +183,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 			if !ok {
 				break
 			}
-			text := marshal(g.view(&d)) // Its headers may be larger than its body.
+			text := marshal(g.view(&d)) // Count the whole JSON: headers may be larger than the body.
 			last, size = d.DeliveryTag, size+len(text)
 			got = append(got, text)
 		}
@@ -214,7 +214,7 @@ func (g *getting) view(d *amqp.Delivery) httpapi.Message {
 		p.Timestamp = d.Timestamp.Unix()
 	}
 	if m.Properties = json.RawMessage(marshal(p)); string(marshal(p)) == "{}" {
-		m.Properties = []any{} // So RabbitMQ says that there are none.
+		m.Properties = []any{} // RabbitMQ prints empty properties as [].
 	}
 	body := d.Body
 	if g.Truncate != nil {

@@ -48,7 +48,8 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 	writeObject(w, r, v)
 }
 
-// totals are of now, but for what many queues have: that is of the last sample.
+// totals returns the current totals. With many queues, the sums over queues come from the last
+// sample.
 func (s *Server) totals() Totals {
 	source := s.config.Source
 	if len(source.QueueNames()) < manyQueues {
@@ -64,7 +65,7 @@ func (t *Totals) setQueues(from Totals) {
 	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
 }
 
-// addOthers makes an overview of what this broker knows one of the cluster.
+// addOthers adds the other brokers' numbers to this broker's overview.
 func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Overview) {
 	v.Brokers = []string{s.self()}
 	if ownOnly(r) {
@@ -83,7 +84,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 		v.Brokers = append(v.Brokers, a.broker)
 		v.ObjectTotals.Connections += other.ObjectTotals.Connections
 		v.ObjectTotals.Channels += other.ObjectTotals.Channels
-		if viewerOf(r).has(monitoring) { // Others are told of all consumers of the queues that they see.
+		if viewerOf(r).has(monitoring) { // For other viewers, narrow has already counted consumers cluster-wide.
 			v.ObjectTotals.Consumers += other.ObjectTotals.Consumers
 		}
 		if v.Listeners != nil && other.Listeners != nil {
@@ -93,8 +94,8 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 	s.rates.peers.addTo(wholeBroker, v.Totals())
 }
 
-// narrow counts again what there is, for one who is not to see all of it, and returns the rates
-// of the messages. As in RabbitMQ what has passed is counted for all.
+// narrow recounts totals over only the objects that the viewer may see, and returns the rates of
+// their queue lengths. As in RabbitMQ, the message counters still cover all vhosts.
 func (s *Server) narrow(totals *Totals, viewer *viewer) (rates httpapi.QueueTotals) {
 	source, enters := s.config.Source, viewer.entering()
 	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes, totals.Queues, totals.Consumers = 0, 0, 0, 0, 0
@@ -155,7 +156,7 @@ func (s *Server) node(w http.ResponseWriter, r *http.Request, args []string) {
 
 func nodePath(broker string) string { return "nodes/" + url.PathEscape(broker) }
 
-// forwardedTo has a broker answer what is asked of it, and reports whether it does.
+// forwardedTo forwards the request to a broker, and reports whether it relayed a response.
 func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker string) bool {
 	path := pathOf(r) + "?" + r.URL.RawQuery
 	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: []string{broker}}) {
@@ -167,14 +168,14 @@ func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker stri
 	return false
 }
 
-// brokers are all members by name, this broker among them.
+// brokers returns all members, including this broker, sorted by name.
 func (s *Server) brokers() []Broker {
 	list := s.config.Source.Cluster().Brokers
 	slices.SortFunc(list, func(a, b Broker) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
-// groups are the broker's groups by their id.
+// groups returns the broker's groups, sorted by id.
 func (s *Server) groups() []Group {
 	list := s.config.Source.Groups()
 	slices.SortFunc(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
@@ -204,35 +205,35 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 	})
 }
 
-// resetStatistics forgets what was. Counters go on: each client keeps its own.
+// resetStatistics clears the sample history. It leaves the counters, which are kept per client.
 func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []string) {
 	s.rates.forgetPast()
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// hashPassword hashes a password, for who writes definitions.
+// hashPassword hashes a password for use in a definitions file.
 func (s *Server) hashPassword(w http.ResponseWriter, _ *http.Request, args []string) {
 	writeJSON(w, object{"ok": base64.StdEncoding.EncodeToString(s.config.Source.HashPassword(args[0]))})
 }
 
-// nothingToDo answers what RabbitMQ is told to do and MirrorMQ does by itself: leaders go back to
-// where they are preferred.
+// nothingToDo accepts requests for work that MirrorMQ does automatically, such as returning
+// leadership to the preferred brokers.
 func (s *Server) nothingToDo(w http.ResponseWriter, _ *http.Request, _ []string) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// partsOfMemory are what RabbitMQ's memory is for. Tools don't read an answer that lacks one.
+// partsOfMemory lists RabbitMQ's memory categories. Tools reject a response that lacks one.
 const partsOfMemory = `connection_readers connection_writers connection_channels connection_other queue_procs
 	quorum_queue_procs stream_queue_procs stream_queue_replica_reader_procs stream_queue_coordinator_procs plugins
 	metadata_store other_proc metrics mgmt_db mnesia quorum_ets metadata_store_ets other_ets binary msg_index code atom
 	allocated_unused reserved_unallocated`
 
-// nodeMemory is what the broker takes, without saying what for.
+// nodeMemory reports the broker's memory use, without a breakdown.
 func (s *Server) nodeMemory(w http.ResponseWriter, r *http.Request, args []string) {
 	s.writeMemory(w, r, args[0], s.config.Source.Node().MemoryUsed)
 }
 
-// nodeMemoryShares is the same in percent of all.
+// nodeMemoryShares is like nodeMemory, in percent of the total.
 func (s *Server) nodeMemoryShares(w http.ResponseWriter, r *http.Request, args []string) {
 	s.writeMemory(w, r, args[0], 100)
 }
@@ -248,7 +249,7 @@ func (s *Server) writeMemory(w http.ResponseWriter, r *http.Request, broker stri
 		writeJSON(w, object{"memory": memory})
 	case slices.ContainsFunc(s.brokers(), func(b Broker) bool { return b.Name == broker }):
 		if !s.forwardedTo(w, r, broker) {
-			writeJSON(w, object{"memory": "not_available"}) // So RabbitMQ says of a node that is down.
+			writeJSON(w, object{"memory": "not_available"}) // RabbitMQ's response for a node that is down.
 		}
 	default:
 		notFound(w)

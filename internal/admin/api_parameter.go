@@ -13,11 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Components of parameters that mean something here. A parameter of any other is kept, and nothing more.
+// These parameter components get special handling. Parameters of other components are only stored.
 const (
-	policyComponent  = "policy" // not to be made as a parameter
+	policyComponent  = "policy" // can't be set as a parameter
 	operatorPolicies = "operator_policy"
-	vhostLimits      = "vhost-limits" // one for each vhost, vhostLimitsName
+	vhostLimits      = "vhost-limits" // one per vhost, named vhostLimitsName
 	vhostLimitsName  = "limits"
 	shovels          = "shovel"
 
@@ -50,7 +50,8 @@ func newParameterView(p *Parameter) httpapi.Parameter {
 	return httpapi.Parameter{Value: json.RawMessage(p.Value), Vhost: p.Vhost, Component: p.Component, Name: p.Name}
 }
 
-// allParameters are those of vhosts in RabbitMQ's sense: limits and operators' policies are among them.
+// allParameters returns the parameters of all vhosts. As in RabbitMQ, they include limits and
+// operator policies.
 func (s *Server) allParameters() []Parameter {
 	list := filter(s.config.Source.Parameters(), func(p *Parameter) bool { return p.Vhost != "" && p.Component != "" })
 	for _, l := range s.limited(false, nil, func(string) bool { return true }) {
@@ -67,7 +68,7 @@ func (s *Server) allParameters() []Parameter {
 	return list
 }
 
-// parameters lists all of them, those of a component, or those that it has in a vhost.
+// parameters lists parameters, optionally filtered by component and vhost.
 func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []string) {
 	if len(args) > 1 && !s.entersVhost(w, r, args[1]) {
 		return
@@ -99,8 +100,8 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 	}
 }
 
-// mayChange answers those who may not change a parameter: limits and operators' policies are for administrators,
-// whatever way they are changed.
+// mayChange reports whether the viewer may change p, and writes the error response if not. Limits
+// and operator policies require an administrator here too, as on their own routes.
 func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
@@ -128,7 +129,7 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	})
 }
 
-// problem is why there can't be such a parameter, "" if there can.
+// problem returns why the parameter is invalid, or "" if it is valid.
 func (p *Parameter) problem() string {
 	switch p.Component {
 	case policyComponent:
@@ -145,7 +146,8 @@ func (p *Parameter) problem() string {
 	return ""
 }
 
-// upstreamProblem is why RabbitMQ would not take the upstream of a federation, which is kept for it.
+// upstreamProblem returns why RabbitMQ would reject a federation upstream, or "". MirrorMQ only
+// stores upstreams.
 func (p *Parameter) upstreamProblem() string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {
@@ -159,13 +161,13 @@ func (p *Parameter) upstreamProblem() string {
 		text, isText := one.(string)
 		if u, err := url.Parse(text); !isText || err != nil || u.Scheme != "amqp" && u.Scheme != "amqps" {
 			// The text is left out: in a malformed URI any part may be the password.
-			return invalid(fmt.Sprintf("uri should be an AMQP URI (amqp://… or amqps://…), or a list of some: number %d is not", i+1))
+			return invalid(fmt.Sprintf("uri should be an AMQP URI (amqp://… or amqps://…), or a list of them: number %d is not", i+1))
 		}
 	}
 	return ""
 }
 
-// policy is the operator's policy that a parameter says, or why it can't be.
+// policy parses the parameter as an operator policy.
 func (p *Parameter) policy() (wanted Policy, problem string) {
 	var body policyRequest
 	if err := json.Unmarshal([]byte(p.Value), &body); err != nil {
@@ -176,7 +178,7 @@ func (p *Parameter) policy() (wanted Policy, problem string) {
 	return wanted, problem
 }
 
-// limits are the vhost's limits that a parameter says, or why they can't be.
+// limits parses the parameter as a vhost's limits.
 func (p *Parameter) limits() (change map[string]*int64, problem string) {
 	if p.Name != vhostLimitsName {
 		return nil, "the parameter with a vhost's limits is called " + vhostLimitsName
@@ -186,7 +188,7 @@ func (p *Parameter) limits() (change map[string]*int64, problem string) {
 		return nil, invalid("limits not a list " + p.Value)
 	}
 	change, problem = parseLimits(LimitOf{Name: p.Vhost}, values)
-	for _, name := range limitNames[false] { // What is not named goes.
+	for _, name := range limitNames[false] { // Omitted limits are removed.
 		if _, named := change[name]; !named && problem == "" {
 			change[name] = nil
 		}
@@ -194,7 +196,8 @@ func (p *Parameter) limits() (change map[string]*int64, problem string) {
 	return change, problem
 }
 
-// keepParameter does what a parameter says, or keeps it. REQUIRES: it has no problem.
+// keepParameter stores p as a policy, as limits or as a plain parameter. REQUIRES: p.problem() is
+// "".
 func (s *Server) keepParameter(ctx context.Context, p Parameter) (created bool, err error) {
 	switch p.Component {
 	case operatorPolicies:
@@ -237,10 +240,10 @@ func newGlobalParameterView(p *Parameter) httpapi.GlobalParameter {
 	return httpapi.GlobalParameter{Name: p.Name, Value: json.RawMessage(p.Value)}
 }
 
-// clusterNameParameter and clusterIDParameter are there always, as with RabbitMQ.
+// These two global parameters always exist, as in RabbitMQ.
 const clusterNameParameter, clusterIDParameter = "cluster_name", "internal_cluster_id"
 
-// keptGlobalParameters are those that somebody has set.
+// keptGlobalParameters returns the global parameters that were set explicitly.
 func (s *Server) keptGlobalParameters() []Parameter {
 	return filter(s.config.Source.Parameters(), func(p *Parameter) bool { return p.Vhost == "" })
 }
@@ -288,7 +291,7 @@ func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, a
 	})
 }
 
-// shovels lists those that are kept as parameters: none of them runs.
+// shovels lists the shovels that are stored as parameters. MirrorMQ does not run them.
 func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) {
 	if len(args) > 0 && !s.entersVhost(w, r, args[0]) {
 		return

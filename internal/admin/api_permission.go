@@ -52,7 +52,7 @@ func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []strin
 	writeObject(w, r, newPermissionView(&list[i]))
 }
 
-// putPermission says what a user may do in a vhost.
+// putPermission sets a user's permissions in a vhost.
 func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	var body struct{ Configure, Write, Read *string }
 	if !decode(w, r, &body) {
@@ -77,7 +77,7 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 	})
 }
 
-// errNoUserOrVhost answers as RabbitMQ does, where the path names what is not there.
+// errNoUserOrVhost is RabbitMQ's error for a path that names a missing user or vhost.
 var errNoUserOrVhost = fmt.Errorf("%w: vhost_or_user_not_found", ErrInvalid)
 
 func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {

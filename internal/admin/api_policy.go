@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// policyRoutes are those of policies, or of operators' policies, which have the same form.
+// policyRoutes returns the routes for policies or for operator policies. Both have the same form.
 func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 	with := func(h func(http.ResponseWriter, *http.Request, policyPath)) handler {
 		return func(w http.ResponseWriter, r *http.Request, args []string) {
@@ -36,7 +36,7 @@ func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 	}
 }
 
-// policyPath is what a path names.
+// policyPath selects the policies that a request's path names.
 type policyPath struct {
 	operator    bool
 	vhost, name string // "" for all
@@ -46,7 +46,7 @@ func (at policyPath) has(p *Policy) bool {
 	return p.Operator == at.operator && (at.vhost == "" || p.Vhost == at.vhost) && (at.name == "" || p.Name == at.name)
 }
 
-// what is what the log calls it.
+// what returns the kind of policy, for the log.
 func (at policyPath) what() string {
 	if at.operator {
 		return "operator's policy"
@@ -76,7 +76,7 @@ func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	writeObject(w, r, newPolicyView(&list[0]))
 }
 
-// policyRequest is the body of a PUT, and what definitions have of a policy.
+// policyRequest is the body of a PUT, and also a policy's form in definitions.
 type policyRequest struct {
 	Pattern    any        `json:"pattern"`
 	Definition *arguments `json:"definition"`
@@ -84,13 +84,13 @@ type policyRequest struct {
 	ApplyTo    *string    `json:"apply-to"`
 }
 
-// newPolicyRequest is what would make a policy.
+// newPolicyRequest returns the request that would create p.
 func newPolicyRequest(p *Policy) policyRequest {
 	definition := arguments(tableOf(p.Definition))
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
-// policy returns the policy that is asked for, or in RabbitMQ's words why there is none.
+// policy returns the requested policy. If it is invalid, problem holds RabbitMQ's error text.
 func (p *policyRequest) policy() (wanted Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {
@@ -119,11 +119,11 @@ func (p *policyRequest) policy() (wanted Policy, problem string) {
 	return wanted, ""
 }
 
-// invalid is how RabbitMQ says what is wrong with a parameter or a policy.
+// invalid formats a validation error for a parameter or policy as RabbitMQ does.
 func invalid(reason string) string { return "Validation failed\n\n" + reason + "\n" }
 
 func shown(v any) string {
-	text, _ := json.Marshal(v) // It came as JSON.
+	text, _ := json.Marshal(v) // v was decoded from JSON, so this can't fail.
 	return string(text)
 }
 

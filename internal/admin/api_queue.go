@@ -37,7 +37,7 @@ func (s *Server) writeQueues(w http.ResponseWriter, r *http.Request, in func(vho
 	}
 }
 
-// shownOf is how many queues of a list an answer has at most.
+// shownOf returns an upper bound on the number of queues that the response will contain.
 func shownOf(r *http.Request, list []Queue) int {
 	query := r.URL.Query()
 	size, err := positive(query.Get("page_size"), defaultPageSize)
@@ -84,7 +84,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 	writeObject(w, r, v)
 }
 
-// queueMembers are the brokers that have a copy of a queue, as RabbitMQ lists them.
+// queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.
 func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.queueExists(w, r, args) {
 		return

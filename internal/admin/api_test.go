@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// What the recovery tests of amqp091-go v1.16.0 do (internal/utils/http.go):
-// list with a trailing slash, find by connection_name, delete by escaped name.
+// This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list with a
+// trailing slash, find by connection_name, and delete by escaped name.
 func TestAClientFindsItsConnectionAndDropsIt(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -24,19 +24,19 @@ func TestAClientFindsItsConnectionAndDropsIt(t *testing.T) {
 		} `json:"client_properties"`
 	}](t, s, "/api/connections/")
 	if len(list) != 1 || list[0].ClientProperties.ConnectionName != "me" {
-		t.Fatalf("got %+v", list)
+		t.Fatalf("connections are %+v, want one named 'me'", list)
 	}
 	w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(list[0].Name)))
 	if w.Code != http.StatusNoContent {
-		t.Fatalf("delete: %d %s", w.Code, w.Body)
+		t.Fatalf("delete: %d %s, want 204", w.Code, w.Body)
 	}
 	if f.closed[peer] != "Closed via management plugin" {
-		t.Fatalf("closed: %v", f.closed)
+		t.Fatalf("closed: %v, want the default reason", f.closed)
 	}
 	r := request("DELETE", "/api/connections/"+url.PathEscape(peer))
 	r.Header.Set("X-Reason", "maintenance")
 	if serve(s, r); f.closed[peer] != "maintenance" {
-		t.Fatalf("closed: %v", f.closed)
+		t.Fatalf("closed: %v, want the reason 'maintenance'", f.closed)
 	}
 }
 
@@ -51,15 +51,15 @@ func TestErrorsAreRabbitMQs(t *testing.T) {
 		r.URL.Path, r.URL.RawPath = mustUnescape(path), path
 		w := serve(s, r)
 		if got, want := body(w), `{"error":"Object Not Found","reason":"Not Found"}`; w.Code != 404 || got != want {
-			t.Errorf("%s: %d %s", path, w.Code, got)
+			t.Errorf("%s: %d %s, want RabbitMQ's 404", path, w.Code, got)
 		}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/nope")); w.Code != 404 {
-		t.Errorf("delete of a missing connection: %d", w.Code)
+		t.Errorf("delete of a missing connection: %d, want 404", w.Code)
 	}
 	w := serve(s, request("POST", "/api/connections/"+url.PathEscape(peer)))
 	if w.Code != 405 || w.Header().Get("Allow") != "DELETE, GET, HEAD, OPTIONS" {
-		t.Errorf("wrong method: %d, Allow %q", w.Code, w.Header().Get("Allow"))
+		t.Errorf("wrong method: %d, Allow %q, want 405 and DELETE, GET, HEAD, OPTIONS", w.Code, w.Header().Get("Allow"))
 	}
 }
 
@@ -74,10 +74,10 @@ func TestQueuesAreListedByVhostAndName(t *testing.T) {
 	s := newServer(newFake())
 	list := get[[]object](t, s, "/api/queues")
 	if len(list) != 2 || list[0]["name"] != "a/b c" || list[1]["name"] != "q2" {
-		t.Fatalf("got %v", list)
+		t.Fatalf("queues are %v, want 'a/b c' and 'q2'", list)
 	}
 	if list := get[[]object](t, s, "/api/queues/other/"); len(list) != 0 {
-		t.Fatalf("other vhost: %v", list)
+		t.Fatalf("other vhost: %v, want no queues", list)
 	}
 	q := get[object](t, s, "/api/queues/%2F/a%2Fb%20c")
 	for field, want := range map[string]any{
@@ -89,15 +89,15 @@ func TestQueuesAreListedByVhostAndName(t *testing.T) {
 		}
 	}
 	if got := fmt.Sprint(q["arguments"]); got != "map[x-max-length:10]" {
-		t.Errorf("arguments: %s", got)
+		t.Errorf("arguments: %s, want x-max-length 10", got)
 	}
 	consumers := q["consumer_details"].([]any)
 	if len(consumers) != 1 || consumers[0].(object)["consumer_tag"] != "c1" {
-		t.Errorf("consumers: %v", consumers)
+		t.Errorf("consumers: %v, want only c1", consumers)
 	}
-	// A tool tells "no consumers" from "not asked" by the empty list.
+	// The empty list lets a tool distinguish "no consumers" from "not requested".
 	if q := get[object](t, s, "/api/queues/%2F/q2"); q["consumer_details"] == nil || q["leader"] != "b1" {
-		t.Errorf("q2: %v", q)
+		t.Errorf("q2: %v, want consumer_details and leader b1", q)
 	}
 }
 
@@ -119,18 +119,18 @@ func TestListsArePagedAndFiltered(t *testing.T) {
 	}
 	p := get[pageOf](t, s, "/api/queues?page=3&page_size=10")
 	if p.ItemCount != 5 || p.PageCount != 3 || p.TotalCount != 25 || p.Items[0]["name"] != "q20" {
-		t.Errorf("last page: %+v", p)
+		t.Errorf("last page: %+v, want 5 of 25 items from q20, and 3 pages", p)
 	}
 	p = get[pageOf](t, s, "/api/queues/%2f?page=1&name=^q1&use_regex=true")
 	if p.FilteredCount != 10 || p.TotalCount != 25 || p.PageSize != 100 {
-		t.Errorf("filtered: %+v", p)
+		t.Errorf("filtered: %+v, want 10 of 25 items and page size 100", p)
 	}
 	if p = get[pageOf](t, s, "/api/queues?page=1&name=Q24"); p.FilteredCount != 1 {
-		t.Errorf("filtered by substring: %+v", p)
+		t.Errorf("filtered by substring: %+v, want 1 item", p)
 	}
 	for _, bad := range []string{"page=0", "page=x", "page=1&page_size=501", "page=4&page_size=10", "page=1&name=(&use_regex=true"} {
 		if w := serve(s, request("GET", "/api/queues?"+bad)); w.Code != 400 {
-			t.Errorf("%s: %d %s", bad, w.Code, w.Body)
+			t.Errorf("%s: %d %s, want 400", bad, w.Code, w.Body)
 		}
 	}
 }
@@ -156,7 +156,7 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 		var names []any
 		for _, q := range p.Items {
 			if names = append(names, q["name"]); len(q) != 1 {
-				t.Errorf("%s: more than the name: %v", query, q)
+				t.Errorf("%s: got %v, want only the name", query, q)
 			}
 		}
 		if got := fmt.Sprint(names); got != want {
@@ -164,7 +164,7 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 		}
 	}
 	if w := serve(s, request("GET", "/api/queues?sort_reverse=yes")); w.Code != 400 {
-		t.Errorf("neither true nor false: %d", w.Code)
+		t.Errorf("sort_reverse=yes: %d, want 400", w.Code)
 	}
 }
 
@@ -184,12 +184,12 @@ func TestColumnsAreChosen(t *testing.T) {
 		"bindings?columns=none":                                                        `[{}]`,
 	} {
 		if got := body(serve(s, request("GET", "/api/"+path))); got != want {
-			t.Errorf("%s: %s", path, got)
+			t.Errorf("%s: %s, want %s", path, got, want)
 		}
 	}
 }
 
-// RabbitMQ tells everybody what can be done with a path, and scripts look for a broker so.
+// RabbitMQ answers OPTIONS without a login, and scripts use that to detect a broker.
 func TestOptionsNeedNoPassword(t *testing.T) {
 	s := newServer(newFake())
 	for path, want := range map[string]string{
@@ -201,7 +201,7 @@ func TestOptionsNeedNoPassword(t *testing.T) {
 		r.Header.Set("Access-Control-Request-Method", "GET")
 		w := serve(s, r)
 		if got := w.Header().Get("Allow"); got != want || (w.Code == 200) != (want != "") || w.Header().Get("Access-Control-Allow-Origin") != "" {
-			t.Errorf("%s: %d %v", path, w.Code, w.Header())
+			t.Errorf("%s: %d %v, want Allow %q and no CORS header", path, w.Code, w.Header(), want)
 		}
 	}
 }
@@ -212,41 +212,41 @@ func TestOverviewAndNodes(t *testing.T) {
 	s.config.Metrics.ObserveFsync(time.Millisecond, 10)
 	v := get[object](t, s, "/api/overview")
 	if v["product_name"] != "MirrorMQ" || v["product_version"] != "1.2.3" || v["node"] != "b1" {
-		t.Errorf("overview: %v", v)
+		t.Errorf("overview: %v, want MirrorMQ 1.2.3 on b1", v)
 	}
 	if got := v["queue_totals"].(object); got["messages"] != 7.0 || got["messages_ready"] != 5.0 {
-		t.Errorf("queue_totals: %v", got)
+		t.Errorf("queue_totals: %v, want 7 messages, 5 ready", got)
 	}
 	if got := v["object_totals"].(object); got["queues"] != 2.0 || got["exchanges"] != 3.0 {
-		t.Errorf("object_totals: %v", got)
+		t.Errorf("object_totals: %v, want 2 queues and 3 exchanges", got)
 	}
 	if got := v["message_stats"].(object); got["publish"] != 7.0 || got["deliver_get"] != 5.0 {
-		t.Errorf("message_stats: %v", got)
+		t.Errorf("message_stats: %v, want publish 7 and deliver_get 5", got)
 	}
 	if got := v["listeners"].([]any)[0].(object); got["port"] != 5672.0 || got["protocol"] != "amqp" {
-		t.Errorf("listeners: %v", got)
+		t.Errorf("listeners: %v, want amqp on 5672", got)
 	}
 	n := get[[]object](t, s, "/api/nodes")[0]
 	if n["name"] != "b1" || n["running"] != true || n["disk_free_alarm"] != true || n["mem_alarm"] != false {
-		t.Errorf("node: %v", n)
+		t.Errorf("node: %v, want b1 running with only a disk alarm", n)
 	}
 	if got := n["log"].(object); got["disk_bytes"] != 1000.0 || got["fsyncs"] != 1.0 {
-		t.Errorf("log: %v", got)
+		t.Errorf("log: %v, want 1000 bytes and 1 fsync", got)
 	}
 	if got := n["groups"].([]any)[0].(object); got["commit"] != 10.0 || got["role"] != "leader" {
-		t.Errorf("groups: %v", got)
+		t.Errorf("groups: %v, want a leader at commit 10", got)
 	}
 	if got := get[object](t, s, "/api/nodes/b1"); got["name"] != "b1" || got["log"] == nil {
-		t.Errorf("node b1: %v", got)
+		t.Errorf("node b1: %v, want its name and log", got)
 	}
-	// The others are there too: as far as one knows of them.
+	// The other brokers are listed too, with the data that b1 has about them.
 	if list := get[[]object](t, s, "/api/nodes"); len(list) != 3 || list[1]["name"] != "b2" || list[1]["running"] != true || list[2]["running"] != false {
-		t.Errorf("nodes: %v", list)
+		t.Errorf("nodes: %v, want 3, with b2 up and b3 down", list)
 	}
 	if got := get[object](t, s, "/api/nodes/b3"); got["name"] != "b3" || got["running"] != false {
-		t.Errorf("node b3: %v", got)
+		t.Errorf("node b3: %v, want it down", got)
 	}
-	for _, n := range get[[]object](t, s, "/api/nodes") { // rabbitmqadmin 2 reads no list where one of them lacks.
+	for _, n := range get[[]object](t, s, "/api/nodes") { // rabbitmqadmin 2 rejects the list if a field is missing.
 		for field := range strings.FieldsSeq("uptime run_queue processors os_pid fd_total proc_total mem_limit mem_alarm " +
 			"disk_free_limit disk_free_alarm rates_mode enabled_plugins being_drained rabbitmq_version") {
 			if n[field] == nil {
@@ -255,47 +255,47 @@ func TestOverviewAndNodes(t *testing.T) {
 		}
 	}
 	if got := get[object](t, s, "/api/whoami"); got["name"] != "guest" || fmt.Sprint(got["tags"]) != "[administrator]" {
-		t.Errorf("whoami: %v", got)
+		t.Errorf("whoami: %v, want guest as administrator", got)
 	}
 }
 
 func TestExchangesBindingsVhostsAndChannels(t *testing.T) {
 	s := newServer(newFake())
 	if got := get[[]object](t, s, "/api/exchanges/%2f"); len(got) != 2 || got[0]["name"] != "" || got[1]["type"] != "topic" {
-		t.Errorf("exchanges: %v", got)
+		t.Errorf("exchanges: %v, want the default exchange and a topic exchange", got)
 	}
 	if got := get[object](t, s, "/api/exchanges/%2f/amq.default"); got["name"] != "" {
-		t.Errorf("default exchange: %v", got)
+		t.Errorf("default exchange: %v, want an empty name", got)
 	}
 	for _, path := range []string{
 		"/api/bindings", "/api/bindings/%2f", "/api/queues/%2f/q2/bindings", "/api/exchanges/%2f/amq.topic/bindings/source",
 	} {
 		got := get[[]object](t, s, path)
 		if len(got) != 1 || got[0]["destination_type"] != "queue" || got[0]["routing_key"] != "a.b" {
-			t.Errorf("%s: %v", path, got)
+			t.Errorf("%s: %v, want one queue binding with key a.b", path, got)
 		}
 	}
 	for _, path := range []string{"/api/bindings/other", "/api/exchanges/%2f/amq.topic/bindings/destination"} {
 		if got := get[[]object](t, s, path); len(got) != 0 {
-			t.Errorf("%s: %v", path, got)
+			t.Errorf("%s: %v, want no bindings", path, got)
 		}
 	}
 	if got := get[[]object](t, s, "/api/vhosts"); len(got) != 2 || got[0]["name"] != "/" || got[0]["messages"] != 7.0 {
-		t.Errorf("vhosts: %v", got)
+		t.Errorf("vhosts: %v, want 2, with 7 messages in /", got)
 	}
 	if got := get[[]object](t, s, "/api/channels"); len(got) != 1 || got[0]["confirm"] != true || got[0]["number"] != 1.0 {
-		t.Errorf("channels: %v", got)
+		t.Errorf("channels: %v, want channel 1 in confirm mode", got)
 	}
 	escaped := url.PathEscape(peer)
 	if got := get[[]object](t, s, "/api/connections/"+escaped+"/channels"); len(got) != 1 {
-		t.Errorf("channels of a connection: %v", got)
+		t.Errorf("channels of a connection: %v, want 1", got)
 	}
 	c := get[object](t, s, "/api/connections/"+escaped)
 	if c["user_provided_name"] != "me" || c["timeout"] != 10.0 || c["connected_at"] != 1767323045000.0 || c["ssl_cipher"] != nil {
-		t.Errorf("connection: %v", c)
+		t.Errorf("connection: %v, want the fake's name, heartbeat and time, and no cipher", c)
 	}
 	if got := get[[]object](t, s, "/api/vhosts/%2f/connections"); len(got) != 1 {
-		t.Errorf("connections of a vhost: %v", got)
+		t.Errorf("connections of a vhost: %v, want 1", got)
 	}
 }
 
@@ -305,17 +305,17 @@ func TestConsumersAreListedWithTheirQueues(t *testing.T) {
 	s := newServer(f)
 	all := get[[]object](t, s, "/api/consumers")
 	if len(all) != 2 || all[1]["consumer_tag"] != "c2" || all[1]["ack_required"] != false || fmt.Sprint(all[0]["queue"]) != "map[name:a/b c vhost:/]" {
-		t.Errorf("all: %v", all)
+		t.Errorf("all consumers: %v, want one on 'a/b c', then c2 without acks", all)
 	}
 	if got := get[[]object](t, s, "/api/consumers/other"); len(got) != 1 || got[0]["consumer_tag"] != "c2" {
-		t.Errorf("of a vhost: %v", got)
+		t.Errorf("consumers of a vhost: %v, want only c2", got)
 	}
 	if w := serve(s, request("GET", "/api/consumers/nowhere")); w.Code != 404 {
-		t.Errorf("of no vhost: %d", w.Code)
+		t.Errorf("consumers of an unknown vhost: %d, want 404", w.Code)
 	}
 }
 
-type table map[string]any // as the AMQP codec's, a type of its own
+type table map[string]any // a named type, like the AMQP codec's table
 
 func TestAnyTableOfAClientBecomesJSON(t *testing.T) {
 	deep := table{}
@@ -351,18 +351,18 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	}
 	s.rates.sample(now)
 	if q, total := rateOf(); q != 0 || total != 0 {
-		t.Fatalf("after one sample: %v, %v", q, total)
+		t.Fatalf("rates after one sample: %v, %v, want 0 and 0", q, total)
 	}
 	f.queueList[0].Publish += 50
 	f.totals.Publish += 100
 	s.rates.sample(now.Add(5 * time.Second))
 	if q, total := rateOf(); q != 10 || total != 20 {
-		t.Fatalf("after two samples: %v, %v", q, total)
+		t.Fatalf("rates after two samples: %v, %v, want 10 and 20", q, total)
 	}
 	f.queueList[0].Publish = 0 // deleted and declared again
 	s.rates.sample(now.Add(10 * time.Second))
 	if q, _ := rateOf(); q != 0 {
-		t.Fatalf("after the counter went back: %v", q)
+		t.Fatalf("rate after the counter went back: %v, want 0", q)
 	}
 	f.queueList[0].Ready, f.totals.MessagesReady = 50, 55
 	get[[]object](t, s, "/api/exchanges")
@@ -391,12 +391,12 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	c := get[[]object](t, s, "/api/channels")[0]["message_stats"].(object)
 	churn := get[object](t, s, "/api/overview")["churn_rates"].(object)
 	if got := fmt.Sprint(x["publish_in_details"], x["publish_out_details"], c["ack_details"], churn["queue_declared_details"]); got != "map[rate:2] map[rate:4] map[rate:6] map[rate:8]" {
-		t.Errorf("of exchange, channel and churn: %s", got)
+		t.Errorf("rates of exchange, channel and churn: %s, want 2, 4, 6 and 8", got)
 	}
 	f.queueList = slices.Delete(f.queueList, 0, 1)
 	s.rates.sample(now.Add(30 * time.Second))
 	if n := len(s.rates.mu.queues); n != 1 {
-		t.Fatalf("%d queues are remembered", n)
+		t.Fatalf("%d queues are remembered, want 1", n)
 	}
 }
 
@@ -413,7 +413,7 @@ func TestExchangesAndChannelsAreSampledWhileTheirRatesAreAskedFor(t *testing.T) 
 	get[object](t, s, "/api/overview")
 	get[[]object](t, s, "/api/queues")
 	if n := sampled(2); n != 0 {
-		t.Errorf("%d are sampled that nobody asked for", n)
+		t.Errorf("%d objects are sampled before any request, want 0", n)
 	}
 	for _, path := range []string{"/api/exchanges", "/api/channels"} {
 		get[[]object](t, s, path)
@@ -421,7 +421,7 @@ func TestExchangesAndChannelsAreSampledWhileTheirRatesAreAskedFor(t *testing.T) 
 			t.Errorf("%s: nothing is sampled", path)
 		}
 		if n := sampled(1); n != 0 {
-			t.Errorf("%s: %d are sampled for ever", path, n)
+			t.Errorf("%s: %d objects are still sampled after askedRounds, want 0", path, n)
 		}
 	}
 }

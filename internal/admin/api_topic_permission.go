@@ -14,8 +14,8 @@ func newTopicPermissionView(p *TopicPermission) httpapi.TopicPermission {
 }
 
 func (s *Server) topicPermissionRoutes() []route {
-	// listed answers with the topic permissions of a vhost, a user or both. Where there are none for both, RabbitMQ
-	// says 404.
+	// listed serves the topic permissions of a vhost, a user or both. If the path names both and
+	// nothing matches, it responds with 404, as RabbitMQ does.
 	listed := func(vhostAt, userAt int) map[string]handler {
 		return map[string]handler{http.MethodGet: func(w http.ResponseWriter, r *http.Request, args []string) {
 			list := filter(s.config.Source.TopicPermissions(), func(p *TopicPermission) bool {
@@ -42,7 +42,7 @@ func (s *Server) topicPermissionRoutes() []route {
 	}
 }
 
-// knows reports whether the vhost and the user are there that a path names.
+// knows reports whether the vhost and the user in a path exist.
 func (s *Server) knows(args []string, vhostAt, userAt int) bool {
 	there := true
 	if vhostAt >= 0 {
@@ -54,7 +54,8 @@ func (s *Server) knows(args []string, vhostAt, userAt int) bool {
 	return there
 }
 
-// putTopicPermission says with which routing keys a user may publish to an exchange, and bind from it.
+// putTopicPermission sets the routing keys that a user may use to publish to an exchange and to
+// bind from it.
 func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
 	var body struct{ Exchange, Write, Read *string }
 	if !decode(w, r, &body) {

@@ -14,17 +14,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// hashingAlgorithm is how RabbitMQ's names of how passwords are hashed begin.
+// hashingAlgorithm is the prefix of RabbitMQ's names for password hashing algorithms.
 const hashingAlgorithm = "rabbit_password_hashing_"
 
-// saltedMD5 is the length of such a hash with RabbitMQ's salt: no other is as short.
+// saltedMD5 is the length of an MD5 hash with RabbitMQ's salt. All other hashes are longer.
 const saltedMD5 = 20
 
-// hashings are the ends of these names, and what a User has for them.
+// hashings maps the suffix of an algorithm's name to the value of User.Hashing.
 var hashings = map[string]string{"sha256": "", "sha512": "sha512", "md5": "md5"}
 
 func newUserView(u *User) httpapi.User {
-	limits := httpapi.Limits{} // {} where there are none.
+	limits := httpapi.Limits{} // No limits must print as {}.
 	maps.Copy(limits, u.Limits)
 	return httpapi.User{
 		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(u.Hashing, "sha256"), Tags: notNil(u.Tags), Limits: limits,
@@ -59,11 +59,11 @@ type userRequest struct {
 	Hash      *string `json:"password_hash"` // base64; "" for none
 	Algorithm string  `json:"hashing_algorithm"`
 	Tags      tagList `json:"tags"`
-	// Limits stay as they are where they are not named, as in RabbitMQ.
+	// Limits that the request omits stay unchanged, as in RabbitMQ.
 	Limits limitsRequest `json:"limits,omitempty"`
 }
 
-// limitsRequest are a user's limits by name, or [] for none, as some releases of RabbitMQ export them.
+// limitsRequest holds a user's limits by name. Some RabbitMQ releases export [] for no limits.
 type limitsRequest json.RawMessage
 
 // MarshalJSON implements json.Marshaler.
@@ -75,7 +75,7 @@ func (l *limitsRequest) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// parse returns the limits as PutLimits takes them, nil if none are given, or why there can't be such ones.
+// parse validates the limits and converts them for PutLimits. It returns nil if none are given.
 func (l limitsRequest) parse(user string) (change map[string]*int64, problem string) {
 	if len(l) == 0 || string(l) == "null" {
 		return nil, ""
@@ -87,7 +87,7 @@ func (l limitsRequest) parse(user string) (change map[string]*int64, problem str
 	return parseLimits(LimitOf{true, user}, values)
 }
 
-// user is the user that is asked for, or why there can't be such a one.
+// user returns the requested user, or the reason why the request is invalid.
 func (u *userRequest) user(name string) (user User, problem string) {
 	user = User{Name: name, Password: u.Password, Tags: u.Tags.tags}
 	if _, problem := u.Limits.parse(name); problem != "" {
@@ -103,7 +103,7 @@ func (u *userRequest) user(name string) (user User, problem string) {
 		if user.PasswordHash, err = base64.StdEncoding.DecodeString(*u.Hash); err != nil {
 			return user, "not_base64"
 		}
-		if u.Algorithm == "" && len(user.PasswordHash) == saltedMD5 { // As releases before 3.6 exported it.
+		if u.Algorithm == "" && len(user.PasswordHash) == saltedMD5 { // RabbitMQ before 3.6 exported no algorithm.
 			u.Algorithm = hashingAlgorithm + "md5"
 		}
 		name, ours := strings.CutPrefix(cmp.Or(u.Algorithm, hashingAlgorithm+"sha256"), hashingAlgorithm)
@@ -116,8 +116,8 @@ func (u *userRequest) user(name string) (user User, problem string) {
 	return user, ""
 }
 
-// putUser makes a user, or changes password and tags of one. As in RabbitMQ, one
-// that is put without a password has none from then on.
+// putUser creates a user, or changes a user's password and tags. As in RabbitMQ, a request without
+// a password removes the password.
 func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) {
 	var body userRequest
 	if !decode(w, r, &body) {
@@ -131,7 +131,7 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 	s.change(w, r, "user put over http", u.Name, func(r *http.Request) (bool, error) { return s.putWithLimits(r.Context(), u, body.Limits) })
 }
 
-// putWithLimits puts a user, and the limits that were given with it. REQUIRES: they can be.
+// putWithLimits stores a user and the user's limits. REQUIRES: the limits are valid.
 func (s *Server) putWithLimits(ctx context.Context, u User, limits limitsRequest) (created bool, err error) {
 	created, err = s.config.Source.PutUser(ctx, u)
 	if change, _ := limits.parse(u.Name); err == nil && len(change) > 0 {
@@ -155,7 +155,7 @@ func (s *Server) usersWithoutPermissions(w http.ResponseWriter, r *http.Request,
 	writeList(w, r, list, func(u *User) string { return u.Name }, newUserView)
 }
 
-// deleteUsers deletes those of a list that there are.
+// deleteUsers deletes the listed users, ignoring unknown names.
 func (s *Server) deleteUsers(w http.ResponseWriter, r *http.Request, _ []string) {
 	var body struct{ Users []string }
 	if !decode(w, r, &body) {

@@ -34,7 +34,7 @@ func (s *Server) findVhost(name string) (Vhost, bool) {
 	return list[i], true
 }
 
-// vhostViewer adds up the queues of all vhosts once, for any number of views.
+// vhostViewer returns a function that builds a vhost's view. It sums the queues only once.
 func (s *Server) vhostViewer() func(*Vhost) httpapi.Vhost {
 	sums := s.vhostSums()
 	recents, protected := s.rates.vhosts(), s.protectedVhosts()
@@ -59,7 +59,7 @@ func (s *Server) vhostViewer() func(*Vhost) httpapi.Vhost {
 	}
 }
 
-// vhostSums adds up what the queues of each vhost have now, or where there are many had at the last sample.
+// vhostSums sums the queue counts of each vhost. With many queues it uses the last sample.
 func (s *Server) vhostSums() map[string]*queueSample {
 	sums := make(map[string]*queueSample)
 	if len(s.config.Source.QueueNames()) >= manyQueues {
@@ -77,7 +77,7 @@ func (s *Server) vhostSums() map[string]*queueSample {
 	return sums
 }
 
-// notNil is a list that JSON prints as [] when it is empty.
+// notNil replaces a nil list by an empty one, which JSON prints as [].
 func notNil(list []string) []string {
 	if list == nil {
 		return []string{}
@@ -85,8 +85,8 @@ func notNil(list []string) []string {
 	return list
 }
 
-// entersVhost answers 404 where there is no such vhost, and that the user may
-// not see what is in it; then it returns false.
+// entersVhost reports whether the vhost exists and the viewer may access it. If not, it responds
+// with 404 or 401.
 func (s *Server) entersVhost(w http.ResponseWriter, r *http.Request, name string) bool {
 	if _, ok := s.findVhost(name); !ok {
 		notFound(w)
@@ -107,7 +107,7 @@ type vhostRequest struct {
 	Tracing     any     `json:"tracing"`
 }
 
-// problem is what can't be done of a request, "" if all can.
+// problem returns why the request is invalid or unsupported, or "".
 func (v *vhostRequest) problem() string {
 	switch v.Tracing {
 	case nil, false, "false":
@@ -121,7 +121,7 @@ func (v *vhostRequest) problem() string {
 	}
 	switch *v.QueueType {
 	case "", "classic", "quorum":
-	case "undefined": // So a RabbitMQ says that there is none.
+	case "undefined": // RabbitMQ's word for no default.
 		*v.QueueType = ""
 	default:
 		return "default_queue_type: want classic or quorum"
@@ -129,18 +129,18 @@ func (v *vhostRequest) problem() string {
 	return ""
 }
 
-// wantedVhost is the vhost that is asked for.
+// wantedVhost builds the requested vhost.
 func (s *Server) wantedVhost(name string, r *vhostRequest) Vhost {
 	v := Vhost{Name: name, Description: r.Description, Tags: r.Tags.tags}
 	if r.QueueType != nil {
 		v.DefaultQueueType = *r.QueueType
-	} else if existing, ok := s.findVhost(name); ok { // As in RabbitMQ it stays.
+	} else if existing, ok := s.findVhost(name); ok { // Keep the existing type, as RabbitMQ does.
 		v.DefaultQueueType = existing.DefaultQueueType
 	}
 	return v
 }
 
-// putVhost makes a vhost, or changes what it says: the body is optional.
+// putVhost creates a vhost or updates its metadata. The body is optional.
 func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string) {
 	var body vhostRequest
 	if !decode(w, r, &body) {
@@ -157,7 +157,7 @@ func (s *Server) putVhost(w http.ResponseWriter, r *http.Request, args []string)
 	})
 }
 
-// protection is the name of the parameter, of no component, that a vhost has which can't be deleted.
+// protection names the parameter that protects a vhost from deletion. It has no component.
 const protection = "protected_from_deletion"
 
 func (s *Server) protectedVhosts() map[string]bool {
@@ -170,7 +170,7 @@ func (s *Server) protectedVhosts() map[string]bool {
 	return protected
 }
 
-// protectVhost has a vhost stay until unprotectVhost.
+// protectVhost protects a vhost from deletion.
 func (s *Server) protectVhost(w http.ResponseWriter, r *http.Request, args []string) {
 	s.setProtection(w, r, args[0], "vhost protected over http", func(ctx context.Context, p Parameter) error {
 		_, err := s.config.Source.PutParameter(ctx, p)
@@ -189,7 +189,7 @@ func (s *Server) setProtection(w http.ResponseWriter, r *http.Request, vhost, di
 	}
 	s.change(w, r, did, vhost, func(r *http.Request) (bool, error) {
 		err := set(r.Context(), Parameter{Vhost: vhost, Name: protection, Value: "true"})
-		if errors.Is(err, ErrNotFound) { // It has none.
+		if errors.Is(err, ErrNotFound) { // The vhost was not protected.
 			err = nil
 		}
 		return false, err

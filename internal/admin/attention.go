@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// attention is why an operator may have to do something about a queue. What matters more has a higher bit.
+// attention is a bit set of reasons why a queue may need an operator. Higher bits are more urgent.
 type attention uint8
 
 const (
@@ -18,19 +18,19 @@ const (
 	unavailable
 )
 
-// attentionNames are what the API calls them, in the order of the bits.
+// attentionNames holds the reasons' names in the API, in bit order.
 var attentionNames = [...]string{"old_messages", "no_consumers", "growing", "near_limit", "unavailable"}
 
 const (
-	// oldAge is how old the oldest message of a queue may be.
+	// oldAge is the message age above which a queue gets oldMessages.
 	oldAge = time.Hour
-	// nearness is which part of its limit a queue may have.
+	// nearness is the fraction of its limit at which a queue gets nearLimit.
 	nearness = 0.9
-	// trendWindow is for how long the lowest length of a queue is looked for.
+	// trendWindow is the period over which a queue's minimum length is taken.
 	trendWindow = time.Minute
 )
 
-// names lists what there is, the most important first.
+// names returns the reasons that are set, most urgent first.
 func (a attention) names() []string {
 	var names []string
 	for bit := len(attentionNames) - 1; bit >= 0; bit-- {
@@ -41,13 +41,13 @@ func (a attention) names() []string {
 	return names
 }
 
-// order sorts queues: those that need more attention come first, and of these the longest.
+// order returns a sort key that puts the most urgent queues first, and among those the longest.
 func (s *queueSample) order() float64 {
 	const most = 1 << 44
 	return -float64(s.needs)*most - float64(min(s.ready+s.unacked, most-1))
 }
 
-// attentionOf is what can be told by one look at a queue.
+// attentionOf returns the reasons that follow from a queue's current state, without history.
 func attentionOf(q *Queue, now time.Time) (a attention) {
 	if q.State != "running" && q.State != "" {
 		a |= unavailable
@@ -67,7 +67,7 @@ func attentionOf(q *Queue, now time.Time) (a attention) {
 	return a
 }
 
-// limitOf is a limit of a queue, by its arguments and its policies; infinite if it has none.
+// limitOf returns a queue's limit from its arguments and policies, or +Inf if it has none.
 func limitOf(q *Queue, name string) float64 {
 	limit := math.Inf(1)
 	for _, value := range []any{q.Arguments["x-"+name], q.Applied.Definition[name]} {
@@ -78,12 +78,12 @@ func limitOf(q *Queue, name string) float64 {
 	return limit
 }
 
-// trend tells whether a queue grows: its lowest length of a minute has risen twice. A queue that is emptied now and
-// then, or has its ups and downs, does not.
+// trend detects a growing queue: its minimum length per minute has risen twice in a row. A queue
+// that fluctuates or is emptied now and then does not count as growing.
 type trend struct {
-	window int64     // which minute it is
-	lows   [4]uint64 // of this one, and of those before
-	known  int       // how many
+	window int64     // the current minute
+	lows   [4]uint64 // minimum lengths, current minute first
+	known  int       // number of valid lows
 }
 
 func (t *trend) add(now time.Time, length uint64) (rises bool) {

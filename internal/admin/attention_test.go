@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// What needs attention is on top, the most urgent first, and can be had alone.
+// Queues that need attention sort first, by urgency. A filter selects only these queues.
 func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -24,7 +24,7 @@ func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 	}
 	for i := range 60 {
 		f.queueList[5].Ready++
-		f.queueList[0].Ready = 100 + uint64(i%7) // It has its ups and downs.
+		f.queueList[0].Ready = 100 + uint64(i%7) // This queue fluctuates without growing.
 		s.rates.sample(start.Add(time.Duration(i) * 5 * time.Second))
 	}
 	var got []string
@@ -39,9 +39,9 @@ func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if p := get[object](t, s, "/api/queues?page=1&attention=true&page_size=2"); p["filtered_count"] != 6.0 || p["total_count"] != 8.0 {
-		t.Errorf("%v", p)
+		t.Errorf("the filtered page is %v, want 6 of 8 queues", p)
 	}
 	if p := get[object](t, s, "/api/queues?page=1&page_size=1&sort=oldest_message_age&sort_reverse=true&attention=true"); p["items"].([]any)[0].(object)["name"] != "old" {
-		t.Errorf("%v", p)
+		t.Errorf("the page by message age is %v, want the queue 'old' first", p)
 	}
 }

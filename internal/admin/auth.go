@@ -11,12 +11,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// realm is what browsers show in their password dialogue.
+// realm appears in the browser's password dialogue.
 const realm = `Basic realm="MirrorMQ Management"`
 
-// authenticated lets a request through to next, as the viewer's, if its basic
-// credentials are right. The answers are RabbitMQ's: an empty 401 without
-// credentials, a JSON one with wrong ones.
+// authenticated attaches the viewer to a request with valid credentials and passes it to next. It
+// fails like RabbitMQ: an empty 401 for missing credentials, a JSON 401 for wrong ones.
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if token, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); given && s.isOperator(r, token) {
@@ -33,7 +32,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 				next.ServeHTTP(w, s.withViewer(r, user))
 				return
 			}
-			if err := s.config.Authenticator.Opened(); err != nil && len(r.Cookies()) > 0 { // It may be a good session.
+			if err := s.config.Authenticator.Opened(); err != nil && len(r.Cookies()) > 0 { // The cookie may be valid, but can't be checked yet.
 				s.refuseLogin(w, r, "", err)
 				return
 			}
@@ -49,7 +48,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// refuseLogin answers who could not be let in.
+// refuseLogin responds to a failed login.
 func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string, err error) {
 	if errors.Is(err, ErrNotReady) {
 		writeError(w, http.StatusServiceUnavailable, "not_ready", because(err, ErrNotReady))
@@ -67,14 +66,15 @@ func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string
 	writeError(w, http.StatusUnauthorized, "not_authorized", "Login failed")
 }
 
-// askForLogin has a browser ask for the password, unless the page does that.
+// askForLogin triggers the browser's password dialogue, except for the web page, which has its own
+// form.
 func askForLogin(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get(pageHeader) == "" {
 		w.Header().Set("WWW-Authenticate", realm)
 	}
 }
 
-// isOperator reports whether a request comes from this machine with the token that is only there.
+// isOperator reports whether a request comes from this machine and carries the local token.
 func (s *Server) isOperator(r *http.Request, token string) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || s.config.Token == "" || subtle.ConstantTimeCompare([]byte(token), []byte(s.config.Token)) == 0 {
@@ -85,13 +85,12 @@ func (s *Server) isOperator(r *http.Request, token string) bool {
 	return !forwardedFromElsewhere(r) && (from.IsLoopback() || local != nil && local.AddrPort().Addr().Unmap() == from)
 }
 
-// ownOrigin refuses what a browser sends for another site's page, if it may change
-// something: it would add the password that it remembers. Clients that are no
-// browsers don't say where they are sent from, and pass.
+// ownOrigin refuses cross-origin browser requests that could change state, because the browser
+// would attach the saved password. Other clients send no origin, and pass.
 func ownOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		writeError(w, http.StatusForbidden, "cross_origin", "A page of another site may change nothing")
+		writeError(w, http.StatusForbidden, "cross_origin", "Cross-origin requests may not make changes")
 	}))
 	return protection.Handler(next)
 }

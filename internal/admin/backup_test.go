@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// fakeBackups makes backups of one text, and takes such. What is asked for decides how it ends.
+// fakeBackups writes and reads backups of a fixed text. The selected vhost decides the outcome.
 type fakeBackups struct{ restored string }
 
 var manyBytes = strings.Repeat("0123456789abcdef", 1<<16)
@@ -45,7 +45,7 @@ func (f *fakeBackups) Restore(_ context.Context, from io.Reader, r Restoration) 
 	return httpapi.Restored{Queues: 3}, err
 }
 
-// ask has guest make a request, whose answer is closed at the end of the test.
+// ask sends a request as guest. The response is closed when the test ends.
 func ask(t *testing.T, method, url string, body io.Reader) *http.Response {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, url, body)
@@ -64,17 +64,17 @@ func ask(t *testing.T, method, url string, body io.Reader) *http.Response {
 func TestABackupIsAStreamThatEndsWellOrBreaks(t *testing.T) {
 	_, address := started(t, newFake())
 	if code, text := fetch(t, address, "/api/backup?vhost=v&queue=q"); code != 200 || text != manyBytes+"vq" {
-		t.Errorf("%d, %d bytes", code, len(text))
+		t.Errorf("backup: %d, %d bytes, want 200 and the whole backup", code, len(text))
 	}
 	if code, text := fetch(t, address, "/api/backup?vhost=none"); code != 404 || !strings.Contains(text, "there is no vhost") {
-		t.Errorf("%d %s", code, text)
+		t.Errorf("unknown vhost: %d %s, want 404 with the reason", code, text)
 	}
 	if code, text := fetch(t, address, "/api/backup?queue=q"); code != 400 {
-		t.Errorf("%d %s", code, text)
+		t.Errorf("queue without vhost: %d %s, want 400", code, text)
 	}
 	answer := ask(t, http.MethodGet, "http://"+address+"/api/backup?vhost=breaks", nil)
 	if _, err := io.ReadAll(answer.Body); err == nil {
-		t.Error("a backup that broke off looks whole")
+		t.Error("reading an aborted backup succeeded, want an error")
 	}
 }
 
@@ -91,11 +91,11 @@ func TestARestoreTakesAStreamAndIsRefusedInTheMiddle(t *testing.T) {
 		return answer.StatusCode, string(text)
 	}
 	if code, text := post("vhost=v&append=true"); code != 200 || !strings.Contains(text, `"queues":3`) || f.restored != fmt.Sprint(2*len(manyBytes), "v", "", true, "guest") {
-		t.Errorf("%d %s, %s", code, text, f.restored)
+		t.Errorf("restore: %d %s, the source got %s; want 200, 3 queues, and all bytes and options passed on", code, text, f.restored)
 	}
 	for range 20 {
 		if code, text := post("vhost=full"); code != 409 || !strings.Contains(text, "it has messages") {
-			t.Errorf("%d %s", code, text)
+			t.Errorf("refused restore: %d %s, want 409 with the reason", code, text)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestOnlyAdministratorsMakeAndRestoreBackups(t *testing.T) {
 	for _, r := range []*http.Request{request("GET", "/api/backup"), request("POST", "/api/restore")} {
 		r.SetBasicAuth("watcher", "secret")
 		if w := serve(s, r); w.Code == 200 || f.restored != "" {
-			t.Errorf("%s: %d %s", r.URL, w.Code, w.Body)
+			t.Errorf("%s: %d %s, want a refusal and nothing restored", r.URL, w.Code, w.Body)
 		}
 	}
 }

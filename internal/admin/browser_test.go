@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// A browser adds the credentials that it remembers to whatever a page of anybody's
-// sends here.
+// A browser attaches its saved credentials to requests from any site's page.
 func TestAPageFromElsewhereChangesNothing(t *testing.T) {
 	for _, c := range []struct {
 		name, header, value, method string
@@ -24,21 +23,21 @@ func TestAPageFromElsewhereChangesNothing(t *testing.T) {
 		r.Header.Set(c.header, c.value)
 		w := serve(newServer(f), r)
 		if got := body(w); w.Code != c.code || c.code == 403 && !strings.Contains(got, `"error":"cross_origin"`) {
-			t.Errorf("%s, %s: %d %s", c.name, c.method, w.Code, got)
+			t.Errorf("%s, %s: %d %s, want %d", c.name, c.method, w.Code, got, c.code)
 		}
 		if _, made := f.User("fay"); made != (c.code == 201) {
-			t.Errorf("%s, %s: made: %v", c.name, c.method, made)
+			t.Errorf("%s, %s: user created: %v, want the opposite", c.name, c.method, made)
 		}
 	}
 	r := request("GET", "/api/overview")
 	r.Header.Set("Sec-Fetch-Site", "cross-site") // A link.
 	if w := serve(newServer(newFake()), r); w.Code != 200 {
-		t.Errorf("a link: %d", w.Code)
+		t.Errorf("a link: %d, want 200", w.Code)
 	}
 }
 
-// A name of anybody's can be made to mean this machine's loopback address, and then
-// its page is of the same origin as the API. Guest's password is no secret.
+// An attacker can point a DNS name to loopback. The attacker's page then has the same origin as the
+// API, and guest's password is well known.
 func TestGuestIsLetInByALoopbackNameOnly(t *testing.T) {
 	s := newServer(newFake())
 	for host, code := range map[string]int{
@@ -49,11 +48,11 @@ func TestGuestIsLetInByALoopbackNameOnly(t *testing.T) {
 		r := request("GET", "/api/whoami")
 		r.Host = host
 		if w := serve(s, r); w.Code != code {
-			t.Errorf("guest at %q: %d", host, w.Code)
+			t.Errorf("guest at %q: %d, want %d", host, w.Code, code)
 		}
 		r.SetBasicAuth("admin", "secret")
 		if w := serve(s, r); w.Code != 200 {
-			t.Errorf("admin at %q: %d", host, w.Code)
+			t.Errorf("admin at %q: %d, want 200", host, w.Code)
 		}
 	}
 }

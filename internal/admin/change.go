@@ -15,15 +15,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// changeTime is how long a change of users, permissions or vhosts may take: it
-// takes milliseconds where a majority of brokers is there.
+// changeTime is the timeout for a change of users, permissions or vhosts. With a majority of
+// brokers up, a change takes milliseconds.
 const changeTime = 5 * time.Second
 
-// maxRequest bounds a request's body, in bytes, and maxPublication that of one with a message.
+// maxRequest limits a request's body, in bytes. maxPublication is the limit for a publish.
 const maxRequest, maxPublication = 64 << 10, 1 << 20
 
-// decode reads a request's JSON object, which may be a file that a person saved, none
-// for an empty body, or answers why it can't.
+// decode parses the request's body as a JSON object. The body may be empty, or a file saved by an
+// editor. On failure decode writes the error response and returns false.
 func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	return decodeUpTo(w, r, maxRequest, into)
 }
@@ -41,7 +41,7 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, most int64, into any) bo
 	var mistyped *json.UnmarshalTypeError
 	switch err := json.Unmarshal(text, into); {
 	case errors.As(err, &malformed), errors.As(err, &mistyped) && mistyped.Field == "":
-		badRequest(w, "not_json") // RabbitMQ's word, for what is no object too.
+		badRequest(w, "not_json") // RabbitMQ's word, also for JSON that is not an object.
 	case mistyped != nil:
 		badRequest(w, mistake(mistyped))
 	case err != nil:
@@ -52,7 +52,7 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, most int64, into any) bo
 	return false
 }
 
-// mistake is what is wrong with an object that has another form.
+// mistake turns a JSON decoding error into a message for users.
 func mistake(err error) string {
 	var mistyped *json.UnmarshalTypeError
 	if !errors.As(err, &mistyped) {
@@ -61,12 +61,12 @@ func mistake(err error) string {
 	if mistyped.Field == "" {
 		return "want an object"
 	}
-	// The names of types that are parts of others are none of the JSON.
+	// Drop the names of embedded structs, which don't appear in the JSON.
 	path := slices.DeleteFunc(strings.Split(strings.ToLower(mistyped.Field), "."), func(name string) bool { return strings.HasSuffix(name, "request") })
 	return strings.Join(path, ".") + ": want " + jsonName(mistyped.Type) + ", not " + mistyped.Value
 }
 
-// jsonName is what a type is called in JSON.
+// jsonName describes a Go type in JSON terms.
 func jsonName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -84,9 +84,8 @@ func jsonName(t reflect.Type) string {
 	}
 }
 
-// change carries out a change within changeTime, and answers 201 for something
-// that was made and 204 for something that was changed or deleted. did says in
-// the log what was done to what name names.
+// change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
+// 204 if f changed or deleted one. On success it logs the message did with the object's name.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -103,10 +102,10 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string
 	s.config.Logger.Info(did, "name", name, "by", viewerOf(r).name)
 }
 
-// writeFailure answers why an order was not carried out.
+// writeFailure maps an error from the Source to an HTTP response.
 func writeFailure(w http.ResponseWriter, err error) {
 	switch {
-	case err == ErrNotFound: // It says nothing more.
+	case err == ErrNotFound: // The bare sentinel has no details.
 		notFound(w)
 	case errors.Is(err, ErrNotFound):
 		writeError(w, http.StatusNotFound, "Object Not Found", because(err, ErrNotFound))
@@ -121,14 +120,14 @@ func writeFailure(w http.ResponseWriter, err error) {
 	}
 }
 
-// because is what err says behind the sentinel that it begins with.
+// because returns the text of err without the sentinel's prefix.
 func because(err, sentinel error) string {
 	return strings.TrimPrefix(err.Error(), sentinel.Error()+": ")
 }
 
 var errTags = errors.New("tags: want a list, or text with commas")
 
-// tagList is a user's or a vhost's tags: a list, or as text with commas.
+// tagList holds a user's or a vhost's tags. In JSON it is a list or a comma-separated string.
 type tagList struct {
 	given bool
 	tags  []string

@@ -16,12 +16,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// What changes queues, exchanges and bindings, or moves messages, is done as RabbitMQ does it:
-// over an AMQP connection of the user's own, inside the process. So permissions, limits and the
-// words of refusals are those of every other client.
+// Requests that change queues, exchanges and bindings, or that publish or get messages, run over an
+// in-process AMQP connection as the requesting user, as in RabbitMQ. They therefore get the same
+// permissions, limits and error texts as any other client.
 
-// asClient has do use a channel in a vhost, as the user who makes the request. It answers what
-// went wrong and returns false, or leaves the answer to the caller.
+// asClient calls do with a channel in the vhost, opened as the requesting user. On failure it
+// writes the error response and returns false. On success the caller must respond.
 func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) bool {
 	if !s.entersVhost(w, r, vhost) {
 		return false
@@ -38,12 +38,12 @@ func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, 
 	return true
 }
 
-// answerFailure says why something that was to be done within ctx was not.
+// answerFailure writes the error response for an operation that ran under ctx.
 func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err error) {
 	var refusal *amqp.Error
 	switch {
 	case ctx.Err() != nil:
-		reason := "the broker took too long: it may have been done"
+		reason := "the broker took too long: the request may still have taken effect"
 		if alarm := s.alarm(); alarm != "" {
 			reason += "; publishers have to wait: " + alarm
 		}
@@ -51,7 +51,7 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 	case !errors.As(err, &refusal), refusal == amqp.ErrClosed:
 		writeFailure(w, err)
 	default:
-		// The text behind the name of the code, "PRECONDITION_FAILED - ".
+		// Strip the code's name, such as "PRECONDITION_FAILED - ".
 		_, reason, _ := strings.Cut(refusal.Reason, " - ")
 		reason = cmp.Or(reason, refusal.Reason)
 		switch refusal.Code {
@@ -59,7 +59,7 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 			writeError(w, http.StatusNotFound, "Object Not Found", reason)
 		case amqp.AccessRefused, amqp.NotAllowed:
 			refuse(w, reason)
-		case amqp.InternalError, amqp.ResourceError, amqp.ConnectionForced: // The request is right.
+		case amqp.InternalError, amqp.ResourceError, amqp.ConnectionForced: // The request itself is valid.
 			writeError(w, http.StatusServiceUnavailable, "not_done", reason)
 		default:
 			badRequest(w, reason)
@@ -67,7 +67,7 @@ func (s *Server) answerFailure(ctx context.Context, w http.ResponseWriter, err e
 	}
 }
 
-// alarm is what a broker is low on, "" for nothing.
+// alarm describes an active alarm of any broker, or returns "".
 func (s *Server) alarm() string {
 	for _, b := range s.config.Source.Cluster().Brokers {
 		if b.Alarm != "" {
@@ -105,10 +105,10 @@ func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do
 	if err == nil || errors.As(err, &refusal) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrInvalid, err) // AMQP has no room for it, such as a name of 256 bytes.
+	return fmt.Errorf("%w: %w", ErrInvalid, err) // AMQP can't encode the request, such as a name of 256 bytes.
 }
 
-// created answers that something was made, or was there already.
+// created responds with 201, or with 204 if the object already existed.
 func created(w http.ResponseWriter, existed bool) {
 	if existed {
 		w.WriteHeader(http.StatusNoContent)
@@ -117,7 +117,7 @@ func created(w http.ResponseWriter, existed bool) {
 	}
 }
 
-// arguments is a table of AMQP from JSON: whole numbers are integers.
+// arguments is an AMQP table decoded from JSON. Whole numbers become integers.
 type arguments amqp.Table
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -126,7 +126,7 @@ func (a *arguments) UnmarshalJSON(text []byte) error {
 	decoder.UseNumber()
 	var table map[string]any
 	if err := decoder.Decode(&table); err != nil {
-		if string(text) == "[]" { // So PHP and Erlang print an empty table.
+		if string(text) == "[]" { // PHP and Erlang print an empty table as [].
 			return nil
 		}
 		return errors.New("arguments, headers and definitions: want an object")
@@ -143,7 +143,7 @@ func tableOf(table map[string]any) amqp.Table {
 	return out
 }
 
-// fieldOf is a value from JSON, or from the broker's tables, as amqp091-go takes it.
+// fieldOf converts a value from JSON or from the broker's tables to a type that amqp091-go accepts.
 func fieldOf(value any) any {
 	switch value := value.(type) {
 	case json.Number:

@@ -14,28 +14,28 @@ import (
 func TestTheClusterAsOneBrokerSeesIt(t *testing.T) {
 	v := get[httpapi.Cluster](t, newServer(newFake()), "/api/cluster")
 	if v.Name != "b1" || v.AckQuorum != "majority" || v.PromotionsTotal != 2 || v.PromotionsUnclean != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("cluster: %+v, want b1, majority, and 1 of 2 promotions unclean", v)
 	}
 	var brokers []string
 	for _, b := range v.Brokers {
 		brokers = append(brokers, fmt.Sprint(b.Name, " ", b.Running))
 	}
 	if got := strings.Join(brokers, ", "); got != "b1 true, b2 true, b3 false" {
-		t.Errorf("brokers: %s", got)
+		t.Errorf("brokers: %s, want b1 and b2 up, b3 down", got)
 	}
 	if len(v.Groups) != 2 || v.Groups[0].Kind != "topology" || v.Groups[1].Kind != "queues" {
-		t.Fatalf("groups: %+v", v.Groups)
+		t.Fatalf("groups: %+v, want the topology and one queue group", v.Groups)
 	}
 	led, followed := v.Groups[0], v.Groups[1]
 	if led.Leader != "b1" || len(led.Mirrors) != 2 || led.Mirrors[0] != (httpapi.Mirror{Name: "b2", Match: 10, Lag: 1, Heard: true}) || !led.Mirrors[1].Behind {
-		t.Errorf("group 0: %+v", led)
+		t.Errorf("group 0: %+v, want leader b1, b2 lagging by 1 and the other mirror behind", led)
 	}
 	if followed.Leader != "b2" || followed.Role != "follower" || followed.Lag != 3 || followed.Last != 7 || followed.Mirrors == nil || len(followed.Mirrors) != 0 {
-		t.Errorf("group 1: %+v", followed)
+		t.Errorf("group 1: %+v, want a follower of b2 at index 7 with lag 3 and an empty list of mirrors", followed)
 	}
 	newest := v.Promotions[0]
 	if newest.Group != 1 || newest.Clean || newest.Reason != "gone" || newest.Leaderless != 12.5 || newest.Positions[0] != (httpapi.Position{Broker: "b2", Term: 3, Index: 7, Promise: true}) {
-		t.Errorf("newest promotion: %+v", newest)
+		t.Errorf("newest promotion: %+v, want the fake's unclean promotion in group 1", newest)
 	}
 }
 
@@ -59,10 +59,10 @@ func TestTransfer(t *testing.T) {
 		r = withBody(r, c.body)
 		w := serve(newServer(f), r)
 		if got := body(w); w.Code != c.code || !strings.Contains(got, c.answer) {
-			t.Errorf("%s: %d %s", c.what, w.Code, got)
+			t.Errorf("%s: %d %s, want %d %s", c.what, w.Code, got, c.code, c.answer)
 		}
 		if asked := len(f.transferred) > 0; asked != (c.code != 400) {
-			t.Errorf("%s: asked for %q", c.what, f.transferred)
+			t.Errorf("%s: the source got the transfers %q, want one only for a valid request", c.what, f.transferred)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestChangesOfTheCluster(t *testing.T) {
 		f.changeError = c.err
 		w := serve(newServer(f), withBody(request(http.MethodPost, "/api/cluster/"+c.what), c.body))
 		if got := body(w); w.Code != c.code || !strings.Contains(got, c.answer) || strings.Join(f.changed, ", ") != c.asked {
-			t.Errorf("%s %s: %d %s, asked for %q", c.what, c.body, w.Code, got, f.changed)
+			t.Errorf("%s %s: %d %s, asked for %q; want %d %s, %q", c.what, c.body, w.Code, got, f.changed, c.code, c.answer, c.asked)
 		}
 	}
 }
@@ -118,22 +118,22 @@ func TestHowFarAChangeOfTheClusterIs(t *testing.T) {
 	f.shares = Shares{Moves: 4, Brokers: map[string]Share{"b1": {Copies: 2, CopiesAhead: 3, Leads: 1}, "b3": {Copies: 1, MayStop: true}}}
 	v := get[httpapi.Cluster](t, newServer(f), "/api/cluster")
 	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Copies != 2 || b1.CopiesAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Copies != 1 || !b3.MayStop || !b3.Leaves {
-		t.Errorf("brokers: %+v", v.Brokers)
+		t.Errorf("brokers: %+v, want the fake's shares, with b3 leaving and free to stop", v.Brokers)
 	}
 	if m := v.Groups[1].Moves; v.MovesLeft != 4 || v.Groups[0].Moves != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {
-		t.Errorf("%d moves left, groups: %+v", v.MovesLeft, v.Groups)
+		t.Errorf("%d moves left, groups: %+v; want 4, and only group 1 leaving b3", v.MovesLeft, v.Groups)
 	}
 }
 
 func TestOnlyAnAdministratorTransfers(t *testing.T) {
 	f := newFake()
 	r := withBody(request(http.MethodPost, "/api/cluster/transfer"), `{"group": 0, "to": "b2"}`)
-	r.SetBasicAuth("admin", "secret") // Who is none, whatever the name says.
+	r.SetBasicAuth("admin", "secret") // Despite its name, this user is not an administrator.
 	if w := serve(newServer(f), r); w.Code != 401 || len(f.transferred) > 0 {
-		t.Errorf("%d %s, %q", w.Code, w.Body, f.transferred)
+		t.Errorf("got %d %s and the transfers %q, want 401 and none", w.Code, w.Body, f.transferred)
 	}
 	if w := serve(newServer(f), request(http.MethodGet, "/api/cluster/transfer")); w.Code != 405 {
-		t.Errorf("GET: %d", w.Code)
+		t.Errorf("GET: %d, want 405", w.Code)
 	}
 }
 

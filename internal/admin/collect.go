@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// collector reads the Source at each scrape: nothing is counted twice, and a
-// broker that nobody scrapes pays nothing.
+// collector reads the Source at each scrape. It needs no counters of its own, and costs nothing
+// between scrapes.
 type collector struct {
 	source      Source
 	queueSeries int
@@ -46,7 +46,7 @@ type (
 	groupMetric struct {
 		metric
 		get func(*Group) uint64
-		// everywhere says that it is also of groups that this broker has no copy of.
+		// everywhere is set if the metric also covers groups that this broker has no copy of.
 		everywhere bool
 	}
 	mirrorMetric struct {
@@ -81,35 +81,35 @@ func newCollector(s Source, queueSeries int, version string) *collector {
 		{describe(gauge, "group_commit_index", "Index of the last committed entry.", "group"), func(g *Group) uint64 { return g.Commit }, false},
 		{describe(gauge, "group_applied_index", "Index of the last applied entry.", "group"), func(g *Group) uint64 { return g.Applied }, false},
 		{describe(gauge, "group_last_index", "Index of the last entry in the log.", "group"), func(g *Group) uint64 { return g.Last }, false},
-		{describe(gauge, "group_leader", "1 where this broker leads the group.", "group"), func(g *Group) uint64 { return uint64(boolean(g.Role == "leader")) }, true},
-		{describe(gauge, "group_leader_known", "1 where this broker knows a leader of the group, itself or another.", "group"), func(g *Group) uint64 { return uint64(boolean(g.Leader != "")) }, true},
-		{describe(gauge, "group_lag_entries", "Entries that this broker lacks of those that the leader told of last.", "group"), func(g *Group) uint64 { return g.Lag }, false},
+		{describe(gauge, "group_leader", "1 if this broker leads the group.", "group"), func(g *Group) uint64 { return uint64(boolean(g.Role == "leader")) }, true},
+		{describe(gauge, "group_leader_known", "1 if this broker knows the group's leader, which may be itself.", "group"), func(g *Group) uint64 { return uint64(boolean(g.Leader != "")) }, true},
+		{describe(gauge, "group_lag_entries", "Entries by which this broker is behind the leader's last reported index.", "group"), func(g *Group) uint64 { return g.Lag }, false},
 	}
 	c.mirrors = []mirrorMetric{
-		{describe(gauge, "mirror_match_index", "Index up to which a mirror's disk has the log of a group that this broker leads.", "group", "mirror"), func(m *Mirror) uint64 { return m.Match }},
-		{describe(gauge, "mirror_lag_entries", "Entries that a mirror lacks of a group that this broker leads.", "group", "mirror"), func(m *Mirror) uint64 { return m.Lag }},
-		{describe(gauge, "mirror_heard", "1 while a mirror of a group that this broker leads answers.", "group", "mirror"), func(m *Mirror) uint64 { return uint64(boolean(m.Heard)) }},
+		{describe(gauge, "mirror_match_index", "Last log index on the mirror's disk. Reported by the group's leader.", "group", "mirror"), func(m *Mirror) uint64 { return m.Match }},
+		{describe(gauge, "mirror_lag_entries", "Entries by which the mirror is behind. Reported by the group's leader.", "group", "mirror"), func(m *Mirror) uint64 { return m.Lag }},
+		{describe(gauge, "mirror_heard", "1 while the mirror responds. Reported by the group's leader.", "group", "mirror"), func(m *Mirror) uint64 { return uint64(boolean(m.Heard)) }},
 	}
-	c.brokerUp = describe(gauge, "broker_up", "1 while this broker reaches that one and it takes part.", "broker")
+	c.brokerUp = describe(gauge, "broker_up", "1 while the named broker is reachable from this one and takes part in the cluster.", "broker")
 	c.promotions = describe(counter, "promotions_total", "Changes of groups' leaders that this broker has seen since its start.")
-	c.unclean = describe(counter, "promotions_unclean_total", "Of those, the ones that may have lost a confirmed message.")
+	c.unclean = describe(counter, "promotions_unclean_total", "Leader changes that may have lost a confirmed message.")
 	c.node = []nodeMetric{
 		{describe(gauge, "memory_used_bytes", "Memory that the broker uses."), func(n *Node) float64 { return float64(n.MemoryUsed) }},
-		{describe(gauge, "memory_limit_bytes", "Memory from which publishers are blocked."), func(n *Node) float64 { return float64(n.MemoryLimit) }},
+		{describe(gauge, "memory_limit_bytes", "Memory use at which publishers are blocked."), func(n *Node) float64 { return float64(n.MemoryLimit) }},
 		{describe(gauge, "memory_alarm", "1 while publishers are blocked for memory."), func(n *Node) float64 { return boolean(n.MemoryAlarm) }},
-		{describe(gauge, "disk_free_bytes", "Space left where the data directory lies."), func(n *Node) float64 { return float64(n.DiskFree) }},
+		{describe(gauge, "disk_free_bytes", "Free space on the data directory's file system."), func(n *Node) float64 { return float64(n.DiskFree) }},
 		{describe(gauge, "disk_free_limit_bytes", "Space left below which publishers are blocked."), func(n *Node) float64 { return float64(n.DiskFreeLimit) }},
 		{describe(gauge, "disk_alarm", "1 while publishers are blocked for disk space."), func(n *Node) float64 { return boolean(n.DiskAlarm) }},
 		{describe(gauge, "start_time_seconds", "When the broker started, in seconds since 1970."), func(n *Node) float64 { return float64(n.Started.UnixMilli()) / 1000 }},
 	}
 	c.log = []logMetric{
 		{describe(gauge, "log_disk_bytes", "Bytes of the write-ahead log on disk."), func(l *LogStats) float64 { return float64(l.DiskBytes) }},
-		{describe(gauge, "log_live_bytes", "Of those, bytes of entries that are still needed."), func(l *LogStats) float64 { return float64(l.LiveBytes) }},
+		{describe(gauge, "log_live_bytes", "Bytes of write-ahead log entries that are still needed."), func(l *LogStats) float64 { return float64(l.LiveBytes) }},
 		{describe(gauge, "log_segments", "Segment files of the write-ahead log."), func(l *LogStats) float64 { return float64(l.Segments) }},
 		{describe(counter, "log_compactions_total", "Segments that compaction has dropped."), func(l *LogStats) float64 { return float64(l.Compactions) }},
 	}
-	c.info = prometheus.NewDesc("mirrormq_build_info", "1, with what runs as labels.", []string{"broker", "version", "go"}, nil)
-	c.omitted = prometheus.NewDesc("mirrormq_queues_without_series", "Queues beyond the bound on series of their own; they are in the totals.", nil, nil)
+	c.info = prometheus.NewDesc("mirrormq_build_info", "Always 1. The labels give the broker's name and versions.", []string{"broker", "version", "go"}, nil)
+	c.omitted = prometheus.NewDesc("mirrormq_queues_without_series", "Queues over the limit on per-queue series. The totals include them.", nil, nil)
 	return c
 }
 
@@ -132,12 +132,12 @@ func totalMetrics() []totalMetric {
 		{describe(counter, "messages_published_total", "Messages published."), func(t *Totals) uint64 { return t.Publish }},
 		{describe(counter, "messages_confirmed_total", "Messages confirmed to their publishers."), func(t *Totals) uint64 { return t.Confirm }},
 		{describe(counter, "messages_returned_total", "Mandatory messages returned as unroutable."), func(t *Totals) uint64 { return t.ReturnUnroutable }},
-		{describe(counter, "messages_dropped_total", "Messages that had nowhere to go."), func(t *Totals) uint64 { return t.DropUnroutable }},
-		{describe(counter, "messages_duplicate_total", "Publishes to the groups led here that their producer had published before."), func(t *Totals) uint64 { return t.Duplicates }},
-		{describe(counter, "messages_too_old_total", "Publishes to the groups led here that were refused for being too far below their producer's highest sequence."), func(t *Totals) uint64 { return t.TooOld }},
-		{describe(counter, "messages_delivered_total", "Messages delivered or got, with or without acknowledgement."), func(t *Totals) uint64 { return t.DeliverGet() }},
-		{describe(counter, "messages_delivered_no_ack_total", "Of the delivered, those without acknowledgement."), func(t *Totals) uint64 { return t.DeliverNoAck + t.GetNoAck }},
-		{describe(counter, "messages_redelivered_total", "Of the delivered, those that were repeated."), func(t *Totals) uint64 { return t.Redeliver }},
+		{describe(counter, "messages_dropped_total", "Messages dropped as unroutable."), func(t *Totals) uint64 { return t.DropUnroutable }},
+		{describe(counter, "messages_duplicate_total", "Duplicate publishes to the groups that this broker leads."), func(t *Totals) uint64 { return t.Duplicates }},
+		{describe(counter, "messages_too_old_total", "Publishes refused by the groups that this broker leads because their sequence was too far below the producer's highest."), func(t *Totals) uint64 { return t.TooOld }},
+		{describe(counter, "messages_delivered_total", "Messages delivered or fetched by basic.get, with or without acknowledgement."), func(t *Totals) uint64 { return t.DeliverGet() }},
+		{describe(counter, "messages_delivered_no_ack_total", "Messages delivered without acknowledgement."), func(t *Totals) uint64 { return t.DeliverNoAck + t.GetNoAck }},
+		{describe(counter, "messages_redelivered_total", "Messages redelivered."), func(t *Totals) uint64 { return t.Redeliver }},
 		{describe(counter, "messages_acked_total", "Messages acknowledged."), func(t *Totals) uint64 { return t.Ack }},
 		{describe(counter, "gets_empty_total", "basic.get that found nothing."), func(t *Totals) uint64 { return t.GetEmpty }},
 	}
@@ -151,8 +151,8 @@ func queueMetrics() []queueMetric {
 		{describe(gauge, "queue_messages_bytes", "Bytes of the queue's messages.", labels...), func(q *Queue) uint64 { return q.ReadyBytes + q.UnackedBytes }},
 		{describe(gauge, "queue_consumers", "Consumers of the queue.", labels...), func(q *Queue) uint64 { return uint64(q.Consumers) }},
 		{describe(counter, "queue_messages_published_total", "Messages published into the queue.", labels...), func(q *Queue) uint64 { return q.Publish }},
-		{describe(counter, "queue_messages_delivered_total", "Messages of the queue delivered or got.", labels...), func(q *Queue) uint64 { return q.DeliverGet() }},
-		{describe(counter, "queue_messages_redelivered_total", "Of the delivered, those that were repeated.", labels...), func(q *Queue) uint64 { return q.Redeliver }},
+		{describe(counter, "queue_messages_delivered_total", "Messages of the queue delivered or fetched by basic.get.", labels...), func(q *Queue) uint64 { return q.DeliverGet() }},
+		{describe(counter, "queue_messages_redelivered_total", "Messages of the queue redelivered.", labels...), func(q *Queue) uint64 { return q.Redeliver }},
 		{describe(counter, "queue_messages_acked_total", "Messages of the queue acknowledged.", labels...), func(q *Queue) uint64 { return q.Ack }},
 	}
 }
@@ -190,7 +190,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(m.desc, m.kind, value, labels...)
 	}
 	node, stats := c.source.Node(), c.source.Log()
-	queues := c.source.LedQueues() // Each broker reports its own, so that a sum over all of them is right.
+	queues := c.source.LedQueues() // Only the leader reports a queue, so sums over all brokers are correct.
 	totals := c.source.Totals(queues)
 	totals.Queues = len(c.source.QueueNames())
 	slices.SortFunc(queues, compareQueues)
@@ -217,7 +217,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// collectCluster sends what concerns groups and other brokers.
+// collectCluster sends the metrics of groups and of other brokers.
 func (c *collector) collectCluster(send func(metric, float64, ...string)) {
 	for _, g := range c.source.Groups() {
 		id := strconv.FormatUint(uint64(g.ID), 10)
@@ -248,8 +248,8 @@ func boolean(b bool) float64 {
 	return 0
 }
 
-// Label is a name as a label's value, which must be UTF-8. AMQP's names need not be, and are
-// quoted then; so are those that look quoted, so that two names that differ stay different.
+// Label converts a name to a label value, which must be UTF-8. It quotes names that are not UTF-8.
+// It also quotes names that begin with a quote, so that distinct names stay distinct.
 func Label(name string) string {
 	if utf8.ValidString(name) && !strings.HasPrefix(name, `"`) {
 		return name

@@ -16,7 +16,8 @@ import (
 // MaxDefinitions bounds a file with definitions, in bytes.
 const MaxDefinitions = 64 << 20
 
-// definedIn is for a vhost that stands in no object: its definitions alone are asked for.
+// definedIn restricts an import to one vhost, if only is set. The objects then need not name a
+// vhost.
 type definedIn struct {
 	vhost string
 	only  bool
@@ -25,7 +26,7 @@ type definedIn struct {
 // ReadDefinitions reads a file as RabbitMQ exports it. An error says what is wrong, and where.
 func ReadDefinitions(text []byte) (*Definitions, error) { return readDefinitions(text, definedIn{}) }
 
-// readDefinitions takes of the definitions for one vhost what is in vhosts.
+// readDefinitions parses definitions. For a single vhost it skips the cluster-wide sections.
 func readDefinitions(text []byte, in definedIn) (*Definitions, error) {
 	if err := savedtext.Check(text); err != nil {
 		return nil, err
@@ -51,7 +52,8 @@ func readDefinitions(text []byte, in definedIn) (*Definitions, error) {
 	return &r.Definitions, r.err
 }
 
-// notDefinitions says where text is no JSON, or that it is something else than definitions.
+// notDefinitions returns an error that locates a JSON syntax error, or says that text is not an
+// object.
 func notDefinitions(text []byte, err error) error {
 	var malformed *json.SyntaxError
 	if !errors.As(err, &malformed) {
@@ -71,7 +73,7 @@ type definitionsReader struct {
 	err      error
 }
 
-// eachDefined calls fn with the objects of a section; fn says what is wrong with one, or "".
+// eachDefined calls fn for each object of a section. fn returns why the object is invalid, or "".
 func eachDefined[T any](r *definitionsReader, section string, fn func(*T, Place) string) {
 	text := r.sections[section]
 	if r.err != nil || len(text) == 0 {
@@ -98,7 +100,7 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, Place)
 	}
 }
 
-// placeOf finds out what an object is called, whatever else is wrong with it.
+// placeOf extracts an object's name and vhost, even if the object is otherwise invalid.
 func (r *definitionsReader) placeOf(section string, i int, object []byte) Place {
 	name := "name"
 	switch section {
@@ -120,23 +122,23 @@ func (r *definitionsReader) placeOf(section string, i int, object []byte) Place 
 	return at
 }
 
-// missing says which name an object lacks.
+// missing returns an error text if the object lacks a required name or vhost, else "".
 func (r *definitionsReader) missing(at *Place) string {
 	switch at.Section {
 	case "users", "vhosts", "global_parameters":
 		at.Vhost = ""
 	default:
 		if at.Vhost == "" {
-			return "no_such_vhost: it says none. The definitions of one vhost go to /api/definitions/VHOST"
+			return "no_such_vhost: the object names no vhost. Send the definitions of one vhost to /api/definitions/VHOST"
 		}
 	}
-	if at.Name == "" && at.Section != "exchanges" { // That is the default one.
+	if at.Name == "" && at.Section != "exchanges" { // The default exchange has an empty name.
 		return "its name is missing"
 	}
 	return ""
 }
 
-// readAccess reads what is not in a vhost.
+// readAccess reads the cluster-wide sections: vhosts, users, permissions and global parameters.
 func (r *definitionsReader) readAccess() {
 	eachDefined(r, "vhosts", func(v *vhostDefinition, at Place) string {
 		if more := v.Metadata; more != nil {
@@ -183,7 +185,8 @@ func text(s *string) string {
 	return *s
 }
 
-// lacks names the first field that is not given: one that is missing would allow nothing.
+// lacks returns an error text for the first missing field. Treating it as empty would deny all
+// access.
 func lacks(fields map[string]*string, names ...string) string {
 	for _, name := range names {
 		if fields[name] == nil {
@@ -193,7 +196,7 @@ func lacks(fields map[string]*string, names ...string) string {
 	return ""
 }
 
-// addParameter adds a parameter, or what it stands for.
+// addParameter adds a parameter, or the policy or limits that it encodes.
 func (r *definitionsReader) addParameter(p Parameter, at Place) string {
 	if problem := p.problem(); problem != "" {
 		return problem

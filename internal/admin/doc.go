@@ -2,29 +2,28 @@
 // and the management API with the paths and JSON field names that RabbitMQ's
 // management plugin uses, so that its tools work here unchanged.
 //
-// What it shows comes from a [Source], which the broker implements; admin
-// keeps no state of its own but the samples that rates are computed from, and
-// the totals of other brokers. It knows neither queues nor logs nor
-// connections, only the plain structs of source.go.
+// All data comes from a [Source], which the broker implements. The package stores only the samples
+// that rates are computed from, and the totals of other brokers. It sees queues, logs and
+// connections only as the plain structs of source.go.
 //
-// The ways through the package:
+// The main files are:
 //
 //	server.go   listens, stops, dispatches: health and metrics beside the API
 //	router.go   the table of API paths: one line for each resource and method
 //	auth.go     HTTP basic authentication in front of everything but health
-//	session.go  in place of the password: a signed cookie, for browsers
-//	remote.go   where a request comes from, also through a proxy
+//	session.go  signed cookies, which browsers send instead of a password
+//	remote.go   the client's address, also behind a proxy
 //	api_*.go    one file for each family of resources
-//	api_lacking.go  what RabbitMQ has and MirrorMQ doesn't
-//	client.go   what is done over AMQP, as the user who asks
+//	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
+//	client.go   requests that run over AMQP, as the requesting user
 //	view_*.go   Source's structs as the JSON objects of internal/httpapi
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorting lists by a field, and showing some fields only
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"
 //	peer_totals.go  keeps the cluster's totals when other brokers stop
-//	metrics.go  counters and histograms that the broker's rooms feed
+//	metrics.go  counters and histograms that other components update
 //	collect.go  the Prometheus collector over Source
 //
-// A further resource of the management API is a handler and a line in
-// router.go. What people see of all that is in package page.
+// To add a resource to the management API, write a handler and add a line to router.go. The web
+// page is in package page.
 package admin

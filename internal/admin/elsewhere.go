@@ -9,18 +9,19 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// Each broker knows its own clients. So that any of them answers for the cluster, it asks the others.
+// A broker knows only its own clients. To answer for the whole cluster, it queries the other
+// brokers.
 
 // elsewhere asks all other brokers for one path.
 func (s *Server) elsewhere(w http.ResponseWriter, r *http.Request, path string) []reply {
 	return s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()})
 }
 
-// pathOf is the path of a request behind /api/.
+// pathOf returns the request's path without the /api/ prefix.
 func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix) }
 
-// forwarded has another broker answer a request for something that isn't here, and reports whether there is an answer.
-// Who has it is asked first: only there something is to change.
+// forwarded forwards a request for an object that this broker lacks, and reports whether it wrote a
+// response. It first locates the object with a GET, so that a change goes to only one broker.
 func (s *Server) forwarded(w http.ResponseWriter, r *http.Request) bool {
 	path := pathOf(r)
 	if r.URL.RawQuery != "" {
@@ -49,7 +50,7 @@ func (s *Server) forwarded(w http.ResponseWriter, r *http.Request) bool {
 }
 
 func noAnswer(w http.ResponseWriter, brokers []string) {
-	writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer in time of "+strings.Join(brokers, ", "))
+	writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer in time from "+strings.Join(brokers, ", "))
 }
 
 func writeRaw(w http.ResponseWriter, status int, body []byte) {
@@ -60,14 +61,14 @@ func writeRaw(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body)
 }
 
-// clientNames has a list filtered by what clients call their connections, too.
+// clientNames is the query flag that extends the name filter to client-provided connection names.
 const clientNames = "client_names"
 
-// givenNames are the paths of these names in views.
+// givenNames lists the JSON paths of client-provided names in views.
 var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
-// writeAll is writeList with the items of all brokers, in the order of some fields of their views, of which the last
-// is their name.
+// writeAll is like writeList, but merges the items of all brokers. It sorts them by the JSON fields
+// in by. The last of these fields must be the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
 	others := s.elsewhere(w, r, pathOf(r))
 	if len(others) == 0 && !isSet(r, clientNames) {

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Import makes nothing: package definitions has tests of what comes of it.
+// Import always fails. Package definitions tests imports.
 func (f *fakeSource) Import(context.Context, *Definitions, string) (httpapi.Imported, error) {
 	return httpapi.Imported{}, errors.New("no definitions here")
 }
@@ -38,10 +38,10 @@ func (f *fakeSource) Describe(names []QueueName) (queues []Queue) {
 
 func (f *fakeSource) HashPassword(password string) []byte { return []byte(password) }
 
-// fakeOthers are servers of other brokers by name; one that is nil doesn't answer in time.
+// fakeOthers holds the servers of other brokers by name. A nil server times out.
 type fakeOthers struct {
 	others map[string]*Server
-	asked  []string // by how many questions
+	asked  []string // the target broker of each question
 	asking sync.Mutex
 }
 

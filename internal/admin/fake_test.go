@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// fakeSource is a broker of plain slices. Its fields are set before requests
-// are made; the mutex is for the tests that serve and change it at once.
+// fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
+// The mutex is for tests that change it while it serves.
 type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
@@ -28,7 +28,7 @@ type fakeSource struct {
 	groups         []Group
 	cluster        Cluster
 	transferred    []string
-	changed        []string // what was asked for with its values
+	changed        []string // the requested changes, with their arguments
 	changeError    error
 	shares         Shares
 	transferError  error
@@ -246,7 +246,7 @@ func newServer(f *fakeSource) *Server {
 	})
 }
 
-// request makes one as guest from loopback.
+// request builds a request as guest from loopback.
 func request(method, target string) *http.Request {
 	r := httptest.NewRequest(method, target, nil)
 	r.RemoteAddr, r.Host = "127.0.0.1:40000", "localhost:15672"
@@ -267,18 +267,18 @@ func get[T any](t *testing.T, s *Server, path string) T {
 	return decoded[T](t, serve(s, request("GET", path)))
 }
 
-// decoded is the JSON of an answer that is one.
+// decoded checks that the response is a 200 with JSON, and decodes it.
 func decoded[T any](t *testing.T, w *httptest.ResponseRecorder) T {
 	t.Helper()
 	if w.Code != http.StatusOK {
-		t.Fatalf("%d %s", w.Code, w.Body)
+		t.Fatalf("the response is %d %s, want 200", w.Code, w.Body)
 	}
 	if got := w.Header().Get("Content-Type"); got != "application/json" {
-		t.Fatalf("content type %q", got)
+		t.Fatalf("content type %q, want application/json", got)
 	}
 	var v T
 	if err := json.Unmarshal(w.Body.Bytes(), &v); err != nil {
-		t.Fatalf("%v in %s", err, w.Body)
+		t.Fatalf("invalid JSON: %v in %s", err, w.Body)
 	}
 	return v
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// fakeAccess is users, permissions and vhosts in plain slices. err is what every
-// change ends with, if it is not nil.
+// fakeAccess keeps users, permissions and vhosts in plain slices. If err is set, every change
+// returns it.
 type fakeAccess struct {
 	users       []User
 	permissions []Permission

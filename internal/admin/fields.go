@@ -9,14 +9,14 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// order is what ?sort=FIELD and ?sort_reverse=true ask for. FIELD is a JSON name, or several
-// with dots: message_stats.publish_details.rate.
+// order holds the parameters ?sort=FIELD and ?sort_reverse=true. FIELD is a JSON name or a dotted
+// path, such as message_stats.publish_details.rate.
 type order struct {
 	path    []string // nil for the list's own order
 	reverse bool
 }
 
-// orderOf reads a request's order, or answers what is wrong with it.
+// orderOf parses the request's sort order. On failure it writes the error response.
 func orderOf(w http.ResponseWriter, r *http.Request) (o order, ok bool) {
 	q := r.URL.Query()
 	if field := q.Get("sort"); field != "" {
@@ -33,7 +33,7 @@ func orderOf(w http.ResponseWriter, r *http.Request) (o order, ok bool) {
 	return o, true
 }
 
-// fieldAt is the value at a path of a JSON object, one that does not exist if there is none.
+// fieldAt returns the value at a path in a JSON object, or the zero Result if there is none.
 func fieldAt(v gjson.Result, path []string) gjson.Result {
 	for _, name := range path {
 		found := gjson.Result{}
@@ -50,9 +50,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 	return v
 }
 
-// sorted puts items into the order that was asked for, by their views; equal ones stay as they
-// are. It makes a view of each item, unless enough says that it takes too long: then it returns
-// false.
+// sorted stably sorts items by a field of their views, which it builds for every item. It gives up
+// and returns false when enough returns true.
 func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {
@@ -65,7 +64,7 @@ func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bo
 				return false
 			}
 			key := fieldAt(gjson.ParseBytes(marshal(view(&items[i]))), o.path)
-			// A part of the view's text would keep all of it.
+			// Clone the key: a substring would keep the whole view in memory.
 			key.Raw, key.Str = strings.Clone(key.Raw), strings.Clone(key.Str)
 			list[i] = keyed{items[i], key}
 		}
@@ -88,8 +87,8 @@ func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bo
 	return true
 }
 
-// columns are the fields that ?columns=name,message_stats.publish asks for, as a tree. Nil
-// stands for all.
+// columns is the tree of fields selected by a parameter such as
+// ?columns=name,message_stats.publish. Nil selects all fields.
 type columns map[string]columns
 
 func columnsOf(r *http.Request) columns {
@@ -109,7 +108,7 @@ func columnsOf(r *http.Request) columns {
 func (c columns) add(path []string) {
 	inner, there := c[path[0]]
 	switch {
-	case there && inner == nil: // All of it is wanted.
+	case there && inner == nil: // The whole field is already selected.
 	case len(path) == 1:
 		c[path[0]] = nil
 	default:
@@ -121,7 +120,7 @@ func (c columns) add(path []string) {
 	}
 }
 
-// appendOf appends the wanted fields of a JSON value, of a list those of each item.
+// appendOf appends the selected fields of a JSON value to dst. In a list it filters each item.
 func (c columns) appendOf(dst []byte, v gjson.Result) []byte {
 	ends := "{}"
 	switch {
@@ -152,7 +151,7 @@ func (c columns) appendOf(dst []byte, v gjson.Result) []byte {
 	return append(dst, ends[1])
 }
 
-// narrowed is a view of which only some columns are shown.
+// narrowed is a view that is restricted to some columns.
 type narrowed struct {
 	view    any
 	columns columns
@@ -167,7 +166,7 @@ func (n narrowed) MarshalJSON() ([]byte, error) {
 	return n.columns.appendOf(nil, gjson.ParseBytes(text)), nil
 }
 
-// writeObject answers with the view of one object, or with the fields of it that ?columns asks for.
+// writeObject responds with the view of one object, filtered by ?columns.
 func writeObject(w http.ResponseWriter, r *http.Request, view any) {
 	if columns := columnsOf(r); columns != nil {
 		view = narrowed{view, columns}

@@ -39,7 +39,7 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check("vhost-limits/none", 404, "")
 	check("users/without-permissions", 200, "[")
 
-	// b3 is down: without b1 the others are no majority.
+	// b3 is down, so there is no majority without b1.
 	check(checks+"node-is-quorum-critical", 503, `"queues":[{"members":["b1","b2","b3"],"name":"group 0"}`)
 	f.cluster.Brokers[2].Up = true
 	check(checks+"node-is-quorum-critical", 200, "ok")

@@ -16,45 +16,46 @@ import (
 
 // Others is the part of a Source that reaches the other brokers.
 type Others interface {
-	// Others are the brokers that can be asked.
+	// Others returns the names of the brokers that can be queried.
 	Others() []string
-	// Ask returns what another broker's Server.Answer says.
+	// Ask sends a question to another broker and returns the result of its Server.Answer.
 	Ask(ctx context.Context, broker string, question []byte) ([]byte, error)
 }
 
 const (
-	// othersTime is how long the others may take: who is slower is left out, and isn't asked for anything to be read
-	// for silentTime. A request that waits keeps its place.
+	// othersTime is the timeout for other brokers' replies. A broker that times out is omitted, and
+	// reads skip it for silentTime, because a waiting request occupies a concurrency slot.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
-	// missingHeader names the brokers that an answer is without.
+	// missingHeader lists the brokers whose data is missing from a response.
 	missingHeader = "X-Missing-Brokers"
 )
 
-// question is what a broker asks another one, as the user who asks it.
+// question is an API request that one broker sends to another on behalf of a user.
 type question struct {
-	Method, Path string          // with its query
-	User         string          // is let in by the one who asks; "" for an operator
+	Method, Path string          // Path includes the query
+	User         string          // authenticated by the sender; "" for the local operator
 	Reason       string          // the header X-Reason
 	Body         json.RawMessage `json:",omitempty"`
 }
 
 type askedKey struct{}
 
-// ownOnly reports whether a request is about this broker alone: another one makes it, or it says ?own=true.
+// ownOnly reports whether a request concerns only this broker. This is true if another broker sent
+// it, or with ?own=true.
 func ownOnly(r *http.Request) bool {
 	return r.Context().Value(askedKey{}) != nil || isSet(r, "own")
 }
 
-// Answer answers another broker of the cluster, with what this one alone knows.
+// Answer handles another broker's question, using only local data.
 func (s *Server) Answer(text []byte) (found []byte) {
 	var q question
 	if json.Unmarshal(text, &q) != nil {
 		return nil
 	}
-	defer func() { // As net/http does for its requests.
+	defer func() { // Recover from panics, as net/http does.
 		if failure := recover(); failure != nil {
-			s.config.Logger.Error("a question of another broker has failed", "path", q.Path, "error", failure)
+			s.config.Logger.Error("a request from another broker panicked", "path", q.Path, "error", failure)
 			found = nil
 		}
 	}()
@@ -74,18 +75,18 @@ func (s *Server) Answer(text []byte) (found []byte) {
 	return append([]byte{byte(a.status >> 8), byte(a.status)}, s2.Encode(nil, a.body.Bytes())...)
 }
 
-// inquiry is what some brokers are asked.
+// inquiry describes a request to several brokers.
 type inquiry struct {
 	method string // GET if empty
 	path   func(broker string) string
 	to     []string
-	// all has those asked, too, who have not answered lately.
+	// all includes the brokers that timed out recently.
 	all  bool
 	body json.RawMessage
-	time time.Duration // that they may take; 0 is othersTime
+	time time.Duration // timeout; 0 means othersTime
 }
 
-// reply is another broker's answer. Without a status there is none.
+// reply is another broker's response. Status 0 means that the broker did not respond.
 type reply struct {
 	broker string
 	status int
@@ -101,7 +102,7 @@ func silentOf(replies []reply) (brokers []string) {
 	return brokers
 }
 
-// ask asks brokers at once, and names in the answer's header those that have none.
+// ask queries brokers concurrently. It lists the brokers that did not respond in missingHeader.
 func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply {
 	if len(i.to) == 0 || ownOnly(r) {
 		return nil
@@ -134,10 +135,10 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	return replies
 }
 
-// others is what is known of how the other brokers answer.
+// others tracks which brokers have timed out.
 type others struct {
 	mu     sync.Mutex
-	silent map[string]time.Time // since when
+	silent map[string]time.Time // time of the last timeout, by broker
 }
 
 // ask returns a broker's answer, nil if there is none.

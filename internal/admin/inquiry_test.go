@@ -12,7 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// brokersOf are b1 with two others, all with one connection of one name.
+// brokersOf returns b1 and the fakes of three brokers. Each has one connection, all with the same
+// name.
 func brokersOf() (b1 *Server, fakes []*fakeSource) {
 	servers := make(map[string]*Server)
 	for i := range 3 {
@@ -32,54 +33,55 @@ func TestABrokerThatDoesNotAnswer(t *testing.T) {
 	s, fakes := brokersOf()
 	overview := func() httpapi.Overview { return get[httpapi.Overview](t, s, "/api/overview") }
 	if o := overview(); o.MessageStats.Publish.Total != 30 || o.ObjectTotals.Connections != 3 || o.ObjectTotals.Consumers != 6 || len(o.Brokers) != 3 {
-		t.Errorf("%+v", o)
+		t.Errorf("overview: %+v, want 30 publishes, 3 connections, 6 consumers and 3 brokers", o)
 	}
 	exchange := func() uint64 { return get[httpapi.Exchange](t, s, "/api/exchanges/%2f/x").MessageStats.PublishIn }
 	if in := exchange(); in != 15 {
-		t.Errorf("%d messages have come", in)
+		t.Errorf("the exchange has received %d messages, want 15", in)
 	}
 
 	answering := fakes[0].others["b2"]
 	fakes[0].others["b2"], fakes[0].asked = nil, nil
 	for range 5 {
 		if o, in := overview(), exchange(); o.MessageStats.Publish.Total != 30 || in != 15 || o.ObjectTotals.Connections != 2 || len(o.Brokers) != 2 {
-			t.Errorf("counters fall, or its clients are shown: %d, %d, %+v", o.MessageStats.Publish.Total, in, o.ObjectTotals)
+			t.Errorf("with b2 silent: %d publishes, %d into the exchange, %+v; want 30, 15, and 2 connections at 2 brokers", o.MessageStats.Publish.Total, in, o.ObjectTotals)
 		}
 	}
 	if missing := serve(s, request("GET", "/api/overview")).Header().Get(missingHeader); missing != "b2" {
-		t.Errorf("of the overview is missing %q", missing)
+		t.Errorf("the overview lists %q as missing, want b2", missing)
 	}
 	w := serve(s, request("GET", "/api/connections"))
 	if missing := w.Header().Get(missingHeader); missing != "b2" || len(decoded[[]any](t, w)) != 2 {
-		t.Errorf("missing: %q", missing)
+		t.Errorf("missing: %q, want b2 and a list of 2", missing)
 	}
 	if n := len(slices.DeleteFunc(slices.Clone(fakes[0].asked), func(b string) bool { return b != "b2" })); n != 1 {
-		t.Errorf("who doesn't answer was asked %d times, and each request waits for it", n)
+		t.Errorf("the silent broker was asked %d times, want once, so that later requests don't wait", n)
 	}
 	if w := serve(s, request("GET", "/api/connections/none")); w.Code != http.StatusServiceUnavailable || !strings.Contains(body(w), "b2") {
-		t.Errorf("what a silent broker may have: %d", w.Code)
+		t.Errorf("a connection that the silent broker may have: %d, want 503 naming b2", w.Code)
 	}
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusServiceUnavailable || !strings.Contains(body(w), "b2") || len(fakes[2].closed) != 1 {
-		t.Errorf("connections that may be left: %d, closed %v", w.Code, fakes[2].closed)
+		t.Errorf("closing connections with b2 silent: %d, closed %v; want 503 naming b2, and one closed at b3", w.Code, fakes[2].closed)
 	}
 	fakes[0].others["b2"] = answering
 	if w := serve(s, request("DELETE", "/api/connections/username/guest")); w.Code != http.StatusNoContent {
-		t.Errorf("%d %s", w.Code, body(w))
+		t.Errorf("closing connections with b2 back: %d %s, want 204", w.Code, body(w))
 	}
 }
 
 func TestOneConnectionIsClosedAtOneBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	fakes[0].connectionList = nil
-	for name := range fakes[0].others { // They were slow a moment ago.
+	for name := range fakes[0].others { // The broker timed out a moment ago.
 		s.others.silent = map[string]time.Time{name: time.Now()}
 	}
 	if w := serve(s, request("DELETE", "/api/connections/"+url.PathEscape(peer))); w.Code != http.StatusNoContent || len(fakes[1].closed)+len(fakes[2].closed) != 1 {
-		t.Errorf("%d %s: closed at b2 %v, at b3 %v", w.Code, body(w), fakes[1].closed, fakes[2].closed)
+		t.Errorf("%d %s: closed at b2 %v, at b3 %v; want 204 and exactly one closed", w.Code, body(w), fakes[1].closed, fakes[2].closed)
 	}
 }
 
-// Who may not monitor is told of the consumers of queues, which all brokers know.
+// A user without the monitoring right sees the queues' consumer counts, which are already
+// cluster-wide.
 func TestConsumersAreCountedOnce(t *testing.T) {
 	s, fakes := brokersOf()
 	for _, f := range fakes {
@@ -103,6 +105,6 @@ func TestAQuestionThatFailsEndsNothing(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Source = nil
 	if got := s.Answer(marshal(question{Method: "GET", Path: "overview", User: "guest"})); got != nil {
-		t.Errorf("%q", got)
+		t.Errorf("the answer after a panic is %q, want nil", got)
 	}
 }

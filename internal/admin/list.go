@@ -13,8 +13,8 @@ import (
 const (
 	defaultPageSize = 100
 	maxPageSize     = 500
-	// maxFilter bounds a regular expression that names are looked for by, in bytes and in
-	// steps (see package pattern), and filterTime how long it is looked for.
+	// maxFilter limits the regular expression of a name filter, in bytes and in steps (see package
+	// pattern). filterTime is the timeout for filtering and sorting a list.
 	maxFilter  = 1000
 	filterTime = 5 * time.Second
 )
@@ -30,16 +30,15 @@ type page struct {
 	TotalCount    int `json:"total_count"`
 }
 
-// writeList answers with the items, each turned into its view. With ?sort they are ordered by
-// a field of it, and with ?columns only some fields are shown. With ?page=N (and page_size,
-// name, use_regex) it is one page of those whose name matches, in RabbitMQ's envelope. It overwrites
-// items.
+// writeList responds with the views of items. ?sort orders them by a field, and ?columns selects
+// fields. ?page=N (with page_size, name, use_regex) selects one page of the items whose name
+// matches, in RabbitMQ's envelope. writeList overwrites items.
 func writeList[T, V any](w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V) {
 	writeUnsorted(w, r, items, nil, name, view)
 }
 
-// writeUnsorted is writeList for items that compare has yet to sort; nil says that they are
-// sorted. For a page without ?sort it sorts only that page. REQUIRES: no two items compare equal.
+// writeUnsorted is like writeList, but sorts the items with compare, unless compare is nil. For a
+// page without ?sort it sorts only that page. REQUIRES: no two items compare equal.
 func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, compare func(a, b T) int, name func(*T) string, view func(*T) V) {
 	order, ok := orderOf(w, r)
 	if !ok {
@@ -52,7 +51,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 		}
 		return views(items, func(item *T) narrowed { return narrowed{view(item), columns} })
 	}
-	// arrange puts items[first:last] into the order that was asked for.
+	// arrange puts items[first:last] into the requested order.
 	arrange := func(items []T, first, last int) bool {
 		switch {
 		case compare == nil:
@@ -98,7 +97,8 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	wanted.write(w, show(filtered[first:last]), last-first, len(filtered), len(items))
 }
 
-// patience says at the i-th item whether a list has taken too long, or its client is gone.
+// patience returns a function that reports whether to give up at item i, because filterTime has
+// passed or the client is gone.
 func patience(r *http.Request) (enough func(i int) bool) {
 	latest := time.Now().Add(filterTime)
 	return func(i int) bool { return i%256 == 255 && (r.Context().Err() != nil || time.Now().After(latest)) }
@@ -110,7 +110,7 @@ type wantedPage struct {
 	name         func(string) bool // filters the items
 }
 
-// pageOf reads a request's page, or answers what is wrong with it.
+// pageOf parses the request's paging parameters. On failure it writes the error response.
 func pageOf(w http.ResponseWriter, r *http.Request) (p wantedPage, ok bool) {
 	q := r.URL.Query()
 	var err, sizeErr error
@@ -129,7 +129,8 @@ func pageOf(w http.ResponseWriter, r *http.Request) (p wantedPage, ok bool) {
 
 func (p *wantedPage) pages(filtered int) int { return max(1, (filtered+p.size-1)/p.size) }
 
-// cut says which of the filtered items are on the page, or answers that there is no such page.
+// cut returns the page's index range in the filtered items. If the page does not exist, it writes
+// the error response.
 func (p *wantedPage) cut(w http.ResponseWriter, filtered int) (first, last int, ok bool) {
 	if pages := p.pages(filtered); p.number > pages {
 		writeError(w, http.StatusBadRequest, "page_out_of_range", "page out of range: there are "+strconv.Itoa(pages))
@@ -147,7 +148,7 @@ func (p *wantedPage) write(w http.ResponseWriter, items any, shown, filtered, al
 }
 
 func tooSlow(w http.ResponseWriter) {
-	writeError(w, http.StatusServiceUnavailable, "timeout", "so many take too long: use a simpler expression for name, or none, and no sort")
+	writeError(w, http.StatusServiceUnavailable, "timeout", "filtering or sorting the list took too long: simplify or omit name, and omit sort")
 }
 
 // views turns items into their views; never nil, so that an empty list is [].

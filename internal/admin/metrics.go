@@ -11,18 +11,17 @@ import (
 // DefaultQueueSeries is the number of queues that get series of their own.
 const DefaultQueueSeries = 1000
 
-// MetricsConfig says what is measured.
+// MetricsConfig configures Metrics.
 type MetricsConfig struct {
-	// QueueSeries bounds the queues that get series of their own: the first
-	// ones by vhost and name, so that the choice is stable. The rest are in the
-	// totals, and counted by mirrormq_queues_without_series. 0 is
-	// DefaultQueueSeries; below 0, none get any.
+	// QueueSeries limits how many queues get their own series. 0 means DefaultQueueSeries, and a
+	// negative value means none. The first queues by vhost and name are chosen, so that the choice is
+	// stable. The rest appear in the totals and in mirrormq_queues_without_series.
 	QueueSeries int
 }
 
-// Metrics is the broker's Prometheus registry, with what its rooms measure
-// themselves. It exists before the Server, since the log is opened first. It
-// is safe for concurrent use.
+// Metrics holds the broker's Prometheus registry and the metrics that other components update
+// directly. It is created before the Server, since the log is opened first. It is safe for
+// concurrent use.
 type Metrics struct {
 	registry    *prometheus.Registry
 	queueSeries int
@@ -32,7 +31,7 @@ type Metrics struct {
 	fsyncs        atomic.Uint64
 }
 
-// NewMetrics makes a registry of its own with Go's and the process's collectors.
+// NewMetrics creates a private registry with the Go and process collectors.
 func NewMetrics(c MetricsConfig) *Metrics {
 	m := &Metrics{
 		registry:    prometheus.NewRegistry(),
@@ -40,7 +39,7 @@ func NewMetrics(c MetricsConfig) *Metrics {
 		fsyncDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "mirrormq_log_fsync_duration_seconds",
 			Help: "Time that an fsync of the write-ahead log took; its count is the number of fsyncs.",
-			// 100 µs to 3.3 s: from a good disk's cache to one that hangs.
+			// 100 µs to 3.3 s: from a fast disk cache to a hanging disk.
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 		}),
 		writtenBytes: prometheus.NewCounter(prometheus.CounterOpts{
@@ -59,9 +58,8 @@ func NewMetrics(c MetricsConfig) *Metrics {
 	return m
 }
 
-// ObserveFsync counts bytes that the log has written, and the fsync that took so long; 0 is
-// none.
-// It does not allocate; log.Options.Observe is where it belongs.
+// ObserveFsync records the bytes of a log write and the duration of its fsync; 0 means no fsync. It
+// does not allocate. Pass it as log.Options.Observe.
 func (m *Metrics) ObserveFsync(took time.Duration, bytes int) {
 	if took > 0 {
 		m.fsyncs.Add(1)
@@ -70,10 +68,10 @@ func (m *Metrics) ObserveFsync(took time.Duration, bytes int) {
 	m.writtenBytes.Add(float64(bytes))
 }
 
-// Registry is where rooms may register metrics of their own.
+// Registry returns the registry, so that other components can add metrics.
 func (m *Metrics) Registry() prometheus.Registerer { return m.registry }
 
-// attach adds the collector over the source. A Metrics serves one Server.
+// attach registers the collector that reads s. A Metrics serves only one Server.
 func (m *Metrics) attach(s Source, version string) {
 	m.registry.MustRegister(newCollector(s, m.queueSeries, version))
 }

@@ -29,22 +29,22 @@ func TestTheTokenIsForThisMachine(t *testing.T) {
 			t.Errorf("%s: %d, want %d", c.what, w.Code, c.code)
 		}
 	}
-	s.config.Token = "" // Nobody's.
+	s.config.Token = "" // This disables the token.
 	r := request("GET", "/api/users")
 	r.Header.Set("Authorization", "Bearer ")
 	if w := serve(s, r); w.Code != 401 {
-		t.Errorf("without a token: %d", w.Code)
+		t.Errorf("without a token: %d, want 401", w.Code)
 	}
 }
 
-// Other brokers are asked as the operator, too.
+// Requests to other brokers also run as the operator.
 func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 	s, _ := brokersOf()
 	s.config.Token = "secret"
 	r := request("GET", "/api/connections")
 	r.Header.Set("Authorization", "Bearer secret")
 	if list := decoded[[]object](t, serve(s, r)); len(list) != 3 {
-		t.Errorf("%d connections", len(list))
+		t.Errorf("the operator sees %d connections, want 3", len(list))
 	}
 }
 

@@ -11,19 +11,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// How long it is known what queues and the broker have counted: each sample for ten minutes, and one a minute for a
-// day.
+// pastSpan is the retention of the history of queues and of the broker: every sample for ten
+// minutes, and one sample per minute for a day.
 var pastSpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
 
 const (
-	// maxPast bounds what that takes, in bytes: the queues whose numbers have changed last have a past.
+	// maxPast limits the history of all queues, in bytes. The most recently changed queues keep
+	// theirs.
 	maxPast = 64 << 20
-	// maxPoints bounds the samples that are asked for at a time, and maxNumbers all numbers of the past in an answer.
+	// maxPoints limits the samples in one window. maxNumbers limits the history values in one
+	// response.
 	maxPoints  = 2000
 	maxNumbers = 1_000_000
 )
 
-// pastRow is the counters of a queueSample, its ready and its unacked messages, and 1 if it is stale.
+// pastRow stores a queueSample: its counters, its ready and unacked counts, and 1 if it is stale.
 type pastRow [staleColumn + 1]uint64
 
 const staleColumn = 13
@@ -43,13 +45,13 @@ func (r *pastRow) sample() queueSample {
 	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
 }
 
-// past is what a sampled thing was. Without a series it has not changed.
+// past is the history of a sampled object. series is nil until the object's numbers change.
 type past struct {
 	since  int64 // the tick of its first sample
 	series *history.Series
 }
 
-// add notes what a tick's sample has changed.
+// add records the sample of a tick.
 func (p *past) add(tick int64, r *rate[queueSample]) {
 	if p.since == 0 {
 		p.since = tick
@@ -67,7 +69,7 @@ func (p *past) add(tick int64, r *rate[queueSample]) {
 	p.series.Add(pastSpan, tick, now[:])
 }
 
-// trim forgets the past of queues that have not changed for longest, where all take too much.
+// trim drops the history of the least recently changed queues if the total exceeds most bytes.
 func trim(queues map[QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
 	var kept []*past
@@ -99,13 +101,14 @@ func (r *rates) forgetPast() {
 	r.mu.whole.past = past{since: r.mu.tick}
 }
 
-// window is a part of the past: samples that are incr apart. Zero is none.
+// window selects the last age of the history, with samples incr apart. The zero value selects
+// nothing.
 type window struct{ age, incr time.Duration }
 
-// windows are those that a request asks for, of lengths and of rates.
+// windows holds the requested windows for queue lengths and for message rates.
 type windows struct{ lengths, rates window }
 
-// numbers is about how many numbers of the past a queue has in them.
+// numbers estimates how many history values the windows yield per queue.
 func (w windows) numbers(interval time.Duration) int {
 	return 3*int(w.lengths.age/max(w.lengths.incr, interval)) + len(messageCounters)*int(w.rates.age/max(w.rates.incr, interval))
 }
@@ -124,7 +127,7 @@ func windowsOf(r *http.Request) windows {
 	return windows{read("lengths"), read("msg_rates")}
 }
 
-// windowsQuery is what a request says of windows, for other brokers.
+// windowsQuery encodes the request's window parameters for forwarding to other brokers.
 func windowsQuery(r *http.Request) string {
 	asked := make(url.Values)
 	for _, name := range []string{"lengths_age", "lengths_incr", "msg_rates_age", "msg_rates_incr"} {
@@ -135,24 +138,24 @@ func windowsQuery(r *http.Request) string {
 	return asked.Encode()
 }
 
-// point is a sample of the past.
+// point is one sample in the history.
 type point struct {
 	at time.Time
 	queueSample
 }
 
-// recent is the rate of a queue, or of the broker, with what was asked for of its past.
+// recent holds the rate of a queue or of the broker, and the requested part of its history.
 type recent struct {
 	rate[queueSample]
 	lengths, counted []point
 }
 
-// recentOf is what is asked for of a thing. REQUIRES: mu held.
+// recentOf returns the rate of s and its history within w. REQUIRES: mu held.
 func (r *rates) recentOf(s *sampled[queueSample], w windows) recent {
 	return recent{s.rate, r.points(s, w.lengths), r.points(s, w.rates)}
 }
 
-// length is how many of something there are, with how fast that changes.
+// length returns the rate of change and the history of a queue length.
 func (r *recent) length(get func(*queueSample) uint64) httpapi.Details {
 	d := detailed(r.change(get).Rate, r.lengths, false, get)
 	if r.after.known == noRates {
@@ -171,7 +174,8 @@ func (r *recent) messages() httpapi.Details {
 	return r.length(func(q *queueSample) uint64 { return q.ready + q.unacked })
 }
 
-// capacity is in how many of the last samples, and now, consumers had taken all that there was.
+// capacity estimates how well consumers keep up. It checks the last two samples and the current
+// state, and returns the fraction that had no ready messages.
 func (r *recent) capacity(now *Queue) float64 {
 	if now.Consumers == 0 {
 		return 0
@@ -185,7 +189,7 @@ func (r *recent) capacity(now *Queue) float64 {
 	return free / 3
 }
 
-// stats are counters, now what they are at this moment.
+// stats returns the current counters, given in now, with their rates and history.
 func (r *recent) stats(now *Counters) httpapi.MessageStats {
 	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) Counters { return q.Counters }), r.counted)
 	for _, c := range messageCounters {
@@ -196,7 +200,8 @@ func (r *recent) stats(now *Counters) httpapi.MessageStats {
 	return stats
 }
 
-// points are the samples in a window, the newest first. All brokers have those of the same times. REQUIRES: mu held.
+// points returns the samples in a window, newest first. Their times are aligned across brokers.
+// REQUIRES: mu held.
 func (r *rates) points(s *sampled[queueSample], w window) []point {
 	if w.age == 0 {
 		return nil
@@ -210,7 +215,7 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 		last[staleColumn] = 0 // This row stands for all samples.
 	}
 	var points []point
-	next := min((first+step-1)/step*step, now) // The oldest wanted.
+	next := min((first+step-1)/step*step, now) // The oldest requested tick.
 	add := func(row *pastRow) {
 		if sample := row.sample(); !sample.stale { // A chart would show a stall and then a spike.
 			points = append(points, point{time.Unix(0, next*int64(r.interval)), sample})
@@ -237,7 +242,8 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 	return points
 }
 
-// detailed is a rate with the samples that it was. Of a counter only the rises count: a queue may be declared anew.
+// detailed combines a rate with its samples and their averages. It ignores decreases of a counter,
+// because the queue may have been declared again.
 func detailed(rate httpapi.Rate, points []point, isCounter bool, get func(*queueSample) uint64) httpapi.Details {
 	d := httpapi.Details{Rate: rate}
 	if len(points) == 0 {

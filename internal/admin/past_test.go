@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// samplesOf are the values and the ages in seconds of a details object.
+// samplesOf formats the samples of a details object as value@age, with the age in seconds.
 func samplesOf(details any, now time.Time) (text string) {
 	for _, s := range details.(object)["samples"].([]any) {
 		sample := s.(object)
@@ -52,19 +52,20 @@ func TestThePastIsShownToWhoAsksForIt(t *testing.T) {
 	details := get[object](t, s, "/api/queues/%2f/q2?lengths_age=3600&lengths_incr=1200")["messages_ready_details"].(object)
 	ready := f.queueList[0].Ready
 	if got, want := samplesOf(details, now), fmt.Sprintf("%d@0 %d@1200 %d@2400 ", ready, ready, ready-120); got != want || details["avg"] != float64(ready)-40 || details["avg_rate"] != 0.05 {
-		t.Errorf("%s, want %s: %v", got, want, details)
+		t.Errorf("samples are %s, want %s: %v", got, want, details)
 	}
 	if idle["name"] == "q2" || samplesOf(idle["messages_details"], now) == "" {
-		t.Errorf("an idle queue: %v", idle)
+		t.Errorf("an idle queue: %v, want samples", idle)
 	}
 	for _, query := range []string{"lengths_age=10", "lengths_age=x&lengths_incr=5", "lengths_age=999999999&lengths_incr=1", "lengths_age=60&lengths_incr=0"} {
 		if d := get[object](t, s, "/api/queues/%2f/q2?"+query)["messages_details"].(object); d["samples"] != nil {
-			t.Errorf("%s: %v", query, d)
+			t.Errorf("%s: %v, want no samples", query, d)
 		}
 	}
 }
 
-// Four days at one message a second, of which another leader has counted the last half hour anew.
+// The queue gets one message per second for four days. A new leader restarts the counter half an
+// hour before the end.
 func TestThePastOfACounterThatBeganAnew(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -82,20 +83,20 @@ func TestThePastOfACounterThatBeganAnew(t *testing.T) {
 	}
 	d := stats("msg_rates_age=345600&msg_rates_incr=3600")
 	if n, rate := len(d["samples"].([]any)), d["avg_rate"].(float64); n != 24 || rate < 0.95 || rate > 1.05 {
-		t.Errorf("%d samples, %v/s", n, rate)
+		t.Errorf("%d samples, %v/s, want 24 at about 1/s", n, rate)
 	}
 	d = stats("msg_rates_age=600&msg_rates_incr=5")
 	for i, one := range d["samples"].([]any) {
 		if value, age := one.(object)["sample"].(float64), now.Unix()-int64(one.(object)["timestamp"].(float64))/1000; age != int64(i)*5 || value != float64(q.Publish-uint64(age)) {
-			t.Fatalf("%v messages %d s ago", value, age)
+			t.Fatalf("%v messages %d s ago, want samples 5 s apart that rise by 1/s", value, age)
 		}
 	}
 	if n := len(d["samples"].([]any)); n != 120 {
-		t.Errorf("%d samples", n)
+		t.Errorf("%d samples, want 120", n)
 	}
 }
 
-// One broker has taken its newest sample yet, the other not.
+// One broker has already taken its newest sample, and another has not.
 func TestThePastOfSeveralBrokersIsAddedUp(t *testing.T) {
 	s, fakes := brokersOf()
 	for i, f := range fakes {
@@ -111,12 +112,12 @@ func TestThePastOfSeveralBrokersIsAddedUp(t *testing.T) {
 	d := get[httpapi.Overview](t, s, "/api/overview?msg_rates_age=300&msg_rates_incr=60").MessageStats.Publish
 	for i, sample := range d.Samples {
 		if want := uint64(540-i*60) * 3; sample.Value != want {
-			t.Errorf("%d, want %d", sample.Value, want)
+			t.Errorf("the summed sample is %d, want %d", sample.Value, want)
 		}
 	}
 	d = get[httpapi.Overview](t, s, "/api/overview?msg_rates_age=50&msg_rates_incr=5").MessageStats.Publish
 	if len(d.Samples) != 10 || d.Samples[0].Value != 595+590+585 {
-		t.Errorf("%+v", d.Samples)
+		t.Errorf("samples are %+v, want 10, starting with the sum of each broker's newest", d.Samples)
 	}
 }
 
@@ -128,11 +129,11 @@ func TestAnAnswerHasNotTooMuchPast(t *testing.T) {
 	s := newServer(f)
 	const day = "lengths_age=86400&lengths_incr=60&msg_rates_age=86400&msg_rates_incr=60"
 	if w := serve(s, request("GET", "/api/queues?"+day)); w.Code != 400 || !strings.Contains(body(w), "page_size") {
-		t.Errorf("%d", w.Code)
+		t.Errorf("a day's history of all queues: %d, want 400 suggesting page_size", w.Code)
 	}
 	for _, path := range []string{"queues?page=1&page_size=20&", "queues?page=1&name=q2&", "queues/%2f/q2?", "overview?"} {
 		if w := serve(s, request("GET", "/api/"+path+day)); w.Code != 200 {
-			t.Errorf("%s: %d %s", path, w.Code, body(w))
+			t.Errorf("%s: %d %s, want 200", path, w.Code, body(w))
 		}
 	}
 }
@@ -156,7 +157,7 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 	for i := range 100 {
 		q := queues[QueueName{"/", fmt.Sprint(i)}]
 		if q.series == nil {
-			t.Fatalf("queue %d has no past, though there is room", i)
+			t.Fatalf("queue %d has no history, although the limit is not reached", i)
 		}
 		most += q.series.Size()
 	}
@@ -166,11 +167,11 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 		if queues[QueueName{"/", fmt.Sprint(i)}].series != nil {
 			left++
 		} else if left > 0 {
-			t.Errorf("queue %d has lost its past, and has changed later than others", i)
+			t.Errorf("queue %d lost its history before queues that changed less recently", i)
 		}
 	}
 	if left < 20 || left > 60 {
-		t.Errorf("%d queues of 100 have a past", left)
+		t.Errorf("%d of 100 queues have a history, want 20 to 60", left)
 	}
 }
 

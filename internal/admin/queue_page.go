@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// manyQueues is from how many queues on a page of them is sorted by their last samples: to ask for the counts of all
-// would take long. What the page shows is of the moment, whatever their number.
+// manyQueues is the number of queues from which pages are sorted by the last samples, because
+// fetching all current counts would be slow. The queues on the page always show current counts.
 const manyQueues = 1000
 
-// writeQueuePage answers with a page of many queues. It returns false, and answers nothing, where there are few, or
-// another order is asked for than samples can tell.
+// writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and
+// returns false if there are few queues, or if samples don't have the sort field.
 func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(vhost string) bool) bool {
 	if !r.URL.Query().Has("page") {
 		return false
@@ -28,7 +28,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		return true
 	}
 	key := queueOrder(by.path)
-	if key == nil && attended { // Samples tell which these are, and not in this order.
+	if key == nil && attended { // This filter needs samples, so fall back to an order that they support.
 		key = queueOrder([]string{"attention"})
 	}
 	if key == nil {
@@ -77,13 +77,13 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	return true
 }
 
-// sampleKey is what queues are sorted by; text is for those that no sample has.
+// sampleKey is a sort key for queues: a number from the samples, or a text from the name.
 type sampleKey struct {
 	number func(*rate[queueSample]) float64
 	text   func(*QueueName) string
 }
 
-// queueOrder finds the key for the path of a field, nil if samples don't tell it.
+// queueOrder returns the sort key for a field's path, or nil if samples don't have the field.
 func queueOrder(path []string) *sampleKey {
 	count := func(get func(*queueSample) uint64) *sampleKey {
 		return &sampleKey{number: func(r *rate[queueSample]) float64 { return float64(get(&r.after)) }}
@@ -98,7 +98,7 @@ func queueOrder(path []string) *sampleKey {
 	}
 	switch field := strings.Join(path, "."); {
 	case field == "", field == "vhost":
-		return &sampleKey{} // They are in this order already.
+		return &sampleKey{} // The names are already in this order.
 	case field == "name":
 		return &sampleKey{text: func(q *QueueName) string { return q.Name }}
 	case field == "attention":
@@ -135,7 +135,7 @@ func counterNamed(name string) func(*Counters) uint64 {
 	return nil
 }
 
-// needing keeps those of some queues that need attention.
+// needing filters queues down to those needing attention.
 func (r *rates) needing(queues []QueueName) []QueueName {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,7 +145,7 @@ func (r *rates) needing(queues []QueueName) []QueueName {
 	})
 }
 
-// sort sorts queues, which are by vhost and name.
+// sort sorts queues by the key. REQUIRES: queues is sorted by vhost and name.
 func (r *rates) sort(queues []QueueName, by *sampleKey) {
 	if by.text != nil {
 		slices.SortStableFunc(queues, func(a, b QueueName) int { return cmp.Compare(by.text(&a), by.text(&b)) })

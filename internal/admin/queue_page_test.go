@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A page of many queues is that of the list of all of them.
+// With many queues, the pages together equal the unpaged list.
 func TestAPageOfManyQueuesIsAPartOfTheList(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -53,9 +53,9 @@ func TestAPageOfManyQueuesIsAPartOfTheList(t *testing.T) {
 	gone, leave := context.WithCancel(context.Background())
 	leave()
 	if w := serve(s, request("GET", "/api/queues?page=1&name=q").WithContext(gone)); w.Code != 503 {
-		t.Errorf("for a client that is gone: %d", w.Code)
+		t.Errorf("for a client that is gone: %d, want 503", w.Code)
 	}
 	if p := get[object](t, s, "/api/queues/other?page=2&page_size=10&columns=name"); p["total_count"].(float64) != (manyQueues+234)/2 || len(p["items"].([]any)[0].(object)) != 1 {
-		t.Errorf("%.300v", p)
+		t.Errorf("a vhost's page is %.300v, want half of all queues as its total, and one column", p)
 	}
 }

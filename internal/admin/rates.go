@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// newMessageStats is counters and the rate of each.
+// newMessageStats returns the counters with their rates.
 func newMessageStats(now *Counters, r rate[Counters], points []point) httpapi.MessageStats {
 	counter := func(get func(*Counters) uint64) httpapi.Counter {
 		return httpapi.Counter{Total: get(now), Details: detailed(r.of(get), points, true, func(s *queueSample) uint64 { return get(&s.Counters) })}
@@ -47,8 +47,8 @@ type rate[T any] struct {
 	seconds       float64
 }
 
-// of is the rate a second of one of T's counters: 0 without two samples, or
-// where the counter went back (a queue deleted and declared again).
+// of returns the per-second rate of one of T's counters. It returns 0 without two samples, or if
+// the counter decreased because a queue was deleted and declared again.
 func (r *rate[T]) of(get func(*T) uint64) httpapi.Rate {
 	before, after := get(&r.before), get(&r.after)
 	if r.seconds <= 0 || after < before {
@@ -61,24 +61,23 @@ func (r *rate[T]) sample(now T, seconds float64) {
 	r.before, r.after, r.seconds = r.after, now, seconds
 }
 
-// traffic is what a connection has carried, in bytes.
+// traffic counts the bytes that a connection has received and sent.
 type traffic struct{ in, out uint64 }
 
-// exchangeSample is what is sampled of an exchange.
+// exchangeSample holds the sampled counters of an exchange.
 type exchangeSample struct{ in, out uint64 }
 
-// sampled is a rate with the round it was last sampled in, to forget what is
-// gone.
+// sampled is a rate with the round of its last sample. An old round means that the object is gone.
 type sampled[T any] struct {
 	rate[T]
 	round uint64
-	past        // of queues, and of the broker
-	trend trend // of queues
+	past        // only for queues and the broker
+	trend trend // only for queues
 }
 
-// askedRounds is for how many rounds exchanges and channels are sampled after somebody has asked
-// for their rates: there may be many more of them than of all else, and most brokers are never
-// asked. Their first rates are there after two rounds.
+// askedRounds is the number of rounds for which exchanges and channels are sampled after a request
+// for their rates. They are sampled on demand because they can far outnumber other objects, and
+// most brokers never get such a request. The first rates are available after two rounds.
 const askedRounds = 60
 
 // rates holds the last two samples of every counter that is shown with a rate.
@@ -86,8 +85,8 @@ const askedRounds = 60
 type rates struct {
 	source   Source
 	interval time.Duration
-	begun    bool         // sample's
-	asked    atomic.Int32 // rounds that are left to exchanges and channels
+	begun    bool         // a first sample was taken; owned by the sampling goroutine
+	asked    atomic.Int32 // remaining rounds of sampling exchanges and channels
 	peers    peerTotals
 
 	mu struct {
@@ -118,7 +117,8 @@ func newRates(s Source, interval time.Duration) *rates {
 // leads them again.
 const readyPoll = 100 * time.Millisecond
 
-// run samples until ctx ends, at the times at which all brokers do: what they were can be added up.
+// run samples until ctx ends. All brokers sample at the same wall-clock times, so that their
+// histories can be summed.
 func (r *rates) run(ctx context.Context) {
 	for {
 		now := time.Now()
@@ -126,7 +126,7 @@ func (r *rates) run(ctx context.Context) {
 		wait := time.Until(now.Truncate(r.interval).Add(r.interval))
 		if !r.begun {
 			wait = readyPoll
-		} else if wait <= 0 { // A slow round is not followed by another at once.
+		} else if wait <= 0 { // Pause after a slow round.
 			wait = r.interval
 		}
 		timer := time.NewTimer(wait)
@@ -139,7 +139,7 @@ func (r *rates) run(ctx context.Context) {
 	}
 }
 
-// sample takes one sample of everything, as of now. What is before the broker is ready is no past.
+// sample takes one sample of everything. It does nothing until the broker has become ready.
 func (r *rates) sample(now time.Time) {
 	if !r.begun && r.source.Ready() != nil {
 		return
@@ -153,7 +153,7 @@ func (r *rates) sample(now time.Time) {
 		exchanges, channels = r.source.Exchanges(), r.source.Channels()
 		r.peers.keepOnly(exchanges)
 	}
-	queues := r.source.Queues() // They come last: a silent leader delays them, which would distort the other rates.
+	queues := r.source.Queues() // Fetch queues last: waiting for a silent leader would distort the other rates.
 	total.setQueues(r.source.Totals(queues))
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -196,11 +196,11 @@ func (r *rates) sample(now time.Time) {
 	forget(m.connections, m.round)
 }
 
-// queueSample is what is sampled of a queue.
+// queueSample holds the sampled numbers of a queue.
 type queueSample struct {
 	Counters
 	ready, unacked   uint64
-	bytes, consumers uint64 // have no past
+	bytes, consumers uint64 // not kept in the history
 	oldest           time.Time
 	needs            attention
 	stale            bool       // see Queue.Stale
@@ -208,7 +208,8 @@ type queueSample struct {
 	epoch            uint64
 }
 
-// knownRates says which rates of a queue two samples give. Higher values give fewer.
+// knownRates says which rates of a queue can be computed from two samples. Higher values mean
+// fewer.
 type knownRates uint8
 
 const (
@@ -229,7 +230,7 @@ func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	return allRates
 }
 
-// age is how long the oldest message has been there.
+// age returns the age of the oldest message, or 0.
 func (s *queueSample) age(now time.Time) time.Duration {
 	if s.oldest.IsZero() {
 		return 0
@@ -245,7 +246,7 @@ func (s *queueSample) add(other queueSample) {
 	s.known = max(s.known, other.known)
 }
 
-// vhosts adds up the queues of each.
+// vhosts returns the sum of the queue samples for each vhost.
 func (r *rates) vhosts() map[string]rate[queueSample] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -268,7 +269,7 @@ func newQueueSample(q *Queue) queueSample {
 	}
 }
 
-// change is how fast one of T's numbers rises a second, below 0 where it falls.
+// change returns the per-second change of one of T's numbers, which may be negative.
 func (r *rate[T]) change(get func(*T) uint64) httpapi.Details {
 	if r.seconds <= 0 {
 		return httpapi.Details{}
@@ -276,13 +277,13 @@ func (r *rate[T]) change(get func(*T) uint64) httpapi.Details {
 	return httpapi.Details{Rate: httpapi.Rate(float64(int64(get(&r.after)-get(&r.before))) / r.seconds)}
 }
 
-// partOf is the rate of a part of T.
+// partOf returns the rate of a part of T.
 func partOf[T, P any](r *rate[T], get func(*T) P) rate[P] {
 	return rate[P]{get(&r.before), get(&r.after), r.seconds}
 }
 
-// sampleInto samples one thing. What is seen for the first time has no rate
-// yet: its first sample says nothing of when it counted.
+// sampleInto records a sample under key. A new key has no rate yet, because the period that its
+// first sample covers is unknown.
 func sampleInto[K comparable, T any](m map[K]*sampled[T], key K, now T, seconds float64, round uint64) *sampled[T] {
 	s := m[key]
 	if s == nil {
@@ -313,7 +314,7 @@ func (r *rates) queue(q *Queue, w windows) recent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.mu.queues[QueueName{q.Vhost, q.Name}]
-	if s == nil { // It is so new that this is all of its past.
+	if s == nil { // The queue is not sampled yet: use its current numbers as its history.
 		s = &sampled[queueSample]{rate: rate[queueSample]{after: newQueueSample(q)}, past: past{since: r.mu.tick}}
 	}
 	return r.recentOf(s, w)
@@ -337,8 +338,8 @@ func (r *rates) channel(name string) rate[Counters] {
 	return rateOf(r, r.mu.channels, name)
 }
 
-// rateOf is the rate of one thing, zero if it isn't known yet. The maps stay, so that they are
-// found without the mutex.
+// rateOf returns the rate for key, or zero if it isn't known yet. The maps are never replaced, so
+// callers may pass them without holding mu.
 func rateOf[K comparable, T any](r *rates, m map[K]*sampled[T], key K) rate[T] {
 	r.mu.Lock()
 	defer r.mu.Unlock()

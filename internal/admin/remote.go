@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// Any client can send the headers of a proxy. So they only take rights away, and never replace the client's address:
-// a guesser would name another one for each password.
+// Any client can send proxy headers. They therefore only take rights away, and never replace the
+// client's address. Otherwise an attacker could claim a new address for each guessed password.
 
-// remoteAddr returns the client's address. It returns 0.0.0.0, which grants nothing, for an address that can't be
-// parsed, and for loopback if the request may come from elsewhere: a proxy says so, or the broker was called by a name
-// that is not loopback's. The owner of such a name can point it to this machine (DNS rebinding), and a browser then
-// takes the owner's page for the broker's.
+// remoteAddr returns the client's address, or 0.0.0.0, which grants nothing, if it can't be parsed.
+//
+// It also replaces loopback by 0.0.0.0 if a proxy header or the Host header names another host. The
+// owner of a host name can point it to this machine (DNS rebinding), and a browser then treats the
+// owner's page as the broker's.
 func remoteAddr(r *http.Request) net.Addr {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || ap.Addr().Unmap().IsLoopback() && (!namesLoopback(r.Host) || forwardedFromElsewhere(r)) {
@@ -24,8 +25,7 @@ func remoteAddr(r *http.Request) net.Addr {
 	return net.TCPAddrFromAddrPort(ap)
 }
 
-// namesLoopback reports whether a host, with a port or without, means the client's own machine whatever a name server
-// says.
+// namesLoopback reports whether host, with an optional port, means loopback regardless of DNS.
 func namesLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host) // Proxies write IPv6 addresses without brackets.
 	if err != nil {

@@ -13,34 +13,35 @@ import (
 // segments, unescaped, in order.
 type handler func(w http.ResponseWriter, r *http.Request, args []string)
 
-// route is a resource of the API: its path, where "*" stands for a variable
-// segment, what its users need to be, and what answers each method.
+// route is a resource of the API: its path, the right that it requires, and a handler for each
+// method. In the path, "*" stands for a variable segment.
 type route struct {
 	path    string
 	need    right
 	methods map[string]handler
 }
 
-// routes is the whole API. A GET serves HEAD as well, and is answered in its turn, unless another broker asks: one
-// that waited for another here would have that wait, too.
+// routes returns all API routes. GET handlers also serve HEAD. With inTurn they wait for a
+// concurrency slot. Requests from other brokers bypass the slots, or two brokers could wait for
+// each other.
 func (s *Server) routes(inTurn bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {
 		if read := routes[i].methods[http.MethodGet]; read != nil && inTurn {
-			routes[i].methods = maps.Clone(routes[i].methods) // Routes may share them.
+			routes[i].methods = maps.Clone(routes[i].methods) // Routes may share the map.
 			routes[i].methods[http.MethodGet] = s.places.reads.inTurn(read)
 		}
 	}
 	routes = append(routes, s.messageRoutes(inTurn)...)
-	// An answer that is a stream is not kept until it is read.
+	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupRoutes()...)
 	return append(routes, route{"aliveness-test/*", managing, map[string]handler{http.MethodGet: s.places.probes.inTurn(s.alive)}})
 }
 
-// messageRoutes are those of single messages, which the broker answers that leads their queue: it gives another one's
-// question no place, or each could wait for the other.
+// messageRoutes returns the routes for individual messages, which the queue's leader serves. As in
+// routes, requests from other brokers bypass the concurrency slots.
 func (s *Server) messageRoutes(inTurn bool) []route {
 	placed := func(in *answers, method string, h handler) map[string]handler {
 		if inTurn {
@@ -55,7 +56,7 @@ func (s *Server) messageRoutes(inTurn bool) []route {
 	}
 }
 
-// clusterRoutes are those by which a cluster is shown and changed.
+// clusterRoutes returns the routes that show and change the cluster.
 func (s *Server) clusterRoutes() []route {
 	post := func(h handler) map[string]handler { return map[string]handler{http.MethodPost: h} }
 	return []route{
@@ -72,8 +73,8 @@ func (s *Server) clusterRoutes() []route {
 	}
 }
 
-// resources are the routes of most of what there is. What a resource shows of what is not the
-// user's own, its handler leaves out.
+// resources returns the routes of most resources. Each handler omits the objects that the user may
+// not see.
 func (s *Server) resources() []route {
 	get := func(h handler) map[string]handler { return map[string]handler{http.MethodGet: h} }
 	post := func(h handler) map[string]handler { return map[string]handler{http.MethodPost: h} }
@@ -121,7 +122,7 @@ func (s *Server) resources() []route {
 		{"consumers", managing, get(s.consumers)},
 		{"consumers/*", managing, get(s.consumersOf)},
 		{"queues", managing, get(s.queues)},
-		{"queues/detailed", managing, get(s.queues)}, // The same: no list is short here.
+		{"queues/detailed", managing, get(s.queues)}, // The plain list already has all details.
 		{"queues/*", managing, get(s.queuesOf)},
 		{"queues/*/*", managing, managed(s.queue, s.putQueue, s.deleteQueue)},
 		{"queues/*/*/actions", administrating, post(s.queueAction)},
@@ -154,7 +155,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// only has a handler ask for another right than its path.
+// only wraps h so that it requires a right in addition to its route's.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {
@@ -165,14 +166,13 @@ func (s *Server) only(need right, h handler) handler {
 	}
 }
 
-// apiPrefix is where the API begins.
+// apiPrefix is the prefix of all API paths.
 const apiPrefix = "/api/"
 
 func isAPI(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, apiPrefix) }
 
-// router finds the route of a request. http.ServeMux is not used since it
-// redirects paths that it finds unclean (names may be "..") and answers what it
-// does not know in plain text.
+// router finds the route of a request. http.ServeMux does not fit: it redirects unclean paths,
+// although a name may be "..", and its 404 is plain text.
 type router struct {
 	routes   []route
 	segments [][]string // of each route's path
@@ -225,8 +225,8 @@ func (t route) serve(w http.ResponseWriter, r *http.Request, args []string) {
 	h(w, r, args)
 }
 
-// options answers an OPTIONS with what can be done with a path. It names no object, so that
-// everybody may ask, as with RabbitMQ.
+// options responds to OPTIONS with the path's allowed methods. The response reveals no object, so
+// it needs no login, as in RabbitMQ.
 func (t *router) options(w http.ResponseWriter, r *http.Request) {
 	found, _ := t.find(r)
 	if found == nil {
@@ -237,8 +237,8 @@ func (t *router) options(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 }
 
-// match compares a path with a pattern and returns the variable segments. No
-// name is empty: the default exchange is asked for as "amq.default".
+// match compares a path with a pattern and returns the variable segments. They must not be empty;
+// the default exchange is written "amq.default".
 func match(pattern, segments []string) (args []string, ok bool) {
 	if len(pattern) != len(segments) {
 		return nil, false
@@ -271,12 +271,12 @@ func allowed(methods map[string]handler) string {
 	return strings.Join(names, ", ")
 }
 
-// marshal is a view as JSON.
+// marshal encodes a view as JSON.
 func marshal(v any) []byte {
 	text, err := json.Marshal(v)
 	if err != nil {
 		// Every view is made of marshalable values: see jsonValue.
-		panic("admin: view that is no JSON: " + err.Error())
+		panic("admin: can't encode a view as JSON: " + err.Error())
 	}
 	return text
 }
@@ -286,7 +286,7 @@ func writeJSON(w http.ResponseWriter, v any) {
 	body := marshal(v)
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-cache")
-	_, _ = w.Write(body) // The client is gone; nobody is left to tell.
+	_, _ = w.Write(body) // An error means that the client is gone.
 }
 
 // writeError answers with RabbitMQ's error object.

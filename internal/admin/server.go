@@ -20,24 +20,24 @@ import (
 // as RabbitMQ's.
 const DefaultSampleInterval = 5 * time.Second
 
-// Config is what a Server needs.
+// Config configures a Server.
 type Config struct {
 	Source        Source        // required
 	Authenticator Authenticator // required
-	// Metrics is where the broker's rooms count; required, since they begin to
-	// count before there is a Server.
+	// Metrics is required. The caller creates it, because other components start counting before the
+	// Server exists.
 	Metrics *Metrics
-	// Version is MirrorMQ's own, shown in the overview.
+	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
 	// rates are computed from; 0 is DefaultSampleInterval.
 	SampleInterval time.Duration
-	// OpenMetrics serves /metrics without authentication. The queues' names
-	// are in it, so that is for closed networks.
+	// OpenMetrics serves /metrics without authentication. Metrics reveal queue names, so use this
+	// only in closed networks.
 	OpenMetrics bool
-	// Token lets those of this machine who have it do everything, without a user; "" nobody.
+	// Token gives clients on this machine administrator rights without a user. "" disables it.
 	Token string
-	// Prove shows commands that this is the broker, before they send the Token; nil for no proof.
+	// Prove proves the broker's identity to commands before they send the Token. It may be nil.
 	Prove http.HandlerFunc
 	// MaxSockets bounds the connections; 0 is DefaultMaxSockets.
 	MaxSockets int
@@ -61,11 +61,11 @@ type Server struct {
 	config  Config
 	rates   *rates
 	http    *http.Server
-	open    []*http.Server // without a login
+	open    []*http.Server // servers that require no login
 	places  places
 	sockets sockets
 	streams streams
-	asked   *router       // what other brokers ask for
+	asked   *router       // serves requests from other brokers
 	self    func() string // the broker's name
 	others  others
 
@@ -78,7 +78,7 @@ type Server struct {
 func New(c Config) *Server {
 	c.setDefaults()
 	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), places: newPlaces(), sockets: sockets{most: c.MaxSockets}}
-	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // A whole Node takes time, and lists name it often.
+	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Cached: Node is slow, and lists need the name often.
 	s.asked = newRouter(s.routes(false))
 	c.Metrics.attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
@@ -99,8 +99,8 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 	}
 }
 
-// Handler serves everything: /healthz and /readyz to anybody, the rest to those
-// who are authenticated.
+// Handler returns the handler for all paths. The API requires authentication; /healthz and /readyz
+// do not.
 func (s *Server) Handler() http.Handler {
 	metrics := http.Handler(promhttp.HandlerFor(s.config.Metrics.registry, promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError, // One bad series must not hide the rest.
@@ -121,8 +121,8 @@ func (s *Server) Handler() http.Handler {
 	api, login := ownOrigin(s.authenticated(router)), ownOrigin(http.HandlerFunc(s.login))
 	mux.Handle("GET /{$}", s.authenticated(http.HandlerFunc(index)))
 	files := webpage.Handler(mux)
-	// The mux would redirect paths that it finds unclean, such as that of a
-	// queue named "..": the API's router reads them as they came.
+	// API requests bypass the mux, which would redirect unclean paths, such as the path of a queue
+	// named "..".
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		switch {
@@ -132,7 +132,7 @@ func (s *Server) Handler() http.Handler {
 			router.options(w, r)
 		case isAPI(r):
 			api.ServeHTTP(w, r)
-		case r.URL.Path == "/" && !strings.Contains(r.Header.Get("Accept"), "text/html"): // It is no browser.
+		case r.URL.Path == "/" && !strings.Contains(r.Header.Get("Accept"), "text/html"): // The client is not a browser.
 			mux.ServeHTTP(w, r)
 		default:
 			files.ServeHTTP(w, r)
@@ -151,7 +151,8 @@ func (s *Server) Start(listeners ...net.Listener) {
 	s.done.Go(func() { s.rates.run(ctx) })
 }
 
-// StartOpen serves what anybody may read on a listener, until Close. It returns at once. REQUIRES: Close is not called yet.
+// StartOpen serves handler on l without authentication, until Close. It returns at once. REQUIRES:
+// Close has not been called.
 func (s *Server) StartOpen(l net.Listener, handler http.Handler) {
 	server := s.newHTTP(s.places.reads.bounded(handler))
 	s.open = append(s.open, server)
@@ -166,14 +167,14 @@ func (s *Server) serve(server *http.Server, l net.Listener) {
 	})
 }
 
-// Close stops accepting, waits for requests under way until ctx ends, and then
-// cuts them off. It is idempotent and waits for the Server's goroutines.
+// Close stops accepting, waits for requests in flight until ctx ends, and then aborts them. It is
+// idempotent and waits for the Server's goroutines.
 func (s *Server) Close(ctx context.Context) error {
 	var err error
 	for _, server := range append(s.open, s.http) {
 		failed := server.Shutdown(ctx)
 		if failed != nil {
-			_ = server.Close() // Only closes what Shutdown waited for in vain.
+			_ = server.Close() // Close the connections that Shutdown gave up on.
 		}
 		err = errors.Join(err, failed)
 	}
@@ -184,7 +185,7 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// probe answers 200 and "ok", or 503 and why not.
+// probe returns a handler that responds with 200 and "ok", or with 503 and the check's error.
 func probe(check func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -198,7 +199,7 @@ func probe(check func() error) http.HandlerFunc {
 	}
 }
 
-// index is what a command finds at the root, where browsers get the page.
+// index serves a plain-text list of paths at the root. Browsers get the web page instead.
 func index(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write([]byte(`MirrorMQ

@@ -28,15 +28,15 @@ func TestProbesNeedNoPassword(t *testing.T) {
 	}
 	for _, path := range []string{"/healthz", "/readyz"} {
 		if code, text := plain(path); code != 200 || text != "ok" {
-			t.Errorf("%s: %d %s", path, code, text)
+			t.Errorf("%s: %d %s, want 200 ok", path, code, text)
 		}
 	}
 	f.healthy, f.ready = errors.New("the log cannot be written"), errors.New("replaying group 1")
 	if code, text := plain("/healthz"); code != 503 || text != "the log cannot be written" {
-		t.Errorf("/healthz: %d %s", code, text)
+		t.Errorf("/healthz: %d %s, want 503 with the reason", code, text)
 	}
 	if code, text := plain("/readyz"); code != 503 || text != "replaying group 1" {
-		t.Errorf("/readyz: %d %s", code, text)
+		t.Errorf("/readyz: %d %s, want 503 with the reason", code, text)
 	}
 }
 
@@ -47,26 +47,26 @@ func TestAllElseNeedsAPassword(t *testing.T) {
 		r.Header.Del("Authorization")
 		w := serve(s, r)
 		if w.Code != 401 || w.Body.Len() != 0 || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic realm=") {
-			t.Errorf("%s without credentials: %d %s", path, w.Code, w.Body)
+			t.Errorf("%s without credentials: %d %s, want an empty 401 with WWW-Authenticate", path, w.Code, w.Body)
 		}
 		r.SetBasicAuth("guest", "wrong")
 		w = serve(s, r)
 		if got := body(w); w.Code != 401 || got != `{"error":"not_authorized","reason":"Login failed"}` {
-			t.Errorf("%s with a wrong password: %d %s", path, w.Code, got)
+			t.Errorf("%s with a wrong password: %d %s, want 401 Login failed", path, w.Code, got)
 		}
 	}
 	r := request("GET", "/api/whoami")
 	r.RemoteAddr = "192.0.2.7:1000"
 	if w := serve(s, r); w.Code != 401 {
-		t.Errorf("guest from elsewhere: %d", w.Code)
+		t.Errorf("guest from elsewhere: %d, want 401", w.Code)
 	}
 	r.RemoteAddr = "@"
 	if w := serve(s, r); w.Code != 401 {
-		t.Errorf("guest from an unknown address: %d", w.Code)
+		t.Errorf("guest from an unknown address: %d, want 401", w.Code)
 	}
 	r.SetBasicAuth("admin", "secret")
 	if w := serve(s, r); w.Code != 200 || body(w) != `{"name":"admin","tags":["management"]}` {
-		t.Errorf("admin from elsewhere: %d", w.Code)
+		t.Errorf("admin from elsewhere: %d, want 200 with name and tags", w.Code)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestMetrics(t *testing.T) {
 	w := serve(s, request("GET", "/metrics"))
 	text := body(w)
 	if w.Code != 200 {
-		t.Fatalf("%d %s", w.Code, text)
+		t.Fatalf("/metrics: %d %s, want 200", w.Code, text)
 	}
 	for _, line := range []string{
 		`mirrormq_build_info{broker="b1",go="`, `version="1.2.3"} 1`,
@@ -102,13 +102,13 @@ func TestMetrics(t *testing.T) {
 		"mirrormq_disk_alarm 1", "mirrormq_memory_alarm 0", "mirrormq_queues_without_series 0", "go_goroutines",
 	} {
 		if !strings.Contains(text, line) {
-			t.Errorf("no %s", line)
+			t.Errorf("the metrics lack %s", line)
 		}
 	}
 	if strings.Contains(text, "elsewhere") {
 		t.Error("a queue that another broker leads has a series")
 	}
-	// Help, types and names as Prometheus wants them.
+	// Help texts, types and names follow Prometheus's conventions.
 	families, err := s.config.Metrics.registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestMetrics(t *testing.T) {
 	}
 	for _, p := range problems {
 		if strings.HasPrefix(p.Metric, "mirrormq_") {
-			t.Errorf("%s: %s", p.Metric, p.Text)
+			t.Errorf("lint problem in %s: %s", p.Metric, p.Text)
 		}
 	}
 }
@@ -134,13 +134,13 @@ func TestQueueSeriesAreBounded(t *testing.T) {
 		s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{QueueSeries: c.bound})})
 		text := body(serve(s, request("GET", "/metrics")))
 		if got := strings.Count(text, "\nmirrormq_queue_messages_ready{"); got != c.shown {
-			t.Errorf("bound %d: %d queues have series", c.bound, got)
+			t.Errorf("bound %d: %d queues have series, want %d", c.bound, got, c.shown)
 		}
 		if !strings.Contains(text, fmt.Sprintf("\nmirrormq_queues_without_series %d\n", c.omitted)) {
-			t.Errorf("bound %d: not %d omitted", c.bound, c.omitted)
+			t.Errorf("bound %d: want mirrormq_queues_without_series %d", c.bound, c.omitted)
 		}
 		if c.bound == 2 && !strings.Contains(text, `{queue="q1",`) {
-			t.Error("the first queues by name are not those shown")
+			t.Error("q1 has no series, want the first queues by name")
 		}
 	}
 }
@@ -150,14 +150,14 @@ func TestMetricsCanBeOpen(t *testing.T) {
 	r := request("GET", "/metrics")
 	r.Header.Del("Authorization")
 	if w := serve(s, r); w.Code != 200 {
-		t.Fatalf("%d", w.Code)
+		t.Fatalf("open metrics without a login: %d, want 200", w.Code)
 	}
 }
 
 func TestObservingAnFsyncAllocatesNothing(t *testing.T) {
 	m := NewMetrics(MetricsConfig{})
 	if n := testing.AllocsPerRun(100, func() { m.ObserveFsync(time.Millisecond, 1) }); n != 0 {
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("ObserveFsync makes %v allocations, want 0", n)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestServerServesUntilItIsClosed(t *testing.T) {
 	text, _ := io.ReadAll(answer.Body)
 	_ = answer.Body.Close()
 	if answer.StatusCode != 200 || !strings.Contains(string(text), peer[:10]) {
-		t.Fatalf("%d %s", answer.StatusCode, text)
+		t.Fatalf("got %d %s, want 200 with the connection", answer.StatusCode, text)
 	}
 	for range 2 { // Close is idempotent.
 		if err := s.Close(context.Background()); err != nil {

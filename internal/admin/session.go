@@ -16,20 +16,22 @@ import (
 	"time"
 )
 
-// A session is a cookie that says who has signed in, and until when, with a signature that every broker of the cluster
-// can check. The signature covers the user's password hash, tags and session epoch, so a change of any ends the session.
+// A session is a cookie with the user's name, an expiry time and a signature that every broker of
+// the cluster can check. The signature covers the user's password hash, tags and session epoch, so
+// changing any of them ends the session.
 
 const (
 	loginPath = apiPrefix + "login"
 	// sessionTime is how long a session lasts.
 	sessionTime = 8 * time.Hour
-	// pageHeader is sent by the operator's page, which asks for the password itself: a browser would in a dialogue of
-	// its own.
+	// pageHeader marks requests from the web page. The page has a login form, so these requests must
+	// not trigger the browser's password dialogue.
 	pageHeader = "X-Requested-With"
 )
 
-// cookieName tells clusters on one host from one another: browsers send a host's cookies to all of its ports.
-// HTTPS has a name of its own, because browsers don't let HTTP overwrite a Secure cookie.
+// cookieName returns a name that is unique to the cluster, because browsers send a host's cookies
+// to all of its ports. HTTPS has its own name, because browsers don't let HTTP overwrite a Secure
+// cookie.
 func cookieName(key string, secure bool) string {
 	sum := sha256.Sum256([]byte(key))
 	name := "mirrormq-" + hex.EncodeToString(sum[:4])
@@ -65,7 +67,7 @@ func newSession(key string, u *User, now time.Time) string {
 	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, ends))
 }
 
-// sessionOf is the user whose session a request belongs to.
+// sessionOf returns the user of the request's session, if the session is valid.
 func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 	if len(r.Cookies()) == 0 {
 		return "", false
@@ -95,8 +97,8 @@ func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 	return u.Name, true
 }
 
-// login lets in who sends a name and a password, as JSON or as a form, and gives the browser a session. A DELETE ends
-// that.
+// login handles /api/login. A POST checks a name and password, sent as JSON or as a form, and
+// starts a session. A DELETE signs out.
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	switch r.Method {
 	case http.MethodPost:
@@ -115,7 +117,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	} else if !decode(w, r, &given) {
 		return
 	}
-	u, there := s.config.Source.User(given.Username) // With what the password is compared: who changes it meanwhile ends the session.
+	u, there := s.config.Source.User(given.Username) // Read the user first, so that a concurrent password change ends the session.
 	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
 		s.refuseLogin(w, r, given.Username, err)
 		return
@@ -140,8 +142,8 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	s.whoami(w, r, nil)
 }
 
-// signOut ends all of the user's sessions, because copies of a cookie can't be told apart. The browser loses its cookie
-// even if the cluster has no majority for that.
+// signOut ends all of the user's sessions, because copies of a cookie are indistinguishable. It
+// deletes the browser's cookie even if the cluster has no majority to end the sessions.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
@@ -162,7 +164,7 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// ownPermission is what the user may do in a vhost.
+// ownPermission holds the viewer's permissions in one vhost.
 type ownPermission struct {
 	Vhost     string `json:"vhost"`
 	Configure string `json:"configure"`
@@ -170,7 +172,7 @@ type ownPermission struct {
 	Read      string `json:"read"`
 }
 
-// ownPermissions tells users what they may do, so that a page offers them nothing else.
+// ownPermissions lists the viewer's permissions, so that the page offers only allowed actions.
 func (s *Server) ownPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	own := []ownPermission{}
 	for _, p := range s.config.Source.Permissions() {

@@ -34,31 +34,31 @@ func TestASessionStandsForThePassword(t *testing.T) {
 	for kind, text := range map[string]string{"application/json": signingIn, "application/x-www-form-urlencoded": "username=admin&password=secret"} {
 		w := signIn(s, kind, text)
 		if w.Code != 200 || !strings.Contains(body(w), `"name":"admin"`) || len(w.Result().Cookies()) != 1 {
-			t.Fatalf("%s: %d %s %v", kind, w.Code, body(w), w.Header())
+			t.Fatalf("%s: %d %s %v, want 200 for admin and one cookie", kind, w.Code, body(w), w.Header())
 		}
 		cookie := w.Result().Cookies()[0]
 		if !cookie.HttpOnly || cookie.SameSite != http.SameSiteStrictMode || strings.Contains(cookie.Value, "secret") {
-			t.Errorf("%v", cookie)
+			t.Errorf("the cookie is %v, want HttpOnly, SameSite=Strict and no password", cookie)
 		}
 		if w := serve(newServer(f), with(cookie, "GET", "/api/whoami")); w.Code != 200 { // Another broker.
-			t.Errorf("%s: %d %s", kind, w.Code, body(w))
+			t.Errorf("%s: the session at another broker: %d %s, want 200", kind, w.Code, body(w))
 		}
 		r := with(cookie, "PUT", "/api/vhosts/v")
 		r.Header.Set("Origin", "http://elsewhere.example")
 		if w := serve(s, r); w.Code != 403 {
-			t.Errorf("for another site's page: %d", w.Code)
+			t.Errorf("for another site's page: %d, want 403", w.Code)
 		}
 	}
 	w := signIn(s, "application/json", `{"username":"admin","password":"wrong"}`)
 	if w.Code != 401 || w.Header().Get("WWW-Authenticate") != "" || len(w.Result().Cookies()) > 0 {
-		t.Errorf("with a wrong password: %d %v", w.Code, w.Header())
+		t.Errorf("with a wrong password: %d %v, want 401 without WWW-Authenticate or a cookie", w.Code, w.Header())
 	}
 	if w := signIn(s, "application/json", `{"username":"guest","password":"guest"}`); w.Code != 401 {
-		t.Errorf("guest from elsewhere: %d", w.Code)
+		t.Errorf("guest from elsewhere: %d, want 401", w.Code)
 	}
 	f.users[1].Tags = nil
 	if w := signIn(s, "application/json", signingIn); w.Code != 401 || !strings.Contains(body(w), "Not management user") || len(w.Result().Cookies()) > 0 {
-		t.Errorf("without a tag: %d", w.Code)
+		t.Errorf("without a tag: %d, want 401 without a cookie", w.Code)
 	}
 }
 
@@ -79,17 +79,17 @@ func TestASessionEnds(t *testing.T) {
 		s := newServer(f)
 		cookie := signIn(s, "application/json", signingIn).Result().Cookies()[0]
 		if w := serve(s, with(cookie, "GET", "/api/whoami")); w.Code != 200 {
-			t.Fatalf("%s: %d before", name, w.Code)
+			t.Fatalf("%s: %d before the change, want 200", name, w.Code)
 		}
 		end(f, cookie)
 		if w := serve(s, with(cookie, "GET", "/api/whoami")); w.Code != 401 {
-			t.Errorf("%s: %d", name, w.Code)
+			t.Errorf("%s: %d after the change, want 401", name, w.Code)
 		}
 	}
 	f := newFake()
 	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], time.Now())}
 	if w := serve(newServer(f), with(guest, "GET", "/api/whoami")); w.Code != 401 {
-		t.Errorf("guest's, from elsewhere: %d", w.Code)
+		t.Errorf("guest's session from elsewhere: %d, want 401", w.Code)
 	}
 }
 

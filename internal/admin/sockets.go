@@ -10,8 +10,8 @@ import (
 // DefaultMaxSockets is enough for monitoring, scripts and some people.
 const DefaultMaxSockets = 256
 
-// sockets are the open connections. When they are at their most a new one takes the place of another,
-// so that who only opens them keeps nobody out, the health checks least of all.
+// sockets tracks the open connections. At the limit, a new connection evicts an old one. A client
+// that hoards connections therefore can't lock out other clients or health checks.
 type sockets struct {
 	most int
 	mu   sync.Mutex
@@ -37,7 +37,7 @@ func (s *sockets) changed(c net.Conn, state http.ConnState) {
 	if state == http.StateNew && len(s.open) >= s.most {
 		if least := s.leastNeeded(); least != nil {
 			delete(s.open, least)
-			go least.Close() // TLS's says goodbye first, which may take seconds.
+			go least.Close() // Closing TLS sends an alert first, which may take seconds.
 		}
 	}
 	if _, known := s.open[c]; known || state == http.StateNew {
@@ -45,9 +45,9 @@ func (s *sockets) changed(c net.Conn, state http.ConnState) {
 	}
 }
 
-// leastNeeded is a connection of the address that has most: that which has been between two
-// requests for longest; without one, that which has sent nothing, or has waited for its answer
-// or not read it, for longest. O(connections).
+// leastNeeded picks the connection to evict, from the address that has the most connections. It
+// prefers the connection that has been idle between requests the longest. If none is idle, it picks
+// the connection whose state changed longest ago. O(connections).
 func (s *sockets) leastNeeded() (least net.Conn) {
 	from := make(map[string]int)
 	for c := range s.open {

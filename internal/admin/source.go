@@ -7,75 +7,77 @@ import (
 	"time"
 )
 
-// ErrNotFound is what a Source returns for a thing that is not there.
+// ErrNotFound is returned by a Source when an object does not exist.
 var ErrNotFound = errors.New("admin: not found")
 
-// ErrRefused is what a Source wraps for what can't be done as things are.
+// ErrRefused is wrapped by a Source when the current state does not allow an operation.
 var ErrRefused = errors.New("admin: refused")
 
-// ErrNotReady is what an Authenticator wraps with the reason while it can't know who may enter.
+// ErrNotReady is wrapped by an Authenticator, with a reason, while it can't check logins yet.
 var ErrNotReady = errors.New("admin: not ready")
 
 // Authenticator decides who may use the HTTP side.
 type Authenticator interface {
-	// Authenticate returns nil if the password is the user's and the user may
-	// come from remote (guest may from loopback only). The error's text is for
-	// the log, never for the client, and there already if it is base.Logged. It is
-	// called once a request, from many goroutines, and may wait until ctx ends. It wraps
-	// base.ErrLoginUnchecked if the password may be right.
+	// Authenticate returns nil if the password is correct and the user may connect from remote (guest
+	// only from loopback). It is called once per request, from many goroutines, and may block until
+	// ctx ends.
+	//
+	// The error's text is for the log, never for the client; a base.Logged error is already logged.
+	// The error wraps base.ErrLoginUnchecked if the password was not checked.
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
-	// Admit returns nil if the user may come from there.
+	// Admit returns nil if the user may connect from remote.
 	Admit(user string, remote net.Addr) error
-	// SessionKey is what all brokers sign sessions with, "" if there is none. With create one is made then.
+	// SessionKey returns the key that all brokers sign sessions with. If there is none, it creates
+	// one if create is set, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// EndSessions ends all of a user's sessions, at all brokers.
 	EndSessions(ctx context.Context, user string) error
-	// Opened is ErrNotReady with the reason while nothing is known yet, nil after that.
+	// Opened returns ErrNotReady with a reason until the broker knows its users, and nil afterwards.
 	Opened() error
 }
 
-// Source is what the HTTP side shows and can do. Methods are called from many
-// goroutines at once and must not wait for the disk, nor for other brokers
-// longer than a moment; the slices they return belong to the caller. Lists need
-// no order: admin sorts them.
+// Source provides the data and the operations of the HTTP API. Its methods are called concurrently.
+// They must not wait for the disk, and only briefly for other brokers. Returned slices belong to
+// the caller and need not be sorted.
 type Source interface {
-	// Healthy is nil while the broker works; else it says what is broken for
-	// good (a failed disk write), so that a supervisor restarts it.
+	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
+	// as a failed disk write, so that a supervisor restarts the broker.
 	Healthy() error
-	// Ready is nil while clients can be served; else it says what it waits for.
+	// Ready returns nil while the broker can serve clients, else an error that says what it waits
+	// for.
 	Ready() error
 
 	Node() Node
-	// Totals are of the queues that it is given, and of all else.
+	// Totals returns the broker's totals. The sums over queues cover only the given queues.
 	Totals([]Queue) Totals
 	Log() LogStats
 	Groups() []Group
-	// Cluster is the brokers and the changes of leaders as this one sees them.
+	// Cluster returns this broker's view of the members and of leader changes.
 	Cluster() Cluster
-	// Transfer has a broker lead a group, and returns when it does. ErrNotFound
-	// if there is no such group, ErrRefused if it can't be; another error says
-	// that it did not come to it in time.
+	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
+	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
+	// means that the transfer did not finish in time.
 	Transfer(ctx context.Context, group uint32, to string) error
-	// Replace lets a broker that has lost its data take part again, as a new
-	// member, and returns when it is one of all groups. ErrNotFound and ErrRefused
-	// as for Transfer.
+	// Replace readmits a broker that has lost its data as a new member, and returns once it has
+	// joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
-	// Drain has everything move away from a broker, as far as there are others to take it; Undrain
-	// gives it its share again. Remove drains it and then takes it out of the cluster for good.
-	// Resize says how many brokers have each queue, and how many queue groups there are; 0 leaves
-	// a number as it is. Place says which brokers have a queue group, the first of which leads it; without
-	// any the cluster chooses them. All return once it is decided: Shares shows how far it is. ErrNotFound
-	// and ErrRefused as for Transfer.
+	// The next five methods return once the change is committed; Shares shows the progress. Errors
+	// are as for Transfer.
+	//   - Drain moves copies and leadership off a broker, as far as other brokers can take them.
+	//   - Undrain gives the broker its share again.
+	//   - Remove drains the broker and then removes it from the cluster permanently.
+	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
+	//   - Place assigns a queue group to brokers, leader first. Given none, the cluster chooses.
 	Drain(ctx context.Context, broker string) error
 	Undrain(ctx context.Context, broker string) error
 	Remove(ctx context.Context, broker string) error
 	Resize(ctx context.Context, copies, groups int) error
 	Place(ctx context.Context, group uint32, brokers []string) error
-	// MoveQueue has a queue go to another group, and returns when its clients use it there.
+	// MoveQueue moves a queue to another group, and returns once its clients use the new group.
 	MoveQueue(ctx context.Context, vhost, queue string, group uint32) error
-	// OpenCluster has others be able to join a broker that is alone.
+	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o Opening) error
-	// Shares are what the brokers have of the groups, and what is yet to move.
+	// Shares returns how the groups are spread over the brokers, and how many copies must still move.
 	Shares() Shares
 
 	Access
@@ -85,16 +87,18 @@ type Source interface {
 	Others
 	Messages
 	Queues() []Queue // in any order
-	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters begin when the broker began
-	// to lead them, or a rate would spike when a queue comes back. The Counters of a Stale one must not be shown.
+	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters start when
+	// the broker became leader; otherwise a rate would spike when leadership comes back. The Counters
+	// of a Stale queue must not be shown.
 	LedQueues() []Queue
-	// QueueNames are all of them, by vhost and name. The list is shared: nobody may change it.
+	// QueueNames returns the names of all queues, sorted by vhost and name. The list is shared and
+	// must not be modified.
 	QueueNames() []QueueName
-	// Describe returns those of some queues that there are still, in their order.
+	// Describe returns the named queues in the same order, omitting deleted ones.
 	Describe([]QueueName) []Queue
 	// Queue returns one queue and its consumers.
 	Queue(vhost, name string) (Queue, []Consumer, error)
-	// Holders are those of this broker's channels that have unacked messages of a queue.
+	// Holders returns this broker's channels that hold unacked messages of a queue.
 	Holders(vhost, queue string) []Holder
 	Exchanges() []Exchange
 	// Route finds the queues that a message would go to, in the order of their names.
@@ -103,7 +107,7 @@ type Source interface {
 	Bindings() []Binding // in any order
 	// BindingsTo returns the bindings to one queue or exchange, in any order.
 	BindingsTo(vhost, destination string, toExchange bool) []Binding
-	// Connect opens an AMQP connection to the broker for a client of the HTTP side, which has let the user in.
+	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
 	Connect(client net.Addr, user string) (net.Conn, error)
 
 	Connections() []Connection
@@ -123,7 +127,7 @@ type Node struct {
 	MemoryUsed    int64 // bytes
 	MemoryLimit   int64 // bytes; 0 is no limit
 	MemoryAlarm   bool
-	DiskFree      int64 // bytes left where the data directory lies
+	DiskFree      int64 // free bytes on the data directory's file system
 	DiskFreeLimit int64 // bytes; 0 is no limit
 	DiskAlarm     bool
 	DataDirectory string
@@ -146,13 +150,13 @@ type Counters struct {
 	Publish          uint64 // messages published
 	Confirm          uint64 // messages confirmed to their publishers
 	ReturnUnroutable uint64 // mandatory messages returned
-	DropUnroutable   uint64 // other messages that had nowhere to go
+	DropUnroutable   uint64 // unroutable messages that were not mandatory
 	Deliver          uint64 // deliveries to consumers that acknowledge
 	DeliverNoAck     uint64 // deliveries to consumers that do not
 	Get              uint64 // basic.get with acknowledgement
 	GetNoAck         uint64 // basic.get without
 	GetEmpty         uint64 // basic.get that found nothing
-	Redeliver        uint64 // of Deliver and Get, those that were repeated
+	Redeliver        uint64 // redeliveries among Deliver and Get
 	Ack              uint64 // messages acknowledged
 }
 
@@ -171,14 +175,14 @@ func (c *Counters) Add(other *Counters) {
 	c.Ack += other.Ack
 }
 
-// DeliverGet is the number of messages that left for a client in any way.
+// DeliverGet returns the number of messages sent to clients by any method.
 func (c Counters) DeliverGet() uint64 { return c.Deliver + c.DeliverNoAck + c.Get + c.GetNoAck }
 
-// MessageSizes are bounds by which published messages are counted, in bytes of their bodies. Those of a
-// size are counted with the next bound that isn't below it, and larger ones behind the last.
+// MessageSizes holds the inclusive upper bounds, in bytes, of the histogram of published body
+// sizes. Larger bodies go into an extra last bucket.
 var MessageSizes = [...]int64{100, 1e3, 1e4, 1e5, 1e6, 1e7, 5e7, 1e8}
 
-// Published says more of what Counters.Publish counts.
+// Published holds details about the messages in Counters.Publish.
 type Published struct {
 	Confirmable uint64 // on channels with confirms
 	Routed      uint64 // queues that messages went to
@@ -186,7 +190,7 @@ type Published struct {
 	Sizes       [len(MessageSizes) + 1]uint64
 }
 
-// Add adds what others have published.
+// Add adds other to p.
 func (p *Published) Add(other *Published) {
 	p.Confirmable += other.Confirmable
 	p.Routed += other.Routed
@@ -200,10 +204,10 @@ func (p *Published) Add(other *Published) {
 type Totals struct {
 	Counters
 	Published
-	BytesIn, BytesOut uint64 // of all connections that there have been
+	BytesIn, BytesOut uint64 // of all connections, including closed ones
 
-	Duplicates uint64 // publishes that their producer had published before
-	TooOld     uint64 // publishes refused for being too far below their producer's highest
+	Duplicates uint64 // publishes recognised as duplicates
+	TooOld     uint64 // publishes refused because their sequence was too far below the producer's highest
 
 	ConnectionsOpened, ConnectionsClosed          uint64
 	ChannelsOpened, ChannelsClosed                uint64
@@ -235,7 +239,7 @@ type Queue struct {
 	Owner                          string   // connection name of an exclusive queue, else ""
 	State                          string   // "running", …
 	IdleSince                      time.Time
-	Oldest                         time.Time // when the oldest message came; zero if there is none, or it is not known
+	Oldest                         time.Time // arrival of the oldest message; zero if the queue is empty or the time unknown
 
 	Ready, Unacked           uint64 // messages
 	ReadyBytes, UnackedBytes uint64 // bytes of their bodies and properties
@@ -254,7 +258,7 @@ type Consumer struct {
 	Channel       string // name of its channel
 	ChannelNumber int
 	Connection    string // name of its connection
-	Client        string // what its client calls that, "" for nothing
+	Client        string // client-provided connection name, or ""
 	User          string
 	PeerHost      string
 	PeerPort      int
@@ -264,17 +268,17 @@ type Consumer struct {
 	Arguments     map[string]any
 }
 
-// Holder is a channel that has messages of a queue and has not settled them.
+// Holder is a channel that holds unacked messages of a queue.
 type Holder struct {
 	Channel       string // its name
 	ChannelNumber int
 	Connection    string // name of its connection
-	Client        string // what its client calls that, "" for nothing
+	Client        string // client-provided connection name, or ""
 	User          string
 	PeerHost      string
 	PeerPort      int
 	Messages      uint64
-	Since         time.Time // about when the first of them was delivered
+	Since         time.Time // approximate delivery time of the oldest message
 }
 
 // QueueName names a queue, or an exchange.
@@ -329,14 +333,14 @@ type Channel struct {
 	Name           string // "127.0.0.1:54084 -> 127.0.0.1:5672 (1)"
 	Number         int
 	Connection     string // name of its connection
-	Client         string // what its client calls that, "" for nothing
+	Client         string // client-provided connection name, or ""
 	PeerHost       string
 	PeerPort       int
 	Vhost, User    string
 	State          string // "running", "flow", …
 	Confirm        bool
 	Transactional  bool
-	Prefetch       uint32 // of consumers to come
+	Prefetch       uint32 // for new consumers
 	GlobalPrefetch uint32 // shared by all of the channel's consumers
 	Consumers      int
 	Unacked        uint64 // messages delivered and not yet acknowledged

@@ -2,67 +2,67 @@ package admin
 
 import "time"
 
-// Cluster is the brokers and the changes of leaders as one broker sees them. A
-// broker alone is a cluster of one.
+// Cluster is one broker's view of the members and of leader changes. A standalone broker is a
+// cluster of one.
 type Cluster struct {
 	Name string
 	ID   uint64 // drawn at random when the cluster was made
 	// AckQuorum is the default: "majority", "leader", "all" or a number.
 	AckQuorum string
-	// FormatLevel is that of what the brokers write: see topology.FormatLevel.
+	// FormatLevel is the level of the formats that the brokers write; see topology.FormatLevel.
 	FormatLevel uint64
 	Copies      int // how many brokers should have each queue group
 	Brokers     []Broker
-	// Promotions are the newest ones, oldest first.
+	// Promotions holds the most recent leader changes, oldest first.
 	Promotions []Promotion
-	// PromotionsTotal counts those that this broker has seen since its start,
-	// PromotionsUnclean those of them that may have lost a confirmed message.
+	// PromotionsTotal counts the leader changes that this broker has seen since its start.
+	// PromotionsUnclean counts the changes that may have lost a confirmed message.
 	PromotionsTotal, PromotionsUnclean uint64
-	QueuesMoving                       int // to another group
+	QueuesMoving                       int // queues that are moving to another group
 }
 
 // Broker is a member of the cluster.
 type Broker struct {
 	Name    string
-	Address string // of its backbone, "" for a broker alone
-	// Number is never another broker's, and State says how far it takes part: see
-	// topology.Members. 0 and "" before format level 1.
+	Address string // backbone address; "" for a standalone broker
+	// Number identifies the broker and is never reused. State is its membership state; see
+	// topology.Members. They are 0 and "" before format level 1.
 	Number uint64
 	State  string
-	// Leaves says that it is removed once it is drained.
+	// Leaves is set if the broker will be removed once it is drained.
 	Leaves bool
-	// Up says that it can be reached, and takes part.
+	// Up is set if the broker is reachable and takes part in the cluster.
 	Up bool
-	// Since is when that changed last, as far as this broker has seen.
+	// Since is the time when this broker last saw Up change.
 	Since time.Time
-	// DataLost says that it has come back without its data, and is kept out.
+	// DataLost is set if the broker came back without its data and is kept out.
 	DataLost bool
-	// DeadLink is the link to it that stays closed though it lives, "" for none.
+	// DeadLink names a link to the broker that stays closed although the broker is alive, or is "".
 	DeadLink string
-	// Detour is the broker that passes messages on because the way to it is cut, "" for none.
+	// Detour names the broker that relays messages because the direct path is cut, or is "".
 	Detour string
-	// Alarm is what it runs out of, "" for nothing: publishers are blocked at all
-	// brokers meanwhile.
+	// Alarm names the resource that the broker is low on, or is "". An alarm blocks publishers at all
+	// brokers.
 	Alarm string
 }
 
-// Shares are what the brokers have of the groups.
+// Shares describes how the groups are spread over the brokers.
 type Shares struct {
 	Brokers map[string]Share
-	// Moves is how many moves of queue groups there are until all brokers have their share,
-	// those under way among them.
+	// Moves counts the moves of queue group copies, pending or in progress, that remain until every
+	// broker has its share.
 	Moves int
 }
 
-// Share is what a broker has of the groups.
+// Share describes one broker's share of the groups.
 type Share struct {
-	// Copies is how many queue groups it has a copy of, CopiesAhead how many when nothing is
-	// to move any more.
+	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is the count after
+	// all copies have moved.
 	Copies, CopiesAhead int
-	// Leads is how many groups it leads, the topology among them.
+	// Leads counts the groups that the broker leads, including the topology.
 	Leads int
-	// MayStop says that nothing waits for it: it leads nothing, and each group that it has a copy
-	// of has a majority without it that can be reached, has caught up and is not drained.
+	// MayStop is set if the broker can be stopped safely. It leads no group, and each of its groups
+	// has a majority of other members that are reachable, caught up and not drained.
 	MayStop bool
 }
 
@@ -74,33 +74,31 @@ type Group struct {
 	ID                    uint32
 	Role                  string   // "leader", "follower", "candidate", "learner", RoleNone
 	Leader                string   // name of the leading broker, "" if unknown
-	Preferred             string   // the broker that is to lead it when all are well
+	Preferred             string   // the preferred leader
 	Members               []string // the brokers that have a copy, Preferred first
-	MovesFrom, MovesTo    []string // those of them that give it up, and that are getting one
-	Fixed                 bool     // an operator has chosen them
+	MovesFrom, MovesTo    []string // the members that are giving up their copy, and those getting one
+	Fixed                 bool     // an operator chose the members
 	Term                  uint64
 	Commit, Applied, Last uint64 // indexes
 	// LastTerm is the term of the last entry.
 	LastTerm uint64
 	// Floor is the index up to which entries are no longer kept.
 	Floor uint64
-	// Lag is how many entries this broker lacks of those that the leader told of
-	// last.
+	// Lag is the number of entries by which this broker is behind the leader's last reported index.
 	Lag uint64
-	// Latency is how long entries that were written here as their leader took of late.
+	// Latency is the recent latency of entries that this broker wrote as leader.
 	Latency time.Duration
-	// Mirrors are the other members, as the leader knows them; nil elsewhere.
+	// Mirrors describes the other members. It is nil unless this broker leads the group.
 	Mirrors []Mirror
 }
 
-// Mirror is what a group's leader knows of another member.
+// Mirror is the leader's view of another member of a group.
 type Mirror struct {
 	Name  string
 	Match uint64 // index up to which its disk has the leader's log
 	Lag   uint64 // entries that it lacks
-	Heard bool   // it answered lately
-	// Behind says that it needs entries that are no longer kept: it waits for a
-	// checkpoint.
+	Heard bool   // it responded recently
+	// Behind is set if the mirror needs entries that are no longer kept, and waits for a checkpoint.
 	Behind bool
 }
 
@@ -112,11 +110,11 @@ type Promotion struct {
 	To     string
 	Term   uint64
 	Reason string // "silent", "gone", "handed over", …
-	// Clean is false where too few positions could be heard for the ack quorum in
-	// use: a confirmed message may be lost.
+	// Clean is false if too few members reported their position for the ack quorum in use. A
+	// confirmed message may then be lost.
 	Clean      bool
-	Leaderless time.Duration // since the last sign of life of the leader before
-	// Positions are those that were compared, best first; none for a transfer.
+	Leaderless time.Duration // time since the previous leader was last heard
+	// Positions holds the log positions that were compared, best first. It is empty for a transfer.
 	Positions []CandidatePosition
 }
 
@@ -124,15 +122,15 @@ type Promotion struct {
 type CandidatePosition struct {
 	Broker      string
 	Term, Index uint64
-	Fenced      bool // it was a promise to take nothing more from older leaders
+	Fenced      bool // the member promised to accept nothing more from older leaders
 	Ineligible  bool // its log hung, or it was being stopped
 }
 
-// Opening says how others are to reach a broker that is alone.
+// Opening holds the settings that let other brokers join a standalone broker.
 type Opening struct {
-	// Backbone is the address, and Secret what the brokers share.
+	// Backbone is the address for other brokers. Secret is the cluster's shared secret.
 	Backbone, Secret string
-	// Copies is how many brokers are to have each queue, Groups the number of queue groups; 0 for the
-	// usual of a cluster.
+	// Copies is the number of copies of each queue, and Groups the number of queue groups. 0 means
+	// the default for clusters.
 	Copies, Groups int
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Importer is the part of a Source that makes what definitions say there is to be.
+// Importer is the part of a Source that imports definitions.
 type Importer interface {
-	// Import makes all of it at once, or nothing: ErrInvalid and ErrRefused then name what can't be. What is there
-	// already and is another stays, but for users, permissions, policies, limits and parameters, which become as they
-	// are defined. by is the user who may do everything in a new vhost.
+	// Import applies the definitions atomically. ErrInvalid and ErrRefused name the offending object.
+	// Existing users, permissions, policies, limits and parameters are overwritten; other existing
+	// objects are kept even if they differ. The user named in by gets full permissions in new vhosts.
 	Import(ctx context.Context, d *Definitions, by string) (httpapi.Imported, error)
 }
 
-// Definitions are what there is to be.
+// Definitions holds the objects to import.
 type Definitions struct {
 	Vhosts           []Defined[DefinedVhost]
 	Users            []Defined[User] // without Limits
@@ -30,32 +30,32 @@ type Definitions struct {
 	Bindings         []Defined[Binding]
 }
 
-// Defined is one of the definitions.
+// Defined is an object to import, with its position in the file.
 type Defined[T any] struct {
 	Is T
 	At Place
 }
 
-// DefinedVhost is a vhost. One that is there keeps what the definitions don't say.
+// DefinedVhost is a vhost to import. An existing vhost keeps the settings that the file omits.
 type DefinedVhost struct {
 	Vhost
 	KeepsType bool
 }
 
-// DefinedQueue is a queue.
+// DefinedQueue is a queue to import.
 type DefinedQueue struct {
 	Vhost, Name         string
 	Durable, AutoDelete bool
 	Arguments           map[string]any
 }
 
-// LimitsChange is what PutLimits does.
+// LimitsChange holds the arguments of PutLimits.
 type LimitsChange struct {
 	Of   LimitOf
 	Most map[string]*int64
 }
 
-// Place is where an object is in definitions, and what it is called.
+// Place identifies an object in a definitions file by position and name.
 type Place struct {
 	Section string // "queues"
 	Index   int
@@ -76,7 +76,8 @@ func (p Place) String() string {
 	return b.String()
 }
 
-// Transient are the queues and exchanges that a restart takes away, with their bindings, in some vhosts.
+// Transient returns the queues and exchanges of the selected vhosts that don't survive a restart,
+// with their bindings.
 func (d *Definitions) Transient(vhosts func(name string) bool) *Definitions {
 	type object struct {
 		vhost, name string

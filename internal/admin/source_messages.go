@@ -8,34 +8,34 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// ErrForbidden is what a Source wraps for what the user may not do.
+// ErrForbidden is wrapped by a Source when the user lacks a permission.
 var ErrForbidden = errors.New("admin: forbidden")
 
-// Messages is the part of a Source with single messages. It does what the user of a request may do with queues that this
-// broker leads.
+// Messages is the part of a Source that handles individual messages. It works on queues that this
+// broker leads, with the permissions of the requesting user.
 //
-// Errors: ErrNotFound, ErrForbidden, ErrRefused, and those of brokers that can't be reached.
+// Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
 type Messages interface {
-	// Browse returns messages and gives them to nobody.
+	// Browse returns messages without delivering them.
 	Browse(context.Context, Browsing) (Browsed, error)
-	// MoveMessages brings messages to other queues: a part of those that are asked for.
+	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, MessageMove) (MovedMessages, error)
 }
 
 // Browsing is a request to look at messages.
 type Browsing struct {
-	User          string // "" for an operator of the machine
+	User          string // "" for the local operator
 	Vhost, Queue  string
-	After         uint64 // the id behind which to begin
-	Match         string // text that they have somewhere; "" for all
+	After         uint64 // start after this id
+	Match         string // text that messages must contain; "" matches all
 	Most, Payload int    // how many messages, and how many bytes of each body
 }
 
-// Browsed is what there is.
+// Browsed is the result of Browse.
 type Browsed struct {
 	Messages []BrowsedMessage
 	Looked   int    // how many messages were compared
-	Next     uint64 // the id behind which to go on; 0 at the end
+	Next     uint64 // After for the next request; 0 at the end
 }
 
 // BrowsedMessage is a message in its queue.
@@ -43,7 +43,7 @@ type BrowsedMessage struct {
 	ID                   uint64
 	Unacked, Redelivered bool
 	Deliveries           uint32    // how often it was requeued
-	Came                 time.Time // zero if that is not known
+	Came                 time.Time // arrival time; zero if unknown
 	Exchange, RoutingKey string
 	Properties           amqp.Properties
 	Size                 int // of the whole body, in bytes
@@ -52,16 +52,16 @@ type BrowsedMessage struct {
 
 // MessageMove is a request to move messages.
 type MessageMove struct {
-	User         string // "" for an operator of the machine
+	User         string // "" for the local operator
 	Vhost, Queue string
-	// To is a queue of the same vhost, "" for the one where each message has died last.
+	// To names a queue in the same vhost. "" means the queue that last dead-lettered each message.
 	To           string
-	IDs          []uint64 // only these, if there are any
-	Match        string   // text that they have somewhere; "" for all
-	After, Until uint64   // the ids between which they are; Until may be 0
+	IDs          []uint64 // if not empty, move only these messages
+	Match        string   // text that messages must contain; "" matches all
+	After, Until uint64   // range of message ids; Until may be 0
 }
 
-// MovedMessages says what has become of them.
+// MovedMessages is the result of MoveMessages.
 type MovedMessages struct {
 	Moved, Homeless, Refused, Looked int
 	Next, Until                      uint64 // Next is 0 at the end

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// exchange is a request and what it is answered with. answer is a part of the
-// body, "" where there is none.
+// exchange is a request and its expected response. answer is a substring of the body, or "" for an
+// empty body.
 type exchange struct {
 	method, path, body string
 	code               int
@@ -33,7 +33,8 @@ func play(t *testing.T, s *Server, user string, exchanges []exchange) {
 
 const nothing = `{"error":"Object Not Found","reason":"Not Found"}`
 
-// What RabbitMQ 3.10.8 answers, but where it crashes (500) at what is no text.
+// The responses match RabbitMQ 3.10.8, except that RabbitMQ crashes (500) on values that are not
+// strings.
 func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 	f := newFake()
 	const hash = "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR"
@@ -45,9 +46,9 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 			`"hashing_algorithm":"rabbit_password_hashing_sha256","tags":["administrator"],"limits":{}}`},
 		{"PUT", "users/bob", `{"password":"secret","tags":["management","policymaker"]}`, 201, ""},
 		{"GET", "users/bob", "", 200, `"tags":["management","policymaker"]`},
-		// As a file that an editor has saved.
+		// The body looks like a file saved by an editor.
 		{"PUT", "users/bob", "\ufeff" + `{"password":"secret","tags":["management","policymaker"]}` + "\r\n", 204, ""},
-		// Without a password it has none from then on.
+		// A request without a password removes the password.
 		{"PUT", "users/bob", `{"tags":"management"}`, 204, ""},
 		{"GET", "users/bob", "", 200, `"password_hash":""`},
 		{"PUT", "users/carol", `{"password":"secret"}`, 400, `{"error":"bad_request","reason":"tags_not_present"}`},
@@ -59,7 +60,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		{"GET", "users/eve", "", 200, `"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha256","tags":["a","b","monitoring"]`},
 		{"PUT", "users/eve", `{"password_hash":"!!!","tags":"a"}`, 400, "not_base64"},
 		{"PUT", "users/eve", `{"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha256","tags":"a"}`, 204, ""},
-		// RabbitMQ stores it, and lets nobody in by it.
+		// RabbitMQ stores such a hash, but no login works with it.
 		{"PUT", "users/eve", `{"password_hash":"` + hash + `","hashing_algorithm":"rabbit_password_hashing_sha1","tags":"a"}`, 400, "hashing_algorithm"},
 		{"PUT", "users/fay", `nonsense`, 400, `"not_json"`},
 		{"PUT", "users/fay", `[1]`, 400, `"not_json"`},
@@ -78,10 +79,10 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 		names = append(names, u["name"].(string))
 	}
 	if got := strings.Join(names, " "); got != "a/b c admin alice bob dan eve guest" {
-		t.Errorf("users: %s", got)
+		t.Errorf("users: %s, want a/b c admin alice bob dan eve guest", got)
 	}
 	if w := serve(newServer(f), request("POST", "/api/users/fay")); w.Code != 405 || w.Header().Get("Allow") != "DELETE, GET, HEAD, OPTIONS, PUT" {
-		t.Errorf("POST: %d, Allow %q", w.Code, w.Header().Get("Allow"))
+		t.Errorf("POST: %d, Allow %q, want 405 and DELETE, GET, HEAD, OPTIONS, PUT", w.Code, w.Header().Get("Allow"))
 	}
 }
 

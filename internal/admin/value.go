@@ -13,8 +13,8 @@ import (
 // maxValueDepth bounds nested tables; the wire's own bound is lower.
 const maxValueDepth = 64
 
-// jsonTable turns an AMQP table into what encoding/json takes, whatever a
-// client put into it. Never nil: RabbitMQ prints {} for no arguments.
+// jsonTable converts any AMQP table to values that encoding/json can encode. It never returns nil,
+// because RabbitMQ prints {} for no arguments.
 func jsonTable(table map[string]any) map[string]any {
 	out := make(map[string]any, len(table))
 	for k, v := range table {
@@ -76,7 +76,7 @@ func printable(s string) string {
 	return strings.ToValidUTF8(s, "\uFFFD")
 }
 
-// flag and number are from requests, where tools write them as text too: "true", "5".
+// flag and number are request fields that also accept strings, since tools send "true" and "5".
 type (
 	flag   bool
 	number int

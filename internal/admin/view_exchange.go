@@ -33,9 +33,9 @@ func newBindingView(b *Binding) httpapi.Binding {
 	return v
 }
 
-// propertiesKey names a binding among those of the same two ends: the escaped
-// routing key, "~" for an empty one, and a hash where there are arguments.
-// RabbitMQ hashes an Erlang term; clients only hand the key back.
+// propertiesKey identifies a binding among those with the same source and destination. It consists
+// of the escaped routing key ("~" if empty) and a hash of the arguments, if any. RabbitMQ hashes an
+// Erlang term instead, but clients only send the key back.
 func propertiesKey(key string, arguments map[string]any) string {
 	name := strings.ReplaceAll(url.PathEscape(key), "~", "%7E")
 	if len(arguments) == 0 {

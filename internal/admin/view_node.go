@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// FollowedRabbitMQ is the RabbitMQ whose API this one follows: tools choose
-// what to call by it.
+// FollowedRabbitMQ is the RabbitMQ version that this API imitates. Tools use the version to decide
+// which calls to make.
 const FollowedRabbitMQ = "3.13.7"
 
 func newListenerView(node string, l Listener) httpapi.Listener {

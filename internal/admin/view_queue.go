@@ -19,11 +19,12 @@ func formatTime(t time.Time) *string {
 	return &s
 }
 
-// queueViewer shows some queues with what a request asks for of their past, or answers that it is too much.
+// queueViewer returns a function that builds a queue's view with the requested history. If the
+// history of that many queues would be too large, it writes an error response.
 func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*Queue) httpapi.Queue, ok bool) {
 	past := windowsOf(r)
 	if queues*past.numbers(s.rates.interval) > maxNumbers {
-		badRequest(w, fmt.Sprintf("that is too much past for %d queues: ask for fewer (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
+		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
 		return nil, false
 	}
 	return func(q *Queue) httpapi.Queue { return s.queueView(q, past) }, true
@@ -56,11 +57,11 @@ func (s *Server) queueView(q *Queue, w windows) httpapi.Queue {
 	return v
 }
 
-// messageMemory is about what a message takes in memory beside its content, in bytes: see package queue.
+// messageMemory is the approximate memory overhead of a message, in bytes; see package queue.
 const messageMemory = 28
 
-// placesOf says where a queue's messages are. Those of queues that go with a connection, a consumer or a broker are in
-// memory.
+// placesOf counts a queue's messages in memory and on disk. Exclusive, auto-delete and non-durable
+// queues keep their messages in memory.
 func placesOf(q *Queue) (p httpapi.QueuePlaces) {
 	messages, bytes := q.Ready+q.Unacked, q.ReadyBytes+q.UnackedBytes
 	p.Memory = messages * messageMemory

@@ -6,26 +6,26 @@ import (
 	"slices"
 )
 
-// right is what a user's tags have to give for a resource.
+// right is an access level that a resource requires and a user's tags grant.
 type right int
 
 const (
-	// managing is seeing what belongs to one's own vhosts and connections.
+	// managing allows users to see their own vhosts and connections.
 	managing right = iota
-	// monitoring is seeing brokers and all connections besides.
+	// monitoring also allows users to see brokers and all connections.
 	monitoring
-	// policymaking is making policies for vhosts that the user may enter.
+	// policymaking allows users to set policies in the vhosts that they may access.
 	policymaking
-	// administrating is changing what there is.
+	// administrating allows all changes.
 	administrating
 )
 
-// refusals are RabbitMQ's, for those who lack a right.
+// refusals holds RabbitMQ's error text for each missing right.
 var refusals = [...]string{
 	managing: "Not management user", monitoring: "Not monitor user", policymaking: "Not policymaker user", administrating: "Not administrator user",
 }
 
-// tagsOf are the tags of which one gives a right.
+// tagsOf lists the tags that grant each right. Any one of them suffices.
 var tagsOf = [...][]string{
 	managing:       {"management", "policymaker", "monitoring", "administrator"},
 	monitoring:     {"monitoring", "administrator"},
@@ -35,14 +35,14 @@ var tagsOf = [...][]string{
 
 // viewer is the user who makes a request.
 type viewer struct {
-	name   string // "" for an operator of the machine, who is no user
+	name   string // "" for the local operator, who has a token instead of a user
 	tags   []string
 	source Source
 }
 
 type viewerKey struct{}
 
-// withViewer is r as the user's.
+// withViewer returns r with the named user as its viewer.
 func (s *Server) withViewer(r *http.Request, name string) *http.Request {
 	v := &viewer{name: name, source: s.config.Source}
 	if u, ok := s.config.Source.User(name); ok {
@@ -51,25 +51,25 @@ func (s *Server) withViewer(r *http.Request, name string) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
 
-// withOperator is r as that of who administrates a broker's machine.
+// withOperator returns r with the local operator, an administrator, as its viewer.
 func (s *Server) withOperator(r *http.Request) *http.Request {
 	v := &viewer{tags: []string{"administrator"}, source: s.config.Source}
 	return r.WithContext(context.WithValue(r.Context(), viewerKey{}, v))
 }
 
-// viewerOf is who makes a request. REQUIRES: it came through authenticated.
+// viewerOf returns the request's viewer. REQUIRES: r has passed through authenticated.
 func viewerOf(r *http.Request) *viewer { return r.Context().Value(viewerKey{}).(*viewer) }
 
 func (v *viewer) has(need right) bool {
 	return slices.ContainsFunc(tagsOf[need], func(tag string) bool { return slices.Contains(v.tags, tag) })
 }
 
-// enters says whether the user may see what is in a vhost.
+// enters reports whether the viewer may see the contents of a vhost.
 func (v *viewer) enters(vhost string) bool {
 	return v.has(administrating) || v.source.MayEnter(v.name, vhost)
 }
 
-// entering is enters, asked once for each vhost: for lists.
+// entering returns a version of enters that caches its results, for use in lists.
 func (v *viewer) entering() func(vhost string) bool {
 	known := make(map[string]bool)
 	return func(vhost string) bool {
@@ -82,10 +82,10 @@ func (v *viewer) entering() func(vhost string) bool {
 	}
 }
 
-// owns says whether the user may see what is on a user's connection.
+// owns reports whether the viewer may see the given user's connections.
 func (v *viewer) owns(user string) bool { return v.has(monitoring) || v.name == user }
 
-// refuse answers as RabbitMQ does to those who may not: 401, not 403.
+// refuse responds that access is denied. Like RabbitMQ it uses 401, not 403.
 func refuse(w http.ResponseWriter, reason string) {
 	writeError(w, http.StatusUnauthorized, "not_authorised", reason)
 }

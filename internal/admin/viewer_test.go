@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// asked is what somebody asks for, and the reason why not, "" where it is shown.
+// asked is a request and the expected reason for refusing it, or "" if it is allowed.
 type asked struct{ method, path, refusal string }
 
 const (
@@ -17,8 +17,8 @@ const (
 	notObject  = "User not authorised to access object"
 )
 
-// withPeople is a fake with a user for each tag. Those with management have
-// permissions in "/", the others in no vhost.
+// withPeople returns a fake with a user for each tag. Users with the management tag have
+// permissions in "/"; the others have none.
 func withPeople() *fakeSource {
 	f := newFake()
 	for name, tag := range map[string]string{
@@ -30,7 +30,7 @@ func withPeople() *fakeSource {
 	return f
 }
 
-// What RabbitMQ 3.10.8 answers to users by their tags.
+// The responses for each tag match RabbitMQ 3.10.8.
 func TestTagsSayWhatIsShown(t *testing.T) {
 	connection, channel := "connections/"+url.PathEscape(peer), "channels/"+url.PathEscape(peer+" (1)")
 	read := []string{
@@ -120,10 +120,10 @@ func TestWhatIsNotTheUsersOwnIsLeftOut(t *testing.T) {
 	r.SetBasicAuth("mgmt", "secret")
 	v := decoded[object](t, serve(s, r))
 	if v["node"] != nil || v["listeners"] != nil || v["contexts"] != nil {
-		t.Errorf("the overview of one who may not monitor: %v", v)
+		t.Errorf("the overview without the monitoring right is %v, want no node, listeners or contexts", v)
 	}
 	if queues, objects := v["queue_totals"].(object), v["object_totals"].(object); queues["messages"] != 7.0 || objects["queues"] != 2.0 || objects["connections"] != 0.0 {
-		t.Errorf("counted %v, %v", queues, objects)
+		t.Errorf("counted %v, %v, want 7 messages, 2 queues and no connections", queues, objects)
 	}
 }
 
@@ -133,10 +133,10 @@ func TestUsersCloseTheirOwnConnections(t *testing.T) {
 	r := request("DELETE", "/api/connections/"+url.PathEscape(peer))
 	r.SetBasicAuth("mon", "secret")
 	if w := serve(newServer(f), r); w.Code != 401 || len(f.closed) > 0 {
-		t.Errorf("another's: %d %s", w.Code, w.Body)
+		t.Errorf("closing another user's connection: %d %s, want 401 and nothing closed", w.Code, w.Body)
 	}
 	r.SetBasicAuth("mgmt", "secret")
 	if w := serve(newServer(f), r); w.Code != 204 || len(f.closed) != 1 {
-		t.Errorf("its own: %d %s", w.Code, w.Body)
+		t.Errorf("closing the user's own connection: %d %s, want 204 and one closed", w.Code, w.Body)
 	}
 }
