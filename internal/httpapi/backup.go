@@ -1,6 +1,6 @@
 package httpapi
 
-// Restored is what a restore has made of a backup.
+// Restored counts the objects that a restore created.
 type Restored struct {
 	Vhosts      int    `json:"vhosts"`
 	Exchanges   int    `json:"exchanges"`
@@ -10,6 +10,6 @@ type Restored struct {
 	Permissions int    `json:"permissions"`
 	Messages    uint64 `json:"messages"`
 	Bytes       uint64 `json:"bytes"`
-	// Kept is what was there already, and is the same.
+	// Kept counts the objects that already existed unchanged.
 	Kept int `json:"kept"`
 }

@@ -1,13 +1,14 @@
 package httpapi
 
-// Browsed are messages that nobody was given: MirrorMQ's.
+// Browsed lists messages without delivering them. It is a MirrorMQ extension.
 type Browsed struct {
 	Messages []BrowsedMessage `json:"messages"`
 	Looked   int              `json:"looked_at"` // how many messages were compared
-	Next     *string          `json:"next"`      // the id behind which to go on; null at the end
+	Next     *string          `json:"next"`      // "after" for the next request; null at the end
 }
 
-// BrowsedMessage is a message in its queue. Its id is text, since it may have more digits than a program's numbers.
+// BrowsedMessage is a message in its queue. Its id is a string, since JSON numbers may lose
+// precision.
 type BrowsedMessage struct {
 	ID          string `json:"id"`
 	State       string `json:"state"` // "ready" or "unacknowledged"
@@ -22,12 +23,12 @@ type BrowsedMessage struct {
 	Encoding    string `json:"payload_encoding"` // "string" or "base64"
 }
 
-// Moved is what has become of a part of the messages that were to move: MirrorMQ's.
+// Moved is the result of moving one batch of messages. It is a MirrorMQ extension.
 type Moved struct {
 	Moved    int     `json:"moved"`
-	Homeless int     `json:"without_queue"` // have none to go to, and stay
-	Refused  int     `json:"refused"`       // by a queue that is full: they stay
+	Homeless int     `json:"without_queue"` // not moved: no target queue
+	Refused  int     `json:"refused"`       // not moved: the target queue is full
 	Looked   int     `json:"looked_at"`
-	Next     *string `json:"next"`  // the id behind which to go on; null at the end
-	Until    string  `json:"until"` // the last id that is meant: to be sent along when going on
+	Next     *string `json:"next"`  // "after" for the next request; null at the end
+	Until    string  `json:"until"` // the last selected id; pass it with the next request
 }

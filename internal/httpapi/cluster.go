@@ -2,7 +2,7 @@ package httpapi
 
 import "time"
 
-// Cluster is the cluster as the broker that answers sees it.
+// Cluster is the responding broker's view of the cluster.
 type Cluster struct {
 	Name      string `json:"name"` // of the broker that answers
 	AckQuorum string `json:"ack_quorum"`
@@ -13,10 +13,10 @@ type Cluster struct {
 
 	// Copies is how many brokers should have each queue group. Releases before 0.3.0 leave it out.
 	Copies int `json:"copies,omitempty"`
-	// MovesLeft is how many moves of queue groups there are until all brokers have their share.
+	// MovesLeft counts the moves of queue group copies that remain until every broker has its share.
 	MovesLeft int `json:"moves_left"`
-	// QueuesMoving is how many queues are on their way to another group: clients use them there, and what the former one
-	// has of them follows.
+	// QueuesMoving counts the queues that are moving to another group. Clients use the new group
+	// while the old group forwards the remaining messages.
 	QueuesMoving int `json:"queues_moving"`
 
 	FormatLevel       uint64 `json:"format_level"`
@@ -30,33 +30,33 @@ type Broker struct {
 	Address string    `json:"address,omitempty"`
 	Running bool      `json:"running"`
 	Since   time.Time `json:"since"`
-	// Number is never another broker's. State is joining, active, draining or removed. Neither is
-	// there while brokers of release 0.1.0 take part.
+	// Number identifies the broker and is never reused. State is joining, active, draining or
+	// removed. Both are absent while the cluster has brokers of release 0.1.0.
 	Number uint64 `json:"number,omitempty"`
 	State  string `json:"state,omitempty"`
-	// Leaves says that it is removed once it is drained.
+	// Leaves is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
-	// Copies is how many queue groups it has a copy of, CopiesAhead how many when there are no moves
-	// left. Leads is how many groups it leads, the topology among them.
+	// Copies counts the queue groups that the broker has a copy of. CopiesAhead is the count after
+	// all copies have moved. Leads counts the groups that it leads, including the topology.
 	Copies      int `json:"copies"`
 	CopiesAhead int `json:"copies_ahead"`
 	Leads       int `json:"leads"`
-	// MayStop says that the others go on at once without it: it leads nothing, and what it has a copy
-	// of has a majority that has caught up among the others that are not drained.
+	// MayStop is set if stopping the broker causes no interruption. It leads no group, and each of
+	// its groups has a majority of other members that are caught up and not drained.
 	MayStop bool `json:"may_stop"`
-	// DataLost says that it came back without its data and is kept out.
+	// DataLost is set if the broker came back without its data and is kept out.
 	DataLost bool `json:"data_lost,omitempty"`
-	// DeadLink is why it isn't running for the broker that was asked, though it lives: this link
-	// to it stays closed ("beats", "replication", "gateway", "transfer").
+	// DeadLink names a link from the responding broker that stays closed: "beats", "replication",
+	// "gateway" or "transfer". Running is then false, although the broker is alive.
 	DeadLink string `json:"dead_link,omitempty"`
-	// Detour is the broker that passes messages on between it and the broker that was asked, while
-	// the way between them is cut.
+	// Detour names the broker that relays messages while the direct path from the responding broker
+	// is cut.
 	Detour string `json:"detour,omitempty"`
-	// Alarm is why it has the publishers of all brokers wait: "low on disk".
+	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk".
 	Alarm string `json:"alarm,omitempty"`
 }
 
-// ClusterGroup is a group with those who have a copy of it.
+// ClusterGroup is a group with its members.
 type ClusterGroup struct {
 	Group
 	Kind      string   `json:"kind"` // topology or queues
@@ -64,19 +64,19 @@ type ClusterGroup struct {
 	Members   []string `json:"members"` // the preferred leader first
 	LastTerm  uint64   `json:"last_term"`
 	Lag       uint64   `json:"lag"`
-	Mirrors   []Mirror `json:"mirrors"` // empty where the group is led elsewhere
+	Mirrors   []Mirror `json:"mirrors"` // empty if another broker leads the group
 	Moves     *Move    `json:"moves,omitempty"`
 	// Fixed says that an operator has chosen the members.
 	Fixed bool `json:"fixed,omitempty"`
 }
 
-// Move is a queue group on its way: the brokers that give up their copy, and those that are getting one.
+// Move lists the brokers that are giving up their copy of a queue group, and those getting one.
 type Move struct {
 	From []string `json:"from"`
 	To   []string `json:"to"`
 }
 
-// Mirror is what a group's leader knows of another copy.
+// Mirror is the leader's view of another copy of a group.
 type Mirror struct {
 	Name   string `json:"name"`
 	Match  uint64 `json:"match"`
@@ -98,7 +98,7 @@ type Promotion struct {
 	Positions  []Position `json:"positions"` // best first
 }
 
-// Position is how far the log of one broker reached when a leader was chosen.
+// Position is one broker's log position at a leader election.
 type Position struct {
 	Broker  string `json:"broker"`
 	Term    uint64 `json:"term"`
@@ -107,39 +107,41 @@ type Position struct {
 	Unfit   bool   `json:"unfit"`
 }
 
-// Transferred is the answer to POST /api/cluster/transfer: who leads the group now.
+// Transferred is the response to POST /api/cluster/transfer. It names the new leader.
 type Transferred struct {
 	Group  uint32 `json:"group"`
 	Leader string `json:"leader"`
 }
 
-// Member is the body of what is asked of one broker of the cluster, and the answer.
+// Member is the request and response for replacing, draining, undraining or removing a broker.
 type Member struct {
 	Broker string `json:"broker"`
 }
 
-// ClusterSettings is the body of POST /api/cluster/settings, and its answer: what is 0 stays as it is.
+// ClusterSettings is the request and response of POST /api/cluster/settings. Omitted settings stay
+// unchanged.
 type ClusterSettings struct {
 	Copies int `json:"copies,omitempty"`
 	Groups int `json:"groups,omitempty"`
 }
 
-// GroupPlace is the body of POST /api/cluster/place, and its answer: the brokers that a queue group is to be on,
-// the first of which leads it. Without brokers the cluster chooses them.
+// GroupPlace is the request and response of POST /api/cluster/place. It assigns a queue group to
+// brokers, leader first. If Brokers is empty, the cluster chooses them.
 type GroupPlace struct {
 	Group   uint32   `json:"group"`
 	Brokers []string `json:"brokers"`
 }
 
-// QueueMove is the body of POST /api/cluster/move, and its answer: the group that a queue is to go to.
+// QueueMove is the request and response of POST /api/cluster/move. Group is the queue's target
+// group.
 type QueueMove struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue"`
 	Group uint32 `json:"group"`
 }
 
-// Opening is the body of POST /api/cluster/open: how others are to reach a broker that is alone. The answer has
-// no secret.
+// Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
+// broker. The response repeats it without the secret.
 type Opening struct {
 	Backbone string `json:"backbone"`
 	Secret   string `json:"cluster_secret,omitempty"`

@@ -61,5 +61,5 @@ type ConnectionDetails struct {
 	Name     string `json:"name"`
 	PeerHost string `json:"peer_host"`
 	PeerPort int    `json:"peer_port"`
-	UserName string `json:"user_provided_name,omitempty"` // MirrorMQ's
+	UserName string `json:"user_provided_name,omitempty"` // MirrorMQ extension
 }

@@ -1,12 +1,14 @@
 package httpapi
 
-// Imported is what an import of definitions has done.
+// Imported is the result of importing definitions.
 type Imported struct {
-	// Made counts what was made or changed, and Kept what was there already and is the same.
+	// Made counts the objects created or changed. Kept counts the objects that already existed
+	// unchanged.
 	Made int `json:"made"`
 	Kept int `json:"kept"`
-	// Passed says what was passed over, and why: what is there and is another, and what a broker makes itself.
+	// Passed lists the skipped objects with the reason: they exist with other settings, or the broker
+	// creates them itself.
 	Passed []string `json:"passed_over"`
-	// Warnings are about what was made.
+	// Warnings concern objects that were imported.
 	Warnings []string `json:"warnings"`
 }

@@ -1,11 +1,10 @@
-// Package httpapi holds the JSON objects that the HTTP API answers with:
-// internal/admin writes them, and the program's commands read them.
+// Package httpapi defines the JSON objects of the HTTP API. internal/admin writes them, and the
+// command line reads them.
 //
-// They are RabbitMQ's, with its field names and in its order, so that its tools
-// work with MirrorMQ and our commands with a RabbitMQ. Fields that describe
-// Erlang's inside (reductions, garbage collection) are left out: no client can
-// rely on them. What MirrorMQ adds is named at the end of each. All of cluster.go
-// is MirrorMQ's own: RabbitMQ has no such resource.
+// They use RabbitMQ's field names and order, so that its tools work with MirrorMQ and our commands
+// work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection) are omitted,
+// since no client can rely on them. MirrorMQ's extensions are marked, and usually come last. All of
+// cluster.go is an extension.
 //
 //	overview.go    GET /api/overview
 //	node.go        GET /api/nodes

@@ -13,7 +13,7 @@ type Exchange struct {
 	MessageStats ExchangeStats  `json:"message_stats"`
 }
 
-// ExchangeStats are the messages that came in, and those that went out to queues and exchanges.
+// ExchangeStats counts an exchange's incoming messages, and those routed to queues and exchanges.
 type ExchangeStats struct {
 	PublishIn  uint64  `json:"publish_in"`
 	InDetails  Details `json:"publish_in_details"`
@@ -21,7 +21,7 @@ type ExchangeStats struct {
 	OutDetails Details `json:"publish_out_details"`
 }
 
-// Add adds what another broker has counted.
+// Add adds another broker's counters and rates.
 func (s *ExchangeStats) Add(other *ExchangeStats) {
 	s.PublishIn += other.PublishIn
 	s.PublishOut += other.PublishOut

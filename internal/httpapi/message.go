@@ -1,6 +1,6 @@
 package httpapi
 
-// Message is one that was got from a queue.
+// Message is a message fetched from a queue.
 type Message struct {
 	Size        int    `json:"payload_bytes"`
 	Redelivered bool   `json:"redelivered"`
@@ -12,12 +12,12 @@ type Message struct {
 	Encoding    string `json:"payload_encoding"` // "string" or "base64"
 }
 
-// Route is where a message would go: MirrorMQ's.
+// Route lists the queues that a message would reach. It is a MirrorMQ extension.
 type Route struct {
 	Queues []string `json:"queues"`
 }
 
-// Routed says whether a queue has what was published.
+// Routed says whether a published message reached a queue.
 type Routed struct {
 	Routed bool `json:"routed"`
 }

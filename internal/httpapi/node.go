@@ -1,6 +1,6 @@
 package httpapi
 
-// Node is the broker that answers.
+// Node describes the responding broker.
 type Node struct {
 	Name          string   `json:"name"`
 	Type          string   `json:"type"`
@@ -20,14 +20,14 @@ type Node struct {
 	SocketsTotal  int      `json:"sockets_total"`
 	DataDirectory string   `json:"db_dir"`
 	Partitions    []string `json:"partitions"`
-	Version       string   `json:"version"` // MirrorMQ's
+	Version       string   `json:"version"` // MirrorMQ extension
 	Goroutines    int      `json:"goroutines"`
-	Log           *Log     `json:"log"`    // MirrorMQ's
-	Groups        []Group  `json:"groups"` // MirrorMQ's
+	Log           *Log     `json:"log"`    // MirrorMQ extension
+	Groups        []Group  `json:"groups"` // MirrorMQ extension
 	NodeBasics
 }
 
-// NodeBasics are fields without which tools don't read a node. They say the same of every broker.
+// NodeBasics holds fields that tools require in a node. They are the same for every broker.
 type NodeBasics struct {
 	RatesMode    string   `json:"rates_mode"`
 	Plugins      []string `json:"enabled_plugins"`
@@ -37,13 +37,13 @@ type NodeBasics struct {
 	Compatible   string   `json:"rabbitmq_version"`
 }
 
-// Peer is what a broker knows of another one, with zeros for fields without which tools don't
-// read a node. Who reads a list of nodes may read it as a Node, whose other fields are then zero.
+// Peer is one broker's view of another. It includes zeros for the fields that tools require.
+// Clients may decode it as a Node, whose other fields are then zero.
 type Peer struct {
 	Name          string `json:"name"`
 	Type          string `json:"type"`
 	Running       bool   `json:"running"`
-	Uptime        int64  `json:"uptime"` // ms since it was met
+	Uptime        int64  `json:"uptime"` // ms since the peer became reachable
 	MemoryAlarm   bool   `json:"mem_alarm"`
 	DiskAlarm     bool   `json:"disk_free_alarm"`
 	Processors    int    `json:"processors"`      // 0

@@ -1,25 +1,25 @@
 package httpapi
 
-// Overview is a broker in short.
+// Overview is the summary that GET /api/overview returns.
 type Overview struct {
 	ManagementVersion string         `json:"management_version"`
 	RabbitMQVersion   string         `json:"rabbitmq_version"`
-	Runtime           string         `json:"erlang_version"`      // Go's
-	RuntimeInFull     string         `json:"erlang_full_version"` // Go's
+	Runtime           string         `json:"erlang_version"`      // the Go version
+	RuntimeInFull     string         `json:"erlang_full_version"` // the Go version
 	ProductName       string         `json:"product_name"`
 	ProductVersion    string         `json:"product_version"`
 	ClusterName       string         `json:"cluster_name"`
 	RatesMode         string         `json:"rates_mode"`
-	StatisticsQueue   int            `json:"statistics_db_event_queue"` // RabbitMQ's; 0
+	StatisticsQueue   int            `json:"statistics_db_event_queue"` // always 0 in MirrorMQ
 	ExchangeTypes     []ExchangeType `json:"exchange_types"`
 	MessageStats      MessageStats   `json:"message_stats"`
 	ChurnRates        ChurnRates     `json:"churn_rates"`
 	QueueTotals       QueueTotals    `json:"queue_totals"`
 	ObjectTotals      ObjectTotals   `json:"object_totals"`
-	// Brokers are those whose clients are counted: MirrorMQ's.
+	// Brokers lists the brokers whose clients are counted. It is a MirrorMQ extension.
 	Brokers []string `json:"brokers,omitempty"`
 
-	// For those who may monitor.
+	// These fields require the monitoring right.
 	Node      string      `json:"node,omitempty"`
 	Listeners *[]Listener `json:"listeners,omitempty"`
 	Contexts  *[]Context  `json:"contexts,omitempty"`
@@ -31,7 +31,7 @@ type ExchangeType struct {
 	Enabled bool   `json:"enabled"`
 }
 
-// ChurnRates count what came and went.
+// ChurnRates counts opened and closed connections and channels, and created and deleted queues.
 type ChurnRates struct {
 	ConnectionsOpened uint64 `json:"connection_created"`
 	ConnectionsClosed uint64 `json:"connection_closed"`
@@ -50,7 +50,7 @@ type ChurnRates struct {
 	QueuesDeletedDetails     Details `json:"queue_deleted_details"`
 }
 
-// counters are all of them with their rates.
+// counters returns pointers to each counter and its rate.
 func (c *ChurnRates) counters() [7]struct {
 	total   *uint64
 	details *Details
@@ -86,7 +86,7 @@ func (o *Overview) ForgetRates() {
 	}
 }
 
-// Add adds what another broker has counted.
+// Add adds another broker's counters and rates.
 func (c *ChurnRates) Add(other *ChurnRates) {
 	to := c.counters()
 	for i, from := range other.counters() {
@@ -95,7 +95,7 @@ func (c *ChurnRates) Add(other *ChurnRates) {
 	}
 }
 
-// QueueTotals are the messages in all queues.
+// QueueTotals counts the messages in all queues.
 type QueueTotals struct {
 	Messages uint64 `json:"messages"`
 	Ready    uint64 `json:"messages_ready"`
@@ -107,7 +107,7 @@ type QueueTotals struct {
 	UnackedDetails  Details `json:"messages_unacknowledged_details"`
 }
 
-// ObjectTotals are how many there are of each.
+// ObjectTotals counts objects by kind.
 type ObjectTotals struct {
 	Channels    int `json:"channels"`
 	Connections int `json:"connections"`

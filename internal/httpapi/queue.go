@@ -13,7 +13,7 @@ type Queue struct {
 	State      string         `json:"state"`
 	Policy     *string        `json:"policy"`
 	Operator   *string        `json:"operator_policy"`
-	Effective  map[string]any `json:"effective_policy_definition"` // of both policies
+	Effective  map[string]any `json:"effective_policy_definition"` // both policies merged
 	IdleSince  *string        `json:"idle_since,omitempty"`
 
 	Consumers       int     `json:"consumers"`
@@ -27,7 +27,8 @@ type Queue struct {
 	BytesReady      uint64  `json:"message_bytes_ready"`
 	BytesUnacked    uint64  `json:"message_bytes_unacknowledged"`
 	QueuePlaces
-	// Capacity is how much of the time consumers could take more; Utilisation is its older name.
+	// Capacity is the fraction of time in which consumers could take more. Utilisation is its older
+	// name.
 	Capacity    float64 `json:"consumer_capacity"`
 	Utilisation float64 `json:"consumer_utilisation"`
 
@@ -35,18 +36,18 @@ type Queue struct {
 	Owner        *Owner       `json:"owner_pid_details,omitempty"`
 	Leader       string       `json:"leader,omitempty"`
 	Members      []string     `json:"members,omitempty"`
-	// Of a single queue; Holders are MirrorMQ's.
+	// These two are set only in the response for a single queue. Holders is a MirrorMQ extension.
 	Details *[]Consumer `json:"consumer_details,omitempty"`
 	Holders *[]Holder   `json:"unacknowledged_details,omitempty"`
 
-	// MirrorMQ's:
+	// MirrorMQ extensions:
 	AckQuorum string   `json:"ack_quorum,omitempty"`
 	Group     uint32   `json:"group"`
 	OldestAge int64    `json:"oldest_message_age"`  // ms; 0 without messages
-	Attention []string `json:"attention,omitempty"` // why an operator may have to do something
+	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
 }
 
-// QueuePlaces say where a queue's messages are: in memory alone, or on disk.
+// QueuePlaces counts a queue's messages that are only in memory, and those on disk.
 type QueuePlaces struct {
 	Memory             uint64 `json:"memory"` // of the queue, in bytes
 	MessagesRAM        uint64 `json:"messages_ram"`
@@ -73,7 +74,7 @@ type Consumer struct {
 	Arguments   map[string]any `json:"arguments"`
 	Channel     ChannelDetails `json:"channel_details"`
 	Queue       QueueName      `json:"queue"`
-	Timeout     int            `json:"consumer_timeout"` // 0: an acknowledgement may take as long as it likes
+	Timeout     int            `json:"consumer_timeout"` // 0 means no acknowledgement timeout
 }
 
 // ChannelDetails names a consumer's channel.
@@ -81,14 +82,14 @@ type ChannelDetails struct {
 	Name           string `json:"name"`
 	Number         int    `json:"number"`
 	ConnectionName string `json:"connection_name"`
-	UserName       string `json:"user_provided_name,omitempty"` // of the connection: MirrorMQ's
+	UserName       string `json:"user_provided_name,omitempty"` // client-provided connection name; MirrorMQ extension
 	Node           string `json:"node"`
 	PeerHost       string `json:"peer_host"`
 	PeerPort       int    `json:"peer_port"`
 	User           string `json:"user"`
 }
 
-// Holder is a channel that has messages and has not acknowledged them.
+// Holder is a channel that holds unacked messages.
 type Holder struct {
 	Channel  ChannelDetails `json:"channel_details"`
 	Messages uint64         `json:"messages"`

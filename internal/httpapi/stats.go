@@ -21,20 +21,20 @@ func (r Rate) IsZero() bool { return !r.Known() }
 // Details is RabbitMQ's "…_details" object.
 type Details struct {
 	Rate Rate `json:"rate,omitzero"`
-	// What it was, the newest first, for those who ask for it.
+	// The history, newest first, is included only on request.
 	Samples     []Sample `json:"samples,omitempty"`
 	Average     *float64 `json:"avg,omitempty"`
 	AverageRate *float64 `json:"avg_rate,omitempty"`
 }
 
-// Sample is what a number was.
+// Sample is a value at a point in time.
 type Sample struct {
 	Value uint64 `json:"sample"`
 	Time  int64  `json:"timestamp"` // ms of the Unix epoch
 }
 
-// Add adds another broker's rate and samples. To each is added what the other had last until then: it may not have
-// taken the newest yet.
+// Add adds another broker's rate and samples. Each sample gets the other broker's latest value at
+// or before its time, because that broker may not have taken the newest sample yet.
 func (d *Details) Add(other *Details) {
 	d.Rate += other.Rate
 	theirs := other.Samples
@@ -60,7 +60,7 @@ type MessageStats struct {
 	Get, GetEmpty, GetNoAck, Publish, Redeliver, ReturnUnroutable   Counter
 }
 
-// Counter is how many messages there have been, and how many a second lately.
+// Counter is a total number of messages with its recent rate.
 type Counter struct {
 	Total uint64
 	Details
@@ -71,7 +71,7 @@ type namedCounter struct {
 	counter *Counter
 }
 
-// named are the counters with their names, in RabbitMQ's (alphabetical) order.
+// named returns the counters with their names, in RabbitMQ's (alphabetical) order.
 func (m *MessageStats) named() [12]namedCounter {
 	return [...]namedCounter{
 		{"ack", &m.Ack},
@@ -98,8 +98,8 @@ func (m *MessageStats) Add(other *MessageStats) {
 	}
 }
 
-// MarshalJSON implements json.Marshaler. It writes rates with one digit behind
-// the point, as RabbitMQ does, and without a map: there may be many queues.
+// MarshalJSON implements json.Marshaler. It writes rates with one decimal place, as RabbitMQ does.
+// It avoids building a map, because there may be many queues.
 func (m MessageStats) MarshalJSON() ([]byte, error) {
 	b := make([]byte, 0, 1024)
 	separator := byte('{')
@@ -126,8 +126,7 @@ func (m MessageStats) MarshalJSON() ([]byte, error) {
 	return append(b, '}'), nil
 }
 
-// UnmarshalJSON implements json.Unmarshaler. A RabbitMQ leaves out what it has
-// not counted yet.
+// UnmarshalJSON implements json.Unmarshaler. RabbitMQ omits counters that it has not used yet.
 func (m *MessageStats) UnmarshalJSON(text []byte) error {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(text, &fields); err != nil {

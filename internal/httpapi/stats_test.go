@@ -19,22 +19,22 @@ func TestMessageStatsAreReadAsTheyWereWritten(t *testing.T) {
 	}
 	var got MessageStats
 	if err := json.Unmarshal(text, &got); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v: %s read as %+v", err, text, got)
+		t.Errorf("error %v: %s read as %+v, want the original stats", err, text, got)
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(text, &fields); err != nil || len(fields) != 2*reflect.TypeFor[MessageStats]().NumField() {
-		t.Errorf("%v: %d fields in %s", err, len(fields), text)
+		t.Errorf("error %v: %d fields in %s, want two per counter", err, len(fields), text)
 	}
 }
 
-// A RabbitMQ that has counted nothing yet says so by an empty object.
+// RabbitMQ sends an empty object before it has counted anything.
 func TestMessageStatsMayBeLeftOut(t *testing.T) {
 	got := MessageStats{Publish: Counter{Total: 1}}
 	if err := json.Unmarshal([]byte(`{"ack":2,"ack_details":{"rate":1.5},"else":"x"}`), &got); err != nil || got.Ack.Total != 2 || got.Ack.Rate != 1.5 {
-		t.Errorf("%v: %+v", err, got)
+		t.Errorf("error %v, stats %+v; want 2 acks at the rate 1.5", err, got)
 	}
 	if err := json.Unmarshal([]byte(`{"ack":"x"}`), &got); err == nil {
-		t.Error("a text as a number is taken")
+		t.Error("a string is accepted as a counter, want an error")
 	}
 }
 
@@ -43,6 +43,6 @@ func TestSamplesOfOneTimeAreAddedUp(t *testing.T) {
 	d := Details{Rate: 1, Samples: []Sample{{2, 10_000}, {1, 5_000}}, Average: &average}
 	d.Add(&Details{Rate: 2, Samples: []Sample{{10, 10_000}, {10, 7_000}}, Average: &other})
 	if want := []Sample{{12, 10_000}, {1, 5_000}}; d.Rate != 3 || !reflect.DeepEqual(d.Samples, want) || average != 11.5 {
-		t.Errorf("%+v", d)
+		t.Errorf("the sum is %+v, want rate 3, average 11.5 and samples %v", d, want)
 	}
 }

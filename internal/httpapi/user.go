@@ -11,7 +11,7 @@ type User struct {
 	Limits    Limits   `json:"limits"`
 }
 
-// Limits are how much of what a user or a vhost may have, by name.
+// Limits holds the limits of a user or a vhost, by name.
 type Limits map[string]int64
 
 // VhostLimits are the limits of a vhost.
@@ -34,7 +34,7 @@ type Parameter struct {
 	Name      string          `json:"name"`
 }
 
-// Shovel is how a shovel goes on.
+// Shovel is the status of a shovel.
 type Shovel struct {
 	Node   string `json:"node"`
 	Vhost  string `json:"vhost"`
@@ -50,7 +50,8 @@ type GlobalParameter struct {
 	Value json.RawMessage `json:"value"`
 }
 
-// TopicPermission is with which routing keys a user may publish to a topic exchange, and bind from it.
+// TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
+// to bind from it.
 type TopicPermission struct {
 	User     string `json:"user"`
 	Vhost    string `json:"vhost"`
@@ -59,7 +60,7 @@ type TopicPermission struct {
 	Read     string `json:"read"`
 }
 
-// Permission is what a user may do in a vhost, each a regular expression.
+// Permission holds a user's permissions in a vhost, as regular expressions.
 type Permission struct {
 	User      string `json:"user"`
 	Vhost     string `json:"vhost"`
@@ -87,7 +88,7 @@ type Vhost struct {
 	ClusterState    map[string]string `json:"cluster_state"`
 }
 
-// VhostMetadata repeats what a vhost says of itself.
+// VhostMetadata repeats a vhost's description and tags.
 type VhostMetadata struct {
 	Description string   `json:"description"`
 	Tags        []string `json:"tags"`
