@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// brokerWide are what /metrics and /metrics/per-object have beside the families.
+// brokerWide holds the metrics that /metrics and /metrics/per-object serve in addition to families.
 var brokerWide = []family{{"", []metric{
 	total(gauge, "connections", "Open connections.", func(t *totals) int { return t.Connections }),
 	total(gauge, "channels", "Open channels.", func(t *totals) int { return t.Channels }),
@@ -18,7 +18,7 @@ var brokerWide = []family{{"", []metric{
 
 	one(gauge, "alarms_memory_used_watermark", "1 while publishers are blocked for memory.", func(s *snapshot) int { return boolean(s.node().MemoryAlarm) }),
 	one(gauge, "alarms_free_disk_space_watermark", "1 while publishers are blocked for disk space.", func(s *snapshot) int { return boolean(s.node().DiskAlarm) }),
-	one(gauge, "alarms_file_descriptor_limit", "0: connections are refused before files run out.", func(*snapshot) int { return 0 }),
+	one(gauge, "alarms_file_descriptor_limit", "Always 0: connections are refused before file descriptors run out.", func(*snapshot) int { return 0 }),
 	one(gauge, "unreachable_cluster_peers_count", "Brokers that this one doesn't reach.", unreachable),
 
 	ofProtocol(total(gauge, "global_consumers", "Consumers.", func(t *totals) int { return t.Consumers })),
@@ -26,21 +26,22 @@ var brokerWide = []family{{"", []metric{
 	messages("received", "Messages published.", func(t *totals) uint64 { return t.Publish }),
 	messages("received_confirm", "Messages published on channels with confirms.", func(t *totals) uint64 { return t.Confirmable }),
 	messages("confirmed", "Messages confirmed.", func(t *totals) uint64 { return t.Confirm }),
-	messages("routed", "Queues that messages went to.", func(t *totals) uint64 { return t.Routed }),
-	messages("unroutable_dropped", "Messages that had nowhere to go, dropped.", func(t *totals) uint64 { return t.DropUnroutable }),
-	messages("unroutable_returned", "Messages that had nowhere to go, returned.", func(t *totals) uint64 { return t.ReturnUnroutable }),
-	messages("delivered", "Messages delivered or got.", func(t *totals) uint64 { return t.DeliverGet() }),
+	messages("routed", "Messages routed, counted once per queue.", func(t *totals) uint64 { return t.Routed }),
+	messages("unroutable_dropped", "Unroutable messages dropped.", func(t *totals) uint64 { return t.DropUnroutable }),
+	messages("unroutable_returned", "Unroutable messages returned.", func(t *totals) uint64 { return t.ReturnUnroutable }),
+	messages("delivered", "Messages delivered or fetched by basic.get.", func(t *totals) uint64 { return t.DeliverGet() }),
 	messages("delivered_consume_auto_ack", "Messages delivered without acknowledgement.", func(t *totals) uint64 { return t.DeliverNoAck }),
 	messages("delivered_consume_manual_ack", "Messages delivered, to be acknowledged.", func(t *totals) uint64 { return t.Deliver }),
-	messages("delivered_get_auto_ack", "Messages got without acknowledgement.", func(t *totals) uint64 { return t.GetNoAck }),
-	messages("delivered_get_manual_ack", "Messages got, to be acknowledged.", func(t *totals) uint64 { return t.Get }),
+	messages("delivered_get_auto_ack", "Messages fetched by basic.get without acknowledgement.", func(t *totals) uint64 { return t.GetNoAck }),
+	messages("delivered_get_manual_ack", "Messages fetched by basic.get, to be acknowledged.", func(t *totals) uint64 { return t.Get }),
 	messages("get_empty", "Gets that found nothing.", func(t *totals) uint64 { return t.GetEmpty }),
 	messages("redelivered", "Messages delivered again.", func(t *totals) uint64 { return t.Redeliver }),
 	messages("acknowledged", "Messages acknowledged.", func(t *totals) uint64 { return t.Ack }),
 	{name: "message_size_bytes", help: "Sizes of the bodies of published messages.", labels: []string{"protocol"}, histogram: sizes},
 }}}
 
-// clusterWide can only be asked for by name. All brokers say the same.
+// clusterWide holds families that are served only when requested by name. All brokers report the
+// same values.
 var clusterWide = []family{
 	{"vhost_status", []metric{ofVhosts("vhost_status", "1: the vhost runs.")}},
 	{"exchange_bindings", []metric{ofExchanges("exchange_bindings", "Bindings of an exchange.", func(s *snapshot) func(*exchange) int {
@@ -55,7 +56,7 @@ var clusterWide = []family{
 	})}},
 }
 
-// links are what Erlang's are to alerts.
+// links reports the links between brokers as Erlang distribution links, which alerts watch.
 var links = []family{{"", []metric{{
 	name: "dist_node_state", help: "3 while this broker reaches the other one, else 1.", kind: gauge, labels: []string{"peer"},
 	each: func(s *snapshot, add func(float64, ...string)) {
@@ -67,7 +68,7 @@ var links = []family{{"", []metric{{
 	},
 }}}}
 
-// memory has all of it as other: it isn't known what for.
+// memory reports all memory as "other", because no breakdown is available.
 var memory = []family{{"node_memory", []metric{
 	one(gauge, "memory_other_system_bytes", "Memory used.", func(s *snapshot) int64 { return s.node().MemoryUsed }),
 }}}
@@ -110,7 +111,7 @@ func sizes(s *snapshot, described *prometheus.Desc) prometheus.Metric {
 func ofVhosts(name, help string) metric {
 	return metric{name: name, help: help, kind: gauge, labels: []string{"vhost"}, each: func(s *snapshot, add func(float64, ...string)) {
 		known := make(map[string]bool)
-		for _, x := range s.exchanges() { // Each vhost has some.
+		for _, x := range s.exchanges() { // Every vhost has exchanges.
 			if !known[x.Vhost] {
 				known[x.Vhost] = true
 				add(1, admin.Label(x.Vhost))
@@ -130,7 +131,8 @@ func ofExchanges(name, help string, get func(*snapshot) func(*exchange) int) met
 	}}
 }
 
-// identity is by what the dashboards know whose the other metrics are.
+// identity returns the info metrics that dashboards use to attribute other metrics to a broker and
+// cluster.
 func identity(endpoint, version string) family {
 	if endpoint == "" {
 		endpoint = "aggregated"
@@ -139,13 +141,13 @@ func identity(endpoint, version string) family {
 		return metric{name: name, help: help, kind: gauge, labels: labels, each: func(s *snapshot, add func(float64, ...string)) { add(1, values(s)...) }}
 	}
 	return family{"", []metric{
-		info("identity_info", "1, with the names of the broker and the cluster.",
+		info("identity_info", "Always 1. The labels name the broker and the cluster.",
 			[]string{"rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id", "rabbitmq_endpoint"},
 			func(s *snapshot) []string {
 				c := s.cluster()
 				return []string{s.node().Name, admin.Label(c.Name), fmt.Sprintf("mirrormq-cluster-id-%016x", c.ID), endpoint}
 			}),
-		info("build_info", "1, with versions: RabbitMQ's is that whose behaviour this broker follows.",
+		info("build_info", "Always 1. The labels give versions; rabbitmq_version is the release that this broker is compatible with.",
 			[]string{"rabbitmq_version", "erlang_version", "product_name", "product_version"},
 			func(*snapshot) []string {
 				return []string{admin.FollowedRabbitMQ, runtime.Version(), "MirrorMQ", version}

@@ -1,10 +1,11 @@
-// Package rabbitmetrics tells Prometheus what a broker knows under RabbitMQ's names, so that dashboards and alerts that
-// were made for RabbitMQ go on working.
+// Package rabbitmetrics exports a broker's Prometheus metrics under RabbitMQ's names, so that
+// dashboards and alerts made for RabbitMQ keep working.
 //
 //	/metrics                   sums of all queues, channels and connections
-//	/metrics/per-object        each of them
-//	/metrics/detailed          of some families, ?family=…&vhost=…
+//	/metrics/per-object        one series per queue, channel and connection
+//	/metrics/detailed          selected families: ?family=…&vhost=…
 //	/metrics/memory-breakdown
 //
-// A broker tells of the queues that it leads and of its own clients: sums over all brokers are right.
+// Each broker reports only the queues that it leads and its own clients, so sums over all brokers
+// are correct.
 package rabbitmetrics

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// Handler serves the metrics of a broker, whose version is MirrorMQ's.
+// Handler serves a broker's metrics. version is the MirrorMQ version.
 func Handler(source admin.Source, version string) http.Handler {
 	mux := http.NewServeMux()
 	serve := func(path string, chosen func(r *http.Request) []part) {
@@ -21,7 +21,7 @@ func Handler(source admin.Source, version string) http.Handler {
 			c.parts = append(chosen(r), part{"rabbitmq_", []family{identity(endpoint, version)}, false}, part{"erlang_vm_", links, false})
 			registry := prometheus.NewRegistry()
 			registry.MustRegister(c)
-			// With OpenMetrics the bounds of a histogram are written as the dashboards query them.
+			// OpenMetrics formats histogram bounds in the way that the dashboards query them.
 			promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
 		})
 	}
@@ -43,20 +43,20 @@ func Handler(source admin.Source, version string) http.Handler {
 	return mux
 }
 
-// part is some families with what their names begin with.
+// part is a list of families with the prefix of their metric names.
 type part struct {
 	prefix   string
 	families []family
 	summed   bool // over all queues, channels, …
 }
 
-// collector implements prometheus.Collector for one answer.
+// collector implements prometheus.Collector for one request.
 type collector struct {
 	*snapshot
 	parts []part
 }
 
-// Describe describes nothing: what there is depends on the request.
+// Describe sends nothing, because the set of metrics depends on the request.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c *collector) Collect(out chan<- prometheus.Metric) {
@@ -64,7 +64,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for _, p := range c.parts {
 		for _, f := range p.families {
 			for i := range f.metrics {
-				// Some are in two families.
+				// Some metrics are in two families.
 				if name := p.prefix + f.metrics[i].name; !sent[name] {
 					sent[name] = true
 					c.send(out, &f.metrics[i], name, p.summed)
@@ -89,7 +89,7 @@ func (c *collector) send(out chan<- prometheus.Metric, m *metric, name string, s
 	})
 }
 
-// sum is the metric of all objects.
+// sum aggregates the metric over all objects.
 func (m *metric) sum(s *snapshot) (sum float64) {
 	if m.total != nil {
 		t := s.totals()

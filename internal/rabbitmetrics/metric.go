@@ -9,20 +9,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// family is what RabbitMQ's /metrics/detailed is asked for by name.
+// family is a group of metrics that /metrics/detailed selects by name.
 type family struct {
 	name    string
 	metrics []metric
 }
 
-// metric is a metric without what its name begins with.
+// metric describes one metric. Its name has no prefix yet.
 type metric struct {
 	name, help string
 	kind       prometheus.ValueType
 	labels     []string
 	ofObjects  bool // labels say which queue, channel, …
-	largest    bool // of all objects; their sum says nothing
-	// total is the sum for counters: it has objects that are gone, without which it would fall.
+	largest    bool // aggregate by maximum, because a sum would be meaningless
+	// total returns a counter's aggregate. It includes deleted objects, so that it never falls.
 	total     func(*admin.Totals) uint64
 	each      func(s *snapshot, add func(value float64, labels ...string))
 	histogram func(*snapshot, *prometheus.Desc) prometheus.Metric
@@ -47,12 +47,12 @@ func largest(m metric) metric {
 	return m
 }
 
-// one is a metric of the whole broker.
+// one returns a metric with a single value for the broker.
 func one[N number](kind prometheus.ValueType, name, help string, get func(*snapshot) N) metric {
 	return metric{name: name, help: help, kind: kind, each: func(s *snapshot, add func(float64, ...string)) { add(float64(get(s))) }}
 }
 
-// total is a metric of admin.Totals.
+// total returns a metric that reads admin.Totals.
 func total[N number](kind prometheus.ValueType, name, help string, get func(*admin.Totals) N) metric {
 	return one(kind, name, help, func(s *snapshot) N {
 		t := s.totals()
@@ -60,7 +60,7 @@ func total[N number](kind prometheus.ValueType, name, help string, get func(*adm
 	})
 }
 
-// protocol is the label of what is counted by protocol.
+// protocol is the value of the "protocol" label.
 const protocol = "amqp091"
 
 func ofProtocol(m metric) metric {
@@ -72,7 +72,7 @@ func ofProtocol(m metric) metric {
 	return m
 }
 
-// objects are things of one kind with the labels that say which one is meant.
+// objects describes how to list and label the objects of one kind.
 type objects[T any] struct {
 	labels []string
 	list   func(*snapshot) []T
@@ -102,7 +102,7 @@ var (
 	}
 )
 
-// each is a metric of all objects of a kind.
+// each returns a metric with one series per object.
 func each[T any, N number](of objects[T], kind prometheus.ValueType, name, help string, get func(*T) N) metric {
 	return metric{name: name, help: help, kind: kind, labels: of.labels, ofObjects: true, each: func(s *snapshot, add func(float64, ...string)) {
 		list := of.list(s)
@@ -112,7 +112,7 @@ func each[T any, N number](of objects[T], kind prometheus.ValueType, name, help 
 	}}
 }
 
-// queueCounter is a counter of each queue. It leaves out the queues whose counters could not be read.
+// queueCounter returns a per-queue counter. It omits the queues whose counters could not be read.
 func queueCounter(name, help string, get func(*admin.Queue) uint64) metric {
 	readable := queues
 	readable.list = func(s *snapshot) []admin.Queue {

@@ -7,9 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
-// snapshot is what a broker knows. Each part is looked at when it is needed, and once.
+// snapshot holds the broker's data for one request. Each part is fetched lazily, at most once.
 type snapshot struct {
-	vhosts      []string // whose queues and exchanges are wanted; all if there are none
+	vhosts      []string // filter for queues and exchanges; empty means all
 	node        func() admin.Node
 	totals      func() admin.Totals
 	cluster     func() admin.Cluster
