@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// maxName is the length of AMQP's short strings, which names are.
+// maxName is the maximum length of a name, which is an AMQP short string.
 const maxName = 255
 
 func named(names ...string) bool {
@@ -146,7 +146,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	s.queues[q.ID] = q
 	s.inGroup[q.Group]++
 	fx.QueuesAdded = append(fx.QueuesAdded, q)
-	if s.hadPolicies { // Who declares it may not have known all.
+	if s.hadPolicies { // The declaring broker may not have seen all policies.
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}
@@ -198,8 +198,8 @@ type unbind struct{ binding Binding }
 
 func (unbind) code() opCode { return opUnbind }
 
-// apply answers Missing wherever there is nothing to unbind, missing ends
-// included, as RabbitMQ does.
+// apply returns Missing if there is nothing to unbind. As in RabbitMQ, that includes a missing
+// source or destination.
 func (o unbind) apply(s *State, fx *Effects) OpResult {
 	h := s.vhosts[o.binding.Vhost]
 	if h == nil {

@@ -2,8 +2,8 @@ package topology
 
 import "slices"
 
-// maxPattern bounds a permission's regular expression, in bytes, and that of a new one in the
-// steps that it becomes too: every broker has them in memory.
+// maxPattern limits a permission's regular expression in bytes, because every broker keeps it in
+// memory. For a new expression it also limits the compiled steps.
 const maxPattern = 4096
 
 type putUser struct{ user User }
@@ -23,7 +23,7 @@ func (o putUser) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: Refused, Name: o.user.Name}
 	}
 	s.access++
-	// What reads have handed out stays as it is: a new one takes its place.
+	// Readers may still hold the old user, so replace it instead of modifying it.
 	u := &user{User: o.user, permissions: make(map[string]*permission)}
 	if s.formatLevel >= SessionEpochLevel {
 		u.sessionEpoch = s.applied
@@ -38,8 +38,7 @@ func (o putUser) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// lastAdministrator reports whether a user can manage users and no other can. It
-// takes time with the number of users.
+// lastAdministrator reports whether name is the only user that can manage users. O(users).
 func (s *State) lastAdministrator(name string) bool {
 	if u := s.users[name]; u == nil || !u.Manages() {
 		return false
@@ -68,7 +67,7 @@ func (o putFirstUser) apply(s *State, fx *Effects) OpResult {
 	for vhost := range s.vhosts {
 		s.users[o.user.Name].permissions[vhost] = everything(o.user.Name, vhost)
 	}
-	// Else whoever is on the machine would be an administrator still.
+	// Delete guest, or any local client could still log in as an administrator.
 	if o.user.Manages() && s.VerifyPassword(Guest, guestPassword) {
 		return deleteUser{Guest}.apply(s, fx)
 	}

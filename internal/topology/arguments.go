@@ -11,11 +11,11 @@ import (
 
 func sortedKeys(t amqp.Table) []string { return slices.Sorted(maps.Keys(t)) }
 
-// argumentRule is what a queue argument must be. check returns the Erlang term
-// that RabbitMQ's text ends in, "" where the argument is well.
+// argumentRule validates one queue argument. check returns the Erlang term that ends RabbitMQ's
+// error text, or "" if the argument is valid.
 type argumentRule struct {
 	name            string
-	classic, quorum bool // the queue types that know it
+	classic, quorum bool // the queue types that support the argument
 	check           func(v any, arguments amqp.Table) string
 }
 
@@ -45,11 +45,9 @@ var argumentRules = []argumentRule{
 
 var checkQueueType = oneOf(`"unsupported queue type '%s'"`, "classic", "quorum")
 
-// CheckNewQueue says whether the arguments and properties of a queue that is
-// to be made are well: nil, or the 406 of RabbitMQ 3.10. It is asked only
-// where the queue isn't there: a second declare is asked about its equivalence
-// instead. It looks at Vhost, Name, Arguments, Durable, Exclusive, AutoDelete;
-// an empty Name means that the server is to make one up.
+// CheckNewQueue validates the arguments and properties of a new queue. It returns nil or the 406 of
+// RabbitMQ 3.10. For an existing queue, use CheckQueueEquivalent instead. It reads Vhost, Name,
+// Arguments, Durable, Exclusive and AutoDelete; an empty Name means a server-named queue.
 func CheckNewQueue(q *Queue) *amqp.Error {
 	what := describe(QueueKind, q.Vhost, q.Name)
 	arguments := q.Arguments
@@ -89,9 +87,8 @@ func invalidArgument(name, what, term string) *amqp.Error {
 	return amqp.PreconditionFailed("invalid arg '%s' for %s: %s", name, what, term)
 }
 
-// checkForeignArguments refuses arguments that only the other type of queue
-// knows. RabbitMQ goes through the table in the order of the wire, which a
-// Table has lost: ours is by name.
+// checkForeignArguments refuses arguments that only the other queue type supports. RabbitMQ checks
+// them in wire order. A Table has no order, so we check them by name.
 func checkForeignArguments(arguments amqp.Table, what string, quorum bool) *amqp.Error {
 	if len(arguments) == 0 {
 		return nil
@@ -111,7 +108,7 @@ func checkForeignArguments(arguments amqp.Table, what string, quorum bool) *amqp
 	return nil
 }
 
-// checkQuorumProperties refuses what a quorum queue can't be.
+// checkQuorumProperties refuses properties that a quorum queue can't have.
 func checkQuorumProperties(q *Queue, what string) *amqp.Error {
 	switch {
 	case q.Name == "":
@@ -126,10 +123,9 @@ func checkQuorumProperties(q *Queue, what string) *amqp.Error {
 	return nil
 }
 
-// CheckNewExchange says whether an exchange that is to be made is well: nil, a
-// 503 for an unknown kind (asked before anything else, also of an exchange that
-// is there), or a 406 for an alternate exchange that isn't a name, or for arguments
-// that are too large.
+// CheckNewExchange validates a new exchange. It returns 503 for an unknown kind; this check comes
+// first, and applies even if the exchange exists. It returns 406 if the alternate exchange is not a
+// string, or if the arguments are too large.
 func CheckNewExchange(e *Exchange) *amqp.Error {
 	if kindOf(e.Kind) == noKind {
 		return UnknownExchangeKind(e.Kind)
@@ -143,8 +139,8 @@ func CheckNewExchange(e *Exchange) *amqp.Error {
 	return checkArguments(describe(ExchangeKind, e.Vhost, e.Name), e.Arguments)
 }
 
-// CheckBinding says whether a binding from an exchange of a kind may have these
-// arguments: nil, or a 406 for an x-match that headers exchanges don't know.
+// CheckBinding validates the arguments of a binding from an exchange of the given kind. It returns
+// 406 for an invalid x-match on a headers exchange.
 func CheckBinding(kind string, arguments amqp.Table) *amqp.Error {
 	if kind != "headers" {
 		return nil
@@ -254,8 +250,8 @@ func checkDeadLetterKey(v any, arguments amqp.Table) string {
 	return ""
 }
 
-// oneOf makes a check for a string that must be one of some. term may have a
-// %s for what it is instead.
+// oneOf returns a check that accepts only the allowed strings. A quoted term has a %s for the
+// rejected value.
 func oneOf(term string, allowed ...string) func(any, amqp.Table) string {
 	return func(v any, _ amqp.Table) string {
 		s, ok := v.(string)
@@ -279,9 +275,9 @@ func checkAckQuorum(v any, _ amqp.Table) string {
 	return ""
 }
 
-// AckQuorum reads an x-ack-quorum argument or header: "leader", "majority",
-// "all", or a number of copies from 1 on, as an integer or in digits. It
-// returns the first three as they are, and numbers in digits.
+// AckQuorum parses an x-ack-quorum argument or header: "leader", "majority", "all", or a positive
+// number of copies as an integer or a string. It returns the three words unchanged, and numbers in
+// decimal.
 func AckQuorum(v any) (string, bool) {
 	if s, ok := v.(string); ok {
 		switch s {
@@ -295,8 +291,8 @@ func AckQuorum(v any) (string, bool) {
 	return strconv.FormatInt(n, 10), ok && n > 0
 }
 
-// CheckAckQuorum refuses a queue whose ack quorum is a number above the copies
-// that its group has: 406.
+// CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds its group's number of
+// copies.
 func CheckAckQuorum(q *Queue, copies int) *amqp.Error {
 	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > copies {
 		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d copies of its group", n, describe(QueueKind, q.Vhost, q.Name), copies)
@@ -304,8 +300,7 @@ func CheckAckQuorum(q *Queue, copies int) *amqp.Error {
 	return nil
 }
 
-// CheckConsumeArguments says whether a client may consume with these arguments: nil, or the
-// 406 for one that RabbitMQ refuses.
+// CheckConsumeArguments validates the arguments of basic.consume. It returns nil or RabbitMQ's 406.
 func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	if len(arguments) == 0 {
 		return nil

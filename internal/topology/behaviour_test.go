@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// The texts here are what RabbitMQ 3.10.8 answered, unless a case says else.
+// The expected texts were recorded from RabbitMQ 3.10.8, unless a case says otherwise.
 
 const (
 	channelFatal    = false
@@ -50,7 +50,7 @@ func TestBehaviour01MissingNames(t *testing.T) {
 		wantRefusal(t, "unbind", d.do(d.unbind(c.binding)).Refusal("/"), 0, false, "")
 	}
 	if _, err := d.state.Route("/", []byte("x"), nil, nil, nil); err.(*amqp.Error).Text != "NOT_FOUND - no exchange 'x' in vhost '/'" {
-		t.Errorf("publish: %v", err)
+		t.Errorf("publish: %v, want NOT_FOUND for exchange x", err)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestBehaviour02DeletingWhatIsNotThere(t *testing.T) {
 	d := newDriver(t)
 	for _, ops := range [][]byte{AppendDeleteQueue(nil, "/", "q", 0), AppendDeleteExchange(nil, "/", "x", true)} {
 		if r := d.do(ops); r.Code != Missing || r.Refusal("/") != nil {
-			t.Errorf("got %+v", r)
+			t.Errorf("deleting a missing object: got %+v, want Missing without a refusal", r)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 	type T = amqp.Table
 	for _, c := range []struct {
 		existing, wanted T
-		name, text       string // of the argument, and what comes after the vhost
+		name, text       string // the argument's name, and the error text after the vhost
 	}{
 		{T{"x-message-ttl": int32(5)}, T{"x-message-ttl": int64(5)}, "", ""},
 		{T{"x-message-ttl": int32(5)}, T{"x-message-ttl": int64(6)}, "x-message-ttl", "received '6' but current is '5'"},
@@ -100,7 +100,7 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 		{nil, T{"x-queue-type": "quorum"}, "x-queue-type", "received the value 'quorum' of type 'longstr' but current is none"},
 		{nil, T{"x-unknown": "1"}, "", ""},
 		{T{"x-unknown": "1"}, T{"x-unknown": int32(1)}, "", ""},
-		{nil, T{"x-delivery-limit": int32(1)}, "", ""}, // a classic queue knows none
+		{nil, T{"x-delivery-limit": int32(1)}, "", ""}, // classic queues don't compare it
 		{T{"x-queue-type": "quorum"}, T{"x-queue-type": "quorum", "x-delivery-limit": int32(1)}, "x-delivery-limit",
 			"received the value '1' of type 'signedint' but current is none"},
 		{T{"x-queue-type": "quorum"}, T{"x-queue-type": "quorum", "x-max-priority": int32(1)}, "", ""},
@@ -329,7 +329,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 	d.do(AppendPutVhost(nil, Vhost{Name: "other"}))
 	wantRefusal(t, "other vhost", s.CheckVhost("limited", "other"), 530, connectionFatal, "NOT_ALLOWED - access to vhost 'other' refused for user 'limited'")
 	if r := d.do(AppendPutPermission(nil, Permission{User: "limited", Vhost: "/", Configure: "("})); r.Code != Invalid {
-		t.Errorf("a permission that isn't a regular expression: %+v", r)
+		t.Errorf("a permission that isn't a regular expression: %+v, want Invalid", r)
 	}
 }
 
@@ -354,11 +354,11 @@ func TestBehaviour09PredeclaredExchanges(t *testing.T) {
 				got += "|internal"
 			}
 			if got += " "; !x.Durable || x.AutoDelete || !x.Predeclared {
-				t.Errorf("%+v", x)
+				t.Errorf("exchange %+v, want it durable, predeclared and not auto-delete", x)
 			}
 		}
 		if got != want {
-			t.Errorf("vhost %s has %s", vhost, got)
+			t.Errorf("vhost %s has %s, want %s", vhost, got, want)
 		}
 	}
 }

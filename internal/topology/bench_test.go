@@ -12,7 +12,7 @@ import (
 // benchBindings is how many bindings the benchmarks' exchanges have.
 const benchBindings = 100_000
 
-// benchState has 1,000 queues, and binds them benchBindings times to exchange.
+// benchState returns a state with 1,000 queues and benchBindings bindings from exchange.
 func benchState(b *testing.B, exchange string, binding func(i int) Binding) *State {
 	d := newDriver(b)
 	for i := range 1000 {
@@ -29,7 +29,7 @@ func benchState(b *testing.B, exchange string, binding func(i int) Binding) *Sta
 	}
 	d.apply(ops)
 	if got := len(d.state.BindingsFrom("/", exchange)); got != benchBindings {
-		b.Fatalf("%d bindings", got)
+		b.Fatalf("%d bindings, want %d", got, benchBindings)
 	}
 	return d.state
 }

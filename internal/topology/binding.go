@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Binding routes messages from Source to Destination, a queue or (ToExchange) an
-// exchange of the same vhost, if they match RoutingKey and Arguments. All fields are
-// its identity: two ends can have many bindings.
+// Binding routes messages that match RoutingKey and Arguments from Source to Destination.
+// Destination is a queue in the same vhost, or an exchange if ToExchange is set. All fields
+// together identify a binding, so the same source and destination can have many.
 type Binding struct {
 	Vhost, Source string
 	ToExchange    bool
@@ -17,7 +17,7 @@ type Binding struct {
 	Arguments     amqp.Table
 }
 
-// binding is a Binding with pointers to its ends.
+// binding is a Binding with pointers to its source and destination.
 type binding struct {
 	source *exchange
 	// Invariant: one of queue and exchange is nil.

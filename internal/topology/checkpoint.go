@@ -17,8 +17,7 @@ import (
 const (
 	checkpointMagic   = "MQTOPO"
 	checkpointVersion = 1
-	// maxRecord bounds a checkpoint's record: more than any op that fits into
-	// a frame takes.
+	// maxRecord limits the size of a record. It exceeds any op that an AMQP frame can produce.
 	maxRecord = 16 << 20
 )
 
@@ -30,7 +29,7 @@ type checkpointWriter struct {
 	err     error  // the first; sticky
 }
 
-// record writes an op, its code first, as a record.
+// record writes an encoded op, which starts with its code, as a record.
 func (w *checkpointWriter) record(op []byte, err error) {
 	if w.err != nil {
 		return
@@ -45,9 +44,8 @@ func (w *checkpointWriter) record(op []byte, err error) {
 	}
 }
 
-// Checkpoint writes the state, so that Restore reads it back: without the
-// order in which equal things came about, but for the queues', which routing
-// shows. Equal states are written as equal bytes. O(n log n).
+// Checkpoint writes the state for Restore. It preserves the declaration order of queues, which
+// routing exposes, but not of other objects. Equal states produce equal bytes. O(n log n).
 func (s *State) Checkpoint(to io.Writer) error {
 	w := &checkpointWriter{w: bufio.NewWriterSize(to, 64<<10)}
 	head := append([]byte(checkpointMagic), checkpointVersion)
@@ -61,7 +59,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 		h := s.vhosts[name]
 		b = AppendPutVhost(b[:0], h.Vhost)
 		w.record(b, nil)
-		for _, p := range h.policies.sorted() { // Before the queues, which so follow them once.
+		for _, p := range h.policies.sorted() { // Policies come first, so that each queue gets its final policy at once.
 			var err error
 			b, err = AppendPutPolicy(b[:0], &p)
 			w.record(b, err)
@@ -101,7 +99,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 	return w.w.Flush()
 }
 
-// checkpointCluster writes what is the cluster's as a whole.
+// checkpointCluster writes the cluster-wide records.
 func (s *State) checkpointCluster(w *checkpointWriter) {
 	var b []byte
 	if s.formatLevel > 0 { // Release 0.1.0 has no such record.
@@ -126,7 +124,7 @@ func (s *State) checkpointCluster(w *checkpointWriter) {
 	}
 }
 
-// checkpointUsers writes users with what they may do, and the rules of them and of vhosts.
+// checkpointUsers writes users, permissions, topic permissions, limits and parameters.
 func (s *State) checkpointUsers(w *checkpointWriter) {
 	var b []byte
 	for _, u := range s.Users() {
@@ -145,7 +143,7 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 		b = AppendPutTopicPermission(b[:0], p)
 		w.record(b, nil)
 	}
-	for _, of := range s.Limited() { // After the queues, which may be more than the limit.
+	for _, of := range s.Limited() { // Limits come after the queues, whose number may exceed them.
 		w.limits(of, s.LimitsOf(of))
 	}
 	for _, p := range s.Parameters() {
@@ -154,8 +152,8 @@ func (s *State) checkpointUsers(w *checkpointWriter) {
 	}
 }
 
-// checkpointBindings writes bindings by their destination, queues in the order
-// of their ordinals: they go into a leaf at its end then, see leaf.
+// checkpointBindings writes bindings grouped by destination, with queues in ordinal order. Restore
+// then appends each queue at the end of its leaf, which is cheap; see leaf.
 func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues []*Queue) {
 	var b []byte
 	write := func(in []*binding) {
@@ -178,7 +176,7 @@ func (s *State) checkpointBindings(w *checkpointWriter, vhosts []string, queues 
 	}
 }
 
-// Restore reads a checkpoint. The error wraps ErrMalformed, or is r's.
+// Restore reads a checkpoint. It returns the reader's error, or an error that wraps ErrMalformed.
 func Restore(from io.Reader) (*State, error) {
 	r := bufio.NewReaderSize(from, 64<<10)
 	head := make([]byte, len(checkpointMagic)+1)
@@ -213,7 +211,7 @@ func Restore(from io.Reader) (*State, error) {
 		if size > maxRecord {
 			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", ErrMalformed, n, size)
 		}
-		// Grown as bytes come: a length alone must not take memory.
+		// Grow the buffer as bytes arrive, so that a false length allocates nothing.
 		record.Reset()
 		if _, err := io.CopyN(&record, r, int64(size)); err != nil {
 			return nil, cutShort(err)
@@ -226,12 +224,12 @@ func Restore(from io.Reader) (*State, error) {
 	if _, err := r.ReadByte(); err != io.EOF {
 		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
 	}
-	s.applied = applied // Only now, or putUser would take it for each user's session epoch.
+	s.applied = applied // Set this last, or putUser would use it as each user's session epoch.
 	s.followPolicies(fx)
 	return s, nil
 }
 
-// cutShort tells a checkpoint that ends too early from a reader that fails.
+// cutShort turns an early EOF into ErrMalformed, and returns other errors unchanged.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: checkpoint cut short", ErrMalformed)
@@ -239,8 +237,7 @@ func cutShort(err error) error {
 	return err
 }
 
-// badNumber is the error of a number that can't be read: the file's, unless the
-// reading failed.
+// badNumber wraps the error from reading a uvarint in ErrMalformed, unless it is an I/O error.
 func badNumber(err error) error {
 	var failed *fs.PathError
 	if err = cutShort(err); errors.Is(err, ErrMalformed) || errors.As(err, &failed) {

@@ -6,15 +6,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// What a new vhost, user or permission has to be. The texts say what is wrong, "" if nothing is.
+// The functions in this file validate new vhosts, users and permissions. They return a description
+// of the problem, or "" if there is none.
 
-// maxTexts bounds a description with its tags, in bytes: every broker has them in memory, and reads them in a piece.
+// maxTexts limits a description and its tags, in bytes. Every broker keeps them in memory and reads
+// them as one record.
 const maxTexts = 64 << 10
 
-// CheckName is for what has no other check.
+// CheckName validates the name of an object that has no check of its own.
 func CheckName(name string) string {
 	if !named(name) {
-		return fmt.Sprintf("its name has to have from 1 to %d bytes", maxName)
+		return fmt.Sprintf("its name must have from 1 to %d bytes", maxName)
 	}
 	return ""
 }
@@ -39,7 +41,7 @@ func CheckUser(u *User) string {
 		return problem
 	}
 	if !u.Hashing.IsHash(u.PasswordHash) {
-		return fmt.Sprintf("password_hash: a hash and its salt don't have %d bytes", len(u.PasswordHash))
+		return fmt.Sprintf("password_hash: %d bytes is not a valid length for a salted hash", len(u.PasswordHash))
 	}
 	return ""
 }
@@ -71,7 +73,7 @@ func CheckTopicPermission(p *TopicPermission) string {
 	return ""
 }
 
-// CheckTable says why arguments can't be kept.
+// CheckTable returns why t can't be encoded, or "".
 func CheckTable(t amqp.Table) string {
 	if len(t) == 0 {
 		return ""
@@ -82,7 +84,7 @@ func CheckTable(t amqp.Table) string {
 	return ""
 }
 
-// NewSize is about what new objects take in memory: see State.Size.
+// NewSize estimates the memory that new objects will use; see State.Size.
 func NewSize(queues []*Queue, exchanges []*Exchange, bindings []Binding) (size int64) {
 	for _, q := range queues {
 		size += q.size()

@@ -12,8 +12,8 @@ import (
 // batchVersion is the first byte of every batch.
 const batchVersion = 1
 
-// ErrMalformed is returned for a batch or a checkpoint that isn't one. Batches
-// are made by brokers, never by clients: it means a bug or another version.
+// ErrMalformed is returned for an invalid batch or checkpoint. Only brokers create batches, so it
+// indicates a bug or a different version.
 var ErrMalformed = errors.New("topology: malformed")
 
 // AppendBatch appends the head of a batch; its submissions follow. now is the
@@ -52,12 +52,12 @@ func appendFlags(dst []byte, flags ...bool) []byte {
 	return append(dst, b)
 }
 
-// reader takes a payload apart. The first thing that doesn't fit makes every
-// further read empty; err then says so. It allocates no more than a small
-// multiple of the bytes that are there, whatever the lengths in them claim.
+// reader decodes a payload. After the first error, all reads return zero values and err returns
+// that error. It allocates at most a small multiple of the input's size, whatever lengths the input
+// claims.
 type reader struct {
 	b   []byte
-	bad string // what was wrong first
+	bad string // describes the first error
 }
 
 func (r *reader) err() error {
@@ -106,7 +106,7 @@ func (r *reader) fixed64(what string) uint64 {
 	return v
 }
 
-// bytes aliases the payload.
+// bytes returns a slice that aliases the payload.
 func (r *reader) bytes(what string) []byte {
 	n := r.uvarint(what)
 	if n > uint64(len(r.b)) {
@@ -124,7 +124,7 @@ func (r *reader) strings(what string) []string {
 	return parseList(r, what, func(r *reader) string { return r.string(what) })
 }
 
-// parseList reads a list whose elements take a byte at least.
+// parseList reads a list. Each element must take at least one byte.
 func parseList[T any](r *reader, what string, element func(*reader) T) []T {
 	n := r.uvarint(what)
 	if n > uint64(len(r.b)) {
@@ -140,7 +140,7 @@ func parseList[T any](r *reader, what string, element func(*reader) T) []T {
 	return list
 }
 
-// flags sets each of the bits, the lowest first. Other bits must be clear.
+// flags reads one byte into flags, lowest bit first. The other bits must be clear.
 func (r *reader) flags(what string, flags ...*bool) {
 	b := r.byte(what)
 	for i, f := range flags {
@@ -167,7 +167,7 @@ func (r *reader) table(what string) amqp.Table {
 	return t
 }
 
-// done is err, or what is left over.
+// done is like err, but also fails if unread bytes remain.
 func (r *reader) done() error {
 	if r.bad == "" && r.more() {
 		r.fail("bytes left over")

@@ -1,6 +1,7 @@
 package topology
 
-// Definitions is the hash of the file with definitions that a broker has applied last at its start, "" if none has.
+// Definitions returns the hash of the last definitions file that a broker applied at startup, or
+// "".
 func (s *State) Definitions() string { return s.definitions }
 
 type noteDefinitions struct{ hash string }
@@ -12,8 +13,8 @@ func (o noteDefinitions) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendNoteDefinitions keeps the hash of a file with definitions that takes effect with the ops before this one.
-// From format level 1 on.
+// AppendNoteDefinitions records the hash of the definitions file that the preceding ops apply. It
+// needs format level 1.
 func AppendNoteDefinitions(dst []byte, hash string) []byte {
 	return appendBytes(append(dst, byte(opNoteDefinitions)), hash)
 }

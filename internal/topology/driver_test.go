@@ -32,7 +32,7 @@ func (d *driver) apply(ops []byte) Result {
 	return d.fx.Results[0]
 }
 
-// do applies ops and returns what became of the last of them.
+// do applies ops and returns the result of the last one.
 func (d *driver) do(ops []byte) OpResult {
 	d.t.Helper()
 	all := d.apply(ops).Ops
@@ -61,7 +61,7 @@ func (d *driver) declare(q Queue) *Queue {
 	q.ID, q.Vhost = d.lastID, cmp.Or(q.Vhost, "/")
 	r := d.do(d.must(AppendDeclareQueue(nil, &q)))
 	if r.Code != OK {
-		d.t.Fatalf("declare %s: %+v", q.Name, r)
+		d.t.Fatalf("declare %s: %+v, want OK", q.Name, r)
 	}
 	return r.Queue
 }
@@ -75,7 +75,7 @@ func (d *driver) declareExchange(e Exchange) {
 	d.t.Helper()
 	e.Vhost = "/"
 	if r := d.do(d.must(AppendDeclareExchange(nil, &e))); r.Code != OK {
-		d.t.Fatalf("declare %s: %+v", e.Name, r)
+		d.t.Fatalf("declare %s: %+v, want OK", e.Name, r)
 	}
 }
 
@@ -93,7 +93,7 @@ func (d *driver) route(exchange, key string, headers amqp.Table) []string {
 	return names
 }
 
-// restart replaces the state by what its checkpoint restores.
+// restart writes a checkpoint and restores the state from it.
 func (d *driver) restart() {
 	d.t.Helper()
 	var b, again bytes.Buffer

@@ -12,9 +12,9 @@ const (
 	// OK: the op was applied. Deleting something that does not exist is Missing, which
 	// AMQP answers with OK (docs/compatibility.md 2).
 	OK Code = iota
-	// Exists: the name of a declare is taken, by the result's Queue or Exchange, and
-	// nothing changed. CheckQueueEquivalent and CheckExchangeEquivalent say whether the
-	// client gets an error. For a bind: the binding exists.
+	// Exists: the declared name is taken, and nothing changed. The result's Queue or Exchange is the
+	// existing object. CheckQueueEquivalent and CheckExchangeEquivalent decide whether the client
+	// gets an error. For a bind, the binding exists.
 	Exists
 	// Missing: there was nothing to delete or unbind.
 	Missing
@@ -24,15 +24,16 @@ const (
 	NoExchange
 	NoQueue
 	NoUser
-	// InUse: an exchange that was to be deleted if unused has bindings.
+	// InUse: the delete has the if-unused flag, and the exchange has bindings.
 	InUse
-	// Refused: the op would change the default exchange or a predeclared one, or leave
-	// nobody who can manage users.
+	// Refused: the op would change the default exchange or a predeclared one, or remove the last
+	// administrator.
 	Refused
 	// Invalid: a value that the callers should have checked (a name that is empty or
 	// too long, an unknown exchange kind, an invalid regular expression).
 	Invalid
-	// Full: the vhost has as many queues as its limit allows. The result's Name says so to the client.
+	// Full: the vhost has reached its queue limit. The result's Name holds the error text for the
+	// client.
 	Full
 )
 
@@ -49,7 +50,8 @@ func (c Code) String() string {
 // OpResult is the result of one op of a submission.
 type OpResult struct {
 	Code Code
-	// Name is the subject of the codes from NoVhost to InUse. It is all that other brokers learn beside the code.
+	// Name names the object for the codes from NoVhost to InUse. Other brokers receive only Code and
+	// Name.
 	Name string
 	// Queue is the queue that a declare made or found, or that a delete removed;
 	// Exchange likewise.
@@ -57,8 +59,8 @@ type OpResult struct {
 	Exchange *Exchange
 }
 
-// Refusal is the error that a client in vhost gets for r, nil for none. Exists is none:
-// the Check…Equivalent functions decide that.
+// Refusal returns the error for a client in vhost, or nil. It returns nil for Exists, which the
+// Check…Equivalent functions must judge.
 func (r OpResult) Refusal(vhost string) *amqp.Error {
 	switch r.Code {
 	case OK, Exists, Missing:
@@ -92,25 +94,25 @@ type Result struct {
 
 // Effects collects the results of Apply. It may be reused: Reset keeps the capacity.
 type Effects struct {
-	// Results has one for each submission of the batch, in order.
+	// Results holds one result per submission of the batch, in order.
 	Results []Result
 	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was
 	// added and deleted within the batch is in both.
 	QueuesAdded, QueuesDeleted []*Queue
-	// QueuesMoved are those whose Home has changed.
+	// QueuesMoved lists the queues whose Home has changed.
 	QueuesMoved []MovedQueue
-	// QueuesConfigured are those of which policies say something else than before.
+	// QueuesConfigured lists the queues whose effective policies may have changed.
 	QueuesConfigured []*Queue
 	// ExchangesDeleted includes auto-delete exchanges that have lost their last
 	// binding.
 	ExchangesDeleted []*Exchange
-	// VhostsDeleted are names: their connections must be closed.
+	// VhostsDeleted names the deleted vhosts. Their connections must be closed.
 	VhostsDeleted []string
-	// UsersDeleted are names: their connections must be closed.
+	// UsersDeleted names the deleted users. Their connections must be closed.
 	UsersDeleted []string
-	// LimitsChanged says that vhosts or users have other limits.
+	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
-	// Changed is whether anything but a session changed.
+	// Changed is set if anything other than a session has changed.
 	Changed bool
 }
 

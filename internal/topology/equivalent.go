@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// comparedClassic and comparedQuorum are the arguments that a second declare
-// must repeat, by the type of the queue that is there, in the order in which
-// RabbitMQ compares them and ours last. Others are not compared.
+// comparedClassic and comparedQuorum list the arguments that a redeclaration must repeat, for each
+// type of existing queue. They are in RabbitMQ's order of comparison, with ours last. Other
+// arguments are not compared.
 var (
 	comparedClassic = []string{
 		"x-expires", "x-message-ttl", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-max-length",
@@ -27,16 +27,15 @@ var (
 	}
 )
 
-// CheckQueueEquivalent says whether a declare of wanted may be content with
-// existing (docs/compatibility.md 3 and 4): nil, a 405 where one is exclusive and not to
-// the same connection, or a 406 that names the first difference. A passive
-// declare asks CheckQueueOwner instead (docs/compatibility.md 10).
+// CheckQueueEquivalent returns nil if existing satisfies a declare of wanted (docs/compatibility.md
+// 3 and 4). It returns 405 if exclusivity or owner differ, else a 406 that names the first
+// difference. A passive declare uses CheckQueueOwner instead (docs/compatibility.md 10).
 func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	if existing.Exclusive != wanted.Exclusive || existing.Owner != wanted.Owner {
 		return QueueLocked(existing.Vhost, existing.Name)
 	}
 	what := describe(QueueKind, existing.Vhost, existing.Name)
-	// An exclusive queue isn't durable, whatever its declarer says.
+	// An exclusive queue is never durable, even if declared so.
 	durable := func(q *Queue) bool { return q.Durable && !q.Exclusive }
 	if e := checkField("durable", what, durable(existing), durable(wanted)); e != nil {
 		return e
@@ -56,8 +55,8 @@ func CheckQueueEquivalent(existing, wanted *Queue) *amqp.Error {
 	return nil
 }
 
-// CheckExchangeEquivalent says whether a declare of wanted may be content with
-// existing (docs/compatibility.md 3): nil, or a 406 that names the first difference.
+// CheckExchangeEquivalent returns nil if existing satisfies a declare of wanted
+// (docs/compatibility.md 3), else a 406 that names the first difference.
 func CheckExchangeEquivalent(existing, wanted *Exchange) *amqp.Error {
 	what := describe(ExchangeKind, existing.Vhost, existing.Name)
 	if existing.Kind != wanted.Kind {
@@ -88,9 +87,9 @@ func checkField(name, what string, existing, wanted bool) *amqp.Error {
 	return inequivalent(name, what, quoted(strconv.FormatBool(wanted)), quoted(strconv.FormatBool(existing)))
 }
 
-// checkArgument compares an argument as rabbit_misc:assert_args_equivalence
-// does: what both have differs by value, and the text then has the values
-// alone; what only one has is printed with its type.
+// checkArgument compares an argument as rabbit_misc:assert_args_equivalence does. If both tables
+// have the argument, the error shows the two values. If only one has it, the error shows the value
+// and its type.
 func checkArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 	current, has := existing[name]
 	received, asks := wanted[name]
@@ -110,9 +109,8 @@ func checkArgument(name, what string, existing, wanted amqp.Table) *amqp.Error {
 	return inequivalent(name, what, typedText(received), "none")
 }
 
-// sameArgument reports whether RabbitMQ holds two fields to be equal: numbers
-// of one sort whatever their width, else values of any types that are the same
-// Erlang term.
+// sameArgument reports whether RabbitMQ considers two fields equal. Two integers or two floats are
+// compared regardless of width. Other values must be the same Erlang term.
 func sameArgument(a, b any) bool {
 	if fa, ok := float(a); ok {
 		fb, ok := float(b)
@@ -134,8 +132,7 @@ func float(v any) (float64, bool) {
 	return 0, false
 }
 
-// plainText prints one of two values that both are there. RabbitMQ can't tell
-// a void one from none here.
+// plainText formats an argument that both tables have. Like RabbitMQ, it prints void as "none".
 func plainText(v any) string {
 	if v == nil {
 		return "none"
@@ -147,7 +144,7 @@ func typedText(v any) string {
 	return fmt.Sprintf("the value '%s' of type '%s'", erlangText(v), FieldType(v))
 }
 
-// FieldType is RabbitMQ's name for a field's type.
+// FieldType returns RabbitMQ's name for a field's type.
 func FieldType(v any) string {
 	switch v.(type) {
 	case bool:
@@ -198,7 +195,7 @@ func erlangText(v any) string {
 	return string(appendTerm(nil, v))
 }
 
-// maxTerm ends the printing of a long term: an error text has 255 bytes.
+// maxTerm is the length at which printing a term stops. An error text holds only 255 bytes.
 const maxTerm = 300
 
 func appendTerm(dst []byte, v any) []byte {
@@ -248,9 +245,8 @@ func appendTerm(dst []byte, v any) []byte {
 	return append(dst, "undefined"...)
 }
 
-// appendFloatTerm prints a float as Erlang does: with at least one digit after
-// the point, and with an exponent where that is shorter, or where not every
-// integer is a float any more.
+// appendFloatTerm prints a float as Erlang does, with at least one digit after the point. It uses
+// an exponent if that is shorter, or if the magnitude is 2^53 or more.
 func appendFloatTerm(dst []byte, f float64) []byte {
 	if math.IsInf(f, 0) || math.IsNaN(f) { // Erlang has no such floats
 		return append(dst, "undefined"...)

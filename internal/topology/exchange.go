@@ -15,7 +15,7 @@ type Exchange struct {
 	Predeclared bool
 }
 
-// kind is an exchange's way of routing.
+// kind is an exchange's routing type.
 type kind uint8
 
 const (
@@ -44,12 +44,13 @@ func kindOf(name string) kind {
 type exchange struct {
 	Exchange
 	kind kind
-	// out has the bindings from this exchange, in the index that its kind
-	// routes by as well; in has those to it.
+	// out holds the bindings from this exchange; they are also in the routing index for its kind. in
+	// holds the bindings to this exchange.
 	out map[bindingKey]*binding
 	in  []*binding
 
-	// policies are those of now, and alternate is the exchange for what has no route: Alternate, or a policy's.
+	// policies holds the current policies. alternate is the effective alternate exchange, from
+	// Alternate or else from a policy.
 	policies  *Applied
 	alternate string
 
@@ -63,8 +64,8 @@ func newExchange(e Exchange) *exchange {
 	return &exchange{Exchange: e, kind: kindOf(e.Kind), alternate: e.Alternate}
 }
 
-// predeclared are the exchanges of every vhost (docs/compatibility.md 9). The first is
-// the default exchange: it has no bindings of its own, the router knows it.
+// predeclared returns the exchanges that every vhost has (docs/compatibility.md 9). The first is
+// the default exchange. It has no bindings, because Route handles it directly.
 func predeclared(vhost string) []Exchange {
 	list := []Exchange{
 		{Name: "", Kind: "direct"},

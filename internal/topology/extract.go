@@ -2,10 +2,10 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// Selection is what of a cluster is asked for.
+// Selection selects a part of the topology.
 type Selection struct {
-	Vhost string // "" for all, with users and permissions
-	Queue string // of Vhost: it alone, with the exchanges and the bindings that lead to it; "" for all
+	Vhost string // "" selects all vhosts, and also users and permissions
+	Queue string // one queue in Vhost, with its bindings and their exchanges; "" selects all
 }
 
 // Has reports whether a queue is selected.
@@ -13,13 +13,13 @@ func (s Selection) Has(vhost, queue string) bool {
 	return (s.Vhost == "" || s.Vhost == vhost) && (s.Queue == "" || s.Queue == queue)
 }
 
-// Extract returns a state with what is selected and outlives a restart of all brokers. leftOut are
-// the selected queues that don't: those of a connection, or in one broker's memory. What is about
-// brokers is in neither. O(n log n), like a checkpoint.
+// Extract returns a new state with the selected objects that survive a restart of all brokers. It
+// omits all information about brokers. leftOut lists the selected queues that don't survive:
+// exclusive and other in-memory queues. O(n log n), like a checkpoint.
 func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue) {
 	to, fx := empty(), new(Effects)
 	do := func(o op) {
-		to.carryOut(o, fx) // A binding to what was left out is refused.
+		to.carryOut(o, fx) // Bindings to omitted objects fail, as intended.
 		fx.Reset()
 	}
 	var queues []*Queue
@@ -79,8 +79,8 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	return to, leftOut
 }
 
-// extractRules takes the limits and parameters along of the vhosts and users that are there, and all global
-// ones with all vhosts.
+// extractRules copies the limits and parameters of the extracted vhosts and users. It copies global
+// parameters only if all vhosts are selected.
 func (s *State) extractRules(to *State, do func(op)) {
 	for _, of := range s.Limited() {
 		for name, most := range s.LimitsOf(of) {

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// names lists what a state has.
+// names lists the objects in a state.
 func names(s *State) string {
 	var list []string
 	for _, v := range s.Vhosts() {
@@ -42,7 +42,7 @@ func TestAnExtractHasWhatIsSelectedAndLasts(t *testing.T) {
 	do := func(o op) {
 		t.Helper()
 		if r := s.carryOut(o, fx); r.Code != OK {
-			t.Fatalf("%T: %s %s", o, r.Code, r.Name)
+			t.Fatalf("applying %T: %s %s, want ok", o, r.Code, r.Name)
 		}
 	}
 	do(putVhost{Vhost{Name: "v", DefaultQueueType: "quorum"}})
@@ -55,7 +55,7 @@ func TestAnExtractHasWhatIsSelectedAndLasts(t *testing.T) {
 		q.ID, q.Vhost, q.Group, q.Broker = entry.QueueID(i+1), "/", 3, "b1"
 		do(declareQueue{&q})
 	}
-	do(moveQueue{1, Home{Group: 3}, Home{Group: 3, Next: 4}}) // Where they go is of this cluster alone.
+	do(moveQueue{1, Home{Group: 3}, Home{Group: 3, Next: 4}}) // Groups are specific to a cluster, and are not extracted.
 	do(moveQueue{2, Home{Group: 3}, Home{Group: 4, Former: 3}})
 	for _, b := range []Binding{{Source: "x", Destination: "a"}, {Source: "y", Destination: "b"}, {Source: "passing", Destination: "a"}, {Source: "x", Destination: "gone"}, {Source: "x", Destination: "y", ToExchange: true}} {
 		b.Vhost = "/"
@@ -84,14 +84,14 @@ func TestAnExtractHasWhatIsSelectedAndLasts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := again.Checkpoint(&second); err != nil || !bytes.Equal(first.Bytes(), second.Bytes()) {
-			t.Errorf("%+v: it is not the same when it is read, %v", r.selected, err)
+			t.Errorf("%+v: the checkpoint differs after a restore (error: %v)", r.selected, err)
 		}
 	}
 	whole, _ := s.Extract(Selection{})
 	if all := whole.AllQueues(); all[0].Name != "b" || all[0].Broker != "" || all[0].Group != 0 || len(all[0].Arguments) != 1 {
-		t.Errorf("%+v", all[0])
+		t.Errorf("the first queue is %+v, want b with one argument and no broker or group", all[0])
 	}
 	if v, _ := whole.Vhost("v"); v.DefaultQueueType != "quorum" || !slices.Equal(whole.User(Guest).Tags, []string{Administrator}) {
-		t.Errorf("%+v", v)
+		t.Errorf("vhost %+v; want the default type quorum, and guest still an administrator", v)
 	}
 }

@@ -7,11 +7,12 @@ import (
 
 // FormatLevel is the highest format level that this release reads and writes.
 //
-// All brokers of a cluster write the formats of the level in its State, on their disks and to
-// one another. It rises once every broker has announced that it reads the next, and never
-// falls. So brokers of one release and the next work together. Whoever adds a format raises
-// FormatLevel, once a release, and writes the format from that level on only; it is read
-// whatever the level is.
+// All brokers of a cluster write the formats of the level in State, both to disk and to one
+// another. The level rises once every broker has announced that it reads the next one, and never
+// falls. This lets brokers of consecutive releases work together.
+//
+// When you add a format, raise FormatLevel (once per release). Write the format only from that
+// level on, but read it at every level.
 //
 //	0   release 0.1.0
 //	1   release 0.2.0:
@@ -32,7 +33,7 @@ import (
 //	    Member.Announced: each broker writes its own address into the members
 const FormatLevel = 2
 
-// FormatLevel is the level whose formats the cluster writes.
+// FormatLevel returns the level whose formats the cluster writes.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
 type raiseFormatLevel struct{ level uint64 }
@@ -56,9 +57,9 @@ func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseFormatLevel raises the format level, or does nothing if it is as high. Older
-// releases refuse the op, so every broker must have announced the level. Release 0.2.0 accepts any
-// level in the op that it knows; higher levels therefore have another op code.
+// AppendRaiseFormatLevel raises the format level, unless it is already that high. Older releases
+// refuse the op, so every broker must have announced the level. Release 0.2.0 accepts any level in
+// opRaiseFormatLevel, so levels from 2 on use another op code.
 func AppendRaiseFormatLevel(dst []byte, level uint64) []byte {
 	code := opRaiseFormatLevel
 	if level >= 2 {

@@ -43,8 +43,8 @@ func TestCheckpointsOfLevel0HaveNoLevel(t *testing.T) {
 	if err := New().Checkpoint(&b); err != nil {
 		t.Fatal(err)
 	}
-	head := len(checkpointMagic) + 2 // With the version, and an applied index of 0.
+	head := len(checkpointMagic) + 2 // One byte each for the version and the applied index 0.
 	if kind := opCode(b.Bytes()[head]); kind != opPutVhost {
-		t.Errorf("the first record is of kind %d", kind)
+		t.Errorf("the first record is of kind %d, want opPutVhost", kind)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// sampleOps has an op of every kind.
+// sampleOps returns an op of every kind.
 func sampleOps(t testing.TB) []byte {
 	d := driver{t: t}
 	arguments := amqp.Table{"x-match": "any", "a": int32(1), "t": amqp.Table{"n": nil}}
@@ -95,7 +95,7 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzTopic holds the trie against the naive matcher.
+// FuzzTopic compares the trie with the naive matcher.
 func FuzzTopic(f *testing.F) {
 	f.Add("a.*.#", "#.b", "a.x.b")
 	f.Add("#.*.#", ".", "..")
@@ -116,7 +116,7 @@ func FuzzTopic(f *testing.F) {
 			}
 		}
 		if got := d.route("amq.topic", key, nil); len(got) != want {
-			t.Fatalf("%q and %q with key %q: got %v", one, two, key, got)
+			t.Fatalf("%q and %q with key %q: got %v, want %d queues", one, two, key, got, want)
 		}
 	})
 }
@@ -125,11 +125,11 @@ func TestEveryCutOfABatchIsRefusedOrWhole(t *testing.T) {
 	whole := AppendSubmission(AppendBatch(nil, 1), 1, 1, append(sampleOps(t), sampleEnd(t)...))
 	for n := 1; n < len(whole); n++ {
 		if err := New().Apply(1, whole[:n], new(Effects)); err == nil && n != 9 { // 9: a batch without submissions
-			t.Errorf("the first %d of %d bytes are taken for a batch", n, len(whole))
+			t.Errorf("the first %d of %d bytes are accepted as a batch, want an error", n, len(whole))
 		}
 	}
 	if err := New().Apply(1, nil, new(Effects)); err != nil {
-		t.Errorf("an empty entry: %v", err)
+		t.Errorf("an empty entry: %v, want no error", err)
 	}
 }
 
@@ -149,14 +149,14 @@ func TestLengthsThatLieTakeNoMemory(t *testing.T) {
 	for i, b := range inputs {
 		if i < 3 {
 			if err := New().Apply(1, b, new(Effects)); !errors.Is(err, ErrMalformed) {
-				t.Errorf("%d: %v", i, err)
+				t.Errorf("Apply of input %d: %v, want ErrMalformed", i, err)
 			}
 		} else if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%d: %v", i, err)
+			t.Errorf("Restore of input %d: %v, want ErrMalformed", i, err)
 		}
 	}
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; used > 4<<20 {
-		t.Errorf("%d bytes were allocated", used)
+		t.Errorf("%d bytes were allocated, want at most 4 MiB", used)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // value, or by a header alone for bindings that only require its presence. A bucket has
 // two sorts of bindings:
 //   - "any" bindings with that pair, which match by it alone.
-//   - "all" bindings that were put there by one of their pairs, whose other pairs are
+//   - "all" bindings that are filed under one of their pairs. Their other pairs are
 //     then compared.
 //
 // So a message costs one or two look-ups for each of its headers, however many bindings
@@ -36,7 +36,7 @@ type headersMatch struct {
 	binding *binding
 	any     bool
 	pairs   []headersPair
-	// under is the key of the bucket in which an "all" binding is, at its index there.
+	// An "all" binding is in the bucket with the key under, at the index at.
 	under string
 	at    int
 }
@@ -45,7 +45,7 @@ type headersMatch struct {
 type headersPair struct {
 	name   string
 	exists bool   // a void argument: any value will do
-	value  string // as appendValue has it
+	value  string // encoded by appendValue
 }
 
 func (p *headersPair) bucket() string {

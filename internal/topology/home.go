@@ -6,28 +6,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Home is where a queue's messages are. A queue goes from one group to another in these steps, of
-// which each is a change that fails if another came between:
+// Home says which groups hold a queue's messages. A queue moves from group A to group B in the
+// following steps. Each step is a compare-and-swap on Home.
 //
-//	{Group: A}             it is in group A
-//	{Group: A, Next: B}    nobody publishes to it, until B has all that it needs to know of it
-//	{Group: B, Former: A}  it is in group B, which gets the messages that A has
-//	{Group: B}             A has none, and gets none any more
+//	{Group: A}             the queue is in group A
+//	{Group: A, Next: B}    publishing is paused until B has the queue's state
+//	{Group: B, Former: A}  the queue is in group B, and A forwards its remaining messages
+//	{Group: B}             A has no messages left, and gets no more
 type Home struct {
 	Group  entry.GroupID
-	Next   entry.GroupID // 0 for none, and so is Former
+	Next   entry.GroupID // Next and Former are 0 if unused
 	Former entry.GroupID
 }
 
 func settledIn(g entry.GroupID) Home { return Home{Group: g} }
 
-// IsSettled reports whether the queue is not on its way.
+// IsSettled reports whether the queue is not moving between groups.
 func (h Home) IsSettled() bool { return h == settledIn(h.Group) }
 
-// Home is where the queue's messages are.
+// Home returns the groups that hold the queue's messages.
 func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 
-// Has reports whether a group has messages of the queue, or may have.
+// Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
 
 // MovedQueue has the records of a queue from before and after a change of its Home.
@@ -40,7 +40,7 @@ type moveQueue struct {
 
 func (moveQueue) code() opCode { return opMoveQueue }
 
-// apply answers Missing where the queue is gone, or is no longer where it was.
+// apply returns Missing if the queue is gone, or if its Home is no longer o.from.
 func (o moveQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.queues[o.id]
 	if old == nil || old.Home() != o.from {
@@ -54,14 +54,14 @@ func (o moveQueue) apply(s *State, fx *Effects) OpResult {
 	q.Group, q.Next, q.Former = o.to.Group, o.to.Next, o.to.Former
 	s.replace(old, q)
 	fx.QueuesMoved = append(fx.QueuesMoved, MovedQueue{old, q})
-	if s.hadPolicies { // The next group may have missed a change.
+	if s.hadPolicies { // The new group may have missed a policy change.
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
 	return OpResult{Queue: q}
 }
 
-// replace puts another record of a queue in the place of the one that there was: others may be reading that.
-// O(bindings to the queue).
+// replace swaps a queue's record for a new one. The old record stays unchanged, because readers may
+// hold it. O(bindings to the queue).
 func (s *State) replace(old, q *Queue) {
 	s.vhosts[q.Vhost].queues[q.Name] = q
 	s.queues[q.ID] = q
@@ -76,7 +76,7 @@ func (s *State) replace(old, q *Queue) {
 	for _, b := range *q.in {
 		b.source.detach(b)
 	}
-	for _, b := range *q.in { // A place in an index has one record, for all bindings there.
+	for _, b := range *q.in { // Attach only after detaching all: a leaf shares one record among a queue's bindings.
 		b.queue = q
 		b.source.attach(b)
 	}
@@ -88,7 +88,8 @@ func parseHome(r *reader) Home {
 	}
 }
 
-// AppendMoveQueue changes where a queue's messages are, if they are where from says. From format level 1 on.
+// AppendMoveQueue changes a queue's Home, provided that it still equals from. It needs format level
+// 1.
 func AppendMoveQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opMoveQueue)), uint64(id))
 	for _, at := range [...]Home{from, to} {

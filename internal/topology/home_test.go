@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// drawMove draws a step of the way of a queue to another group, mostly of one that the model has.
+// drawMove draws one step of moving a queue to another group, usually for an existing queue.
 func drawMove(t *rapid.T, m *model) step {
 	group, next := rapid.SampledFrom([]entry.GroupID{0, 1, 2, entry.Volatile}), rapid.SampledFrom([]entry.GroupID{0, 1})
 	id, from := entry.QueueID(1), Home{}
@@ -33,7 +33,7 @@ func (m *model) moveQueue(id entry.QueueID, from, to Home) Code {
 	return OK
 }
 
-// A queue goes to another group in steps, and a step that comes late changes nothing.
+// A queue moves to another group in steps. A repeated step changes nothing.
 func TestAQueueGoesToAnotherGroupInSteps(t *testing.T) {
 	d := newDriver(t)
 	before := d.queue("q")
@@ -42,27 +42,27 @@ func TestAQueueGoesToAnotherGroupInSteps(t *testing.T) {
 	steps := []Home{{Group: home.Group, Next: 2}, {Group: 2, Former: home.Group}, {Group: 2}}
 	for i, next := range steps {
 		if r := d.do(AppendMoveQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesMoved) != 1 {
-			t.Fatalf("step %d: %+v", i, r)
+			t.Fatalf("step %d: %+v, want OK, the next Home and one moved queue", i, r)
 		}
 		if late := d.do(AppendMoveQueue(nil, before.ID, home, next)); late.Code != Missing {
-			t.Fatalf("step %d is taken twice: %+v", i, late)
+			t.Fatalf("repeating step %d: %+v, want Missing", i, late)
 		}
 		if moving := len(d.state.Moving()); (moving == 1) != (i < 2) {
-			t.Errorf("%d queues are on their way after step %d", moving, i)
+			t.Errorf("%d queues are moving after step %d, want 1 before the last step and 0 after it", moving, i)
 		}
 		var checkpoint strings.Builder
 		if err := d.state.Checkpoint(&checkpoint); err != nil {
 			t.Fatal(err)
 		}
 		if again, err := Restore(strings.NewReader(checkpoint.String())); err != nil || again.Queue("/", "q").Home() != next || len(again.Moving()) != len(d.state.Moving()) {
-			t.Errorf("restored after step %d: %v", i, err)
+			t.Errorf("the state restored after step %d has a different Home or different moving queues (error: %v)", i, err)
 		}
 		home = next
 	}
 	if before.Group == 2 {
-		t.Error("a record that others may be reading has changed")
+		t.Error("the old record was modified, although readers may hold it")
 	}
 	if d.state.QueuesIn(2) != 1 || d.state.QueuesIn(before.Group) != 0 {
-		t.Errorf("%d queues in the new group, %d in the old one", d.state.QueuesIn(2), d.state.QueuesIn(before.Group))
+		t.Errorf("%d queues in the new group, %d in the old one, want 1 and 0", d.state.QueuesIn(2), d.state.QueuesIn(before.Group))
 	}
 }

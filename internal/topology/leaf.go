@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// leaf has the destinations of one place in an index: each once, with the number of its
-// bindings there. Both lists are sorted, queues by ordinal and exchanges by name. So a
-// route through a single leaf needs no sorting and has no duplicates. Adding a queue is
-// O(log n) if it is the youngest, and otherwise O(n), with 8 bytes moved for each.
+// leaf holds the destinations for one key of a routing index. Each appears once, with its number of
+// bindings. Queues are sorted by ordinal and exchanges by name, so a route through a single leaf
+// needs no sorting and has no duplicates. Adding the newest queue is O(log n). Adding an older one
+// shifts the later entries, in O(n).
 type leaf struct {
 	queues    []queueCount
 	exchanges []exchangeCount

@@ -7,14 +7,14 @@ import (
 	"slices"
 )
 
-// What a vhost or a user may have at most. Negative numbers are no limit.
+// These are the names of the limits of vhosts and users. A negative value means no limit.
 const (
 	MaxConnections = "max-connections"
 	MaxQueues      = "max-queues"   // of vhosts
 	MaxChannels    = "max-channels" // of users
 )
 
-// Limits are those of a vhost or a user, by name.
+// Limits holds the limits of a vhost or a user, by name.
 type Limits map[string]int64
 
 // Of returns a limit; false if there is none.
@@ -23,20 +23,20 @@ func (l Limits) Of(name string) (int, bool) {
 	return int(n), limited && n >= 0
 }
 
-// OfClients reports whether connections or channels are limited, which all brokers count together.
+// OfClients reports whether connections or channels are limited. Both are counted cluster-wide.
 func (l Limits) OfClients() bool {
 	_, connections := l.Of(MaxConnections)
 	_, channels := l.Of(MaxChannels)
 	return connections || channels
 }
 
-// LimitOf is what has limits.
+// LimitOf identifies the vhost or user that limits apply to.
 type LimitOf struct {
 	User bool // else it is a vhost
 	Name string
 }
 
-// KnowsLimit reports whether there is a limit of that name for it.
+// KnowsLimit reports whether name is a valid limit for this vhost or user.
 func (of LimitOf) KnowsLimit(name string) bool {
 	return name == MaxConnections || name == MaxChannels && of.User || name == MaxQueues && !of.User
 }
@@ -60,7 +60,7 @@ func (o putLimit) apply(s *State, fx *Effects) OpResult {
 	case !o.of.KnowsLimit(o.name):
 		return OpResult{Code: Invalid, Name: o.name}
 	}
-	next := maps.Clone(*limits) // What was handed out stays as it is.
+	next := maps.Clone(*limits) // Readers may still hold the old map.
 	if next == nil {
 		next = make(Limits)
 	}
@@ -71,7 +71,7 @@ func (o putLimit) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// limitsOf is the place of a vhost's or a user's limits, nil if there is no such.
+// limitsOf returns a pointer to the limits, or nil if the vhost or user does not exist.
 func (s *State) limitsOf(of LimitOf) *Limits {
 	if h := s.vhosts[of.Name]; h != nil && !of.User {
 		return &h.limits
@@ -82,7 +82,7 @@ func (s *State) limitsOf(of LimitOf) *Limits {
 	return nil
 }
 
-// LimitsOf are the limits of a vhost or a user.
+// LimitsOf returns the limits of a vhost or a user.
 func (s *State) LimitsOf(of LimitOf) Limits {
 	if limits := s.limitsOf(of); limits != nil {
 		return *limits
@@ -90,7 +90,7 @@ func (s *State) LimitsOf(of LimitOf) Limits {
 	return nil
 }
 
-// Limited are the vhosts and users that have limits, in order.
+// Limited returns the vhosts and then the users that have limits, each sorted by name.
 func (s *State) Limited() (list []LimitOf) {
 	for _, name := range slices.Sorted(maps.Keys(s.vhosts)) {
 		if len(s.vhosts[name].limits) > 0 {
@@ -112,12 +112,12 @@ func parseLimit(r *reader) op {
 	return o
 }
 
-// AppendPutLimit sets a limit. From format level 1 on.
+// AppendPutLimit sets a limit. It needs format level 1.
 func AppendPutLimit(dst []byte, of LimitOf, name string, value int64) []byte {
 	return appendLimit(dst, of, name, value, false)
 }
 
-// AppendDeleteLimit takes a limit away. From format level 1 on.
+// AppendDeleteLimit removes a limit. It needs format level 1.
 func AppendDeleteLimit(dst []byte, of LimitOf, name string) []byte {
 	return appendLimit(dst, of, name, 0, true)
 }
@@ -133,7 +133,7 @@ func (w *checkpointWriter) limits(of LimitOf, limits Limits) {
 	}
 }
 
-// CheckQueueLimit is Full for another queue in a vhost that has as many as it may.
+// CheckQueueLimit returns Full if the vhost has reached its queue limit.
 func (s *State) CheckQueueLimit(vhost, queue string) OpResult {
 	if h := s.vhosts[vhost]; h != nil {
 		if most, limited := h.limits.Of(MaxQueues); limited && len(h.queues) >= most {
@@ -143,5 +143,5 @@ func (s *State) CheckQueueLimit(vhost, queue string) OpResult {
 	return OpResult{}
 }
 
-// Use is how much a vhost or a user has of what all brokers count together.
+// Use counts the connections and channels of a vhost or a user, for cluster-wide limits.
 type Use struct{ Connections, Channels int }

@@ -15,23 +15,23 @@ func TestAQueueLimitHoldsForNewQueues(t *testing.T) {
 	declare(1, "a")
 	declare(2, "b")
 	if r := d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 1)); r.Code != OK || !d.fx.LimitsChanged {
-		t.Fatal(r, d.fx.LimitsChanged)
+		t.Fatalf("setting the limit: %v, LimitsChanged %v; want OK and true", r, d.fx.LimitsChanged)
 	}
-	d.restart() // With more queues than it may have.
+	d.restart() // The vhost has more queues than its limit allows.
 	if r := declare(3, "c"); r.Code != Full || r.Refusal("/").Text != "PRECONDITION_FAILED - cannot declare queue 'c': queue limit in vhost '/' (1) is reached" {
-		t.Error(r, r.Refusal("/"))
+		t.Errorf("declaring above the limit: %v, %v; want Full with RabbitMQ's text", r, r.Refusal("/"))
 	}
 	if r := declare(3, "a"); r.Code != Exists {
-		t.Error("a queue that is there:", r)
+		t.Errorf("declaring an existing queue: %v, want Exists", r)
 	}
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, -1))
 	if r := declare(3, "c"); r.Code != OK {
-		t.Error("without a limit:", r)
+		t.Errorf("declaring without a limit: %v, want OK", r)
 	}
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 0))
 	d.do(AppendDeleteLimit(nil, LimitOf{Name: "/"}, MaxQueues))
 	if r := declare(4, "d"); r.Code != OK {
-		t.Error("with the limit gone:", r)
+		t.Errorf("declaring after the limit was deleted: %v, want OK", r)
 	}
 }
 
@@ -54,7 +54,7 @@ func TestLimitsAreOfWhatThereIs(t *testing.T) {
 		}
 	}
 	if limited := d.state.Limited(); len(limited) != 2 {
-		t.Error(limited)
+		t.Errorf("the vhosts and users with limits are %v, want 2", limited)
 	}
 }
 
@@ -80,21 +80,21 @@ func TestTopicPermissions(t *testing.T) {
 		{Write, "none", "root.x", nil, true},
 	} {
 		if got := may(c.action, c.exchange, c.key, c.more...); got != c.want {
-			t.Errorf("%s %s with %s %s: %v", c.action, c.exchange, c.key, c.more, got)
+			t.Errorf("%s %s with %s %s: allowed is %v, want %v", c.action, c.exchange, c.key, c.more, got, c.want)
 		}
 	}
 	if r := d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "x", "(", ""})); r.Code != Invalid {
-		t.Error(r)
+		t.Errorf("a malformed expression: %v, want Invalid", r)
 	}
 	d.do(AppendPutTopicPermission(nil, TopicPermission{Guest, "/", "x", "", ""}))
 	if r := d.do(AppendDeleteTopicPermission(nil, Guest, "/", "x", false)); r.Code != OK || len(d.state.TopicPermissions()) != 1 {
-		t.Error(r, d.state.TopicPermissions())
+		t.Errorf("deleting one permission: %v, leaving %v; want OK and one left", r, d.state.TopicPermissions())
 	}
 	if r := d.do(AppendDeleteTopicPermission(nil, Guest, "/", "", true)); r.Code != OK || !may(Write, "amq.topic", "root.x") {
-		t.Error(r)
+		t.Errorf("deleting all permissions: %v, want OK and all keys allowed", r)
 	}
 	if r := d.do(AppendDeleteTopicPermission(nil, Guest, "/", "", true)); r.Code != Missing {
-		t.Error(r)
+		t.Errorf("deleting all permissions again: %v, want Missing", r)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestAnExtractHasTheRules(t *testing.T) {
 	} {
 		s, _ := d.state.Extract(c.selected)
 		if len(s.Limited()) != c.limits || len(s.Parameters()) != c.parameters || len(s.TopicPermissions()) != c.topics {
-			t.Errorf("%+v: %v, %v, %v", c.selected, s.Limited(), s.Parameters(), s.TopicPermissions())
+			t.Errorf("%+v: limits %v, parameters %v, topic permissions %v; want %d, %d and %d", c.selected, s.Limited(), s.Parameters(), s.TopicPermissions(), c.limits, c.parameters, c.topics)
 		}
 		var b bytes.Buffer
 		if err := s.Checkpoint(&b); err != nil {

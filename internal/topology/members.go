@@ -2,64 +2,66 @@ package topology
 
 import "slices"
 
-// Members are the brokers of a cluster, and which of them have a copy of which group. They are
-// immutable: a change makes new ones.
+// Members lists the brokers of a cluster, and which brokers have a copy of each group. It is
+// immutable: a change creates a new value.
 type Members struct {
 	// Version counts the changes, from 1 on.
 	Version uint64 `json:"version"`
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
-	// Founders are the names of the brokers with which the cluster was made, sorted: ways between
-	// brokers and ids of clients follow from them.
+	// Founders holds the sorted names of the brokers that created the cluster. The routes between
+	// brokers and the ids of clients are derived from them.
 	Founders []string `json:"founders"`
 	// Next is the number of the broker that joins next.
 	Next uint64 `json:"next_number"`
 	// Copies is how many brokers have a copy of each queue group.
 	Copies uint64 `json:"copies"`
-	// Brokers are in the order of their numbers. Who was removed stays, so that neither its
-	// number nor its raft ids are used again.
+	// Brokers is sorted by number. A removed broker stays listed, so that its number and raft ids are
+	// never reused.
 	Brokers []Member `json:"brokers"`
-	// Groups are by entry.GroupID: the topology is the first.
+	// Groups is indexed by entry.GroupID. The topology comes first.
 	Groups []Placement `json:"groups"`
 }
 
-// Member is a broker of the cluster, or was one.
+// Member is a current or former broker of the cluster.
 type Member struct {
-	// Number is never another broker's: the groups of in-memory queues and the ids of
-	// channels follow from it.
+	// Number identifies the broker and is never reused. The groups of in-memory queues and the ids of
+	// channels are derived from it.
 	Number uint64      `json:"number"`
 	Name   string      `json:"name"`
 	State  MemberState `json:"state"`
-	// RaftIDs are all that the broker has had, the one in use last: it gets another when it
-	// has lost its data.
+	// RaftIDs lists all raft ids that the broker has had, the current one last. A broker gets a new
+	// id after losing its data.
 	RaftIDs []uint64 `json:"raft_ids"`
-	// Leaves says that a draining broker is to be removed once nothing is on it any more.
+	// Leaves is set if the broker will be removed once it is drained.
 	Leaves bool `json:"leaves,omitempty"`
-	// Lost says that it was removed with most of its cluster, which the others have survived. Nobody has
-	// taken over what only it may have.
+	// Lost is set if the broker was removed by force after the cluster lost its majority. Data that
+	// only this broker had was not handed over.
 	Lost bool `json:"lost,omitempty"`
-	// Backbone is the address by which other brokers reach it, AMQP the URLs for clients.
+	// Backbone is the broker's address for other brokers. AMQP lists its URLs for clients.
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
-	// Announced are the latest backbone addresses that the broker itself has given, oldest first, from format
-	// level 2 on. They tell an outdated address in another broker's flags from a tunnel that an operator chose.
+	// Announced lists the latest backbone addresses that the broker itself has published, oldest
+	// first (from format level 2 on). They show whether an address in another broker's flags is
+	// outdated, or is a tunnel that an operator chose.
 	Announced []string `json:"announced,omitempty"`
 }
 
-// Placement says where a group is.
+// Placement says which brokers have a copy of a group.
 type Placement struct {
-	// Brokers are the numbers of those that have a copy, the preferred leader first.
+	// Brokers lists the assigned brokers by number, the preferred leader first.
 	Brokers []uint64 `json:"brokers"`
-	// Before are the numbers of those that have had a copy until now, while the group moves; none once
-	// all of Brokers have one and nobody else.
+	// Before lists the previous brokers while the group's copies move. It is empty once exactly the
+	// assigned brokers have a copy.
 	Before []uint64 `json:"before,omitempty"`
 	// Founders are the raft ids with which the group's log begins.
 	Founders []uint64 `json:"founders"`
-	// Fixed says that an operator has chosen the brokers: the group does not move to make shares even.
+	// Fixed is set if an operator chose the brokers. Rebalancing then leaves the group alone.
 	Fixed bool `json:"fixed,omitempty"`
 }
 
-// Copies are the numbers of all that have a copy now, or are getting one, the preferred leader first.
+// Copies returns the numbers of the brokers that have or are getting a copy, the preferred leader
+// first.
 func (p *Placement) Copies() []uint64 {
 	copies := slices.Clone(p.Brokers)
 	for _, number := range p.Before {
@@ -70,24 +72,24 @@ func (p *Placement) Copies() []uint64 {
 	return copies
 }
 
-// MemberState says how far a broker takes part.
+// MemberState is a broker's membership state.
 type MemberState string
 
 const (
-	// Joining: it gets its copies.
+	// Joining: the broker is receiving its copies.
 	Joining MemberState = "joining"
 	Active  MemberState = "active"
-	// Draining: its copies and what it leads go to others.
+	// Draining: the broker's copies and leaderships are moving to other brokers.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
 )
 
 var memberStates = []MemberState{Joining, Active, Draining, Removed}
 
-// Members are the cluster's, nil before format level 1.
+// Members returns the cluster's members, or nil before format level 1.
 func (s *State) Members() *Members { return s.members }
 
-// Member is the broker with a number, nil for none.
+// Member returns the broker with the given number, or nil.
 func (m *Members) Member(number uint64) *Member {
 	i := slices.IndexFunc(m.Brokers, func(b Member) bool { return b.Number == number })
 	if i < 0 {
@@ -96,7 +98,7 @@ func (m *Members) Member(number uint64) *Member {
 	return &m.Brokers[i]
 }
 
-// OwnerOf is the broker that has or had a raft id, nil for none.
+// OwnerOf returns the broker that has or had the raft id, or nil.
 func (m *Members) OwnerOf(raftID uint64) *Member {
 	i := slices.IndexFunc(m.Brokers, func(b Member) bool { return slices.Contains(b.RaftIDs, raftID) })
 	if i < 0 {
@@ -105,10 +107,10 @@ func (m *Members) OwnerOf(raftID uint64) *Member {
 	return &m.Brokers[i]
 }
 
-// RaftID is the one in use.
+// RaftID returns the broker's current raft id.
 func (b *Member) RaftID() uint64 { return b.RaftIDs[len(b.RaftIDs)-1] }
 
-// Valid reports whether m can be a cluster's members.
+// Valid reports whether m is complete and consistent.
 func (m *Members) Valid() bool {
 	names, ids := make(map[string]bool), make(map[uint64]bool)
 	last := uint64(0)
@@ -145,8 +147,8 @@ func (m *Members) validPlacement(p Placement) bool {
 	return len(p.Brokers) > 0 && len(p.Founders) > 0
 }
 
-// Changed returns a copy to be changed, of the version that follows. Its lists are copies, what they
-// contain is not.
+// Changed returns a copy of m with the next version, for the caller to modify. Brokers and Groups
+// are cloned, but the slices inside their elements are shared.
 func (m *Members) Changed() *Members {
 	c := *m
 	c.Version++

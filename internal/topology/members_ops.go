@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// putMembers has all members, as a checkpoint has them.
+// putMembers replaces all members. Checkpoints use it too.
 type putMembers struct{ members *Members }
 
 func (putMembers) code() opCode { return opPutMembers }
 
-// apply answers Exists when the members are no longer those that were changed.
+// apply returns Exists if the change is based on an outdated version.
 func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	switch {
 	case s.members != nil && o.members.Version != s.members.Version+1:
@@ -22,14 +22,14 @@ func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// follow reports whether m can come after the members of before: nobody's number or raft id is
-// anybody else's then, and no group is gone.
+// follow reports whether m is a valid successor of before: no number or raft id is reassigned, and
+// no group is gone.
 func (m *Members) follow(before *Members) bool {
 	if m.Cluster != before.Cluster || m.Next < before.Next || len(m.Groups) < len(before.Groups) {
 		return false
 	}
 	if !slices.Equal(m.Founders, before.Founders) && len(before.Brokers) > 1 {
-		return false // A broker alone can change its name, and nobody knows it by the other.
+		return false // Only a standalone broker may be renamed, since no peer knows its old name.
 	}
 	for i := range before.Brokers {
 		old := &before.Brokers[i]
@@ -55,9 +55,9 @@ func parsePutMembers(r *reader) op {
 	return putMembers{m}
 }
 
-// AppendPutMembers replaces the members, once the format level is 1. It does nothing unless m's
-// version is one more than that of those in force, as Changed makes it.
+// AppendPutMembers replaces the members. It needs format level 1. It does nothing unless m's
+// version is the current version plus one; see Changed.
 func AppendPutMembers(dst []byte, m *Members) []byte {
-	b, _ := json.Marshal(m) // There is nothing in it that can't be written.
+	b, _ := json.Marshal(m) // Members always marshals.
 	return appendBytes(append(dst, byte(opPutMembers)), b)
 }

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// sampleMembers are two brokers with a queue group that the second is to lead.
+// sampleMembers returns two brokers and a queue group that prefers the second as its leader.
 func sampleMembers(cluster uint64) *Members {
 	return &Members{
 		Version: 1, Cluster: cluster, Founders: []string{"b1", "b2"}, Next: 3, Copies: 2,
@@ -18,7 +18,7 @@ func sampleMembers(cluster uint64) *Members {
 	}
 }
 
-// altered is the next version of members with a change.
+// altered returns an op that puts the next version of m, with change applied.
 func altered(m *Members, change func(*Members)) []byte {
 	next := m.Changed()
 	change(next)
@@ -34,17 +34,17 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		want Code
 	}{
 		{"the first members", func(*Members) []byte { return AppendPutMembers(nil, first) }, OK},
-		{"others that were made at the same time", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
+		{"concurrently created first members", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
 		{"a new raft id", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
 		}, OK},
-		{"a change of members from before", func(*Members) []byte { return altered(first, func(m *Members) { m.Copies = 1 }) }, Exists},
+		{"a change of an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Copies = 1 }) }, Exists},
 		{"an earlier raft id is forgotten", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{13} })
 		}, Invalid},
 		{"another cluster", func(m *Members) []byte { return altered(m, func(m *Members) { m.Cluster = 9 }) }, Invalid},
 		{"other founders", func(m *Members) []byte { return altered(m, func(m *Members) { m.Founders = []string{"b1"} }) }, Invalid},
-		{"a group began otherwise", func(m *Members) []byte {
+		{"a group's founders change", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Groups[1].Founders = []uint64{11} })
 		}, Invalid},
 		{"a group is gone", func(m *Members) []byte { return altered(m, func(m *Members) { m.Groups = m.Groups[:1] }) }, Invalid},
@@ -53,11 +53,11 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 				m.Brokers, m.Next = append(m.Brokers, Member{Number: 3, Name: "b3", State: Joining, RaftIDs: []uint64{14}}), 4
 			})
 		}, OK},
-		{"its number is to be given again", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers, m.Next = m.Brokers[:2], 3 }) }, Invalid},
+		{"its number would be reused", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers, m.Next = m.Brokers[:2], 3 }) }, Invalid},
 		{"it is forgotten", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers = m.Brokers[:2] }) }, Invalid},
 		{"it is removed", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Removed }) }, OK},
 		{"it comes back", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Active }) }, Invalid},
-		{"another of its name", func(m *Members) []byte {
+		{"a new broker reuses its name", func(m *Members) []byte {
 			return altered(m, func(m *Members) {
 				m.Brokers, m.Next = append(m.Brokers, Member{Number: 4, Name: "b3", State: Joining, RaftIDs: []uint64{15}}), 5
 			})
@@ -68,43 +68,43 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 		if changed := d.state.Members() != before; changed != (c.want == OK) {
-			t.Errorf("%s: changed is %t", c.what, changed)
+			t.Errorf("%s: members changed: %t, want a change only with OK", c.what, changed)
 		}
 		d.restart()
 	}
 	m := d.state.Members()
 	if b := m.Member(2); m.Version != 5 || m.Cluster != 7 || b.RaftID() != 13 || m.OwnerOf(12) != b || m.OwnerOf(15).Number != 4 {
-		t.Errorf("in the end: %+v", m)
+		t.Errorf("the final members are %+v, want version 5 of cluster 7, raft ids 12 and 13 at broker 2, and 15 at broker 4", m)
 	}
 }
 
 func TestMembersThatMakeNoSenseAreInvalid(t *testing.T) {
 	for what, spoil := range map[string]func(*Members){
-		"no version":                func(m *Members) { m.Version = 0 },
-		"no founder":                func(m *Members) { m.Founders = nil },
-		"no broker":                 func(m *Members) { m.Brokers = nil },
-		"no group":                  func(m *Members) { m.Groups = nil },
-		"no cluster":                func(m *Members) { m.Cluster = 0 },
-		"no copies":                 func(m *Members) { m.Copies = 0 },
-		"a number that is to come":  func(m *Members) { m.Next = 2 },
-		"two with a number":         func(m *Members) { m.Brokers[1].Number = 1 },
-		"two with a name":           func(m *Members) { m.Brokers[1].Name = "b1" },
-		"two with a raft id":        func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
-		"none of them":              func(m *Members) { m.Brokers[1].RaftIDs = nil },
-		"an unknown state":          func(m *Members) { m.Brokers[1].State = "lost" },
-		"a copy at nobody":          func(m *Members) { m.Groups[1].Brokers = []uint64{3} },
-		"two copies at one":         func(m *Members) { m.Groups[1].Brokers = []uint64{2, 2} },
-		"a copy before at nobody":   func(m *Members) { m.Groups[1].Before = []uint64{3} },
-		"a copy at one that left":   func(m *Members) { m.Brokers[1].State = Removed },
-		"a founder that is unknown": func(m *Members) { m.Groups[1].Founders = []uint64{5} },
+		"no version":                  func(m *Members) { m.Version = 0 },
+		"no founder":                  func(m *Members) { m.Founders = nil },
+		"no broker":                   func(m *Members) { m.Brokers = nil },
+		"no group":                    func(m *Members) { m.Groups = nil },
+		"no cluster":                  func(m *Members) { m.Cluster = 0 },
+		"no copies":                   func(m *Members) { m.Copies = 0 },
+		"a number not yet assigned":   func(m *Members) { m.Next = 2 },
+		"a duplicate number":          func(m *Members) { m.Brokers[1].Number = 1 },
+		"a duplicate name":            func(m *Members) { m.Brokers[1].Name = "b1" },
+		"a duplicate raft id":         func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 11} },
+		"no raft id":                  func(m *Members) { m.Brokers[1].RaftIDs = nil },
+		"an unknown state":            func(m *Members) { m.Brokers[1].State = "lost" },
+		"a copy at an unknown broker": func(m *Members) { m.Groups[1].Brokers = []uint64{3} },
+		"two copies at one broker":    func(m *Members) { m.Groups[1].Brokers = []uint64{2, 2} },
+		"an unknown previous broker":  func(m *Members) { m.Groups[1].Before = []uint64{3} },
+		"a copy at a removed broker":  func(m *Members) { m.Brokers[1].State = Removed },
+		"a founder that is unknown":   func(m *Members) { m.Groups[1].Founders = []uint64{5} },
 	} {
 		d, m := newDriver(t), sampleMembers(7)
 		spoil(m)
 		if got := d.do(AppendPutMembers(nil, m)).Code; got != Invalid || d.state.Members() != nil {
-			t.Errorf("%s: %v", what, got)
+			t.Errorf("%s: %v, want Invalid and no members", what, got)
 		}
 	}
-	// A removed broker's name may come again, under another number.
+	// A removed broker's name may be reused with a new number.
 	m := sampleMembers(7)
 	m.Brokers[0].State, m.Brokers[1].Name = Removed, "b1"
 	m.Groups[0].Brokers, m.Groups[1].Brokers = []uint64{2}, []uint64{2}
@@ -113,7 +113,7 @@ func TestMembersThatMakeNoSenseAreInvalid(t *testing.T) {
 	}
 }
 
-// modelMembers is what random ops change of the members.
+// modelMembers holds the fields of Members that random ops change.
 type modelMembers struct {
 	cluster, version, copies uint64
 }

@@ -11,16 +11,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is the state machine once more, as lists that are searched from end to
-// end, without an index, an order or a thought for speed.
+// model is a naive reimplementation of State. It uses unordered lists and linear search, without
+// any index.
 type model struct {
 	vhosts      []string
 	exchanges   []Exchange // predeclared ones too
 	queues      []Queue
 	bindings    []Binding
 	users       []string
-	managers    []string // of users: who can log in and manage them
-	ownPassword bool     // guest's is not the known one
+	managers    []string // the users that can log in and manage users
+	ownPassword bool     // guest no longer has the default password
 	permissions []Permission
 	sessions    map[entry.SessionID]uint64
 	restarts    uint64
@@ -87,8 +87,8 @@ func (m *model) declareQueue(q Queue) Code {
 	return OK
 }
 
-// removeBindings removes those that gone picks, and auto-delete exchanges that
-// are left without one, and so on.
+// removeBindings removes the bindings that gone selects. It then recursively removes auto-delete
+// exchanges that have lost their last binding.
 func (m *model) removeBindings(gone func(Binding) bool) {
 	removed := false
 	var emptied []Exchange
@@ -270,7 +270,7 @@ func (m *model) deletePermission(user, vhost string) Code {
 	return OK
 }
 
-// dump prints all that a model and a state have in common.
+// dump prints the model in the same form as dumpState.
 func (m *model) dump() string {
 	var lines []string
 	for _, x := range m.exchanges {
@@ -460,16 +460,16 @@ func drawStep(t *rapid.T, m *model) step {
 	return step{ops, func(m *model) Code { return m.bind(b) }}
 }
 
-// twins are a state, one that is restored from its checkpoint now and then, and
-// the model.
+// twins holds three things that must agree: a state, a second state that is restored from its
+// checkpoint now and then, and the model.
 type twins struct {
 	state, restored *State
 	model           *model
 	added, deleted  map[entry.QueueID]int
 }
 
-// furnish declares what random ops would take long to come by: exchanges that
-// delete themselves, bound to one another.
+// furnish declares auto-delete exchanges that are bound to one another. Random ops would rarely
+// produce them.
 func (w *twins) furnish(t *rapid.T) {
 	var ops []byte
 	for i, x := range []string{"x1", "x2", "x3", "x4"} {
@@ -490,7 +490,7 @@ func (w *twins) furnish(t *rapid.T) {
 	w.model.sessions[9] = 1
 }
 
-// batch applies a random batch to all three and compares what each says.
+// batch applies a random batch to all three and compares the results.
 func (w *twins) batch(t *rapid.T) {
 	payload := AppendBatch(nil, 1)
 	type expectation struct {
@@ -501,7 +501,7 @@ func (w *twins) batch(t *rapid.T) {
 	var want []expectation
 	for range rapid.IntRange(1, 3).Draw(t, "submissions") {
 		session := entry.SessionID(rapid.IntRange(1, 3).Draw(t, "session"))
-		// Most are new: the next or one further on; a few were heard before.
+		// Most sequences are new, some with a gap. A few are duplicates.
 		sequence := w.model.sessions[session] + rapid.SampledFrom([]uint64{1, 1, 1, 1, 2, 5, 0}).Draw(t, "ahead")
 		last, heard := w.model.sessions[session]
 		e := expectation{session: session, duplicate: heard && last >= sequence}
@@ -577,7 +577,7 @@ func (fx *Effects) text() string {
 	return b
 }
 
-// recount is Size, added up anew.
+// recount computes Size from scratch.
 func recount(s *State) (size int64) {
 	for _, h := range s.vhosts {
 		size += vhostSize + int64(len(h.Description))
@@ -596,7 +596,7 @@ func recount(s *State) (size int64) {
 	return size
 }
 
-// compare compares the states, and where random publishes go.
+// compare checks the states' contents and their routing of random publishes against the model.
 func (w *twins) compare(t *rapid.T) {
 	want := w.model.dump()
 	for i, s := range []*State{w.state, w.restored} {
@@ -614,7 +614,7 @@ func (w *twins) compare(t *rapid.T) {
 		}
 		for _, q := range w.model.queues {
 			if s.QueueByID(q.ID) == nil || w.added[q.ID]-w.deleted[q.ID] != 1 || q.Owner != "" && !slices.Contains(s.QueuesOwnedBy(q.Owner), s.QueueByID(q.ID)) {
-				t.Fatalf("queue %+v: added %d times, deleted %d times", q, w.added[q.ID], w.deleted[q.ID])
+				t.Fatalf("queue %+v: added %d times, deleted %d times; want it registered, with one more add than deletes", q, w.added[q.ID], w.deleted[q.ID])
 			}
 		}
 	}

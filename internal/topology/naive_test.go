@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// The matching rules once more, as plainly as can be: what the indexes are
-// held against.
+// This file reimplements the matching rules as plainly as possible. Tests compare the indexes with
+// it.
 
 // naiveMatch reports whether a binding from an exchange of a kind matches.
 func naiveMatch(kind string, b Binding, key string, headers amqp.Table) bool {
@@ -31,8 +31,7 @@ func words(s string) []string {
 	return strings.Split(s, ".")
 }
 
-// naiveTopic fills the table of which beginnings of the pattern match which
-// beginnings of the key.
+// naiveTopic matches by dynamic programming over the prefixes of pattern and key.
 func naiveTopic(pattern, key []string) bool {
 	row := make([]bool, len(key)+1)
 	row[0] = true

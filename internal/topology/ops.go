@@ -52,8 +52,7 @@ type op interface {
 	apply(s *State, fx *Effects) OpResult
 }
 
-// parseOp decodes the op whose code has been read. After a failure of r its
-// answer means nothing.
+// parseOp decodes the op whose code has been read. The result is meaningless if r has failed.
 func parseOp(code opCode, r *reader) op {
 	switch code {
 	case opPutVhost:
@@ -111,7 +110,7 @@ func parseOp(code opCode, r *reader) op {
 	return parseRule(code, r)
 }
 
-// parseRule is parseOp for what operators set beside users, vhosts and permissions.
+// parseRule decodes the remaining ops for parseOp: policies, limits, parameters and others.
 func parseRule(code opCode, r *reader) op {
 	switch code {
 	case opPutPolicy:
@@ -163,7 +162,7 @@ func parseBinding(r *reader) Binding {
 	return b
 }
 
-// AppendPutVhost makes a vhost, or changes what it says beside its name.
+// AppendPutVhost creates a vhost or updates its metadata.
 func AppendPutVhost(dst []byte, v Vhost) []byte {
 	dst = appendBytes(append(dst, byte(opPutVhost)), v.Name)
 	dst = appendStrings(appendBytes(dst, v.Description), v.Tags)
@@ -175,9 +174,8 @@ func AppendDeleteVhost(dst []byte, name string) []byte {
 	return appendBytes(append(dst, byte(opDeleteVhost)), name)
 }
 
-// AppendPutUser makes a user, or changes the password hash and tags of one. It is
-// Refused where that would leave nobody who can manage users. Another Hashing than SHA256 is from
-// format level 1 on.
+// AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
+// if no administrator would be left. A Hashing other than SHA256 needs format level 1.
 func AppendPutUser(dst []byte, u User) []byte {
 	if u.Hashing != SHA256 {
 		return appendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
@@ -185,10 +183,9 @@ func AppendPutUser(dst []byte, u User) []byte {
 	return appendUser(dst, opPutUser, u)
 }
 
-// AppendPutFirstUser makes a user who may do everything in all vhosts that there
-// are, unless there are users other than guest: then it changes nothing. Guest is
-// deleted if it has the password that everybody knows and who is made can manage
-// users.
+// AppendPutFirstUser creates a user with full permissions in all existing vhosts. It does nothing
+// if any user other than guest exists. If the new user can manage users and guest still has its
+// default password, guest is deleted.
 func AppendPutFirstUser(dst []byte, u User) []byte { return appendUser(dst, opPutFirstUser, u) }
 
 func appendUser(dst []byte, code opCode, u User) []byte {
@@ -196,13 +193,13 @@ func appendUser(dst []byte, code opCode, u User) []byte {
 	return appendStrings(appendBytes(dst, u.PasswordHash), u.Tags)
 }
 
-// AppendDeleteUser deletes a user with the permissions. It is Refused for the last
-// one who can manage users.
+// AppendDeleteUser deletes a user and the user's permissions. The result is Refused for the last
+// administrator.
 func AppendDeleteUser(dst []byte, name string) []byte {
 	return appendBytes(append(dst, byte(opDeleteUser)), name)
 }
 
-// AppendPutPermission says what a user may do in a vhost.
+// AppendPutPermission sets a user's permissions in a vhost.
 func AppendPutPermission(dst []byte, p Permission) []byte {
 	dst = append(dst, byte(opPutPermission))
 	for _, s := range []string{p.User, p.Vhost, p.Configure, p.Write, p.Read} {
@@ -211,14 +208,13 @@ func AppendPutPermission(dst []byte, p Permission) []byte {
 	return dst
 }
 
-// AppendDeletePermission takes all permissions in a vhost from a user.
+// AppendDeletePermission removes a user's permissions in a vhost.
 func AppendDeletePermission(dst []byte, user, vhost string) []byte {
 	return appendBytes(appendBytes(append(dst, byte(opDeletePermission)), user), vhost)
 }
 
-// AppendDeclareExchange declares an exchange. Predeclared and Alternate are
-// not looked at: the latter is read from Arguments. The error is of a table
-// that can't be encoded; dst is then returned as it was.
+// AppendDeclareExchange declares an exchange. It ignores Predeclared, and Alternate is derived from
+// Arguments. If the table can't be encoded, it returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
 	d := appendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
 	d = appendBytes(appendBytes(d, e.Name), e.Kind)
@@ -230,8 +226,8 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 	return appendFlags(appendBytes(appendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
 }
 
-// AppendDeclareQueue enters a queue into the registry. Its ID is drawn at
-// random by the caller and never 0. The error is as AppendDeclareExchange's.
+// AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. It fails
+// like AppendDeclareExchange.
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))
@@ -242,18 +238,18 @@ func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	return appendTable(dst, d, q.Arguments)
 }
 
-// AppendDeleteQueue takes a queue out of the registry, with its bindings. An
-// id other than 0 must be the queue's: what was declared again under the name
-// stays. Whether the queue is unused or empty is for the caller to find out.
+// AppendDeleteQueue removes a queue and its bindings from the registry. A nonzero id must match,
+// which protects a queue that was declared again under the same name. The caller must check
+// if-unused and if-empty.
 func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
 	dst = appendBytes(appendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(id))
 }
 
-// AppendBind adds a binding. The error is as AppendDeclareExchange's.
+// AppendBind adds a binding. It fails like AppendDeclareExchange.
 func AppendBind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opBind, b) }
 
-// AppendUnbind takes a binding away. The error is as AppendDeclareExchange's.
+// AppendUnbind removes a binding. It fails like AppendDeclareExchange.
 func AppendUnbind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opUnbind, b) }
 
 func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
@@ -262,9 +258,9 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 	return appendTable(dst, d, b.Arguments)
 }
 
-// AppendDeleteVolatile deletes the volatile queues that a broker declared in
-// another boot than this one: all of them if boot is 0, which no boot is. Brokers write
-// deleteQueue instead, since this misses queues (see Queue.Volatile). O(queues).
+// AppendDeleteVolatile deletes a broker's volatile queues, except those declared in the given boot.
+// No real boot is 0, so 0 deletes all. Brokers write deleteQueue instead, since this op misses
+// queues (see Queue.Volatile). O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 	return binary.AppendUvarint(appendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }
@@ -279,12 +275,12 @@ func AppendEndSession(dst []byte, session entry.SessionID) []byte {
 	return binary.AppendUvarint(append(dst, byte(opEndSession)), uint64(session))
 }
 
-// AppendDeleteTransient deletes every exchange that isn't durable, with its
-// bindings: what RabbitMQ forgets when the whole cluster restarts. O(exchanges).
-// Where several brokers may do so, see AppendForgetTransient.
+// AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when
+// the whole cluster restarts. O(exchanges). If several brokers may submit it, use
+// AppendForgetTransient.
 func AppendDeleteTransient(dst []byte) []byte { return append(dst, byte(opDeleteTransient)) }
 
-// appendTable finishes an op that ends in a table: d, or dst on an error.
+// appendTable finishes the op in d with its table. On an error it returns the original dst.
 func appendTable(dst, d []byte, t amqp.Table) ([]byte, error) {
 	d, err := amqp.AppendTable(d, t)
 	if err != nil {

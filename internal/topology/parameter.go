@@ -8,19 +8,19 @@ import (
 	"strings"
 )
 
-// Parameter is a value that tools and plugins of RabbitMQ keep. Nothing here acts upon it.
+// Parameter is a value that RabbitMQ's tools and plugins store. The broker does not act on it.
 type Parameter struct {
 	Vhost, Component, Name string // Vhost and Component are "" for a global one
 	Value                  string // JSON
 }
 
-// IsGlobal reports whether the parameter is of the whole cluster.
+// IsGlobal reports whether the parameter is cluster-wide.
 func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
 
 // maxParameter bounds a parameter's value in bytes: every broker has it in memory.
 const maxParameter = 64 << 10
 
-// CheckParameter says why there can't be such a parameter, "" if there can.
+// CheckParameter returns why p is invalid, or "" if it is valid.
 func CheckParameter(p Parameter) string {
 	if !named(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
 		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d", maxName, maxParameter)
@@ -65,7 +65,8 @@ func (o putParameter) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendPutParameter keeps a parameter, or with an empty value forgets it. From format level 1 on.
+// AppendPutParameter stores a parameter, or deletes it if the value is empty. It needs format level
+// 1.
 func AppendPutParameter(dst []byte, p Parameter) []byte {
 	dst = append(dst, byte(opPutParameter))
 	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {
@@ -74,7 +75,7 @@ func AppendPutParameter(dst []byte, p Parameter) []byte {
 	return dst
 }
 
-// ClusterName is what operators call the cluster, or else the name of its first broker; "" where neither is known.
+// ClusterName returns the configured cluster name, else the first broker's name, else "".
 func (s *State) ClusterName() (name string) {
 	if value, named := s.parameters[parameterKey{"", ClusterNameParameter}]; named && json.Unmarshal([]byte(value), &name) == nil && name != "" {
 		return name

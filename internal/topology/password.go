@@ -17,10 +17,10 @@ const (
 	guestSalt = "mirrormq"
 )
 
-// Hashing is how a password is hashed.
+// Hashing is a password hashing algorithm.
 type Hashing string
 
-// SHA256 is how passwords are hashed here. The others come with users from elsewhere.
+// MirrorMQ hashes passwords with SHA256. The other algorithms are for imported users.
 const (
 	SHA256 Hashing = ""
 	SHA512 Hashing = "sha512"
@@ -40,7 +40,7 @@ func (h Hashing) new() hash.Hash {
 	return nil
 }
 
-// IsHash reports whether b may be the hash of a password, with its salt, or is none.
+// IsHash reports whether b is empty or has a valid length for a salted hash.
 func (h Hashing) IsHash(b []byte) bool {
 	function := h.new()
 	return function != nil && (len(b) == 0 || len(b) >= function.Size() && len(b) <= 2*maxName)
@@ -57,9 +57,8 @@ func (h Hashing) hash(salt []byte, password string) []byte {
 	return sum.Sum(slices.Clone(salt))
 }
 
-// VerifyPassword reports whether this is the password of a user with this name. An
-// empty password never is, as in RabbitMQ. It takes one hash (under a microsecond), and
-// as long if there is no such user.
+// VerifyPassword reports whether password is the named user's. An empty password never matches, as
+// in RabbitMQ. It computes one hash (under a microsecond), even if there is no such user.
 func (s *State) VerifyPassword(name, password string) bool {
 	var (
 		is  []byte

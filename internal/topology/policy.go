@@ -12,31 +12,31 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pattern"
 )
 
-// Policy gives arguments to the queues and exchanges of a vhost whose names match a pattern. Each has
-// one policy and one operator policy at most: those with the highest priority of the ones that it can have.
+// Policy gives arguments to the queues and exchanges of a vhost whose names match a pattern. At
+// most one policy and one operator policy apply to each object; the highest priority wins.
 type Policy struct {
 	Vhost, Name string
-	// Operator says that it sets limits beside those of the other policy: the smaller ones hold.
+	// Operator marks an operator policy. If both policies set a limit, the smaller one applies.
 	Operator   bool
-	Pattern    string // pattern.Matcher's
+	Pattern    string // in the syntax of pattern.Matcher
 	ApplyTo    string // "all", "queues", "exchanges", "classic_queues", "quorum_queues" or "streams"
 	Priority   int64
-	Definition amqp.Table // by name: a queue's arguments without x-
+	Definition amqp.Table // keys are queue arguments without the "x-"
 }
 
-// Applied is what policies say of a queue or an exchange.
+// Applied describes the policies that apply to a queue or an exchange.
 type Applied struct {
 	Policy, Operator string     // their names, "" for none
-	Definition       amqp.Table // of both together
+	Definition       amqp.Table // both policies merged
 	of               [2]*policy
 }
 
-// policy is a Policy that can be matched.
+// policy is a Policy with its compiled pattern.
 type policy struct {
 	Policy
 	matcher         *pattern.Matcher
 	literal         string // see policyIndex
-	classic, quorum bool   // queues of that type can have it
+	classic, quorum bool   // the queue types that support all of its settings
 }
 
 type policyKey struct {
@@ -60,7 +60,7 @@ func newPolicy(p Policy) (*policy, error) {
 	return compiled, nil
 }
 
-// appliesTo reports whether a queue of a type, or for "" an exchange, can have the policy.
+// appliesTo reports whether the policy can apply to the queue type. The type "" means an exchange.
 func (p *policy) appliesTo(queueType string) bool {
 	switch queueType {
 	case "":
@@ -76,7 +76,7 @@ func (p *policy) appliesTo(queueType string) bool {
 type policies struct {
 	byKey  map[policyKey]*policy
 	index  policyIndex
-	merged map[[2]*policy]*Applied // by those that they are of
+	merged map[[2]*policy]*Applied // cache of merge, by policy and operator policy
 }
 
 // put adds a policy, or replaces the one of that name, which it returns.
@@ -100,7 +100,8 @@ func (ps *policies) remove(key policyKey) *policy {
 	return removed
 }
 
-// of returns what policies say of a queue of a type, or for "" of an exchange; nil if there is none.
+// of returns the policies that apply to a queue, or to an exchange if queueType is "". It returns
+// nil if none apply.
 func (ps *policies) of(queueType, name string) *Applied {
 	found := ps.index.find(queueType, name)
 	if found == [2]*policy{} {
@@ -137,7 +138,7 @@ func merge(of [2]*policy) *Applied {
 
 var limitSettings = []string{"expires", "message-ttl", "max-length", "max-length-bytes", "max-in-memory-length", "max-in-memory-bytes", "delivery-limit"}
 
-// smaller returns the smaller of two limits, or a if either is no number. A negative limit means
+// smaller returns the smaller of two limits, or a if either is not a number. A negative limit means
 // no limit.
 func smaller(a, b any) any {
 	m, isNumber := amqp.Integer(a)
@@ -147,8 +148,8 @@ func smaller(a, b any) any {
 	return a
 }
 
-// Policies is what policies say of the queue now, nil if none does. Any goroutine: unlike the rest of a record it
-// changes.
+// Policies returns the policies that currently apply to the queue, or nil. Unlike the rest of the
+// record, they can change. It is safe to call from any goroutine.
 func (q *Queue) Policies() *Applied {
 	if q.policies == nil {
 		return nil
@@ -156,8 +157,8 @@ func (q *Queue) Policies() *Applied {
 	return q.policies.Load()
 }
 
-// Argument is the value of an argument ("x-max-length") that counts: the queue's own, that of its
-// policies, or the smaller of both if they are numbers. nil for none.
+// Argument returns the effective value of an argument such as "x-max-length", or nil. If both the
+// queue and a policy set it, the smaller number wins; for other types the queue's value wins.
 func (q *Queue) Argument(name string) any {
 	own, applied := q.Arguments[name], q.Policies()
 	if applied == nil {
@@ -173,13 +174,13 @@ func (q *Queue) Argument(name string) any {
 	return smaller(own, set)
 }
 
-// usePolicies has a queue's policies be what they are by now, and reports whether that is a change.
+// usePolicies recomputes a queue's policies, and reports whether they changed.
 func (h *vhost) usePolicies(q *Queue) (changed bool) {
 	applied := h.policies.of(q.Type, q.Name)
 	return q.policies.Swap(applied) != applied
 }
 
-// useAlternate does the same for an exchange, of which policies can set the alternate one.
+// useAlternate recomputes an exchange's policies and its effective alternate exchange.
 func (h *vhost) useAlternate(x *exchange) {
 	x.policies, x.alternate = h.policies.of("", x.Name), x.Alternate
 	if x.policies != nil && x.alternate == "" {
@@ -187,7 +188,7 @@ func (h *vhost) useAlternate(x *exchange) {
 	}
 }
 
-// policyChanged notes a policy that came or went, for followPolicies. p may be nil.
+// policyChanged records an added or removed policy for followPolicies. p may be nil.
 func (s *State) policyChanged(p *policy) {
 	if p == nil {
 		return
@@ -275,20 +276,20 @@ func parsePolicy(r *reader) Policy {
 	return p
 }
 
-// AppendPutPolicy makes a policy, or another one of its name. From format level 1 on. The error is as
-// AppendDeclareExchange's.
+// AppendPutPolicy creates or replaces a policy. It needs format level 1, and fails like
+// AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
 	d := appendFlags(appendBytes(appendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
 	d = binary.LittleEndian.AppendUint64(appendBytes(appendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
 	return appendTable(dst, d, p.Definition)
 }
 
-// AppendDeletePolicy deletes a policy. From format level 1 on.
+// AppendDeletePolicy deletes a policy. It needs format level 1.
 func AppendDeletePolicy(dst []byte, vhost, name string, operator bool) []byte {
 	return appendFlags(appendBytes(appendBytes(append(dst, byte(opDeletePolicy)), vhost), name), operator)
 }
 
-// Policies lists all policies by vhost, those of operators last, and name.
+// Policies lists all policies by vhost and name. Within a vhost, operator policies come last.
 func (s *State) Policies() (list []Policy) {
 	for _, vhost := range slices.Sorted(maps.Keys(s.vhosts)) {
 		list = append(list, s.vhosts[vhost].policies.sorted()...)
@@ -306,10 +307,10 @@ func (ps *policies) sorted() (list []Policy) {
 	return list
 }
 
-// HadPolicies reports whether there is a policy, or was one since this state was read.
+// HadPolicies reports whether any policy has existed since this state was loaded.
 func (s *State) HadPolicies() bool { return s.hadPolicies }
 
-// ExchangePolicies is what policies say of an exchange, nil if none does.
+// ExchangePolicies returns the policies that apply to an exchange, or nil.
 func (s *State) ExchangePolicies(vhost, name string) *Applied {
 	if h := s.vhosts[vhost]; h != nil && h.exchanges[name] != nil {
 		return h.exchanges[name].policies
@@ -317,10 +318,10 @@ func (s *State) ExchangePolicies(vhost, name string) *Applied {
 	return nil
 }
 
-// WithPolicies has a queue that is to be declared have the policies that it will have.
+// WithPolicies attaches the matching policies to a queue that is not declared yet.
 func (s *State) WithPolicies(q *Queue) {
 	if h := s.vhosts[q.Vhost]; h != nil && len(h.policies.byKey) > 0 {
-		// Not by way of policies.of, which keeps what it has made: readers change nothing.
+		// Use a copy, because h.policies.of fills a cache and readers must not modify the state.
 		reading := policies{index: h.policies.index}
 		q.policies = newPolicies(reading.of(q.Type, q.Name))
 	}

@@ -12,13 +12,14 @@ import (
 // policyRule is a setting that a policy may have.
 type policyRule struct {
 	name            string
-	classic, quorum bool // the types of queues that can have a policy with it
-	operator        bool // an operator's policy may have it
+	classic, quorum bool // the queue types that support the setting
+	operator        bool // allowed in operator policies
 	valid           func(v any) bool
-	what            string // it is, where it is invalid: "0 is not a valid queue expiry"
+	what            string // error text after the value, as in "0 is not a valid queue expiry"
 }
 
-// policyRules are the settings of RabbitMQ 3.10 to 4.x and of its federation plugin, with the texts of its refusals.
+// policyRules lists the settings of RabbitMQ 3.10 to 4.x and its federation plugin, with their
+// error texts.
 var policyRules = []policyRule{
 	{"expires", true, true, true, atLeast(1), "is not a valid queue expiry"},
 	{"message-ttl", true, true, true, atLeast(0), "is not a valid message TTL"},
@@ -84,13 +85,13 @@ func isText(v any) bool {
 
 func anything(any) bool { return true }
 
-// withoutEffect are settings that a policy may have and that change nothing here, with why.
+// withoutEffect lists the policy settings that MirrorMQ accepts but ignores, with the reason.
 var withoutEffect = []struct{ prefix, why string }{
 	{"ha-", "all queues are mirrored, as many times as --copies says"},
 	{"target-group-size", "all queues are mirrored, as many times as --copies says"},
 	{"member-placement-tag", "brokers have no tags"},
 	{"consumer-", "consumers have no timeout"},
-	{"delayed-retry-", "returned messages are ready again at once"},
+	{"delayed-retry-", "requeued messages are ready again at once"},
 	{"federation-", "there is no federation"},
 	{"max-in-memory-", "messages are on disk, and the latest in memory too"},
 	{"queue-mode", "messages are on disk, and the latest in memory too"},
@@ -100,7 +101,7 @@ var withoutEffect = []struct{ prefix, why string }{
 	{"initial-cluster-size", "there are no streams"},
 }
 
-// WithoutEffect says which settings of a policy change nothing here, and why; "" if all do something.
+// WithoutEffect describes the policy's settings that MirrorMQ ignores, or returns "".
 func (p *Policy) WithoutEffect() string {
 	var list []string
 	for _, name := range sortedKeys(p.Definition) {
@@ -134,7 +135,7 @@ func CheckPolicyLevel(level uint64, list ...Policy) error {
 	return nil
 }
 
-// CheckPolicy says why there can't be such a policy, in RabbitMQ's words; "" if there can.
+// CheckPolicy returns RabbitMQ's error text if p is invalid, else "".
 func CheckPolicy(p *Policy) string {
 	switch p.ApplyTo {
 	case "all", "queues", "exchanges", "classic_queues", "quorum_queues", "streams":
@@ -167,8 +168,8 @@ func CheckPolicy(p *Policy) string {
 	return checkMirroring(p.Definition)
 }
 
-// checkMirroring checks the settings of mirrored queues, which have no effect here, so that a file that
-// RabbitMQ refuses isn't taken for a good one.
+// checkMirroring validates the settings of mirrored queues. They have no effect here, but a file
+// that RabbitMQ refuses should be refused here too.
 func checkMirroring(d amqp.Table) string {
 	mode, given := d["ha-mode"]
 	if !given {

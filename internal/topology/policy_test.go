@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// policed is a state with queues, an exchange and policies.
+// policed returns a driver whose state has queues, an exchange and policies.
 func policed(t *testing.T) *driver {
 	d := newDriver(t)
 	for i, name := range []string{"orders", "orders.eu", "other"} {
@@ -50,13 +50,13 @@ func TestTheSmallestLimitHolds(t *testing.T) {
 	if d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}}); len(d.fx.QueuesConfigured) != 1 {
 		t.Errorf("%d queues are configured, want 1", len(d.fx.QueuesConfigured))
 	}
-	if got := record.Argument("x-max-length"); got != int64(2) { // Whoever has it sees what holds now.
-		t.Errorf("a record of before says %v", got)
+	if got := record.Argument("x-max-length"); got != int64(2) { // A record obtained earlier shows the current policy.
+		t.Errorf("the earlier record has the limit %v, want 2", got)
 	}
 	d.do(AppendDeletePolicy(nil, "/", "long", false))
 	check(int32(9), int64(2), int32(9))
 	if r := d.do(AppendDeletePolicy(nil, "/", "long", false)); r.Code != Missing {
-		t.Error(r)
+		t.Errorf("deleting a missing policy: %v, want Missing", r)
 	}
 }
 
@@ -72,10 +72,10 @@ func TestAPolicysAlternateExchange(t *testing.T) {
 		return len(queues)
 	}
 	if route() != 1 {
-		t.Error("a message without a route is lost")
+		t.Error("an unroutable message did not reach the policy's alternate exchange")
 	}
 	if d.do(AppendDeletePolicy(nil, "/", "long", false)); route() != 0 {
-		t.Error("it goes on where no policy says so")
+		t.Error("the alternate exchange is still used after its policy was deleted")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestPoliciesAreExtractedWithTheirVhost(t *testing.T) {
 func TestSettingsWithoutEffectAreNamed(t *testing.T) {
 	p := Policy{Definition: amqp.Table{"ha-mode": "all", "max-length": int64(1), "federation-upstream": "x"}}
 	if got := p.WithoutEffect(); !strings.Contains(got, "ha-mode: ") || !strings.Contains(got, "federation-upstream: ") || strings.Contains(got, "max-length") {
-		t.Error(got)
+		t.Errorf("WithoutEffect is %q, want ha-mode and federation-upstream but not max-length", got)
 	}
 }
 

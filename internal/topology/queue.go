@@ -12,7 +12,7 @@ import (
 type Queue struct {
 	ID    entry.QueueID
 	Group entry.GroupID
-	// Next and Former are those of its Home.
+	// Next and Former are set while the queue moves between groups; see Home.
 	Next, Former entry.GroupID
 	Vhost, Name  string
 	// Durable is false for every exclusive queue, whatever was declared, as in
@@ -20,8 +20,8 @@ type Queue struct {
 	Durable, Exclusive, AutoDelete bool
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
-	// Broker is the one in whose memory a volatile queue's messages are, and Boot
-	// identifies its process. For another queue Broker is where it was declared.
+	// Broker holds a volatile queue's messages in memory, and Boot identifies its process. For other
+	// queues, Broker is the broker that declared the queue.
 	Broker    string
 	Boot      uint64
 	Arguments amqp.Table
@@ -34,8 +34,8 @@ type Queue struct {
 	policies *atomic.Pointer[Applied]
 	// ordinal ascends with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// in has the bindings to this queue, binding.at the index in it. It is a pointer so
-	// that a Queue can be copied without the lock.
+	// in holds the bindings to this queue, indexed by binding.at. It is a pointer so that a Queue can
+	// be copied without the lock.
 	in *[]*binding
 }
 
@@ -45,14 +45,13 @@ func newPolicies(a *Applied) *atomic.Pointer[Applied] {
 	return p
 }
 
-// Volatile reports whether deleteVolatile may delete the queue, whose messages are in a
-// broker's memory. It misses those of all brokers but the first, and has to: logs are applied
-// again.
+// Volatile reports whether deleteVolatile may delete this queue. It is true only for the first
+// broker's in-memory queues. This must not change, because old logs must replay identically.
 func (q *Queue) Volatile() bool { return q.Group == entry.Volatile }
 
-// TakeDefaultType gives a queue that is declared without x-queue-type the default type of its
-// vhost, as an argument. It stays classic if it can't be of that type, and if existing, which
-// may be nil, is classic: whoever declares it again need not know that the default has changed.
+// TakeDefaultType sets x-queue-type to the vhost's default if the declare omits it. The queue stays
+// classic if it can't be of that type. It also stays classic if existing (which may be nil) is
+// classic, so that redeclarations still work after the default has changed.
 func (q *Queue) TakeDefaultType(vhost Vhost, existing *Queue) {
 	_, given := q.Arguments["x-queue-type"]
 	if given || vhost.DefaultQueueType != "quorum" || !q.Durable || q.Exclusive || q.AutoDelete ||
@@ -64,7 +63,7 @@ func (q *Queue) TakeDefaultType(vhost Vhost, existing *Queue) {
 	q.Arguments, q.Type = arguments, vhost.DefaultQueueType
 }
 
-// QueueType is the type that arguments ask for: that of x-queue-type, or "classic".
+// QueueType returns the x-queue-type argument, or "classic" by default.
 func QueueType(arguments amqp.Table) string {
 	if t, ok := arguments["x-queue-type"].(string); ok {
 		return t

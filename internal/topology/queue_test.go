@@ -22,16 +22,16 @@ func TestAQueueWithoutATypeGetsItsVhosts(t *testing.T) {
 		{"an exclusive queue", Queue{Durable: true, Exclusive: true}, quorum, nil, "classic"},
 		{"an auto-delete queue", Queue{Durable: true, AutoDelete: true}, quorum, nil, "classic"},
 		{"a transient queue", Queue{}, quorum, nil, "classic"},
-		{"one that was there before the default", Queue{Durable: true}, quorum, &Queue{Durable: true}, "classic"},
-		{"one that came by the default", Queue{Durable: true}, quorum, &Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum"}}, "quorum"},
+		{"a queue older than the default", Queue{Durable: true}, quorum, &Queue{Durable: true}, "classic"},
+		{"a queue created with the default", Queue{Durable: true}, quorum, &Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum"}}, "quorum"},
 	} {
 		c.queue.Type = QueueType(c.queue.Arguments)
 		c.queue.TakeDefaultType(c.vhost, c.existing)
 		if got := QueueType(c.queue.Arguments); got != c.want || c.queue.Type != c.want {
-			t.Errorf("%s: %s, %s, want %s", c.what, got, c.queue.Type, c.want)
+			t.Errorf("%s: x-queue-type is %s and Type is %s, want %s", c.what, got, c.queue.Type, c.want)
 		}
 		if c.existing != nil && CheckQueueEquivalent(c.existing, &c.queue) != nil {
-			t.Errorf("%s: is refused", c.what)
+			t.Errorf("%s: the redeclaration is refused, want it accepted", c.what)
 		}
 	}
 	if len(asked) != 1 {

@@ -21,7 +21,7 @@ func sorted[T any](all iter.Seq[T], compare func(a, b T) int) []T {
 	return slices.SortedFunc(all, compare)
 }
 
-// Vhost is the vhost of that name.
+// Vhost returns the named vhost.
 func (s *State) Vhost(name string) (Vhost, bool) {
 	if h := s.vhosts[name]; h != nil {
 		return h.Vhost, true
@@ -38,7 +38,7 @@ func (s *State) Vhosts() []Vhost {
 	return list
 }
 
-// Queue is the queue of that name, nil where there is none.
+// Queue returns the named queue, or nil.
 func (s *State) Queue(vhost, name string) *Queue {
 	if h := s.vhosts[vhost]; h != nil {
 		return h.queues[name]
@@ -46,16 +46,16 @@ func (s *State) Queue(vhost, name string) *Queue {
 	return nil
 }
 
-// QueueByID is the queue with that id, nil where there is none.
+// QueueByID returns the queue with the given id, or nil.
 func (s *State) QueueByID(id entry.QueueID) *Queue { return s.queues[id] }
 
-// QueueCount is the number of queues in all vhosts.
+// QueueCount returns the number of queues in all vhosts.
 func (s *State) QueueCount() int { return len(s.queues) }
 
-// QueuesIn is the number of queues in a group.
+// QueuesIn returns the number of queues in a group.
 func (s *State) QueuesIn(g entry.GroupID) int { return s.inGroup[g] }
 
-// Moving lists the queues that are on their way to another group, in the order of their declaration.
+// Moving lists the queues that are moving to another group, in declaration order.
 func (s *State) Moving() []*Queue {
 	if len(s.moving) == 0 {
 		return nil
@@ -81,8 +81,8 @@ func (s *State) UnsortedQueues() []*Queue {
 	return slices.AppendSeq(make([]*Queue, 0, len(s.queues)), maps.Values(s.queues))
 }
 
-// Count is how many vhosts, exchanges and bindings there are, but for the default exchanges'
-// bindings. O(exchanges).
+// Count returns the number of vhosts, exchanges and bindings, without the default exchanges'
+// implied bindings. O(exchanges).
 func (s *State) Count() (vhosts, exchanges, bindings int) {
 	for _, h := range s.vhosts {
 		exchanges += len(h.exchanges)
@@ -98,8 +98,7 @@ func (s *State) QueuesOwnedBy(owner string) []*Queue {
 	return sorted(maps.Values(s.owned[owner]), compareOrdinals)
 }
 
-// Exchange is the exchange of that name ("" for the default exchange), nil
-// where there is none.
+// Exchange returns the named exchange, or nil. The default exchange is named "".
 func (s *State) Exchange(vhost, name string) *Exchange {
 	if h := s.vhosts[vhost]; h != nil {
 		if x := h.exchanges[name]; x != nil {
@@ -146,7 +145,7 @@ func (s *State) BindingsFrom(vhost, exchange string) []Binding {
 	return views(slices.Collect(maps.Values(h.exchanges[exchange].out)))
 }
 
-// HasBinding reports whether there is a binding with all that b says.
+// HasBinding reports whether a binding equal to b exists.
 func (s *State) HasBinding(b *Binding) bool {
 	h := s.vhosts[b.Vhost]
 	if h == nil {
@@ -208,7 +207,7 @@ func views(list []*binding) []Binding {
 	return out
 }
 
-// User is the user of that name, nil where there is none.
+// User returns the named user, or nil.
 func (s *State) User(name string) *User {
 	if u := s.users[name]; u != nil {
 		return &u.User
@@ -237,13 +236,13 @@ func (s *State) Permissions() []Permission {
 	return list
 }
 
-// AccessVersion changes whenever a user, a permission or a vhost does: while it
-// is the same, an answer of CheckAccess still holds and may be kept.
+// AccessVersion returns a number that changes with every change of a user, permission or vhost.
+// Results of CheckAccess may be cached while it stays the same.
 func (s *State) AccessVersion() uint64 { return s.access }
 
-// Succeed has s go on where old's access versions end: what was kept of old's
-// answers must not be taken for those of s, which was restored from elsewhere. Records that old has
-// handed out follow the policies of s.
+// Succeed prepares the restored state s to replace old. It raises the access version above old's,
+// which invalidates cached access checks. Queue records obtained from old then follow the policies
+// of s.
 func (s *State) Succeed(old *State) {
 	s.access += old.access + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
@@ -255,8 +254,7 @@ func (s *State) Succeed(old *State) {
 	}
 }
 
-// CheckVhost says whether a user may open a vhost: nil, or the 530 that
-// connection.open is answered with.
+// CheckVhost returns nil if the user may open the vhost, else the 530 for connection.open.
 func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 	if s.vhosts[vhost] == nil {
 		return NoSuchVhost(vhost)
@@ -267,9 +265,9 @@ func (s *State) CheckVhost(user, vhost string) *amqp.Error {
 	return nil
 }
 
-// CheckAccess says whether a user may do something to a resource: nil, or the
-// 403 that the channel is closed with. It runs a regular expression; keep the
-// answer while AccessVersion is the same.
+// CheckAccess returns nil if the user may perform the action on the resource, else a 403 that
+// closes the channel. It runs a regular expression; cache the result while AccessVersion is the
+// same.
 func (s *State) CheckAccess(user, vhost string, action Action, kind ResourceKind, name string) *amqp.Error {
 	asked := name
 	if kind == ExchangeKind && name == "" {

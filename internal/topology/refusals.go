@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// ResourceKind is what a name names.
+// ResourceKind distinguishes queues from exchanges.
 type ResourceKind string
 
 const (
@@ -46,46 +46,45 @@ func AccessRefused(action Action, kind ResourceKind, name, vhost, user string) *
 	return amqp.AccessRefused("%s access to %s refused for user '%s'", action, describe(kind, vhost, name), user)
 }
 
-// QueueLocked is the 405 for another connection's exclusive queue, and for an
-// exclusive declare of a queue that isn't (docs/compatibility.md 4).
+// QueueLocked is the 405 for another connection's exclusive queue, and for an exclusive declare of
+// a non-exclusive queue (docs/compatibility.md 4).
 func QueueLocked(vhost, name string) *amqp.Error {
 	return amqp.ResourceLocked("cannot obtain exclusive access to locked %s. It could be originally declared on another connection "+
 		"or the exclusive property value does not match that of the original declaration.", describe(QueueKind, vhost, name))
 }
 
-// QueueInExclusiveUse is the 403 for a consumer beside an exclusive one
-// (docs/compatibility.md 5).
+// QueueInExclusiveUse is the 403 for a conflict with an exclusive consumer (docs/compatibility.md
+// 5).
 func QueueInExclusiveUse(vhost, name string) *amqp.Error {
 	return amqp.AccessRefused("%s in exclusive use", describe(QueueKind, vhost, name))
 }
 
-// QueueInUse is the 406 for deleting a queue with consumers only if unused.
+// QueueInUse is the 406 for an if-unused delete of a queue with consumers.
 func QueueInUse(vhost, name string) *amqp.Error {
 	return amqp.PreconditionFailed("%s in use", describe(QueueKind, vhost, name))
 }
 
-// VhostLimitReached is the 530 for another connection to a vhost that has as many as it may.
+// VhostLimitReached is the 530 for exceeding a vhost's connection limit.
 func VhostLimitReached(vhost, user string, limit int) *amqp.Error {
 	return amqp.NotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, limit)
 }
 
-// UserLimitReached is the 530 for another connection of a user who has as many as allowed.
+// UserLimitReached is the 530 for exceeding a user's connection limit.
 func UserLimitReached(user string, limit int) *amqp.Error {
 	return amqp.NotAllowed("connection refused for user '%s': user connection limit (%d) is reached", user, limit)
 }
 
-// ChannelLimitReached is the 530 for another channel of a user who has as many as allowed.
+// ChannelLimitReached is the 530 for exceeding a user's channel limit.
 func ChannelLimitReached(user string, limit int) *amqp.Error {
 	return amqp.NotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, limit)
 }
 
-// QueueNotEmpty is the 406 for deleting a queue with messages only if empty.
+// QueueNotEmpty is the 406 for an if-empty delete of a queue with messages.
 func QueueNotEmpty(vhost, name string) *amqp.Error {
 	return amqp.PreconditionFailed("%s not empty", describe(QueueKind, vhost, name))
 }
 
-// ExchangeInUse is the 406 for deleting an exchange with bindings only if
-// unused.
+// ExchangeInUse is the 406 for an if-unused delete of an exchange with bindings.
 func ExchangeInUse(vhost, name string) *amqp.Error {
 	return amqp.PreconditionFailed("%s in use", describe(ExchangeKind, vhost, name))
 }
@@ -116,13 +115,12 @@ func StripName(name string) string {
 	return strings.NewReplacer("\r", "", "\n", "").Replace(name)
 }
 
-// CheckNewQueueName refuses what a client may not call a new queue
-// (docs/compatibility.md 6). RabbitMQ asks this of every declare that isn't passive,
-// before it looks whether the queue is there.
+// CheckNewQueueName refuses reserved queue names (docs/compatibility.md 6). RabbitMQ checks this on
+// every non-passive declare, before it looks up the queue.
 func CheckNewQueueName(name string) *amqp.Error { return checkReserved(QueueKind, name) }
 
-// CheckNewExchangeName refuses what a client may not call a new exchange
-// (docs/compatibility.md 6). RabbitMQ asks this only where the exchange isn't there.
+// CheckNewExchangeName refuses reserved exchange names (docs/compatibility.md 6). RabbitMQ checks
+// this only if the exchange does not exist.
 func CheckNewExchangeName(name string) *amqp.Error { return checkReserved(ExchangeKind, name) }
 
 func checkReserved(kind ResourceKind, name string) *amqp.Error {
@@ -132,9 +130,8 @@ func checkReserved(kind ResourceKind, name string) *amqp.Error {
 	return nil
 }
 
-// CheckNotDefaultExchange refuses the default exchange's name (docs/compatibility.md 6):
-// asked by exchange declare (passive too), delete, bind and unbind, for both
-// ends of a binding.
+// CheckNotDefaultExchange refuses the default exchange's name (docs/compatibility.md 6). It applies
+// to exchange declare (passive too) and delete, and to both ends of a bind or unbind.
 func CheckNotDefaultExchange(name string) *amqp.Error {
 	if name == "" {
 		return DefaultExchangeRefused()
@@ -142,8 +139,8 @@ func CheckNotDefaultExchange(name string) *amqp.Error {
 	return nil
 }
 
-// CheckExchangeDeletion refuses to delete exchanges that are the server's own,
-// there or not (docs/compatibility.md 6).
+// CheckExchangeDeletion refuses to delete an exchange with a reserved name, even if it does not
+// exist (docs/compatibility.md 6).
 func CheckExchangeDeletion(vhost, name string) *amqp.Error {
 	if name == "" {
 		return DefaultExchangeRefused()
@@ -163,9 +160,9 @@ func CheckPublish(x *Exchange) *amqp.Error {
 	return nil
 }
 
-// CheckQueueOwner refuses a queue that is exclusive to another connection
-// (docs/compatibility.md 4): asked by everything a client does with a queue but publish.
-// A declare that isn't passive asks CheckQueueEquivalent.
+// CheckQueueOwner refuses a queue that is exclusive to another connection (docs/compatibility.md
+// 4). It applies to every queue operation except publish. A non-passive declare uses
+// CheckQueueEquivalent instead.
 func CheckQueueOwner(q *Queue, connection string) *amqp.Error {
 	if q.Exclusive && q.Owner != connection {
 		return QueueLocked(q.Vhost, q.Name)

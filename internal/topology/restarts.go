@@ -2,8 +2,7 @@ package topology
 
 import "encoding/binary"
 
-// Restarts counts how often all brokers had been stopped and exchanges were deleted that aren't
-// durable.
+// Restarts returns the number of whole-cluster restarts that deleted the non-durable exchanges.
 func (s *State) Restarts() uint64 { return s.restarts }
 
 // HasTransient reports whether there are exchanges that aren't durable. O(exchanges).
@@ -31,9 +30,9 @@ func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendForgetTransient is AppendDeleteTransient for several brokers that start at the same time:
-// it does nothing if another has done so since there were that many Restarts. What clients have
-// declared by then stays. It needs format level 1.
+// AppendForgetTransient is like AppendDeleteTransient, but safe for brokers that start
+// concurrently. Pass the current value of Restarts. Only the first such op takes effect, so
+// exchanges that clients declare after it survive. It needs format level 1.
 func AppendForgetTransient(dst []byte, restarts uint64) []byte {
 	return binary.AppendUvarint(append(dst, byte(opForgetTransient)), restarts)
 }

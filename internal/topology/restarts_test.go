@@ -10,11 +10,11 @@ func TestTransientExchangesAreForgottenOnceForARestart(t *testing.T) {
 	declare("kept", true)
 	declare("gone", false)
 	if r := d.do(AppendForgetTransient(nil, 0)); r.Code != OK || d.state.HasTransient() || d.state.Exchange("/", "kept") == nil || d.state.Restarts() != 1 {
-		t.Errorf("%v; after %d restarts there are exchanges that aren't durable: %v", r.Code, d.state.Restarts(), d.state.HasTransient())
+		t.Errorf("got %v, %d restarts, transient exchanges: %v; want ok, 1, and only durable exchanges left", r.Code, d.state.Restarts(), d.state.HasTransient())
 	}
 	declare("gone", false)
 	d.restart()
 	if r := d.do(AppendForgetTransient(nil, 0)); r.Code != Exists || d.state.Exchange("/", "gone") == nil {
-		t.Errorf("%v: what a client has declared since is gone", r.Code)
+		t.Errorf("repeating the op: %v, want exists and the newly declared exchange kept", r.Code)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // walk is the state of routing one message.
 type walk struct {
 	key     []byte
-	more    []string // further keys, of CC and BCC
+	more    []string // further keys, from CC and BCC
 	headers func() amqp.Table
 	table   amqp.Table
 	parsed  bool // headers has been called
@@ -18,10 +18,10 @@ type walk struct {
 	// leaves counts the leaves that added destinations. After one leaf dst is sorted
 	// and has no duplicates.
 	leaves int
-	// seen are those leaves, if the message has several keys. Without it, each key that
+	// seen holds the visited leaves if the message has several keys. Without it, each key that
 	// matches a leaf would add the leaf's queues to dst again.
 	seen map[*leaf]bool
-	// exchanges are those reached so far. Each is visited once, so that a cycle ends.
+	// exchanges holds the exchanges reached so far. Each is visited once, so that cycles terminate.
 	exchanges smallSet[*exchange]
 }
 

@@ -40,7 +40,7 @@ func TestTopicPatterns(t *testing.T) {
 		}
 		for key := range strings.SplitSeq(c.other, "|") {
 			if c.other != "" && len(d.route("amq.topic", key, nil)) != 0 {
-				t.Errorf("%q matches %q", c.pattern, key)
+				t.Errorf("%q matches %q, want no match", c.pattern, key)
 			}
 		}
 		d.do(d.unbind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: c.pattern}))
@@ -57,7 +57,7 @@ func TestTopicPatternsOfManyHashesAreFast(t *testing.T) {
 	pattern := strings.TrimSuffix(strings.Repeat("#.a.", 50), ".") + ".b"
 	d.do(d.bind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: pattern}))
 	if got := d.route("amq.topic", strings.TrimSuffix(strings.Repeat("a.", 127), "."), nil); len(got) != 0 {
-		t.Error(got)
+		t.Errorf("routed to %v, want no queue", got)
 	}
 }
 
@@ -99,11 +99,11 @@ func TestHeadersMatching(t *testing.T) {
 		b := Binding{Vhost: "/", Source: "amq.headers", Destination: "q", Arguments: c.arguments}
 		d.do(d.bind(b))
 		if got := len(d.route("amq.headers", "", c.headers)) == 1; got != c.want {
-			t.Errorf("%d: %v with %v: %v", i, c.arguments, c.headers, got)
+			t.Errorf("case %d: binding %v matches headers %v: %v, want the opposite", i, c.arguments, c.headers, got)
 		}
 		d.do(d.unbind(b))
 		if x := d.state.vhosts["/"].exchanges["amq.headers"]; len(x.headers.buckets) != 0 || !x.headers.always.empty() {
-			t.Errorf("%d: %v leaves something behind", i, c.arguments)
+			t.Errorf("case %d: unbinding %v leaves entries in the index", i, c.arguments)
 		}
 	}
 }
@@ -127,10 +127,10 @@ func TestRouteFollowsExchangesAndCycles(t *testing.T) {
 		d.do(d.bind(b))
 	}
 	if got := d.route("b", "k", nil); !slices.Equal(got, []string{"q1", "q2"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("routed to %v, want q1 and q2", got)
 	}
 	if got := d.route("", "q3", nil); !slices.Equal(got, []string{"q3"}) {
-		t.Errorf("default exchange: got %v", got)
+		t.Errorf("default exchange: got %v, want q3", got)
 	}
 }
 
@@ -148,12 +148,12 @@ func TestRouteFallsBackToAlternateExchanges(t *testing.T) {
 		want          []string
 	}{{"a", "1", []string{"q1"}}, {"a", "2", []string{"q2"}}, {"b", "1", []string{"q1"}}, {"a", "3", []string{}}, {"c", "1", []string{}}} {
 		if got := d.route(c.exchange, c.key, nil); !slices.Equal(got, c.want) {
-			t.Errorf("%s %s: got %v", c.exchange, c.key, got)
+			t.Errorf("%s %s: routed to %v, want %v", c.exchange, c.key, got, c.want)
 		}
 	}
 }
 
-// randomWords makes a key, or a pattern, of few different words.
+// randomWords returns a key or a pattern from a small vocabulary.
 func randomWords(r *rand.Rand, pattern bool) string {
 	list := make([]string, r.IntN(6))
 	for i := range list {
@@ -257,11 +257,11 @@ func TestRouteAllocatesNothing(t *testing.T) {
 		n := testing.AllocsPerRun(100, func() {
 			found, err := d.state.Route("/", exchange, key, c.headers, dst)
 			if err != nil || len(found) == 0 {
-				t.Fatal(c.exchange, found, err)
+				t.Fatalf("exchange %q routes to %v (error: %v), want at least one queue", c.exchange, found, err)
 			}
 		})
 		if n != 0 {
-			t.Errorf("a route through %q allocates %v times", c.exchange, n)
+			t.Errorf("a route through %q allocates %v times, want 0", c.exchange, n)
 		}
 	}
 }

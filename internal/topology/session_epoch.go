@@ -5,11 +5,12 @@ import "encoding/binary"
 // SessionEpochLevel is the format level from which users have session epochs.
 const SessionEpochLevel = 2
 
-// SessionEpoch returns a number that brokers sign with a user's sessions on the operator's page. It rises whenever the
-// sessions must end. It is 0 below SessionEpochLevel, and is in neither definitions nor backups.
+// SessionEpoch returns a number that is part of the signature of a user's web sessions. It rises
+// whenever the sessions must end. It is 0 below SessionEpochLevel, and is in neither definitions
+// nor backups.
 //
-// A new or changed user gets the index of the entry. So a user who is deleted and made again never gets a former epoch,
-// and the state keeps nothing about deleted users.
+// A new or changed user gets the log entry's index as its epoch. A deleted and recreated user
+// therefore never repeats an epoch, and the state need not remember deleted users.
 func (s *State) SessionEpoch(name string) uint64 {
 	if u := s.users[name]; u != nil {
 		return u.sessionEpoch

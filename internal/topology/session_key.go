@@ -1,7 +1,7 @@
 package topology
 
-// SessionKey is what the cluster's brokers sign the sessions of the operator's page with, "" until somebody has signed
-// in. It leaves the cluster neither with definitions nor with backups.
+// SessionKey returns the key that signs web sessions, or "" before the first sign-in. It is never
+// exported in definitions or backups.
 func (s *State) SessionKey() string { return s.sessionKey }
 
 type keepSessionKey struct{ key string }
@@ -16,7 +16,8 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendKeepSessionKey keeps a key unless there is one: several brokers may draw one at a time. From format level 1 on.
+// AppendKeepSessionKey stores the key unless one exists, because several brokers may generate one
+// concurrently. It needs format level 1.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
 	return appendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

@@ -2,13 +2,12 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/amqp"
 
-// MaxArguments bounds the arguments of an exchange, a queue or a binding that is to be made,
-// in bytes as AMQP encodes them. Every broker has them in memory for as long as the object is
-// there.
+// MaxArguments limits the encoded arguments of a new exchange, queue or binding, in bytes. Every
+// broker keeps them in memory for the object's lifetime.
 const MaxArguments = 8 << 10
 
-// What objects take in a broker's memory, in bytes, beside their names and arguments:
-// measured, with what their group and the HTTP side keep of a queue.
+// These are the measured memory costs of objects in bytes, without names and arguments. queueSize
+// includes the queue's state in its group and in the HTTP server.
 const (
 	vhostSize    = 4096 // with the predeclared exchanges
 	queueSize    = 2048
@@ -18,8 +17,8 @@ const (
 	fieldSize    = 96 // of a table or an array
 )
 
-// Size is about what the topology's vhosts and all that is in them take in memory, in bytes.
-// O(vhosts + policies + parameters).
+// Size estimates the memory of all vhosts and their contents, in bytes. O(vhosts + policies +
+// parameters).
 func (s *State) Size() (size int64) {
 	for _, h := range s.vhosts {
 		size += vhostSize + int64(len(h.Description)) + h.size
@@ -47,7 +46,7 @@ func (b *binding) size() int64 {
 	return bindingSize + int64(len(b.key)+len(b.arguments)) + valueSize(b.table)
 }
 
-// valueSize is what a field's value takes beside its place.
+// valueSize returns the memory that a field's value uses in addition to fieldSize.
 func valueSize(v any) (size int64) {
 	switch v := v.(type) {
 	case string:
@@ -66,8 +65,8 @@ func valueSize(v any) (size int64) {
 	return size
 }
 
-// CheckNewBinding refuses a binding whose arguments are too large: 406. It is asked only where
-// there is no such binding yet.
+// CheckNewBinding returns 406 if a binding's arguments are too large. Call it only if the binding
+// does not exist yet.
 func CheckNewBinding(b *Binding) *amqp.Error {
 	kind := QueueKind
 	if b.ToExchange {
@@ -76,15 +75,15 @@ func CheckNewBinding(b *Binding) *amqp.Error {
 	return checkArguments("a binding to "+describe(kind, b.Vhost, b.Destination), b.Arguments)
 }
 
-// checkArguments refuses arguments that are too large. What was committed is never asked for
-// them: what exists above a limit stays usable.
+// checkArguments refuses arguments that are too large. Committed objects are never checked, so
+// existing objects above the limit stay usable.
 func checkArguments(what string, arguments amqp.Table) *amqp.Error {
 	if len(arguments) == 0 {
 		return nil
 	}
 	encoded, err := amqp.AppendTable(nil, arguments)
 	if err != nil || len(encoded) <= MaxArguments {
-		return nil // What can't be encoded is refused where it would be.
+		return nil // An encoding error is reported later, when the op is built.
 	}
 	return amqp.PreconditionFailed("arguments of %d bytes, where at most %d are allowed, for %s", len(encoded), MaxArguments, what)
 }

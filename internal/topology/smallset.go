@@ -2,13 +2,13 @@ package topology
 
 import "slices"
 
-// smallSet is a set in order of insertion. It has space for a few elements, so that a
-// usual set allocates nothing, and is searched linearly while it is small.
+// smallSet is a set in insertion order. It stores a few elements inline, so a typical set allocates
+// nothing. It uses linear search while it is small.
 type smallSet[T comparable] struct {
 	few   [16]T
 	n     int            // elements in few
-	more  []T            // those after them
-	index map[T]struct{} // of all; nil while the set is small
+	more  []T            // elements that don't fit in few
+	index map[T]struct{} // all elements; nil while the set is small
 }
 
 // smallSetScan is the size up to which a linear search is faster than a map.
@@ -16,7 +16,7 @@ const smallSetScan = 32
 
 func (s *smallSet[T]) len() int { return s.n + len(s.more) }
 
-// at is the i-th element that was added.
+// at returns the i-th element that was added.
 func (s *smallSet[T]) at(i int) T {
 	if i < len(s.few) {
 		return s.few[i]

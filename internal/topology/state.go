@@ -13,18 +13,18 @@ type State struct {
 	applied  uint64
 	vhosts   map[string]*vhost
 	users    map[string]*user
-	sessions map[entry.SessionID]uint64 // the last sequence applied of each
+	sessions map[entry.SessionID]uint64 // the last applied sequence of each session
 
 	// queues has all queues, owned the exclusive ones by their owner, and inGroup the
 	// number of queues in each group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
-	// moving are the queues that are on their way to another group.
+	// moving holds the queues that are moving to another group.
 	moving map[entry.QueueID]*Queue
-	// changedPolicies are the policies that came or went since followPolicies ran, by vhost.
+	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
-	// ordinal is that of the last queue declared.
+	// ordinal is the ordinal of the last queue declared.
 	ordinal uint64
 	// access counts the changes of users, permissions and vhosts.
 	access      uint64
@@ -62,7 +62,7 @@ func empty() *State {
 	}
 }
 
-// Applied is the index of the last entry applied.
+// Applied returns the index of the last applied entry.
 func (s *State) Applied() uint64 { return s.applied }
 
 // Apply applies the payload of the entry at index, and adds the results to fx. The
@@ -130,10 +130,9 @@ func (s *State) submit(sub *submission, fx *Effects) {
 	fx.Results = append(fx.Results, result)
 }
 
-// carryOut applies one op. It sorts the op's deletions, so that their order depends on
-// the state alone. Otherwise it would come from the order of maps and lists, which
-// differs between replicas: one that was restored from a checkpoint does not know the
-// past. After a series of ops that may change policies, call followPolicies.
+// carryOut applies one op. It sorts the op's deletions, so that all replicas report them in the
+// same order. Map order is random, and list order differs after a restore from a checkpoint. After
+// a series of ops that may change policies, call followPolicies.
 func (s *State) carryOut(o op, fx *Effects) OpResult {
 	queues, exchanges, added := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	access := s.access
@@ -163,8 +162,8 @@ func (s *State) forget(q *Queue) {
 	}
 }
 
-// removeAll deletes queues. O(n log n): the youngest go first, since they are at the end of
-// the leaves, from which an older one takes time with those after it.
+// removeAll deletes queues in O(n log n). It deletes the newest first, because they are at the end
+// of their leaves. Removing an older queue would shift all later ones.
 func (s *State) removeAll(queues iter.Seq[*Queue], fx *Effects) OpResult {
 	result := OpResult{Code: Missing}
 	for _, q := range slices.Backward(sorted(queues, compareOrdinals)) {

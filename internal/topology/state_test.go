@@ -21,7 +21,7 @@ func TestNewStateHasGuest(t *testing.T) {
 			t.Fatal("guest's password isn't guest")
 		}
 		if u := s.User("guest"); !u.HasTag("administrator") || s.CheckVhost("guest", "/") != nil {
-			t.Fatalf("guest is %+v", u)
+			t.Fatalf("guest is %+v, want an administrator with access to /", u)
 		}
 		d.restart()
 	}
@@ -31,7 +31,7 @@ func TestNewStateHasGuest(t *testing.T) {
 func TestPasswordHashIsRabbitMQs(t *testing.T) {
 	hash := HashPassword([]byte{0x90, 0x8d, 0xc6, 0x0a}, "test12")
 	if got := base64.StdEncoding.EncodeToString(hash); got != "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR" {
-		t.Errorf("got %s", got)
+		t.Errorf("the hash is %s, want the one in RabbitMQ's documentation", got)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestUserWithoutPasswordHashCantLogIn(t *testing.T) {
 		t.Error("an empty password lets in a user without one")
 	}
 	if r := d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: []byte("short")})); r.Code != Invalid {
-		t.Errorf("a hash that isn't one: %+v", r)
+		t.Errorf("a hash that is too short: %+v, want Invalid", r)
 	}
 }
 
@@ -58,12 +58,12 @@ func TestAccessVersionChangesWithPermissions(t *testing.T) {
 	} {
 		before := d.state.AccessVersion()
 		if d.do(ops); d.state.AccessVersion() == before || !d.fx.Changed {
-			t.Errorf("op %d changes nothing", ops[0])
+			t.Errorf("op %d did not change the access version, or did not set Changed", ops[0])
 		}
 	}
 	before := d.state.AccessVersion()
 	if d.queue("q"); d.state.AccessVersion() != before {
-		t.Error("a queue changes what users may do")
+		t.Error("declaring a queue changed the access version")
 	}
 }
 
@@ -72,12 +72,12 @@ func TestDeclareOfWhatIsThereReturnsIt(t *testing.T) {
 	q := d.queue("q")
 	r := d.do(d.must(AppendDeclareQueue(nil, &Queue{ID: 99, Vhost: "/", Name: "q"})))
 	if r.Code != Exists || r.Queue != q || d.fx.Changed || len(d.fx.QueuesAdded) > 0 {
-		t.Errorf("got %+v", r)
+		t.Errorf("redeclaring a queue: got %+v, want Exists with the queue and no effects", r)
 	}
 	d.exchange("x", "topic", nil)
 	r = d.do(d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "/", Name: "x", Kind: "direct"})))
 	if r.Code != Exists || r.Exchange.Kind != "topic" || d.fx.Changed {
-		t.Errorf("got %+v", r)
+		t.Errorf("redeclaring an exchange: got %+v, want Exists with the topic exchange and no effects", r)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestSubmissionTwiceIsAppliedOnce(t *testing.T) {
 		duplicates = append(duplicates, r.Duplicate)
 	}
 	if !slices.Equal(duplicates, []bool{false, true, true, true}) || len(fx.QueuesAdded) != 1 {
-		t.Errorf("got %+v", fx)
+		t.Errorf("the effects are %+v, want three duplicates and one added queue", fx)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestDeleteOfAQueueDeclaredAgainLeavesIt(t *testing.T) {
 	d.do(AppendDeleteQueue(nil, "/", "q", old.ID))
 	again := d.queue("q")
 	if r := d.do(AppendDeleteQueue(nil, "/", "q", old.ID)); r.Code != Missing || d.state.Queue("/", "q") != again {
-		t.Errorf("got %+v", r)
+		t.Errorf("deleting by the old id: got %+v, want Missing and the new queue kept", r)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestExclusiveQueuesGoWithTheirConnection(t *testing.T) {
 	d.restart()
 	d.do(AppendDeleteOwned(nil, "c1"))
 	if got := d.route("amq.fanout", "", nil); !slices.Equal(got, []string{"q1"}) || len(d.fx.QueuesDeleted) != 2 {
-		t.Errorf("left: %v, deleted %d", got, len(d.fx.QueuesDeleted))
+		t.Errorf("left: %v, deleted %d; want q1 left and 2 deleted", got, len(d.fx.QueuesDeleted))
 	}
 }
 
@@ -138,10 +138,10 @@ func TestVolatileQueuesOfEarlierBootsGo(t *testing.T) {
 	}
 	d.do(AppendDeleteVolatile(nil, "b1", 2))
 	if len(d.fx.QueuesDeleted) != 1 || d.fx.QueuesDeleted[0].Name != "old" {
-		t.Errorf("deleted %+v", d.fx.QueuesDeleted)
+		t.Errorf("deleted %+v, want only the queue 'old'", d.fx.QueuesDeleted)
 	}
 	if d.do(AppendDeleteVolatile(nil, "b1", 0)); d.state.QueueCount() != 2 {
-		t.Errorf("%d left", d.state.QueueCount())
+		t.Errorf("%d queues are left, want 2", d.state.QueueCount())
 	}
 }
 
@@ -160,14 +160,14 @@ func TestDurableAutoDeleteExchangesGoWithTheirLastBinding(t *testing.T) {
 	d.do(d.bind(Binding{Vhost: "/", Source: "amq.topic", ToExchange: true, Destination: "x0007"}))
 	d.restart()
 	if got := d.route(fmt.Sprintf("x%04d", chain-1), "", nil); len(got) != 1 {
-		t.Fatalf("a chain of exchanges leads to %v", got)
+		t.Fatalf("a chain of exchanges leads to %v, want one queue", got)
 	}
 	d.do(AppendDeleteQueue(nil, "/", "q", q.ID))
 	if n := len(d.fx.ExchangesDeleted); n != chain || d.fx.ExchangesDeleted[0].Name != "x0000" {
-		t.Errorf("%d exchanges deleted", n)
+		t.Errorf("%d exchanges deleted, want the whole chain, x0000 first", n)
 	}
 	if got := d.state.Bindings("/"); len(got) != 0 {
-		t.Errorf("left: %v", got)
+		t.Errorf("bindings left: %v, want none", got)
 	}
 }
 
@@ -179,13 +179,13 @@ func TestUnbindingTheLastBindingDeletesItsAutoDeleteExchange(t *testing.T) {
 	d.do(d.bind(one))
 	d.do(d.bind(two))
 	if d.do(d.unbind(one)); d.state.Exchange("/", "x") == nil {
-		t.Fatal("the exchange went before its last binding")
+		t.Fatal("the exchange was deleted while it still had a binding")
 	}
 	if d.do(d.unbind(two)); d.state.Exchange("/", "x") != nil {
-		t.Fatal("the exchange is left without a binding")
+		t.Fatal("the exchange still exists after its last binding was removed")
 	}
 	if d.do(d.must(AppendDeclareExchange(nil, &Exchange{Vhost: "/", Name: "x", Kind: "direct", AutoDelete: true}))); d.state.Exchange("/", "x") == nil {
-		t.Fatal("a new auto-delete exchange went without ever having had a binding")
+		t.Fatal("an auto-delete exchange was deleted before its first binding")
 	}
 }
 
@@ -195,13 +195,13 @@ func TestDeletingAVhostTakesAllThatIsInIt(t *testing.T) {
 	before := d.state.QueueCount()
 	d.do(AppendDeleteVhost(nil, "v"))
 	if before != 2 || d.state.QueueCount() != 0 || len(d.fx.QueuesDeleted) != 2 || len(d.fx.ExchangesDeleted) != 1 || !slices.Equal(d.fx.VhostsDeleted, []string{"v"}) {
-		t.Errorf("left %d queues, effects %+v", d.state.QueueCount(), d.fx)
+		t.Errorf("left %d queues, effects %+v; want none left, and 2 queues, 1 exchange and vhost v deleted", d.state.QueueCount(), d.fx)
 	}
 	if got := d.state.Permissions(); len(got) != 1 {
-		t.Errorf("permissions left: %v", got)
+		t.Errorf("permissions left: %v, want 1", got)
 	}
 	if _, err := d.state.Route("v", []byte("x"), nil, nil, nil); err == nil {
-		t.Error("a vhost that is gone routes")
+		t.Error("routing in a deleted vhost succeeded, want an error")
 	}
 	d.restart()
 }
@@ -225,7 +225,7 @@ func TestNamesThatAreTooLongAreInvalid(t *testing.T) {
 		AppendPutPermission(nil, Permission{User: "guest", Vhost: "/", Read: strings.Repeat("a", 5000)}),
 	} {
 		if r := d.do(ops); r.Code != Invalid || d.fx.Changed || r.Refusal("/") == nil {
-			t.Errorf("%d: got %+v", i, r)
+			t.Errorf("case %d: got %+v, want Invalid with a refusal and no change", i, r)
 		}
 	}
 }
@@ -239,7 +239,7 @@ func TestTablesThatCantBeEncodedLeaveTheBytesAsTheyWere(t *testing.T) {
 		func() ([]byte, error) { return AppendBind(before, &Binding{Arguments: bad}) },
 	} {
 		if got, err := f(); err == nil || !bytes.Equal(got, before) {
-			t.Errorf("%d: %q, %v", i, got, err)
+			t.Errorf("case %d: %q, %v; want the bytes unchanged and an error", i, got, err)
 		}
 	}
 }
@@ -268,8 +268,8 @@ func TestQueuesAreCountedByGroup(t *testing.T) {
 	expect(1, 0, 0)
 }
 
-// The topology stands still meanwhile, and all clients with it. In quadratic time it would be
-// half a minute and more.
+// Deleting a connection's queues blocks the topology, and with it all clients. A quadratic
+// algorithm would take more than half a minute here.
 func TestAConnectionsQueuesGoInProportion(t *testing.T) {
 	d := newDriver(t)
 	const queues = 80_000
@@ -280,9 +280,9 @@ func TestAConnectionsQueuesGoInProportion(t *testing.T) {
 	began := time.Now()
 	d.do(AppendDeleteOwned(nil, "c"))
 	if took := time.Since(began); took > 8*time.Second {
-		t.Errorf("%d queues took %v to go", queues, took)
+		t.Errorf("deleting %d queues took %v, want at most 8 s", queues, took)
 	}
 	if left := d.state.QueueCount() + len(d.state.QueuesOwnedBy("c")); left > 0 || len(d.fx.QueuesDeleted) != queues {
-		t.Errorf("%d queues left, %d deleted", left, len(d.fx.QueuesDeleted))
+		t.Errorf("%d queues left, %d deleted; want all deleted", left, len(d.fx.QueuesDeleted))
 	}
 }

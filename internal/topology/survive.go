@@ -2,8 +2,9 @@ package topology
 
 import "github.com/mirrormq/mirrormq/internal/entry"
 
-// Survive makes of the state that of another cluster, with these members: what one broker has when the
-// others are lost. Queues in the memory of brokers are gone. Nobody else may use the state meanwhile.
+// Survive turns s into the state of a new cluster with the given members. A broker uses it to
+// continue after the other brokers are lost. It deletes all in-memory queues. REQUIRES: no
+// concurrent use of s.
 func (s *State) Survive(members *Members) {
 	fx := new(Effects)
 	for _, q := range s.AllQueues() {

@@ -91,7 +91,7 @@ func (n *topicNode) insert(b *binding) {
 	n.leaf.add(b)
 }
 
-// remove removes b, and the nodes that are then without use.
+// remove removes b, and prunes the nodes that become empty.
 func (n *topicNode) remove(b *binding) {
 	path := splitPattern(b.key)
 	nodes := make([]*topicNode, 0, len(path)+1)

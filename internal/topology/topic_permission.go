@@ -9,8 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// TopicPermission says with which routing keys a user may publish to a topic exchange, and bind from it.
-// {username} and {vhost} in its regular expressions stand for themselves. Without one all keys are allowed.
+// TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
+// to bind from it. In its regular expressions, {username} and {vhost} expand to the actual names.
+// Without a TopicPermission all keys are allowed.
 type TopicPermission struct {
 	User, Vhost, Exchange string
 	Write, Read           string
@@ -34,7 +35,8 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// remove takes it away, and all those of the user in the vhost.
+	// remove deletes the permission. With all, it deletes all of the user's topic permissions in the
+	// vhost.
 	remove, all bool
 }
 
@@ -80,12 +82,13 @@ func parseTopicPermission(r *reader) op {
 	return o
 }
 
-// AppendPutTopicPermission gives a user a topic permission. From format level 1 on.
+// AppendPutTopicPermission gives a user a topic permission. It needs format level 1.
 func AppendPutTopicPermission(dst []byte, p TopicPermission) []byte {
 	return appendTopicPermission(dst, p, false, false)
 }
 
-// AppendDeleteTopicPermission takes one away, or all that the user has in the vhost. From format level 1 on.
+// AppendDeleteTopicPermission removes one or all of a user's topic permissions in a vhost. It needs
+// format level 1.
 func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all bool) []byte {
 	return appendTopicPermission(dst, TopicPermission{User: user, Vhost: vhost, Exchange: exchange}, true, all)
 }
@@ -98,7 +101,7 @@ func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte 
 	return dst
 }
 
-// TopicPermissions lists all of them by user, vhost and exchange.
+// TopicPermissions lists all topic permissions by user, vhost and exchange.
 func (s *State) TopicPermissions() (list []TopicPermission) {
 	for _, name := range slices.Sorted(maps.Keys(s.users)) {
 		topics := s.users[name].topics
@@ -112,8 +115,8 @@ func (s *State) TopicPermissions() (list []TopicPermission) {
 	return list
 }
 
-// CheckTopics says whether a user may publish to a topic exchange with routing keys, or (Read) bind from it
-// with one: nil, or a 403. Other exchanges have no topics.
+// CheckTopics returns 403 unless the user may use all keys to publish to x (Write) or to bind from
+// x (Read). Only topic exchanges are restricted.
 func (s *State) CheckTopics(user string, action Action, x *Exchange, key string, more ...string) *amqp.Error {
 	u := s.users[user]
 	if x == nil || x.Kind != "topic" || u == nil || len(u.topics) == 0 {

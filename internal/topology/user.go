@@ -33,14 +33,15 @@ func (u *User) Manages() bool { return u.HasTag(Administrator) && len(u.Password
 // whatever its password.
 const Guest = "guest"
 
-// Permission is what a user may do in a vhost. Each of the regular expressions (pattern.Matcher) must match somewhere in a resource's name. An empty one only matches the
-// empty name, as in RabbitMQ.
+// Permission holds a user's permissions in a vhost. Each is a regular expression (pattern.Matcher)
+// that must match somewhere in a resource's name. An empty expression matches only the empty name,
+// as in RabbitMQ.
 type Permission struct {
 	User, Vhost            string
 	Configure, Write, Read string
 }
 
-// Action is what a permission allows.
+// Action is a kind of access that a permission grants.
 type Action uint8
 
 const (
@@ -76,7 +77,7 @@ type permission struct {
 
 // namePattern is a compiled regular expression.
 type namePattern struct {
-	all        bool // ".*" and the like: no need to ask the expression
+	all        bool // set for ".*" and the like, which need no matching
 	expression *pattern.Matcher
 }
 
@@ -97,7 +98,7 @@ func compilePattern(text string) (namePattern, error) {
 	return namePattern{expression: expression}, err
 }
 
-// everything is the permission for all actions on everything in a vhost.
+// everything returns full permissions in a vhost.
 func everything(user, vhost string) *permission {
 	all := namePattern{all: true}
 	return &permission{Permission{User: user, Vhost: vhost, Configure: ".*", Write: ".*", Read: ".*"}, [3]namePattern{all, all, all}}
@@ -106,8 +107,8 @@ func everything(user, vhost string) *permission {
 // errPatternLength refuses a long expression, which every broker would keep in memory.
 var errPatternLength = fmt.Errorf("regular expression longer than %d bytes", maxPattern)
 
-// CheckPattern returns an error if a permission or a policy can't have this regular expression. What was
-// committed is not asked for its steps.
+// CheckPattern validates the regular expression of a new permission or policy. The limit on steps
+// does not apply to expressions that are already committed.
 func CheckPattern(text string) error {
 	_, err := pattern.NewMatcher(text, maxPattern)
 	return err
@@ -129,7 +130,7 @@ func newPermission(p Permission) (*permission, error) {
 	return compiled, nil
 }
 
-// ManagersFirst orders users for whoever makes several: first those who can manage users.
+// ManagersFirst is a sort order for creating several users. It puts administrators first.
 func ManagersFirst(a, b User) int {
 	switch {
 	case a.Manages() == b.Manages():

@@ -12,35 +12,35 @@ func TestTheFirstUserIsMadeOnce(t *testing.T) {
 	hash := func(password string) []byte { return HashPassword([]byte("salt"), password) }
 	admin := User{Name: "admin", PasswordHash: hash("one"), Tags: []string{Administrator}}
 	if r := d.do(AppendPutFirstUser(nil, admin)); r.Code != OK || !d.fx.Changed {
-		t.Fatalf("got %+v", r)
+		t.Fatalf("creating the first user: got %+v, want OK and a change", r)
 	}
 	for range 2 {
 		s := d.state
 		if !s.VerifyPassword("admin", "one") || !s.User("admin").HasTag(Administrator) {
-			t.Errorf("the user is %+v", s.User("admin"))
+			t.Errorf("the user is %+v, want an administrator with the given password", s.User("admin"))
 		}
 		for _, vhost := range []string{"/", "v"} {
 			if s.CheckVhost("admin", vhost) != nil || s.CheckAccess("admin", vhost, Read, QueueKind, "q") != nil {
-				t.Errorf("may not use %s", vhost)
+				t.Errorf("the first user has no access to vhost %s", vhost)
 			}
 		}
 		d.restart()
 	}
 	if d.state.User(Guest) != nil {
-		t.Error("anybody on the machine is an administrator still")
+		t.Error("guest still exists, want it deleted")
 	}
-	// Another start must not undo what was changed since.
+	// A second start must not undo later changes.
 	d.do(AppendPutUser(nil, User{Name: "admin", PasswordHash: hash("two"), Tags: []string{"other", Administrator}}))
 	for _, name := range []string{"admin", "other"} {
 		if r := d.do(AppendPutFirstUser(nil, User{Name: name, PasswordHash: hash("one")})); r.Code != Exists || d.fx.Changed {
-			t.Errorf("%s, once more: %+v", name, r)
+			t.Errorf("%s, once more: %+v, want Exists and no change", name, r)
 		}
 	}
 	if d.state.User("other") != nil || !d.state.VerifyPassword("admin", "two") || !d.state.User("admin").HasTag("other") {
 		t.Error("a second start changed users")
 	}
 	if r := d.do(AppendPutFirstUser(nil, User{Name: ""})); r.Code == OK {
-		t.Errorf("without a name: %+v", r)
+		t.Errorf("without a name: %+v, want a failure", r)
 	}
 }
 
@@ -49,14 +49,14 @@ func TestTheFirstUserTakesThePlaceOfGuestWithTheKnownPassword(t *testing.T) {
 	admin := User{Name: "admin", PasswordHash: hash, Tags: []string{Administrator}}
 	for _, c := range []struct {
 		name  string
-		guest []byte // a password hash, nil for the one that it begins with
+		guest []byte // guest's password hash; nil for the default
 		first User
 		goes  bool
 	}{
-		{"the known one", nil, admin, true},
+		{"the default password", nil, admin, true},
 		{"another password", hash, admin, false},
-		{"who comes may not manage", nil, User{Name: "admin", PasswordHash: hash}, false},
-		{"who comes can't log in", nil, User{Name: "admin", Tags: admin.Tags}, false},
+		{"the first user is not an administrator", nil, User{Name: "admin", PasswordHash: hash}, false},
+		{"the first user can't log in", nil, User{Name: "admin", Tags: admin.Tags}, false},
 	} {
 		d := newDriver(t)
 		if c.guest != nil {
@@ -64,25 +64,25 @@ func TestTheFirstUserTakesThePlaceOfGuestWithTheKnownPassword(t *testing.T) {
 		}
 		d.do(AppendPutFirstUser(nil, c.first))
 		if goes := d.state.User(Guest) == nil; goes != c.goes || goes != slices.Equal(d.fx.UsersDeleted, []string{Guest}) {
-			t.Errorf("%s: guest is gone: %v, told of %q", c.name, goes, d.fx.UsersDeleted)
+			t.Errorf("%s: guest is gone: %v, UsersDeleted is %q; want gone and listed: %v", c.name, goes, d.fx.UsersDeleted, c.goes)
 		}
 	}
 }
 
-// Two brokers that each deleted one of the last two administrators left none.
+// Regression test: two brokers each deleted one of the last two administrators, which left none.
 func TestTheLastAdministratorStays(t *testing.T) {
 	d := newDriver(t)
 	admin := User{Name: "admin", PasswordHash: HashPassword([]byte("salt"), "secret"), Tags: []string{Administrator}}
 	d.do(AppendPutUser(nil, admin))
 	if r := d.do(AppendDeleteUser(nil, Guest)); r.Code != OK {
-		t.Fatalf("one of two: %+v", r)
+		t.Fatalf("deleting one of two administrators: %+v, want OK", r)
 	}
 	for name, ops := range map[string][]byte{
 		"delete": AppendDeleteUser(nil, "admin"), "no password": AppendPutUser(nil, User{Name: "admin", Tags: admin.Tags}),
 		"no tag": AppendPutUser(nil, User{Name: "admin", PasswordHash: admin.PasswordHash}),
 	} {
 		if r := d.do(ops); r.Code != Refused || r.Name != "admin" || d.fx.Changed || !d.state.User("admin").Manages() {
-			t.Errorf("%s: %+v, changed %v", name, r, d.fx.Changed)
+			t.Errorf("%s: %+v, changed %v; want Refused and no change", name, r, d.fx.Changed)
 		}
 	}
 }
@@ -91,27 +91,27 @@ func TestDeletedUsersAreTold(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u"}))
 	if len(d.fx.UsersDeleted) > 0 {
-		t.Errorf("after a put: %q", d.fx.UsersDeleted)
+		t.Errorf("UsersDeleted after a put: %q, want none", d.fx.UsersDeleted)
 	}
 	if d.do(AppendDeleteUser(nil, "u")); !slices.Equal(d.fx.UsersDeleted, []string{"u"}) {
-		t.Errorf("got %q", d.fx.UsersDeleted)
+		t.Errorf("UsersDeleted is %q, want u", d.fx.UsersDeleted)
 	}
 	if d.do(AppendDeleteUser(nil, "u")); len(d.fx.UsersDeleted) > 0 {
-		t.Errorf("of a user that there is not: %q", d.fx.UsersDeleted)
+		t.Errorf("UsersDeleted for a missing user: %q, want none", d.fx.UsersDeleted)
 	}
 }
 
-// RabbitMQ stores the hash of an empty password and lets nobody in with it.
+// RabbitMQ stores the hash of an empty password, but refuses logins with it.
 func TestAnEmptyPasswordLetsNobodyIn(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), "")}))
 	if d.state.VerifyPassword("u", "") {
-		t.Error("it lets in")
+		t.Error("the empty password is accepted, want it refused")
 	}
 }
 
-// A broker that was sent a checkpoint reads a state whose count of changes has
-// nothing to do with its own.
+// A state restored from another broker's checkpoint has an access version that is unrelated to the
+// old state's.
 func TestARestoredStateSharesNoAccessVersionWithItsPredecessor(t *testing.T) {
 	d := newDriver(t)
 	versions := map[uint64]bool{}
@@ -123,19 +123,19 @@ func TestARestoredStateSharesNoAccessVersionWithItsPredecessor(t *testing.T) {
 	old := d.state
 	d.restart()
 	if d.state.Succeed(old); versions[d.state.AccessVersion()] {
-		t.Errorf("version %d was another state's", d.state.AccessVersion())
+		t.Errorf("access version %d was already used by the old state", d.state.AccessVersion())
 	}
 }
 
 func TestPatterns(t *testing.T) {
 	for _, text := range []string{"", ".*", "^a|b$", strings.Repeat("a", maxPattern)} {
 		if err := CheckPattern(text); err != nil {
-			t.Errorf("%.20q: %v", text, err)
+			t.Errorf("pattern %.20q: %v, want it accepted", text, err)
 		}
 	}
 	for _, text := range []string{"(", "^a(?!secret)", strings.Repeat("a", maxPattern+1)} {
 		if err := CheckPattern(text); err == nil {
-			t.Errorf("%.20q passes", text)
+			t.Errorf("pattern %.20q is accepted, want an error", text)
 		}
 	}
 }

@@ -17,9 +17,9 @@ type vhost struct {
 	queues    map[string]*Queue
 	policies  policies
 	limits    Limits
-	// parameters are what tools and plugins keep, as JSON.
+	// parameters holds the JSON values that tools and plugins store.
 	parameters map[parameterKey]string
-	size       int64 // of all that is in it but the predeclared exchanges: see State.Size
+	size       int64 // memory of the contents, without predeclared exchanges; see State.Size
 }
 
 func newVhost(v Vhost) *vhost {
@@ -93,8 +93,8 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	}
 }
 
-// resolve finds the ends of a binding. If one is missing the result says which, the
-// source first, as in RabbitMQ.
+// resolve looks up a binding's source and destination. The result names a missing one, checking the
+// source first as RabbitMQ does.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return nil, OpResult{Code: Refused}
@@ -117,7 +117,7 @@ func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	return r, OpResult{}
 }
 
-// alternate is the alternate-exchange argument, "" for none.
+// alternate returns the alternate-exchange argument, or "".
 func alternate(arguments amqp.Table) string {
 	name, _ := arguments["alternate-exchange"].(string)
 	return name
