@@ -1,5 +1,5 @@
-// Package page serves the page that operators keep open: files that are built from web, and are the same for everybody.
-// All that they show comes from the HTTP API.
+// Package page serves the operators' web page. Its static files are built from the directory web.
+// The page fetches all its data from the HTTP API.
 package page
 
 import (
@@ -17,10 +17,11 @@ import (
 //go:embed built
 var built embed.FS
 
-// policy lets the page load nothing from elsewhere, nor be shown inside of another one.
+// policy is the Content Security Policy. It forbids loading from other origins, and framing the
+// page.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// file is one of the page's.
+// file is one static file of the page.
 type file struct {
 	kind          string
 	plain, packed []byte // packed by gzip
@@ -32,7 +33,7 @@ var kinds = map[string]string{
 	"svg": "image/svg+xml", "txt": "text/plain; charset=utf-8",
 }
 
-// files are those of the page, by their paths.
+// files returns the page's files by URL path.
 var files = sync.OnceValue(func() map[string]*file {
 	entries, err := built.ReadDir("built")
 	if err != nil {
@@ -46,7 +47,7 @@ var files = sync.OnceValue(func() map[string]*file {
 		}
 		var packed bytes.Buffer
 		w := gzip.NewWriter(&packed)
-		_, _ = w.Write(text) // Memory takes everything.
+		_, _ = w.Write(text) // Writes to a buffer can't fail.
 		_ = w.Close()
 		sum := sha256.Sum256(text)
 		name := entry.Name()
@@ -56,7 +57,7 @@ var files = sync.OnceValue(func() map[string]*file {
 	return all
 })
 
-// Handler serves the page's files to anybody, and passes all other requests on.
+// Handler serves the page's files without authentication, and passes all other requests to next.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f := files()[r.URL.Path]
@@ -68,7 +69,7 @@ func Handler(next http.Handler) http.Handler {
 		h.Set("Content-Security-Policy", policy)
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
-		h.Set("Cache-Control", "no-cache") // It is asked for again, and answered by 304 until the broker is of another release.
+		h.Set("Cache-Control", "no-cache") // Browsers revalidate, and get 304 until a new release changes the file.
 		h.Set("Vary", "Accept-Encoding")
 		h.Set("ETag", f.tag)
 		if r.Header.Get("If-None-Match") == f.tag {
@@ -82,7 +83,7 @@ func Handler(next http.Handler) http.Handler {
 			text = f.packed
 		}
 		if r.Method == http.MethodGet {
-			_, _ = w.Write(text) // The client is gone; nobody is left to tell.
+			_, _ = w.Write(text) // An error means that the client is gone.
 		}
 	})
 }

@@ -22,10 +22,10 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 	}
 	first := get("/")
 	if first.Code != 200 || !strings.Contains(first.Body.String(), `src="page.js"`) || !strings.Contains(first.Header().Get("Content-Security-Policy"), "default-src 'none'") {
-		t.Errorf("%d %v %.200s", first.Code, first.Header(), first.Body)
+		t.Errorf("GET /: %d %v %.200s, want 200, page.js and a Content-Security-Policy", first.Code, first.Header(), first.Body)
 	}
 	if w := get("/", "If-None-Match", first.Header().Get("ETag")); w.Code != 304 || w.Body.Len() > 0 {
-		t.Errorf("again: %d, %d bytes", w.Code, w.Body.Len())
+		t.Errorf("with the ETag: %d, %d bytes, want an empty 304", w.Code, w.Body.Len())
 	}
 	size := 0
 	for _, path := range []string{"/", "/page.js", "/page.css", "/icon.svg"} {
@@ -33,19 +33,19 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 		size += w.Body.Len()
 		packed, err := gzip.NewReader(w.Body)
 		if err != nil {
-			t.Fatal(path, err)
+			t.Fatalf("%s is not valid gzip: %v", path, err)
 		}
 		if text, err := io.ReadAll(packed); err != nil || string(text) != get(path).Body.String() {
 			t.Errorf("%s differs when it is packed: %v", path, err)
 		}
 	}
 	if size > 100_000 {
-		t.Errorf("a first view loads %d bytes, beside what the API answers", size)
+		t.Errorf("a first view loads %d bytes of static files, want at most 100,000", size)
 	}
 	if w := get("/licenses.txt"); !strings.Contains(w.Body.String(), "MIT") {
-		t.Errorf("licences: %.200s", w.Body)
+		t.Errorf("licences: %.200s, want the MIT licence", w.Body)
 	}
 	if w := get("/elsewhere"); w.Code != 404 {
-		t.Errorf("another path: %d", w.Code)
+		t.Errorf("another path: %d, want 404", w.Code)
 	}
 }

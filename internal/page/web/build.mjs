@@ -29,7 +29,7 @@ if (process.argv[2] === "test") {
     charset: "utf8",
     jsx: "automatic",
     jsxImportSource: "preact",
-    legalComments: "none", // The licence is beside it.
+    legalComments: "none", // The licences are in licenses.txt.
   });
   await build({ entryPoints: { page: "src/style.css" }, outdir: built, bundle: true, minify: true, charset: "utf8" });
   await copyFile("src/index.html", `${built}/index.html`);

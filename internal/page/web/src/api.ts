@@ -1,16 +1,16 @@
-// The broker's HTTP API: the page does nothing that a script can't do by it.
+// The client for the broker's HTTP API. Scripts can do everything that the page does.
 
 export class Failure extends Error {
   constructor(
     readonly status: number, // 0: there was no answer
     message: string,
-    readonly ended = false, // the session has
+    readonly ended = false, // the session has ended
   ) {
     super(message);
   }
 }
 
-/** at makes a path of the API; names in it may have any letters. */
+/** at is a template tag that builds an API path and escapes the names in it. */
 export function at(parts: TemplateStringsArray, ...names: string[]): string {
   return parts.reduce((path, part, i) => path + encodeURIComponent(names[i - 1] ?? "") + part);
 }
@@ -18,10 +18,10 @@ export function at(parts: TemplateStringsArray, ...names: string[]): string {
 type Listener = () => void;
 const signedOut = new Set<Listener>();
 
-/** signedIn is the name of an event: who waits for the user to sign in again may go on. */
+/** signedIn names the event that fires when the user has signed in again. */
 export const signedIn = "signed-in";
 
-/** silence is since when the broker has not answered, for those who listen to the event of that name. */
+/** silence holds the time since which the broker has not responded, and the name of its change event. */
 export const silence = { event: "silence", since: 0 };
 
 function heard(answers: boolean): void {
@@ -31,7 +31,7 @@ function heard(answers: boolean): void {
   dispatchEvent(new Event(silence.event));
 }
 
-/** onSignedOut calls f whenever the session has ended. It returns what takes that back. */
+/** onSignedOut calls f whenever the session ends. It returns a function that unsubscribes f. */
 export function onSignedOut(f: Listener): Listener {
   signedOut.add(f);
   return () => signedOut.delete(f);
@@ -46,7 +46,7 @@ async function ask(
 ): Promise<Response> {
   const headers: Record<string, string> = { "X-Requested-With": "MirrorMQ" };
   for (const [name, text] of Object.entries(more)) {
-    if (text) headers[name] = text.replace(/[^\x20-\x7e]/g, "?"); // Headers have no other letters.
+    if (text) headers[name] = text.replace(/[^\x20-\x7e]/g, "?"); // Headers allow only printable ASCII.
   }
   if (body !== undefined) headers["Content-Type"] = "application/json";
   try {
@@ -69,15 +69,15 @@ async function reasonOf(answer: Response): Promise<string> {
   const text = await answer.text();
   try {
     const { reason } = JSON.parse(text);
-    // Texts that are RabbitMQ's have names as Erlang prints them.
+    // Texts copied from RabbitMQ print names as Erlang binaries.
     if (typeof reason === "string" && reason !== "") return reason.trim().replace(/<<("[^"]*")>>/g, "$1");
   } catch {
-    // It is no JSON: a proxy's page, for example.
+    // The body is not JSON: a proxy's error page, for example.
   }
   return `${answer.status} ${answer.statusText}`;
 }
 
-/** Answer is an answer's JSON, undefined if it has none, and for how many milliseconds it kept the broker busy. */
+/** Answer holds a response's JSON (undefined if empty) and the milliseconds that the broker spent on it. */
 export interface Answer<T> {
   data: T;
   took: number;
@@ -97,13 +97,13 @@ async function exchange<T>(
     return { data: text === "" ? undefined : JSON.parse(text), took };
   }
   const reason = await reasonOf(answer);
-  // A refusal has the same status as a session that has ended: only that has no name of a user any more.
+  // A refusal and an ended session both give 401. The session has ended only if whoami fails too.
   const ended = answer.status === 401 && path !== "login" && (path === "whoami" || !(await isSignedIn()));
   if (ended) for (const f of signedOut) f();
   throw new Failure(answer.status, ended ? "Your session has ended." : reason, ended);
 }
 
-/** call makes a request, and returns what is answered. */
+/** call sends a request and returns the response's JSON. */
 export async function call<T = undefined>(
   method: string,
   path: string,
@@ -113,14 +113,14 @@ export async function call<T = undefined>(
   return (await exchange<T>(method, path, body, undefined, headers)).data;
 }
 
-/** mustBeNew fails if something is there already, which a PUT would change. */
+/** mustBeNew throws if the object exists, because a PUT would overwrite it. */
 export async function mustBeNew(path: string, what: string): Promise<void> {
   const answer = await ask("GET", path);
   if (answer.ok) throw new Failure(409, `There is ${what} already.`);
   if (answer.status !== 404) throw new Failure(answer.status, await reasonOf(answer));
 }
 
-/** look asks for something that is shown. */
+/** look sends an abortable GET for data to display. */
 export const look = <T>(path: string, signal: AbortSignal): Promise<Answer<T>> =>
   exchange<T>("GET", path, undefined, signal);
 
@@ -143,7 +143,7 @@ export interface Permission {
 
 export type Action = "configure" | "write" | "read";
 
-/** Rights are what the user may do, so that nothing else is offered. The broker decides. */
+/** Rights holds the user's permissions, so that the page offers only allowed actions. The broker enforces them. */
 export class Rights {
   private readonly known = new Map<string, RegExp | undefined>();
 
@@ -164,7 +164,7 @@ export class Rights {
     return this.administrates || this.user.tags.includes("policymaker");
   }
 
-  /** may says whether something may be done to a queue, or an exchange, whose default one is called amq.default. */
+  /** may reports whether an action on a queue or exchange is allowed. The default exchange is called amq.default. */
   may(action: Action, vhost: string, name: string): boolean {
     const pattern = this.permissions.find((p) => p.vhost === vhost)?.[action];
     if (pattern === undefined) return false;
@@ -174,7 +174,7 @@ export class Rights {
       try {
         expression = new RegExp(pattern, "u");
       } catch {
-        // Browsers know other expressions than the broker, which then decides.
+        // The browser can't compile this expression, so let the broker decide.
       }
       this.known.set(pattern, expression);
     }

@@ -4,7 +4,7 @@ import type { Rights } from "./api";
 
 export interface App {
   rights: Rights;
-  /** tell shows a line for a moment; a failure stays until it is closed. */
+  /** tell shows a brief notification. A failure stays until the user closes it. */
   tell: (text: string, failed?: boolean) => void;
 }
 

@@ -9,7 +9,7 @@ export interface Line {
 const width = 600;
 const height = 150;
 
-/** ceiling is the next round number: 1, 2 or 5 with zeros. */
+/** ceiling rounds up to 1, 2 or 5 times a power of ten. */
 export function ceiling(n: number): number {
   const power = 10 ** Math.floor(Math.log10(Math.max(n, 1)));
   return ([1, 2, 5, 10].find((step) => step * power >= n) ?? 10) * power;

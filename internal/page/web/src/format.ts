@@ -12,7 +12,7 @@ export function rate(perSecond: number | undefined): string {
   return `${n >= 10_000 ? short.format(perSecond) : n < 10 ? perSecond.toFixed(1) : whole.format(perSecond)}/s`;
 }
 
-/** change is a rate with its sign. */
+/** change formats a rate with its sign. */
 export const change = (perSecond: number): string => (perSecond > 0 ? "+" : "") + rate(perSecond).replace("-", "−");
 
 export function size(bytes: number): string {
@@ -23,7 +23,7 @@ export function size(bytes: number): string {
   return `${unit === 0 || n >= 100 ? Math.round(n) : n.toFixed(1)} ${units[unit]}`;
 }
 
-/** duration is a number of milliseconds in one unit. */
+/** duration formats milliseconds in a single suitable unit. */
 export function duration(ms: number): string {
   const steps: [number, string][] = [
     [1000, "ms"],
@@ -41,7 +41,7 @@ export function duration(ms: number): string {
   return "";
 }
 
-/** moment is a time of today, or with its date. */
+/** moment formats a time, with the date unless it is today. */
 export function moment(time: number | string): string {
   const at = new Date(time);
   const today = at.toDateString() === new Date().toDateString();
@@ -50,7 +50,7 @@ export function moment(time: number | string): string {
 
 export const clock = (time: number): string => new Date(time).toLocaleTimeString(undefined, { timeStyle: "medium" });
 
-/** age is that of something of which it is known within a second. */
+/** age formats an age that is accurate only to a second. */
 export const age = (ms: number): string => (ms < 1000 ? "< 1 s" : duration(ms));
 
 export const plural = (n: number, one: string, many = `${one}s`): string => `${count(n)} ${n === 1 ? one : many}`;

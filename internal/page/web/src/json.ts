@@ -1,4 +1,4 @@
-/** indent lays JSON out in lines, and leaves its numbers as they were written: a parser would round them. */
+/** indent pretty-prints JSON. It keeps numbers as written, because a parser would round them. */
 export function indent(text: string): string | undefined {
   try {
     JSON.parse(text);

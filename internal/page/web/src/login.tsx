@@ -2,7 +2,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call } from "./api";
 import { Failed, Field, useAction } from "./ui";
 
-/** SignInAgain lies over all else, which stays as it was. */
+/** SignInAgain shows the login form over the current view, which keeps its state. */
 export function SignInAgain({ done }: { done: () => Promise<void> }) {
   const element = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => element.current?.showModal(), []);

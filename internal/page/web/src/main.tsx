@@ -40,7 +40,7 @@ function Shown({ route }: { route: Route }) {
   }
 }
 
-/** Troubles are what everybody should know at once. */
+/** Troubles shows urgent problems of the cluster. */
 function Troubles() {
   const { data } = usePoll<ClusterInfo>("cluster", 10_000);
   const brokers = data?.brokers.filter((b) => b.state !== "removed") ?? [];
@@ -71,7 +71,7 @@ function Troubles() {
   );
 }
 
-/** Silence says that what is shown is old. */
+/** Silence warns that the data is stale because the broker does not respond. */
 function Silence() {
   const [since, set] = useState(silence.since);
   useEffect(() => {
@@ -143,7 +143,7 @@ interface Line {
 }
 
 function Root() {
-  const [rights, setRights] = useState<Rights | null>(); // null: somebody has to sign in
+  const [rights, setRights] = useState<Rights | null>(); // null: the user must sign in
   const [ended, end] = useState(false);
   const [failure, fail] = useState("");
   const [lines, setLines] = useState<Line[]>([]);
@@ -174,7 +174,7 @@ function Root() {
   useEffect(() => {
     document.title = [here.split("/").at(-1), "MirrorMQ"].filter(Boolean).join(" – ");
     scrollTo(0, 0);
-    main.current?.focus({ preventScroll: true }); // A screen reader goes on there.
+    main.current?.focus({ preventScroll: true }); // Screen readers continue from here.
   }, [here]);
   const app = useMemo<App | undefined>(
     () =>
@@ -200,7 +200,7 @@ function Root() {
     );
   return (
     <AppContext.Provider value={app}>
-      {/* What somebody was typing is still there after they have signed in again. */}
+      {/* The view stays mounted, so typed input survives signing in again. */}
       {ended && <SignInAgain done={load} />}
       <Header rights={app.rights} route={route} signOut={signOut} />
       <Silence />

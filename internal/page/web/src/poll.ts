@@ -2,20 +2,20 @@ import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { Failure, look, signedIn } from "./api";
 
 /**
- * atMost is which part of the time the brokers may spend on one request of a view, which has up to three: the next waits
- * accordingly.
+ * atMost is the fraction of the brokers' time that one polled request may use. A view polls up to three.
+ * Expensive requests are therefore polled less often.
  */
 const atMost = 1 / 600;
 
 export interface Poll<T> {
-  data: T | undefined; // the last answer; of the path before until there is one
-  path: string | undefined; // that data is of
-  at: number | undefined; // when that was
+  data: T | undefined; // the last response; it may still be for the previous path
+  path: string | undefined; // the path that data belongs to
+  at: number | undefined; // when data arrived
   failure: Failure | undefined; // of the last request
-  again: () => void; // asks at once
+  again: () => void; // polls immediately
 }
 
-/** usePoll asks for a path now and then, while somebody sees the page. */
+/** usePoll fetches a path periodically while the page is visible. */
 export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
   const [state, set] = useState<{ data?: T; path?: string; at?: number; failure?: Failure }>({});
   const wake = useRef<() => void>(() => {});
@@ -24,11 +24,11 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
     const ending = new AbortController();
     let timer = 0;
     let asking = false;
-    let again = false; // somebody has asked meanwhile, perhaps after a change that the answer is without
-    let last = 0; // what the answer before took
+    let again = false; // a refresh was requested during a request, whose response may be outdated
+    let last = 0; // the broker's time for the previous response
     const ask = async () => {
       clearTimeout(timer);
-      if (document.hidden) return; // It is asked when the page is seen again.
+      if (document.hidden) return; // Polling resumes when the page becomes visible.
       again = asking;
       if (asking) return;
       asking = true;
@@ -47,8 +47,8 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
         }
       }
       asking = false;
-      if (signedOut) return; // It is asked when somebody has signed in again.
-      const cost = Math.min(last, took); // One alone may have waited for a processor, and the first is soon asked anew.
+      if (signedOut) return; // Polling resumes after the next sign-in.
+      const cost = Math.min(last, took); // Ignore a single slow response; it may have waited for a CPU.
       last = took;
       const rest = Math.min(Math.max(every, cost / atMost), 60_000);
       if (!ending.signal.aborted) timer = window.setTimeout(ask, again ? 0 : rest);

@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 
-// Where the page is: the part of its address behind "#". Paths are those of RabbitMQ's management, so that bookmarks
-// lead to the same thing: #/queues/VHOST/NAME.
+// The route is the part of the URL after "#". Paths match RabbitMQ's management UI, so that bookmarks
+// keep working: #/queues/VHOST/NAME.
 
 export interface Route {
   path: string[];
@@ -38,8 +38,8 @@ export function useRoute(): Route {
   return route;
 }
 
-/** amend changes some of the address's query, "" takes one away. The browser's way back leads to how it was if that is
- * remembered. */
+/** amend changes query parameters of the route; "" removes one. With remember it adds a history entry, so that
+ * the Back button undoes the change. */
 export function amend(change: Record<string, string>, remember = false): void {
   const { path, query } = parse(location.hash);
   const next = link(path, { ...Object.fromEntries(query), ...change });

@@ -1,4 +1,4 @@
-// What the API answers, as far as the page reads it.
+// The API's response types, with only the fields that the page reads.
 
 export interface Sample {
   sample: number;

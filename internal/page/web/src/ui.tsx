@@ -9,10 +9,10 @@ import type { Table as Fields } from "./types";
 export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
-  sort?: string; // the API's field; sorted by it if the title is clicked
+  sort?: string; // the API field to sort by when the title is clicked
   ascending?: boolean; // the first click sorts upwards
   number?: boolean;
-  wide?: boolean; // only where there is room
+  wide?: boolean; // shown only on wide screens
 }
 
 export interface Sorting {
@@ -135,7 +135,7 @@ export function Pager({ page, pages, go }: { page: number; pages: number; go: (p
   );
 }
 
-/** Dialog is open as long as it is there. */
+/** Dialog is open for as long as it is mounted. */
 export function Dialog({
   title,
   close,
@@ -145,13 +145,13 @@ export function Dialog({
   title: string;
   close: () => void;
   children: ComponentChildren;
-  busy?: boolean; // it stays open
+  busy?: boolean; // prevents closing
 }) {
   const element = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [typed, type] = useState(false);
   const [warned, warn] = useState(false);
-  // It is open before the next key comes.
+  // A layout effect opens the dialog before the next key press.
   useLayoutEffect(() => {
     const before = document.activeElement;
     element.current?.showModal();
@@ -188,7 +188,7 @@ export function Dialog({
   );
 }
 
-/** Failed says why something did not work, "" if it did. */
+/** Failed shows an error message, or nothing if why is "". */
 export const Failed = ({ why }: { why: string }) =>
   why ? (
     <p class="failure" role="alert">
@@ -196,10 +196,10 @@ export const Failed = ({ why }: { why: string }) =>
     </p>
   ) : null;
 
-/** startingVhost is the virtual host that a form begins with. */
+/** startingVhost returns the virtual host that a form preselects. */
 export const startingVhost = (vhosts: string[]): string => (vhosts.includes("/") ? "/" : (vhosts[0] ?? "/"));
 
-/** useAction runs what changes something, one at a time, and keeps and returns why it failed. */
+/** useAction runs changes one at a time. It stores and returns the error message of a failed change. */
 export function useAction(): { busy: boolean; failure: string; run: (f: () => Promise<void>) => Promise<string> } {
   const [state, set] = useState({ busy: false, failure: "" });
   return {
@@ -219,7 +219,7 @@ export function useAction(): { busy: boolean; failure: string; run: (f: () => Pr
   };
 }
 
-/** Form is a dialog's, with what is wrong and the buttons at its end. */
+/** Form is a dialog's form. It ends with the error message and the buttons. */
 export function Form({
   submit,
   action,
@@ -232,7 +232,7 @@ export function Form({
   action: () => Promise<void>;
   danger?: boolean;
   close: () => void;
-  done?: string; // what is told afterwards
+  done?: string; // the notification shown on success
   children?: ComponentChildren;
 }) {
   const { busy, failure, run } = useAction();
@@ -389,7 +389,7 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
-/** Loaded shows what was asked for, or why it is not there. */
+/** Loaded shows a poll's data, or the reason why there is none. */
 export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: T) => ComponentChildren }) {
   if (poll.data !== undefined) {
     return (
@@ -426,7 +426,7 @@ export function Badge({
   );
 }
 
-/** List is names with their values. */
+/** List shows name/value pairs. */
 export function List({ items }: { items: [name: string, value: ComponentChildren][] }) {
   return (
     <dl>
@@ -442,7 +442,7 @@ export function List({ items }: { items: [name: string, value: ComponentChildren
   );
 }
 
-/** Arguments is a table of AMQP. */
+/** Arguments shows an AMQP table. */
 export function Arguments({ table, none = "none" }: { table: Fields | undefined; none?: string }) {
   const fields = Object.entries(table ?? {});
   if (fields.length === 0) return <span class="muted">{none}</span>;
@@ -478,7 +478,7 @@ export function Section({
   );
 }
 
-/** tableOf reads an object that somebody typed. */
+/** tableOf parses a JSON object that the user typed. */
 export function tableOf(text: string, what: string): Fields {
   if (text.trim() === "") return {};
   try {

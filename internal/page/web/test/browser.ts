@@ -1,4 +1,4 @@
-// A browser, and the broker at HTTP_URL.
+// Test helpers that drive a browser and the broker at HTTP_URL.
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { type Browser, chromium, type Page } from "playwright-core";
@@ -48,7 +48,7 @@ export async function publish(queue: string, ...bodies: string[]): Promise<void>
   }
 }
 
-/** count is how many messages a queue has. */
+/** count returns the number of messages in a queue. */
 export async function count(queue: string): Promise<number> {
   const q = await api<{ messages: number }>("GET", `queues/%2F/${encodeURIComponent(queue)}`);
   return q.messages;

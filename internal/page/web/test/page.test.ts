@@ -32,7 +32,7 @@ async function start(at = "", user = "guest", password = "guest", more = {}): Pr
   return page;
 }
 
-/** closed waits for the end of a dialog: it has lost its role a moment before the page hears that it was closed. */
+/** closed waits until a dialog is removed. A dialog loses its role shortly before the page gets the close event. */
 const closed = (page: Page): Promise<void> => page.locator("dialog").waitFor({ state: "detached" });
 
 test("a session takes the place of the password", options, async () => {
@@ -259,7 +259,7 @@ test("a screen reader finds its way, and nothing is wider than a phone", options
       await page.getByRole("heading", { level: 1 }).waitFor();
       await page.waitForLoadState("networkidle");
       await page.setViewportSize({ width: 1280, height: 800 });
-      // By the tools' own connection: the page's policy lets no other script in.
+      // Inject axe through the debugging connection, because the page's security policy blocks other scripts.
       const { violations } = (await page.evaluate(
         `${axe.source}; axe.run(document, { runOnly: ["wcag2a", "wcag2aa", "best-practice"] })`,
       )) as axe.AxeResults;

@@ -1,4 +1,4 @@
-// What needs no browser.
+// Unit tests that need no browser.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { at, Rights } from "../src/api";

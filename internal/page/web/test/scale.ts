@@ -1,5 +1,5 @@
-// How the page is with the many queues and connections that the broker at HTTP_URL has: prints a line of JSON for each
-// view, and then keeps the queues open until it is ended.
+// Measures the page against the broker at HTTP_URL, which has many queues and connections. It prints a line of JSON
+// for each view, and then keeps the queue list open until the process is stopped.
 import { open, signIn, url } from "./browser";
 
 const browser = await open();

@@ -6,7 +6,7 @@ import { usePoll } from "../poll";
 import type { Broker, Cluster as ClusterInfo, Group, Node, Promotion } from "../types";
 import { Badge, Choice, type Column, Dialog, Empty, Field, Form, List, Loaded, Section, Table, type Tone } from "../ui";
 
-/** advice is what to do about an alarm. */
+/** advice returns a text that explains how to clear an alarm. */
 export function advice(alarm: string): string {
   if (alarm.includes("disk")) {
     return "Publishers wait until there is room where its data lie: consume or purge queues, remove other files, or lower --disk-free-limit.";
@@ -17,7 +17,7 @@ export function advice(alarm: string): string {
   return "Publishers wait until this is over.";
 }
 
-/** stateOf is a broker's state, with what it means. */
+/** stateOf returns a broker's state with an explanation. */
 export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
   if (b.data_lost) {
     return [
@@ -69,7 +69,7 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
   return ["running", "good", ""];
 }
 
-/** upgrade says that brokers are of different versions, "" if they are not. */
+/** upgrade returns a notice if the brokers run different versions, else "". */
 export function upgrade(nodes: Node[]): string {
   const versions = new Map<string, string[]>();
   for (const { name, version } of nodes) {

@@ -106,7 +106,7 @@ const channelColumns: Column<Channel>[] = [
   },
 ];
 
-/** ownColumns are of the channels of one connection. */
+/** ownColumns defines the table of one connection's channels. */
 const ownColumns: Column<Channel>[] = [
   { title: "Channel", cell: (c) => c.number },
   {
@@ -216,7 +216,7 @@ function Listing<T>({
   );
 }
 
-/** Address is where clients reach this broker, if that is told. */
+/** Address shows this broker's AMQP address, if the user may see it. */
 function Address() {
   const { data } = usePoll<Overview>("overview?columns=node,listeners", 60_000);
   const listener = data?.listeners?.find((l) => l.node === data.node && l.protocol === "amqp");

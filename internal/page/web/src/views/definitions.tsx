@@ -3,7 +3,7 @@ import { call } from "../api";
 import { size } from "../format";
 import { Failed, Section, useAction } from "../ui";
 
-/** Definitions brings all that there is but messages out of the cluster, and into it. */
+/** Definitions exports and imports the cluster's definitions: everything except messages. */
 export function Definitions() {
   const [file, choose] = useState<File>();
   const [done, setDone] = useState("");

@@ -26,7 +26,7 @@ import { NameFilter, Paged, usePages } from "./paged";
 import { Picture } from "./picture";
 import { Publish } from "./publish";
 
-/** pathOf is an exchange's name in paths, where the default one has another. */
+/** pathOf returns an exchange's name for API paths, where the default exchange is amq.default. */
 const pathOf = (name: string) => name || "amq.default";
 
 const columns: Column<ExchangeInfo>[] = [
@@ -246,14 +246,14 @@ export function Exchange({ route: { path } }: { route: Route }) {
   );
 }
 
-/** WhereTo asks the broker to route a message that nobody publishes. */
+/** WhereTo shows which queues a message would reach, without publishing it. */
 function WhereTo({ exchange: x }: { exchange: ExchangeInfo }) {
   const [key, setKey] = useState("");
   const [headers, setHeaders] = useState("");
   const [found, set] = useState<{ key: string; queues: string[] }>();
   const [failure, fail] = useState("");
   const edit = (set_: (text: string) => void) => (text: string) => {
-    set(undefined); // The answer was for something else.
+    set(undefined); // The result was for the previous input.
     set_(text);
   };
   return (

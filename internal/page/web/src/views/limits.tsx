@@ -11,7 +11,7 @@ export const limitsText = (limits: Record<string, number>): ComponentChildren =>
       .join(", ")
   );
 
-/** limitOf reads a limit that somebody typed: undefined for none. */
+/** limitOf parses a limit that the user typed. It returns undefined for empty input. */
 export function limitOf(text: string): number | undefined {
   if (text.trim() === "") return undefined;
   const n = Number(text);
@@ -19,7 +19,7 @@ export function limitOf(text: string): number | undefined {
   return n;
 }
 
-/** setLimit makes, changes or removes a limit if it is not as before. */
+/** setLimit sets or removes a limit, unless it is unchanged. */
 export async function setLimit(path: string, name: string, text: string, before: number | undefined): Promise<void> {
   const limit = limitOf(text);
   if (limit === before) return;

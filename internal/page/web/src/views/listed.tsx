@@ -3,7 +3,7 @@ import { call } from "../api";
 import type { Poll } from "../poll";
 import { type Column, Dialog, Form, Loaded, Section, Table } from "../ui";
 
-/** Listed is a list with a button that makes one more. */
+/** Listed is a list with a button that adds an item. */
 export function Listed<T>({
   poll,
   title,
@@ -18,7 +18,7 @@ export function Listed<T>({
   columns: Column<T>[];
   rowKey: (row: T) => string;
   add: string;
-  create?: () => void; // undefined: the user may not
+  create?: () => void; // undefined if the user may not add items
   empty?: ComponentChildren;
 }) {
   return (

@@ -6,7 +6,7 @@ import { indent } from "../json";
 import type { Browsed, Message, Moved, Queue, Table } from "../types";
 import { Arguments, Badge, Choice, Dialog, Empty, Failed, Field, List, Section, useAction } from "../ui";
 
-/** Messages shows what is in a queue, and gives it to nobody. */
+/** Messages shows a queue's messages without consuming them. */
 export function Messages({ queue }: { queue: Queue }) {
   const { rights } = useApp();
   const [match, setMatch] = useState("");
@@ -77,7 +77,7 @@ export function Messages({ queue }: { queue: Queue }) {
                 key={m.id}
                 message={m}
                 whole={async () => {
-                  // Those behind the one before begin with this one.
+                  // Fetch this message as the first one after the previous id.
                   const query = new URLSearchParams({
                     count: "1",
                     truncate: String(2 ** 21),
@@ -147,7 +147,7 @@ function Row({
   message: Message;
   selected: boolean;
   select: (on: boolean) => void;
-  whole: () => Promise<void>; // loads all of its body
+  whole: () => Promise<void>; // loads the complete body
 }) {
   const [open, set] = useState(false);
   const { headers = {}, ...properties } = m.properties;
@@ -203,7 +203,7 @@ interface Death {
   "routing-keys"?: string[];
 }
 
-/** Deaths are the entries of x-death, the newest first. */
+/** Deaths shows the entries of x-death, newest first. */
 function Deaths({ list }: { list: Death[] }) {
   return (
     <ul class="arguments">
@@ -229,7 +229,7 @@ const deaths: Record<string, string> = {
   delivery_limit: "delivered too often in",
 };
 
-/** deathOf says why a dead letter is one, and where it died last. */
+/** deathOf returns why and from which queue a message was last dead-lettered. */
 export function deathOf(headers: Table | undefined): string {
   const [last] = Array.isArray(headers?.["x-death"]) ? headers["x-death"] : [];
   if (typeof last?.queue !== "string") return "";
@@ -241,7 +241,7 @@ const reasonOf = (d: Death) => deaths[d.reason ?? ""] ?? `${d.reason} in`;
 const views = ["Text", "JSON", "Hex"] as const;
 type View = (typeof views)[number];
 
-/** bytesOf are those of a body, as far as it is there. */
+/** bytesOf returns the loaded bytes of a body. */
 export function bytesOf(m: Pick<Message, "payload" | "payload_encoding">): Uint8Array {
   if (m.payload_encoding === "string") return new TextEncoder().encode(m.payload);
   return Uint8Array.from(atob(m.payload), (c) => c.charCodeAt(0));
@@ -279,7 +279,7 @@ function Body({ message: m, whole }: { message: Message; whole: () => Promise<vo
           </button>
         ))}
       </fieldset>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: who has no mouse scrolls it. */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users need the focus to scroll. */}
       <pre tabIndex={0}>{text || <span class="muted">empty</span>}</pre>
       {failure && <small class="failure">{failure}</small>}
       {shown < m.payload_bytes && (
@@ -296,7 +296,7 @@ function Body({ message: m, whole }: { message: Message; whole: () => Promise<vo
   );
 }
 
-/** Move brings messages to other queues, a part at a time, until it is stopped or all have gone. */
+/** Move moves messages to other queues in batches, until all are moved or the user stops it. */
 function Move({
   queue,
   ids,
@@ -307,7 +307,7 @@ function Move({
   queue: Queue;
   ids: string[];
   match: string;
-  dead: boolean; // there are dead letters, as far as is known
+  dead: boolean; // the queue is known to hold dead letters
   close: () => void;
 }) {
   const [which, setWhich] = useState(ids.length > 0 ? "selected" : match ? "match" : "all");
@@ -324,7 +324,7 @@ function Move({
     };
   }, []);
   const path = `${at`queues/${queue.vhost}/${queue.name}/messages`}/${where === "back" ? "retry" : "move"}`;
-  /** patiently asks again while the queue has no leader, or the broker does not answer. */
+  /** patiently retries while the queue has no leader or the broker does not respond. */
   const patiently = async (ask: () => Promise<Moved>): Promise<Moved> => {
     for (let tries = 0; ; tries++) {
       try {

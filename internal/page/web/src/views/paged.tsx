@@ -6,12 +6,12 @@ import type { Page } from "../types";
 import { type Column, Loaded, Pager, type Selection, Table } from "../ui";
 
 export interface Pages<T> extends Poll<Page<T>> {
-  wanted: string; // the path of what the address asks for
+  wanted: string; // the API path for the current route
   sort: string;
   reverse: boolean;
 }
 
-/** usePages asks for the page of a list that the address says: which one, how it is sorted, and what names have in them. */
+/** usePages polls one page of a list. The route gives the page number, the sort order and the name filter. */
 export function usePages<T>(list: string, query: URLSearchParams, more: Record<string, string> = {}): Pages<T> {
   const sort = query.get("sort") ?? more.sort ?? "";
   const reverse = query.get("reverse") === "true";
@@ -36,7 +36,7 @@ export const NameFilter = ({ query }: { query: URLSearchParams }) => (
   />
 );
 
-/** Paged is a list of which the API returns a page at a time. */
+/** Paged shows a list that the API returns page by page. */
 export function Paged<T>({
   pages,
   title,

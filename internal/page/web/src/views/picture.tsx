@@ -9,7 +9,7 @@ import { Badge, Dialog, Empty, Form } from "../ui";
 const most = 60;
 const step = 44;
 
-/** bindingText is with which messages a binding goes along. */
+/** bindingText describes the messages that a binding matches. */
 export const bindingText = (b: Binding, type = "") => {
   const text = [b.routing_key, ...Object.entries(b.arguments).map(([k, v]) => `${k}=${value(v)}`)];
   return (
@@ -23,7 +23,7 @@ interface End {
   bindings: Binding[];
 }
 
-/** ends gathers bindings by what is on their other side. */
+/** ends groups bindings by their source or destination. */
 function ends(bindings: Binding[], side: "source" | "destination"): End[] {
   const found = new Map<string, End>();
   for (const b of bindings.slice(0, most)) {
@@ -50,7 +50,7 @@ export function Picture({
   exchange: Exchange;
   into: Binding[];
   out: Binding[];
-  removed?: () => void; // is called when a binding was taken away; undefined: that is not offered
+  removed?: () => void; // called after a binding is removed; if undefined, removal is not offered
 }) {
   const [asked, ask] = useState<Binding>();
   if (out.length === 0 && into.length === 0) {

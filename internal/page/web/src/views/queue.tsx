@@ -12,17 +12,17 @@ import { bindingText } from "./picture";
 import { Publish } from "./publish";
 import { Reasons, RemoveQueues } from "./queues";
 
-/** windows are how far back a chart looks, and the time between two points, in seconds. */
+/** windows holds each chart's time span and the interval between points, in seconds. */
 const windows = { "10 minutes": [600, 5], "1 hour": [3600, 30], "1 day": [86_400, 600] } as const;
 type Window = keyof typeof windows;
 
-/** chosen is the window that was looked at last: it stays from queue to queue. */
+/** chosen is the last selected window. It is kept when the user opens another queue. */
 let chosen: Window = "10 minutes";
 
 const lengths = (d: Details | undefined): Line["points"] =>
   (d?.samples ?? []).map((s): [number, number] => [s.timestamp, s.sample]).reverse();
 
-/** rates are those between the samples of a counter. It restarts when its queue is declared anew. */
+/** rates returns the rates between a counter's samples. The counter restarts when its queue is declared again. */
 export function rates(d: Details | undefined): Line["points"] {
   const points = lengths(d);
   return points.slice(1).map(([time, n], i) => {
@@ -193,12 +193,12 @@ function Places({ queue: q }: { queue: QueueInfo }) {
   );
 }
 
-/** ConnectionLink leads to a connection, by the name that its client gives it. */
+/** ConnectionLink links to a connection, and shows its client-provided name. */
 export const ConnectionLink = ({ of }: { of: ChannelDetails }) => (
   <a href={link(["connections", of.connection_name])}>{of.user_provided_name || of.connection_name}</a>
 );
 
-/** Bindings say where the queue's messages come from. */
+/** Bindings shows where the queue's messages come from. */
 function Bindings({ queue: q }: { queue: QueueInfo }) {
   const bindings = usePoll<Binding[]>(at`queues/${q.vhost}/${q.name}/bindings`, 30_000);
   return (

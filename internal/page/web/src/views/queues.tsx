@@ -267,7 +267,7 @@ export function RemoveQueues({
   const [queues, refresh] = useState(given);
   const first = useRef(given);
   useEffect(() => {
-    // What is lost is said as of now.
+    // Refresh the counts, so that the warning is up to date.
     const given = first.current;
     const fresh = given.slice(0, 50).map((q) => call<Queue>("GET", at`queues/${q.vhost}/${q.name}`).catch(() => q));
     Promise.all(fresh).then((now) => refresh([...now, ...given.slice(50)]));

@@ -12,7 +12,7 @@ interface TopicPermission {
   read: string;
 }
 
-/** TopicPermissions say with which routing keys users may publish to topic exchanges, and bind from them. */
+/** TopicPermissions edits the routing keys that users may use to publish to and bind from topic exchanges. */
 export function TopicPermissions({ users, vhosts }: { users: string[]; vhosts: string[] }) {
   const permissions = usePoll<TopicPermission[]>("topic-permissions", 15_000);
   const [edited, edit] = useState<Partial<TopicPermission>>();
