@@ -46,7 +46,7 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// backupError translates an error of package backups into those of package admin.
+// backupError maps errors of package backups to errors of package admin.
 func backupError(err error) error {
 	for _, known := range []struct{ from, to error }{
 		{backups.ErrStopped, nil}, {backups.ErrNotFound, admin.ErrNotFound}, {backups.ErrRefused, admin.ErrRefused},

@@ -27,7 +27,7 @@ func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (nam
 	return names, nil
 }
 
-// tableOf has the tables and lists that came over HTTP as messages have them.
+// tableOf makes a shallow copy of headers from an HTTP request as an AMQP table.
 func tableOf(headers map[string]any) amqp.Table {
 	table := make(amqp.Table, len(headers))
 	for name, value := range headers {

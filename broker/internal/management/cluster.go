@@ -20,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Groups asks all groups at once; one whose loop does not answer is left out.
+// Groups queries all groups concurrently. It omits a group whose loop does not answer.
 func (s *Source) Groups() []admin.Group {
 	if !s.isOpen.Load() {
 		return nil
@@ -88,7 +88,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 	return g
 }
 
-// lag is the number of entries from index to target, 0 where index is not below.
+// lag returns the number of entries from index to target, or 0 if index is ahead.
 func lag(index, target uint64) uint64 {
 	if target <= index {
 		return 0
@@ -118,7 +118,7 @@ func (s *Source) Cluster() admin.Cluster {
 	}
 	for _, p := range s.Membership.Peers() {
 		if p.Since.IsZero() {
-			p.Since = s.Started // It has been away for as long as this one is here.
+			p.Since = s.Started // The peer has been down since this broker started.
 		}
 		number, state, leaves := memberOf(members, p.Name)
 		v.Brokers = append(v.Brokers, admin.Broker{
@@ -142,7 +142,7 @@ func (s *Source) Cluster() admin.Cluster {
 	return v
 }
 
-// addressOf is where other brokers reach one.
+// addressOf returns the backbone address of the named broker.
 func (s *Source) addressOf(name string) string {
 	if !s.isOpen.Load() || s.Membership == nil {
 		return s.Addresses[name]
@@ -150,7 +150,7 @@ func (s *Source) addressOf(name string) string {
 	return s.Membership.Address(name)
 }
 
-// memberOf is a broker's number in the cluster, how far it takes part, and whether it is to be removed.
+// memberOf returns a broker's number, its membership state, and whether it will be removed.
 func memberOf(members *topology.Members, name string) (number uint64, state string, leaves bool) {
 	if members != nil {
 		for _, m := range members.Brokers {
@@ -185,13 +185,13 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	case errors.As(err, &refusal):
 		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
 	case err != nil:
-		return fmt.Errorf("%s did not take over group %d in time, which %s led last: %w", to, group, w.Leader(), err)
+		return fmt.Errorf("%s did not take over group %d in time (last known leader: %s): %w", to, group, w.Leader(), err)
 	}
 	return nil
 }
 
-// Replace implements admin.Source. It returns when the newcomer is a member of
-// all groups that it is to have and that are known here; that it has all data is seen later.
+// Replace implements admin.Source. It returns once the new broker has joined all of its groups that
+// this broker knows of. It does not wait for the data to be copied.
 func (s *Source) Replace(ctx context.Context, name string) error {
 	if err := s.notServing(); err != nil {
 		return err
@@ -207,16 +207,16 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	case !cluster.IsReplacement(id) && c.Trusted(name):
 		return fmt.Errorf("%w: %s has its data and takes part", admin.ErrRefused, name)
 	case !cluster.IsReplacement(id):
-		return fmt.Errorf("%w: %s has data of its own, or was started this moment", admin.ErrRefused, name)
+		return fmt.Errorf("%w: %s has data of its own, or has only just started", admin.ErrRefused, name)
 	}
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
-			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: its other copies have to be there first", admin.ErrRefused, g, name)
+			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", admin.ErrRefused, g, name)
 		}
 	}
 	c.Replace(name, id)
 	if err := c.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
-		return fmt.Errorf("%s is not a member yet: a majority has to be there: %w", name, err)
+		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (s *Source) Import(ctx context.Context, d *admin.Definitions, by string) (h
 	case errors.As(err, &full):
 		err = fmt.Errorf("%w: %s", admin.ErrRefused, full.Text)
 	case err != nil && ctx.Err() != nil:
-		err = fmt.Errorf("no majority of the brokers has it yet, and it may take effect later: %w", context.Cause(ctx))
+		err = fmt.Errorf("no majority of the brokers has stored the change yet, and it may take effect later: %w", context.Cause(ctx))
 	}
 	return done, err
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Drain implements admin.Source: it returns once that is decided, and what moves is seen in Groups.
+// Drain implements admin.Source. It returns once the change is committed; Groups shows the
+// progress.
 func (s *Source) Drain(ctx context.Context, name string) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) { return cluster.Drain(m, name, false) })
 }
@@ -64,14 +65,14 @@ func (s *Source) MoveQueue(ctx context.Context, vhost, name string, group uint32
 	case q.Group == to:
 		return nil
 	case !q.Home().IsSettled():
-		return fmt.Errorf("%w: queue %q is on its way from group %d to %d: try again when its messages are there, a minute at least", admin.ErrRefused, name, q.Former, q.Group)
+		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", admin.ErrRefused, name, q.Former, q.Group)
 	}
 	moved, err := s.Metadata.MoveQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
 	case errors.Is(err, metadata.ErrNotNow), errors.Is(err, metadata.ErrNoMembers):
 		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
 	case err == nil && len(moved) == 0:
-		return fmt.Errorf("%w: queue %q stays where it is: somebody else moves or deletes it", admin.ErrRefused, name)
+		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", admin.ErrRefused, name)
 	}
 	return err
 }
@@ -89,7 +90,7 @@ func (s *Source) OpenCluster(ctx context.Context, o admin.Opening) error {
 	return nil
 }
 
-// reaches says whether the broker with a number can be reached.
+// reaches returns a function that reports whether the broker with a given number is reachable.
 func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 	return func(number uint64) bool {
 		name := m.Member(number).Name
@@ -114,13 +115,13 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
 		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("the brokers have not decided on it: %w", context.Cause(ctx))
+		return fmt.Errorf("the brokers have not committed the change yet: %w", context.Cause(ctx))
 	}
 	return err
 }
 
-// lost says what would be lost with a broker that can't be reached: groups whose other copies are too few
-// to go on. A group is led only while most of its copies are there, and only its leader can give it others.
+// lost returns an error if removing an unreachable broker would lose groups. A group without a
+// majority has no leader, and only a leader can add new copies.
 func (s *Source) lost(m *topology.Members, name string) error {
 	if name == s.Name || s.Membership == nil || s.Membership.Trusted(name) {
 		return nil
@@ -150,5 +151,5 @@ func (s *Source) lost(m *topology.Members, name string) error {
 	case len(queues) > shown:
 		would += fmt.Sprintf(" and %d more", len(queues)-shown)
 	}
-	return fmt.Errorf("%s can't be reached, and would take with it, since most of their copies are away: %s; start it, or others that have them", name, would)
+	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their copies are unreachable: start it, or other brokers that have copies", name, would)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// readable finds a queue whose messages a user may read.
+// readable returns the queue if the user may read its messages.
 func (s *Source) readable(user, vhost, name string) (q *topology.Queue, err error) {
 	if err := s.notServing(); err != nil {
 		return nil, err
@@ -64,8 +64,9 @@ func (s *Source) Browse(ctx context.Context, b admin.Browsing) (found admin.Brow
 	return found, nil
 }
 
-// MoveMessages implements admin.Messages. As with any other client, a user needs to read from the queue, and to write to
-// the default exchange. Package messages checks the exchange and the key of each retried message.
+// MoveMessages implements admin.Messages. Like an AMQP client, the user needs permission to read
+// from the queue and to write to the default exchange. Package messages checks the exchange and the
+// key of each retried message.
 func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved admin.MovedMessages, err error) {
 	_, err = s.readable(m.User, m.Vhost, m.Queue)
 	if err == nil {
@@ -99,7 +100,7 @@ func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved a
 	}, messagesError(err)
 }
 
-// messagesError translates an error of package messages into those of package admin.
+// messagesError maps errors of package messages to errors of package admin.
 func messagesError(err error) error {
 	for _, known := range []struct{ from, to error }{
 		{messages.ErrNotFound, admin.ErrNotFound}, {messages.ErrRefused, admin.ErrRefused}, {messages.ErrForbidden, admin.ErrForbidden},

@@ -26,8 +26,8 @@ func describePolicy(p *topology.Policy) admin.Policy {
 	}
 }
 
-// errOldRelease refuses what release 0.1.0 can't read.
-var errOldRelease = fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which knows neither policies, limits and parameters nor topic permissions and lookaheads", admin.ErrRefused)
+// errOldRelease is returned for changes that release 0.1.0 can't read.
+var errOldRelease = fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which does not support policies, limits, parameters, topic permissions or lookaheads", admin.ErrRefused)
 
 func topologyPolicy(p admin.Policy) topology.Policy {
 	return topology.Policy{
@@ -76,7 +76,7 @@ func (s *Source) DeletePolicy(ctx context.Context, vhost, name string, operator 
 	return s.order(ctx, false, topology.AppendDeletePolicy(raftgroup.TakeOps(), vhost, name, operator), nil)
 }
 
-// policiesOf is what policies say of a queue or an exchange, as the HTTP side shows it.
+// policiesOf converts the policies of a queue or an exchange for package admin.
 func policiesOf(a *topology.Applied) admin.Applied {
 	if a == nil {
 		return admin.Applied{}

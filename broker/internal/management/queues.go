@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Queues are in no order: to sort them here would keep the topology from changing meanwhile, and
-// publishers behind it.
+// Queues returns the queues unsorted. Sorting under the topology's lock would block changes, and
+// the publishers that wait behind them.
 func (s *Source) Queues() []admin.Queue {
 	var records []*topology.Queue
 	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
@@ -44,7 +44,7 @@ func (s *Source) LedQueues() []admin.Queue {
 	})
 }
 
-// queueNames are those of one version of the topology.
+// queueNames caches the sorted queue names for one version of the topology.
 type queueNames struct {
 	version uint64
 	list    []admin.QueueName
@@ -106,7 +106,7 @@ func (s *Source) Holders(vhost, name string) []admin.Holder {
 	return s.server.HoldersOf(record.ID)
 }
 
-// describe adds the counts of each queue, with totals that outlast its leaders.
+// describe returns the queues with their counts. The totals carry over leader changes.
 func (s *Source) describe(records []*topology.Queue) []admin.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Living())
@@ -117,7 +117,7 @@ func (s *Source) describe(records []*topology.Queue) []admin.Queue {
 	})
 }
 
-// describeWith calls count for all groups at once, for each once.
+// describeWith is like describe. It calls count once per group, concurrently.
 func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []admin.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
@@ -133,7 +133,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		queues[i] = admin.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
 			Arguments: q.Arguments, Applied: policiesOf(q.Policies()), Type: q.Type, AckQuorum: q.AckQuorum, Group: uint32(q.Group),
-			Owner: cmp.Or(owners[q.Owner], q.Owner), // The id of a connection to another broker.
+			Owner: cmp.Or(owners[q.Owner], q.Owner), // A connection at another broker is shown by its id.
 		}
 	}
 	living := s.Living()
@@ -168,7 +168,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	return queues
 }
 
-// addLeft adds what the former groups of queues that have moved have of them.
+// addLeft adds the messages that moving queues still have in their former groups.
 func (s *Source) addLeft(records []*topology.Queue, queues []admin.Queue) {
 	places := make(map[entry.GroupID][]int)
 	for i, q := range records {
@@ -192,7 +192,7 @@ func (s *Source) addLeft(records []*topology.Queue, queues []admin.Queue) {
 	}
 }
 
-// older is the earlier of two times, of which the second is in nanoseconds; zero is none.
+// older returns the earlier of t and other, which is in Unix nanoseconds. It ignores zero values.
 func older(t time.Time, other int64) time.Time {
 	if at := time.Unix(0, other); other > 0 && (t.IsZero() || at.Before(t)) {
 		return at
@@ -200,7 +200,7 @@ func older(t time.Time, other int64) time.Time {
 	return t
 }
 
-// home is who leads a group, or did last, and who has a copy of it.
+// home returns a group's current or last known leader, and the brokers that have a copy.
 func (s *Source) home(id entry.GroupID) (leader string, members []string) {
 	members = s.Layout.BrokersOf(id)
 	if id >= entry.Volatile && len(members) > 0 {
@@ -212,7 +212,8 @@ func (s *Source) home(id entry.GroupID) (leader string, members []string) {
 	return leader, members
 }
 
-// stateOf is a queue's state in RabbitMQ's words. A leader without a majority confirms nothing.
+// stateOf returns a queue's state in RabbitMQ's words. A leader without a majority confirms
+// nothing.
 func stateOf(leader string, members, living []string) string {
 	alive := 0
 	for _, name := range members {
@@ -229,8 +230,8 @@ func stateOf(leader string, members, living []string) string {
 	return "down"
 }
 
-// counts returns the counts of queues from their group's leader, and its term. The term is 0 if no leader answered, or
-// if it changed meanwhile.
+// counts returns the counts of queues from their group's leader, and the leader's term. The term is
+// 0 if no leader answered, or if the term changed during the call.
 func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
 	leader, _ := s.home(id)
 	w := s.Gateways.Get(id)
@@ -250,8 +251,8 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	return counts, term
 }
 
-// ownCounts is counts from this broker's copy. A mirror knows how many messages there are, but not which are unacked.
-// Without a copy all counts are zero.
+// ownCounts is like counts, but reads this broker's copy. A mirror knows how many messages there
+// are, but not which are unacked. Without a copy all counts are zero.
 func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Group, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
 	type reading struct {
 		counts []gateway.QueueCounts
@@ -275,8 +276,8 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*qu
 	return own.counts, own.term
 }
 
-// splitBytes divides a queue's bytes between ready and unacked messages by
-// their numbers: the sizes are not kept apart.
+// splitBytes divides a queue's bytes in proportion to its ready and unacked counts, because their
+// sizes are not tracked separately.
 func splitBytes(c gateway.QueueCounts) (ready, unacked uint64) {
 	if c.Ready+c.Unacked == 0 {
 		return 0, 0

@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Limits, parameters and topic permissions, which release 0.1.0 can't read.
+// This file handles limits, parameters and topic permissions, which release 0.1.0 can't read.
 
-// orderNew is order for what needs format level 1.
+// orderNew is like order, for ops that need format level 1.
 func (s *Source) orderNew(ctx context.Context, makes bool, ops []byte) error {
 	if err := s.knowsNew(); err != nil {
 		raftgroup.GiveOps(ops)
@@ -74,7 +74,7 @@ func (s *Source) CheckParameter(p admin.Parameter) error {
 	return s.knowsNew()
 }
 
-// knowsNew refuses what needs format level 1.
+// knowsNew returns errOldRelease below format level 1.
 func (s *Source) knowsNew() error {
 	if s.Metadata.FormatLevel() < 1 {
 		return errOldRelease
@@ -91,7 +91,7 @@ func (s *Source) PutParameter(ctx context.Context, p admin.Parameter) (created b
 	})
 	err = s.orderNew(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), topology.Parameter(p)))
 	if err == nil && p.Component != "" {
-		s.Metadata.Logger.Warn("a parameter is kept, and nothing here acts upon it", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
+		s.Metadata.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
 	return !exists, err
 }

@@ -12,8 +12,8 @@ import (
 // Admit implements admin.Authenticator.
 func (s *Source) Admit(user string, remote net.Addr) error { return s.Metadata.Admit(user, remote) }
 
-// SessionKey implements admin.Authenticator. While a broker of release 0.1.0 may be there, the topology can't keep a
-// key, and a session is good at the broker alone where somebody has signed in.
+// SessionKey implements admin.Authenticator. While the cluster may have a broker of release 0.1.0,
+// the topology can't store a key. A session is then valid only at the broker that created it.
 func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err error) {
 	if err := s.Opened(); err != nil {
 		return "", err
@@ -27,12 +27,13 @@ func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err e
 	}
 	if create {
 		err = s.orderNew(ctx, false, topology.AppendKeepSessionKey(raftgroup.TakeOps(), rand.Text()+rand.Text()))
-		s.topology(known) // Another broker's may have been first.
+		s.topology(known) // Another broker's key may have been stored first.
 	}
 	return key, err
 }
 
-// EndSessions implements admin.Authenticator. It does nothing while a broker of release 0.2.0 may be there.
+// EndSessions implements admin.Authenticator. It does nothing while the cluster may have a broker
+// of release 0.2.0.
 func (s *Source) EndSessions(ctx context.Context, user string) error {
 	if s.Metadata.FormatLevel() < topology.SessionEpochLevel {
 		return nil

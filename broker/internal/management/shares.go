@@ -44,12 +44,13 @@ func (s *Source) Shares() admin.Shares {
 	return shares
 }
 
-// needed are the leader of each group, and the brokers that it can't do without: nil where nobody tells.
+// needed returns each group's leader, and the brokers that the group can't do without. A group's
+// list is nil if its leader did not answer.
 func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	leaders, needed = make([]string, groups), make([][]string, groups)
 	ctx, cancel := context.WithTimeout(s.Context, answerTime)
 	defer cancel()
-	living, tell := s.Living(), s.Metadata.Members() != nil // Release 0.1.0 does not know the question.
+	living, tell := s.Living(), s.Metadata.Members() != nil // Release 0.1.0 does not support this request.
 	var asking sync.WaitGroup
 	for g := range groups {
 		w := s.Gateways.Get(entry.GroupID(g))
@@ -75,8 +76,8 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	return leaders, needed
 }
 
-// copiesOn is how many queue groups a broker has a copy of. While a group moves, those have one that had it
-// before.
+// copiesOn counts the queue groups that a broker has a copy of. While a group's copies move, they
+// count for their previous brokers.
 func copiesOn(m *topology.Members, number uint64) (copies int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers
@@ -90,7 +91,7 @@ func copiesOn(m *topology.Members, number uint64) (copies int) {
 	return copies
 }
 
-// moveOf are the brokers that give up their copy of a group, and those that are getting one.
+// moveOf returns the brokers that are giving up their copy of a group, and those getting one.
 func (s *Source) moveOf(g entry.GroupID) (from, to []string) {
 	members := s.Layout.Members()
 	if int(g) >= len(members.Groups) || len(members.Groups[g].Before) == 0 {

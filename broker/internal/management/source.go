@@ -28,68 +28,69 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// answerTime is how long the HTTP side waits for a group's loop: it answers in
-// microseconds unless the broker is in trouble, and then the page must show
-// that rather than hang.
+// answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If
+// the broker is in trouble, the page must show that rather than hang.
 const answerTime = time.Second
 
-// Config is what a source knows from the beginning.
+// Config holds the data that is available before the broker's components start.
 type Config struct {
 	Name, Data string
-	// AckQuorum is that of queues without one.
+	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
-	// Addresses are those of the cluster's brokers, by name.
+	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
 	Listeners []admin.Listener
-	// Resources says how the machine's memory and disk stand.
+	// Resources returns the current memory and disk usage.
 	Resources func() Resources
 	Store     *log.Log
-	// IsReady reports whether clients are served, and Failure why the broker can't go on,
-	// nil while it can.
+	// IsReady reports whether the broker serves clients. Failure returns the error that has stopped
+	// the broker, or nil.
 	IsReady func() bool
-	// Readiness says what clients have to wait for, nil if they are served.
+	// Readiness returns why the broker can't serve clients yet, or nil.
 	Readiness func() error
 	// CallContext bounds how long a change may wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 	Failure     func() error
-	// MaxConnections is how many clients can be there; 0 if there is no bound.
+	// MaxConnections limits client connections; 0 means no limit.
 	MaxConnections int
-	// CertificateEnds tells when the first certificate of the listeners expires; zero without TLS.
+	// CertificateEnds returns the earliest expiry of the listeners' certificates, or zero without
+	// TLS.
 	CertificateEnds func() time.Time
-	// OpenBackbone has others be able to join a broker that is alone. It is called while clients are served.
+	// OpenBackbone lets other brokers join a standalone broker. It is called while clients are
+	// served.
 	OpenBackbone func(context.Context, admin.Opening) error
 	// Context ends when the broker stops.
 	Context context.Context
 }
 
-// Resources are the memory and the disk that a broker watches.
+// Resources describes a broker's memory and disk usage.
 type Resources struct {
 	MemoryUsed, MemoryLimit int64
 	DiskFree, DiskFreeLimit int64
 	MemoryAlarm, DiskAlarm  bool
-	// Alarm is why publishers wait, "" if they don't.
+	// Alarm says why publishers are blocked, or is "".
 	Alarm string
 }
 
-// Components are the parts of a broker that are shown.
+// Components holds the parts of a broker that the HTTP API uses.
 type Components struct {
 	Layout      *cluster.Layout
 	Gateways    *base.Table[entry.GroupID, *gateway.Client]
 	QueueGroups *base.Table[entry.GroupID, *queuegroup.Group]
 	Metadata    *metadata.Store
-	// Membership are the other brokers, nil for a broker alone.
+	// Membership tracks the other brokers. It is nil for a standalone broker.
 	Membership *cluster.Cluster
 	Living     func() []string
 	Counters   *queuegroup.Counters
 	Backups    *backups.Store
-	// Definitions makes what definitions say.
+	// Definitions imports definitions.
 	Definitions *definitions.Store
 	Messages    *messages.Store
 }
 
-// Source implements admin.Source and admin.Authenticator. HTTP is served while the
-// broker starts: the components are not looked at before Open, nor server before Serve.
+// Source implements admin.Source and admin.Authenticator. HTTP is served while the broker starts,
+// so methods must not use Components before Open, or server before Serve.
 type Source struct {
 	Config
 	Components
@@ -103,7 +104,7 @@ type Source struct {
 // New returns a source without components.
 func New(config Config) *Source { return &Source{Config: config, ownKey: rand.Text()} }
 
-// Open gives the source its components. Their loops run.
+// Open gives the source its components. Their loops must be running.
 func (s *Source) Open(c Components) {
 	s.Components = c
 	s.isOpen.Store(true)
@@ -129,7 +130,7 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 		return err
 	}
 	err := s.Metadata.Authenticate(ctx, user, password, remote)
-	if err != nil && s.notServing() != nil { // The users of here may be those of long ago.
+	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
 		return fmt.Errorf("%w: %w", admin.ErrNotReady, cmp.Or(s.notServing(), err))
 	}
 	return err
@@ -137,7 +138,7 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 
 var errStarting = errors.New("the broker starts or stops")
 
-// notServing is why clients are not served, nil only if they are.
+// notServing returns why the broker does not serve clients, or nil if it does.
 func (s *Source) notServing() error {
 	if s.IsReady() {
 		return nil

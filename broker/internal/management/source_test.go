@@ -33,12 +33,12 @@ func TestTheStateOfAQueueIsThatOfItsLeader(t *testing.T) {
 
 func TestLagIsNeverBelowZero(t *testing.T) {
 	if lag(5, 8) != 3 || lag(8, 5) != 0 || lag(5, 5) != 0 {
-		t.Error("lag is wrong")
+		t.Error("want lag(5, 8) = 3, and lag(8, 5) = lag(5, 5) = 0")
 	}
 }
 
-// A permission of nobody's was answered with 201 where a leader died before it told
-// of the result.
+// Regression test: putting a permission for an unknown user returned 201 if the leader died before
+// reporting the result.
 func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
 	state := topology.New()
 	ops := topology.AppendPutPermission(topology.AppendPutUser(nil, topology.User{Name: "u"}), topology.Permission{User: "u", Vhost: "/"})
@@ -54,16 +54,16 @@ func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
 		want  error
 	}{
 		{"a permission", foundPermission("u", "/"), nil},
-		{"nobody's permission", foundPermission("nobody", "/"), admin.ErrNotFound},
-		{"a permission nowhere", foundPermission("u", "nowhere"), admin.ErrNotFound},
+		{"an unknown user's permission", foundPermission("nobody", "/"), admin.ErrNotFound},
+		{"a permission in an unknown vhost", foundPermission("u", "nowhere"), admin.ErrNotFound},
 		{"a deleted user", foundDeleted("nobody"), nil},
 		{"the last administrator", foundDeleted("guest"), admin.ErrRefused},
 		{"a changed user", foundUser(&topology.User{Name: "u"}), nil},
 		{"the last administrator's tags", foundUser(&topology.User{Name: "guest"}), admin.ErrRefused},
-		{"what shows nothing", nil, nil},
+		{"no function to derive the result", nil, nil},
 	} {
 		if err := s.failure(nil, c.found); !errors.Is(err, c.want) || c.want == nil && err != nil {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// errLastAdministrator keeps somebody who can undo what was done.
+// errLastAdministrator is returned for a change that would leave no administrator to undo it.
 var errLastAdministrator = errors.New("nobody would be left who may manage users: this is the last administrator with a password")
 
 func describeUser(state *topology.State, u *topology.User) admin.User {
@@ -66,10 +66,9 @@ func (s *Source) Vhosts() (vhosts []admin.Vhost) {
 	return vhosts
 }
 
-// order has the topology changed by one op, or by some that belong together: the
-// error is about the first one. makes says that they make something, for which there has
-// to be room. Where the result went astray with a leader, after it was applied, found says
-// what the state shows of that; nil where nothing does.
+// order proposes ops to the topology, and returns the error of the first op. Set makes if the ops
+// create an object, so that the topology's size limit applies. If the ops were applied but their
+// result was lost in a leader change, found derives it from the state. found may be nil.
 func (s *Source) order(ctx context.Context, makes bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)
@@ -90,12 +89,12 @@ func (s *Source) order(ctx context.Context, makes bool, ops []byte, found func(*
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		return fmt.Errorf("no majority of the brokers has it yet, and it may take effect later: %w", err)
+		return fmt.Errorf("no majority of the brokers has stored the change yet, and it may take effect later: %w", err)
 	}
 	return s.failure(results, found)
 }
 
-// failure is why the first of the ops was not carried out, nil if it was.
+// failure returns why the first op failed, or nil.
 func (s *Source) failure(results []topology.OpResult, found func(*topology.State) topology.OpResult) error {
 	var r topology.OpResult
 	switch {
@@ -110,14 +109,14 @@ func (s *Source) failure(results []topology.OpResult, found func(*topology.State
 	case topology.Refused:
 		return fmt.Errorf("%w: %w", admin.ErrRefused, errLastAdministrator)
 	case topology.Invalid:
-		return fmt.Errorf("%w: %q: names have up to 255 bytes, and password hashes as many as their algorithm makes, with a salt", admin.ErrInvalid, r.Name)
+		return fmt.Errorf("%w: %q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm", admin.ErrInvalid, r.Name)
 	default:
 		return nil
 	}
 }
 
 func (s *Source) PutUser(ctx context.Context, u admin.User) (created bool, err error) {
-	if u.Password != nil && *u.Password != "" { // An empty one lets nobody in: as none.
+	if u.Password != nil && *u.Password != "" { // An empty password never works, so treat it as none.
 		u.PasswordHash, u.Hashing = metadata.HashPassword(*u.Password), ""
 	}
 	_, exists := s.User(u.Name)
@@ -137,7 +136,8 @@ func (s *Source) DeleteUser(ctx context.Context, name string) error {
 	return s.order(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
 }
 
-// foundUser says what became of putting a user: one who manages still was the last.
+// foundUser derives the result of putting a user. If a demoted user is still an administrator, it
+// was the last one and the op was refused.
 func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if u := state.User(made.Name); u != nil && u.Manages() && !made.Manages() {
@@ -147,7 +147,7 @@ func foundUser(made *topology.User) func(*topology.State) topology.OpResult {
 	}
 }
 
-// foundDeleted says what became of deleting a user.
+// foundDeleted derives the result of deleting a user.
 func foundDeleted(name string) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if state.User(name) != nil {
@@ -157,7 +157,7 @@ func foundDeleted(name string) func(*topology.State) topology.OpResult {
 	}
 }
 
-// foundPermission says what became of putting a permission.
+// foundPermission derives the result of putting a permission.
 func foundPermission(user, vhost string) func(*topology.State) topology.OpResult {
 	return func(state *topology.State) (r topology.OpResult) {
 		if _, there := state.Vhost(vhost); !there {
