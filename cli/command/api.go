@@ -25,10 +25,10 @@ import (
 
 const defaultAPI = "http://guest:guest@127.0.0.1:15672"
 
-// apiTimeout is how long commands wait for the API, but for those that take longer.
+// apiTimeout is the default of --timeout. Slow commands override it.
 const apiTimeout = 10 * time.Second
 
-// maxAnswer bounds what is read from the API.
+// maxAnswer is the maximum size of an API response, in bytes.
 const maxAnswer = 256 << 20
 
 // apiFlags are the flags of every command that uses the HTTP API.
@@ -36,14 +36,14 @@ func apiFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
 			Name: "api", EnvVars: []string{"MIRRORMQ_API"}, Value: defaultAPI, DefaultText: defaultAPI,
-			Usage: "the broker's HTTP `URL`; of a comma list, each is tried in turn; https://HOST:PORT?cacertfile=PATH names the CA, if the system doesn't know it",
+			Usage: "the broker's HTTP `URL`, or a comma-separated list to try in order; https://HOST:PORT?cacertfile=PATH names the CA, if the system doesn't know it",
 		},
 		&cli.DurationFlag{Name: "timeout", Value: apiTimeout, Usage: "give up after `TIME`"},
-		&cli.BoolFlag{Name: "json", Usage: "print the API's answer, or what was done, as JSON"},
+		&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"},
 	}, more...)
 }
 
-// patient gives a command's flag --timeout another default.
+// patient changes the default of the --timeout flag.
 func patient(flags []cli.Flag, timeout time.Duration) []cli.Flag {
 	for _, f := range flags {
 		if d, is := f.(*cli.DurationFlag); is && d.Name == "timeout" {
@@ -57,7 +57,7 @@ func patient(flags []cli.Flag, timeout time.Duration) []cli.Flag {
 type api struct {
 	base           *url.URL
 	user, password string
-	token          string // in place of them, if there is one
+	token          string // if set, replaces user and password
 	client         *http.Client
 }
 
@@ -66,21 +66,23 @@ func withAPI(c *cli.Context, fn func(context.Context, *api) error) error {
 	return withAPIFor(c, c.Duration("timeout"), fn)
 }
 
-// withAPIFor is withAPI for a part of a command, which may take so long.
+// withAPIFor is like withAPI, but uses the given timeout instead of --timeout.
 func withAPIFor(c *cli.Context, timeout time.Duration, fn func(context.Context, *api) error) error {
 	ctx, cancel := context.WithTimeout(c.Context, timeout)
 	defer cancel()
 	return firstAPI(ctx, c, fn)
 }
 
-// errBrokeOff is that of a stream which had begun: it is not tried again at another broker.
+// errBrokeOff is returned when a stream fails midway. The request is not retried on another broker.
 var errBrokeOff = errors.New("the connection broke")
 
-// errCutOff is returned for a broker that has done nothing, so that the next one can be asked.
+// errCutOff is returned when a broker can't reach a majority. It has changed nothing, so the next
+// broker can be tried.
 var errCutOff = errors.New("it reaches no majority of the brokers")
 
-// firstAPI runs fn with each API of --api in turn, until one is reached. A silent broker goes to the end of the list
-// before fn has sent it anything: it would use up the time, and might carry an order out later.
+// firstAPI runs fn with each API of --api in turn, until one is reached. A silent broker goes to
+// the end of the list before fn sends it anything. Otherwise it would use up the timeout, and might
+// execute the request later.
 func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api) error) error {
 	var errs []error
 	code, hint := exitConnect, ""
@@ -109,7 +111,8 @@ func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api
 	return &failure{code, errors.Join(errs...), cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
 }
 
-// silentTime is how long a broker may take for a sign of life while there are others to ask.
+// silentTime is the timeout of the health probe that is sent while other brokers remain to be
+// tried.
 const silentTime = time.Second
 
 // isSilent reports whether a broker neither answers nor refuses within silentTime, as a paused process or a lost
@@ -157,11 +160,12 @@ func newAPI(address string) (*api, error) {
 	return a, nil
 }
 
-// othersWait is how long the status waits for brokers beside the one that is shown.
+// othersWait is how long askAll waits for responses.
 const othersWait = 2 * time.Second
 
-// askAll asks all brokers of a comma list at once for a path of the API; the answers of those
-// that give none are empty. It asks nobody if the list has one: that has answered already.
+// askAll fetches an API path from all brokers of a comma-separated list in parallel. A broker that
+// fails yields a zero value. For a list of one broker askAll returns nil, because the caller has
+// already asked that broker.
 func askAll[T any](ctx context.Context, list, path string) []T {
 	ctx, cancel := context.WithTimeout(ctx, othersWait)
 	defer cancel()
@@ -193,7 +197,7 @@ func (a *api) get(ctx context.Context, path string, v any) error {
 	return a.do(ctx, http.MethodGet, path, nil, v)
 }
 
-// has says whether there is something at a path below /api/.
+// has reports whether a path below /api/ exists.
 func (a *api) has(ctx context.Context, path string) (bool, error) {
 	var raw json.RawMessage
 	err := a.get(ctx, path, &raw)
@@ -204,8 +208,8 @@ func (a *api) has(ctx context.Context, path string) (bool, error) {
 	return err == nil, err
 }
 
-// do makes a request for a path below /api/, with body as JSON if there is one,
-// and reads the answer into v, if it has a body.
+// do sends a request to a path below /api/. It encodes a non-nil body as JSON, and decodes the
+// response body, if any, into v.
 func (a *api) do(ctx context.Context, method, path string, body, v any) error {
 	var sent io.Reader
 	if body != nil {
@@ -218,7 +222,7 @@ func (a *api) do(ctx context.Context, method, path string, body, v any) error {
 	return a.exchange(ctx, method, path, sent, v)
 }
 
-// exchange makes a request with a body, which may be nil, and reads the answer into v, if it has one.
+// exchange sends a request with an optional body, and decodes the response body, if any, into v.
 func (a *api) exchange(ctx context.Context, method, path string, sent io.Reader, v any) error {
 	answer, err := a.send(ctx, method, path, sent, 0)
 	if err != nil {
@@ -241,7 +245,7 @@ func (a *api) exchange(ctx context.Context, method, path string, sent io.Reader,
 	return a.refused(path, answer, text)
 }
 
-// send makes a request, whose body has a size if it is known, and returns the answer.
+// send sends a request and returns the response. size is the length of the body, or 0 if unknown.
 func (a *api) send(ctx context.Context, method, path string, sent io.Reader, size int64) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(a.base.String(), "/")+"/api/"+path, sent)
 	if err != nil {
@@ -269,18 +273,17 @@ func (a *api) send(ctx context.Context, method, path string, sent io.Reader, siz
 		}
 		var unknown x509.UnknownAuthorityError
 		if errors.As(err, &unknown) {
-			return nil, fail(exitConnect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s shows a certificate that nobody known here signed: %w", a.base.Host, err)
+			return nil, fail(exitConnect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s has a certificate from an unknown CA: %w", a.base.Host, err)
 		}
 		return nil, fail(exitConnect, "", "cannot reach %s: %w", a.base.Host, err)
 	}
 	return answer, nil
 }
 
-// decode reads an answer, or a part of one. It passes over fields of another type
-// than MirrorMQ's: a RabbitMQ may have them where we don't look, as [] for the
-// channel of a consumer that is about to go.
+// decode parses a response or a part of one. It skips fields of an unexpected type, which RabbitMQ
+// may send. For example, RabbitMQ sends [] as the channel of a consumer that is being cancelled.
 func decode(text []byte, v any) error {
-	err := json.Unmarshal(text, v) // It reads all else, too.
+	err := json.Unmarshal(text, v) // After a type error it still decodes the other fields.
 	var mistyped *json.UnmarshalTypeError
 	if errors.As(err, &mistyped) && mistyped.Field != "" {
 		return nil
@@ -288,7 +291,7 @@ func decode(text []byte, v any) error {
 	return err
 }
 
-// refused is the error of an answer that is none of those that were hoped for.
+// refused returns the error for a response with an unexpected status.
 func (a *api) refused(path string, answer *http.Response, text []byte) error {
 	kind, reason := reasonOf(text, answer.Status)
 	switch answer.StatusCode {
@@ -299,14 +302,14 @@ func (a *api) refused(path string, answer *http.Response, text []byte) error {
 	case http.StatusServiceUnavailable:
 		return fail(exitTimeout, "", "%s", reason)
 	case http.StatusUnauthorized, http.StatusForbidden:
-		if kind == "not_authorised" { // Who is known, and may not.
-			return fail(exitRefused, "an administrator says who may do what: mirrormq user tags",
+		if kind == "not_authorised" { // The user is logged in, but lacks the permission.
+			return fail(exitRefused, "an administrator can change a user's rights: mirrormq user tags",
 				"%s does not let user %q do that: %s", a.base.Host, a.user, reason)
 		}
 		return fail(exitRefused, "check user and password in --api; guest may log in over loopback only",
 			"%s refused the login of user %q", a.base.Host, a.user)
 	case http.StatusNotFound:
-		if kind != "" && reason != "Not Found" { // which tells nothing
+		if kind != "" && reason != "Not Found" { // A bare "Not Found" explains nothing.
 			return fail(exitNotFound, "", "%s", reason)
 		}
 		return fail(exitNotFound, "", "%s has no %s", a.base.Host, path)
@@ -314,7 +317,7 @@ func (a *api) refused(path string, answer *http.Response, text []byte) error {
 	return fmt.Errorf("%s answered %s", a.base.Host, answer.Status)
 }
 
-// reasonOf is what an error object of the API says: its kind, and why.
+// reasonOf returns the kind and the reason from an error object of the API.
 func reasonOf(text []byte, status string) (kind, reason string) {
 	var answer struct {
 		Error  string `json:"error"`

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// fakeAPI serves fixed answers by escaped path, to guest only.
+// fakeAPI serves fixed responses, keyed by escaped path. It accepts only the user guest.
 func fakeAPI(t *testing.T, answers map[string]string) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +52,7 @@ GROUP  ROLE    LEADER  TERM  COMMIT  APPLIED  LAST
 0      leader  b1      2     10      9        11
 `)
 	if r := command(t, "", "status", "--api", url, "--json").want(t, exitOK); !strings.Contains(r.stdout, `"mem_limit": 2097152`) {
-		t.Errorf("json: %s", r.stdout)
+		t.Errorf("status --json printed %s, want mem_limit 2097152", r.stdout)
 	}
 	down := fakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": strings.Replace(nodesAnswer, `"running":true`, `"running":false`, 1)})
 	command(t, "", "status", "--api", down).want(t, exitFailure, "broker b1 no longer works", "hint: ")
@@ -60,7 +60,7 @@ GROUP  ROLE    LEADER  TERM  COMMIT  APPLIED  LAST
 
 func TestQueues(t *testing.T) {
 	const q = `{"vhost":"/","name":"a/b","type":"quorum","state":"running","messages_ready":1000,"messages_unacknowledged":2,"message_bytes":2048,` +
-		`"consumer_details":[{"channel_details":[]}],"consumers":1}` // As a RabbitMQ has it of a channel that is about to go.
+		`"consumer_details":[{"channel_details":[]}],"consumers":1}` // RabbitMQ sends [] for a channel that is closing.
 	url := fakeAPI(t, map[string]string{
 		"/api/queues": "[" + q + "]", "/api/queues/%2F": "[]", "/api/queues/%2F/a%2Fb": q,
 	})
@@ -71,7 +71,7 @@ func TestQueues(t *testing.T) {
 	command(t, "", "queues", "--api", url, "--vhost", "/").want(t, exitOK, "no queues").wantOut(t, "")
 	command(t, "", "queues", "nope", "--api", url).want(t, exitNotFound, `there is no queue "nope" in vhost "/"`)
 	if r := command(t, "", "queues", "--api", url, "--json").want(t, exitOK); !strings.Contains(r.stdout, `"name": "a/b"`) {
-		t.Errorf("json: %s", r.stdout)
+		t.Errorf("queues --json printed %s, want queue a/b", r.stdout)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestTheAPICanSayNo(t *testing.T) {
 	url := fakeAPI(t, map[string]string{"/api/queues": "<html>"})
 	command(t, "", "queues", "--api", strings.Replace(url, "http://", "http://guest:x@", 1)).want(t, exitRefused, `refused the login of user "guest"`)
 	command(t, "", "queues", "--api", url).want(t, exitFailure, "sent no JSON")
-	// The first that answers counts.
+	// The first broker that responds is used.
 	command(t, "", "queues", "--api", "http://127.0.0.1:1,"+url).want(t, exitFailure, "sent no JSON")
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
-// run executes one command line and returns its exit code. ctx ends when the
-// command is to end cleanly.
+// run executes one command line and returns its exit code. Cancelling ctx stops the command
+// cleanly.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if name, rest := asRabbitMQs(args); name != "" {
 		return rabbitmqctl(ctx, name, rest, stdin, stdout, stderr)
@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return f.code
 }
 
-// familiar translates what other programs understand: --version, -v and help [COMMAND].
+// familiar translates forms that users know from other programs: --version, -v and help [COMMAND].
 func familiar(args []string) []string {
 	if len(args) < 2 {
 		return args
@@ -121,7 +121,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	return app
 }
 
-// finish gives every command what they all have.
+// finish applies the settings that all commands share.
 func finish(commands []*cli.Command) {
 	for _, c := range commands {
 		c.OnUsageError = usageError
@@ -141,8 +141,8 @@ func finish(commands []*cli.Command) {
 	}
 }
 
-// groupAction is what a command does that only has subcommands: help, or an
-// error that names what was meant.
+// groupAction returns the action of a command that only has subcommands. The action prints the
+// help, or returns an error that suggests a subcommand.
 func groupAction(list func(*cli.Context) []*cli.Command) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		given := c.Args().First()
@@ -156,9 +156,8 @@ func groupAction(list func(*cli.Context) []*cli.Command) cli.ActionFunc {
 	}
 }
 
-// permute moves the flags of the command before its arguments, which is where
-// urfave/cli wants them; people write them behind as well. What follows "--"
-// is left alone.
+// permute puts the command's flags before its arguments. urfave/cli requires that order, but users
+// also write flags last. Arguments after "--" are left alone.
 func permute(app *cli.App, args []string) []string {
 	if len(args) == 0 || args[len(args)-1] == "--generate-bash-completion" {
 		return args
@@ -179,7 +178,7 @@ func permute(app *cli.App, args []string) []string {
 			positional = append(positional, arg)
 			continue
 		}
-		if slices.Contains(cli.HelpFlag.Names(), strings.TrimLeft(arg, "-")) { // With arguments urfave/cli takes them for topics.
+		if slices.Contains(cli.HelpFlag.Names(), strings.TrimLeft(arg, "-")) { // urfave/cli would treat arguments as help topics.
 			return append(slices.Clone(args[:n]), "--help")
 		}
 		flags = append(flags, oneForm(command, arg))
@@ -195,7 +194,8 @@ func permute(app *cli.App, args []string) []string {
 	return out
 }
 
-// oneForm gives a flag that may be repeated its first name: urfave/cli refuses -H a=1 --header b=2.
+// oneForm replaces an alias of a repeatable flag with its main name, because urfave/cli refuses -H
+// a=1 --header b=2.
 func oneForm(command *cli.Command, arg string) string {
 	repeated, is := flagOf(command, arg).(*cli.StringSliceFlag)
 	if !is {
@@ -207,8 +207,8 @@ func oneForm(command *cli.Command, arg string) string {
 	return "--" + repeated.Name
 }
 
-// findCommand is the innermost command that args name, and where its own
-// arguments begin; nil if there is none, or it only has subcommands.
+// findCommand returns the innermost command that args name, and the index of its first argument. It
+// returns nil if there is no such command, or if the command only has subcommands.
 func findCommand(app *cli.App, args []string) (*cli.Command, int) {
 	list := app.Commands
 	for i := 1; i < len(args); i++ {
@@ -224,7 +224,7 @@ func findCommand(app *cli.App, args []string) (*cli.Command, int) {
 	return nil, 0
 }
 
-// commandPath is the named commands with a space behind each, for the hint.
+// commandPath returns the command names in args, each followed by a space, for use in a hint.
 func commandPath(app *cli.App, args []string) string {
 	path := ""
 	list := app.Commands
@@ -263,7 +263,7 @@ func positional(c *cli.Context, names ...string) ([]string, error) {
 	return args, nil
 }
 
-// oneOf checks a flag whose values are words.
+// oneOf checks that a flag has one of the allowed values.
 func oneOf(flag, value string, allowed ...string) error {
 	if slices.Contains(allowed, value) {
 		return nil

@@ -21,9 +21,9 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asCommand) != "" {
-		os.Exit(Main("")) // This process is a mirrormq that a test has started.
+		os.Exit(Main("")) // A test has started this process to act as mirrormq.
 	}
-	// The environment of whoever runs the tests must not decide them.
+	// The developer's environment must not affect the tests.
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "MIRRORMQ_") && name != testURL {
 			_ = os.Unsetenv(name)
@@ -115,12 +115,12 @@ func TestNamesThatCantBeAreRefusedAtOnce(t *testing.T) {
 	} {
 		for name, want := range map[string]string{long: "256 bytes", "": ""} {
 			if line == "declare queue NAME" && name == "" {
-				continue // The broker makes one up.
+				continue // The broker generates a name.
 			}
 			args := strings.Fields(line)
 			args[slices.Index(args, "NAME")] = name
 			if r := command(t, "", append(args, "--url", url)...).want(t, exitUsage, want); strings.Contains(r.stderr, long) || strings.Contains(r.stderr, "lost") {
-				t.Errorf("%s: %s", line, r.stderr)
+				t.Errorf("%s: got %s, want an error that mentions neither the full name nor a lost connection", line, r.stderr)
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 			here := append(slices.Clone(path), c.Name)
 			r := command(t, "", append(here, "--help")...).want(t, exitOK)
 			if !strings.Contains(r.stdout, c.Usage) {
-				t.Errorf("%v --help: %s", here, r.stdout)
+				t.Errorf("%v --help lacks the usage line: %s", here, r.stdout)
 			}
 			if len(c.Subcommands) == 0 && path == nil && !strings.Contains(r.stdout, "Examples:\n      mirrormq ") &&
 				!strings.Contains(r.stdout, "Examples:") {
@@ -147,7 +147,7 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 	walk(nil, newApp(nil, io.Discard, io.Discard).Commands)
 	command(t, "", "--help").want(t, exitOK)
 	if r := command(t, ""); !strings.Contains(r.stdout, "Exit codes:") || r.code != exitOK {
-		t.Errorf("no arguments: %+v", r)
+		t.Errorf("no arguments: got %+v, want the help and exit code 0", r)
 	}
 }
 
@@ -192,16 +192,16 @@ func TestNobodyListens(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	for shell, text := range map[string]string{"bash": "complete -o", "zsh": "#compdef", "fish": "complete -c mirrormq"} {
 		if r := command(t, "", "completion", shell).want(t, exitOK); !strings.Contains(r.stdout, text) {
-			t.Errorf("%s: %s", shell, r.stdout)
+			t.Errorf("the %s script lacks %q: %s", shell, text, r.stdout)
 		}
 	}
-	// urfave/cli looks for what is completed in os.Args itself.
+	// urfave/cli reads the words to complete directly from os.Args.
 	before := os.Args
 	t.Cleanup(func() { os.Args = before })
 	for line, want := range map[string]string{"": "publish\n", "declare": "queue\nexchange\n", "user": "list\nadd\npassword\ntags\npermit\nforbid\ndelete\n", "user add --pass": "--password-stdin\n", "publish --co": "--count\n"} {
 		os.Args = append(append([]string{"mirrormq"}, strings.Fields(line)...), "--generate-bash-completion")
 		if r := command(t, "", os.Args[1:]...); !strings.Contains(r.stdout, want) {
-			t.Errorf("%q: %q", line, r.stdout)
+			t.Errorf("completing %q printed %q, want %q in it", line, r.stdout, want)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestCompletion(t *testing.T) {
 func TestVersion(t *testing.T) {
 	r := command(t, "", "version").want(t, exitOK)
 	if !strings.HasPrefix(r.stdout, "mirrormq "+broker.BuildVersion) {
-		t.Errorf("got %s", r.stdout)
+		t.Errorf("got %s, want the program's name and version", r.stdout)
 	}
 }
 
@@ -229,6 +229,6 @@ func TestCommandsAreShownAsTheyCanBeTyped(t *testing.T) {
 	command(t, "", "list", "queues").want(t, exitUsage, "did you mean ./mirrormq queue list?", "hint: see ./mirrormq --help")
 	command(t, "", "queues", "--api", "http://127.0.0.1:1").want(t, exitConnect, "start one with: ./mirrormq serve")
 	if r := command(t, "", "publish", "--help"); !strings.Contains(r.stdout, " ./mirrormq publish --declare") {
-		t.Errorf("help: %s", r.stdout)
+		t.Errorf("want examples that begin with ./mirrormq, got: %s", r.stdout)
 	}
 }

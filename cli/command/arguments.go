@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// checkValues refuses a flag without its value, as a shell leaves it when a variable is
-// empty: the next flag would be taken for it. A value that looks like a flag is
-// written behind "=".
+// checkValues rejects a flag whose value is missing, which happens when a shell variable is empty.
+// The parser would otherwise use the next flag as the value. A value that looks like a flag must
+// follow "=".
 func checkValues(app *cli.App, args []string) error {
 	command, n := findCommand(app, args)
 	if command == nil || args[len(args)-1] == "--generate-bash-completion" {
@@ -36,8 +36,9 @@ func checkValues(app *cli.App, args []string) error {
 	return nil
 }
 
-// spacedBool is a flag with its true or false as it has to be written, where a space is between
-// them: the word is an argument then. It is "" if there is none.
+// spacedBool looks for a boolean flag written as "--flag true" or "--flag false", where the value
+// is parsed as an argument. It returns the correct form, such as "--flag=true", or "" if it finds
+// none.
 func spacedBool(app *cli.App, args []string) string {
 	command, n := findCommand(app, args)
 	for i := n; command != nil && i+1 < len(args) && args[i] != "--"; i++ {
@@ -49,11 +50,12 @@ func spacedBool(app *cli.App, args []string) string {
 	return ""
 }
 
-// maxName is the largest length in bytes that AMQP has for names and keys.
+// maxName is AMQP's maximum length of names and keys, in bytes.
 const maxName = 255
 
-// checkNames refuses arguments and keys that AMQP can't send, or that name nothing, as an
-// empty variable does. A queue that is declared without a name gets one from the broker.
+// checkNames rejects arguments and keys that are too long for AMQP. It also rejects empty
+// arguments, which often come from an unset variable. Only queue declare accepts an empty name: the
+// broker then generates one.
 func checkNames(c *cli.Context) error {
 	for _, name := range append(c.Args().Slice(), c.String("routing-key")) {
 		if len(name) > maxName {
@@ -69,8 +71,8 @@ func checkNames(c *cli.Context) error {
 
 const blankCounts = "begins or ends with a blank, which counts"
 
-// blanksAround says of the first name that begins or ends with a blank that it does: it is not to
-// be seen, and makes another name. It is "" if none does.
+// blanksAround returns a warning about the first name that begins or ends with white space, or ""
+// if there is none. Such white space is invisible, but is part of the name.
 func blanksAround(names ...string) string {
 	for _, name := range names {
 		if name != strings.TrimSpace(name) {
@@ -80,14 +82,14 @@ func blanksAround(names ...string) string {
 	return ""
 }
 
-// tellBlanksAround is for names of what has been made.
+// tellBlanksAround prints the warning of blanksAround for newly created objects.
 func tellBlanksAround(c *cli.Context, names ...string) {
 	if text := blanksAround(names...); text != "" {
 		say(c, "%s", text)
 	}
 }
 
-// flagOf is the command's flag that an argument names, nil if there is none.
+// flagOf returns the command's flag that arg names, or nil.
 func flagOf(command *cli.Command, arg string) cli.Flag {
 	name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
 	if at := slices.IndexFunc(command.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }); at >= 0 {
@@ -96,10 +98,10 @@ func flagOf(command *cli.Command, arg string) cli.Flag {
 	return nil
 }
 
-// refusedValue is what package flag says of a value that a flag doesn't take.
+// refusedValue matches package flag's error for an invalid value.
 var refusedValue = regexp.MustCompile(`(?s)^invalid (?:boolean )?value (".*") for (?:flag )?-([\w-]+): (.*)$`)
 
-// usageError says what is wrong with a command line in words for people.
+// usageError rewords an error of the flag parser for the user.
 func usageError(c *cli.Context, err error, _ bool) error {
 	if of := refusedValue.FindStringSubmatch(err.Error()); of != nil {
 		return usage("--%s %s: %w", of[2], of[1], wanted(c.Command, of[2], errors.New(of[3])))
@@ -115,7 +117,8 @@ func usageError(c *cli.Context, err error, _ bool) error {
 	return noFlag(c, unknown)
 }
 
-// wanted says what a flag takes that refused a value, or what it said itself.
+// wanted returns an error that describes the values of a numeric or boolean flag. For other flags
+// it returns said.
 func wanted(command *cli.Command, name string, said error) error {
 	switch flagOf(command, name).(type) {
 	case *cli.IntFlag, *cli.Int64Flag, *cli.UintFlag:
@@ -128,8 +131,7 @@ func wanted(command *cli.Command, name string, said error) error {
 	return said
 }
 
-// word is the value of a flag whose values are words: in small letters, however it was
-// written.
+// word returns a flag's value, trimmed and in lower case.
 func word(c *cli.Context, flag string) string {
 	return strings.ToLower(strings.TrimSpace(c.String(flag)))
 }
@@ -173,7 +175,7 @@ func fieldValue(v any) any {
 		if n, err := v.Int64(); err == nil {
 			return n
 		}
-		f, _ := v.Float64() // The decoder let it through: it is a number.
+		f, _ := v.Float64() // The decoder has checked that it is a number.
 		return f
 	case []any:
 		for i := range v {

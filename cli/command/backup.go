@@ -28,15 +28,15 @@ func backupCommand() *cli.Command {
 		Name:      "backup",
 		Usage:     "copy a running cluster to a file",
 		ArgsUsage: "FILE",
-		Description: `FILE gets what all brokers have: vhosts, users with their passwords' hashes,
-permissions, exchanges, bindings, and the durable queues with their messages.
-Clients go on meanwhile. Each queue is copied as it was at one moment, with all
-that was confirmed before; unacknowledged messages will be ready. Left out is what
-goes with a connection or a broker: exclusive, auto-delete and non-durable queues.
+		Description: `The backup holds the vhosts, users with their password hashes, permissions,
+exchanges, bindings, and the durable queues with their messages. Clients keep
+working meanwhile. Each queue is copied as it was at one moment, and includes the
+messages confirmed before then. Unacknowledged messages are restored as ready.
+Exclusive, auto-delete and non-durable queues are left out.
 
-FILE appears when it is whole; - writes to standard output. It has everything that
-clients sent: keep it as safe as the brokers' disks. --check reads a file and says
-what is in it, and whether it is whole: exit code 9 if not.
+FILE appears only when it is complete. Use - for standard output. A backup contains
+the clients' messages, so protect it like the brokers' disks. --check lists the
+contents of a file, and exits with code 9 if it is damaged or incomplete.
 
 Examples:
    mirrormq backup monday.backup
@@ -44,9 +44,9 @@ Examples:
    mirrormq backup - | gzip > monday.backup.gz
    mirrormq backup --check monday.backup`,
 		Flags: streamFlags(
-			&cli.StringFlag{Name: "vhost", Usage: "only what is in `VHOST`, without users"},
-			&cli.StringFlag{Name: "queue", Usage: "only `QUEUE`, of vhost / unless --vhost names another, with its exchanges and bindings"},
-			&cli.BoolFlag{Name: "check", Usage: "read FILE, ask no broker"},
+			&cli.StringFlag{Name: "vhost", Usage: "back up only `VHOST`, without users"},
+			&cli.StringFlag{Name: "queue", Usage: "back up only `QUEUE`, with its exchanges and bindings; --vhost defaults to /"},
+			&cli.BoolFlag{Name: "check", Usage: "verify FILE, without contacting a broker"},
 		),
 		Action: func(c *cli.Context) error {
 			args, err := positional(c, "a file, or - for standard output")
@@ -58,30 +58,30 @@ Examples:
 			case args[0] == "-" && c.Bool("json"):
 				return usage("--json: standard output gets the backup")
 			case args[0] == "-" && isTerminal(c.App.Writer):
-				return usage("a backup is nothing for a terminal: name a file")
+				return usage("a backup can't be written to a terminal: name a file")
 			}
 			return makeBackup(c, args[0])
 		},
 	}
 }
 
-// streamFlags are those of commands that take as long as a broker goes on.
+// streamFlags returns the flags of streaming commands, whose --timeout is an idle timeout.
 func streamFlags(more ...cli.Flag) []cli.Flag {
 	flags := patient(apiFlags(more...), streamSilence)
 	for _, f := range flags {
 		switch f := f.(type) {
 		case *cli.DurationFlag:
-			f.Usage = "give up when nothing moves for `TIME`"
+			f.Usage = "give up when no data is transferred for `TIME`"
 		case *cli.BoolFlag:
 			if f.Name == "json" {
-				f.Usage = "print what was done as JSON"
+				f.Usage = "print the result as JSON"
 			}
 		}
 	}
 	return flags
 }
 
-// selectedPart is what --vhost and --queue ask the API for.
+// selectedPart returns the query parameters for --vhost and --queue.
 func selectedPart(c *cli.Context) url.Values {
 	part := url.Values{}
 	if queue := c.String("queue"); queue != "" {
@@ -113,14 +113,14 @@ func makeBackup(c *cli.Context, path string) error {
 	return nil
 }
 
-// writeWhole has write fill a file that only its owner may read, and that appears when it is whole. A pipe or a device
-// is written to as it comes.
+// writeWhole calls write to fill a temporary file, and then renames the file to path. Only its
+// owner may read the file. If path is a pipe or a device, writeWhole writes to it directly.
 func writeWhole(path string, write func(io.Writer) error) error {
 	if isDirectory(path) {
 		return usage("%s is a directory: name a file", path)
 	}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target // The link stays.
+		path = target // Replace the target, not the link.
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		pipe, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -134,8 +134,8 @@ func writeWhole(path string, write func(io.Writer) error) error {
 		return fail(exitNotFound, "", "%w", err)
 	}
 	defer func() {
-		_ = file.Close()           // A second time, if all went well.
-		_ = os.Remove(file.Name()) // It has its name by then.
+		_ = file.Close()           // Already closed on success.
+		_ = os.Remove(file.Name()) // Already renamed on success.
 	}()
 	if err := write(file); err != nil {
 		return err
@@ -146,16 +146,16 @@ func writeWhole(path string, write func(io.Writer) error) error {
 	return os.Rename(file.Name(), path)
 }
 
-// inWords says what a backup has.
+// inWords describes the contents of a backup.
 func inWords(s *backup.Summary) string {
 	text := plural(int64(s.Messages), "message") + " in " + plural(int64(len(s.Queues)), "queue") + ", " + bytesize.Format(s.Size)
 	if s.LeftOut > 0 {
-		text += "; left out, since they go with a connection or a broker: " + plural(int64(s.LeftOut), "queue")
+		text += "; left out, since they end with a connection or a broker: " + plural(int64(s.LeftOut), "queue")
 	}
 	return text
 }
 
-// receiveBackup has a broker make a backup, and checks it as it comes.
+// receiveBackup requests a backup from a broker, and verifies it while copying it to w.
 func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err error) {
 	ctx, moved, stop := whileMoving(c)
 	defer stop()
@@ -170,7 +170,7 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err er
 		}
 		defer func() { _ = answer.Body.Close() }()
 		if answer.StatusCode != http.StatusOK {
-			text, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // What is missing, the status says.
+			text, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // If the read fails, the status is enough.
 			return a.refusedBackup(answer, text)
 		}
 		out := bufio.NewWriterSize(w, 256<<10)
@@ -192,8 +192,9 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err er
 	return summary, err
 }
 
-// refusedBackup is the error of an answer to a backup or a restore. What can be wrong with a request
-// is the backup in it, and what can be missing is what was selected.
+// refusedBackup returns the error for a failed backup or restore request. Status 400 means that the
+// uploaded backup is damaged. Status 404 with a reason means that the selected vhost or queue is
+// missing.
 func (a *api) refusedBackup(answer *http.Response, text []byte) error {
 	kind, reason := reasonOf(text, answer.Status)
 	switch {
@@ -202,10 +203,10 @@ func (a *api) refusedBackup(answer *http.Response, text []byte) error {
 	case answer.StatusCode == http.StatusNotFound && kind != "" && reason != "Not Found":
 		return fail(exitNotFound, "", "%s", reason)
 	}
-	return a.refused("backup: is it of a release that has none?", answer, text)
+	return a.refused("backup: does its release support backups?", answer, text)
 }
 
-// summarize reads a backup to its end, and shows how far it is.
+// summarize reads a backup to its end and shows the progress.
 func summarize(c *cli.Context, r io.Reader) (*backup.Summary, error) {
 	var total, done atomic.Int64
 	p := startProgress(c.App.ErrWriter, true, func(took time.Duration, width int) string {
@@ -220,7 +221,7 @@ func summarize(c *cli.Context, r io.Reader) (*backup.Summary, error) {
 	return in.Summarize(func(messages uint64) { done.Store(int64(messages)) })
 }
 
-// failingWriter remembers the error that a reader beside it hides.
+// failingWriter records the first write error, which io.TeeReader would report as a read error.
 type failingWriter struct {
 	w   io.Writer
 	err error
@@ -232,8 +233,8 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// errSilence ends a stream on which nothing moves.
-var errSilence = errors.New("nothing came or went")
+// errSilence is returned when a stream has been idle for too long.
+var errSilence = errors.New("no data was transferred")
 
 // whileMoving returns a context that ends when moved was not called for --timeout.
 func whileMoving(c *cli.Context) (ctx context.Context, moved, stop func()) {
@@ -246,7 +247,7 @@ func whileMoving(c *cli.Context) (ctx context.Context, moved, stop func()) {
 	}
 }
 
-// silenced is why a stream has ended: ctx, or else err.
+// silenced returns the cause of ctx if ctx has ended, and err otherwise.
 func silenced(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -254,7 +255,7 @@ func silenced(ctx context.Context, err error) error {
 	return err
 }
 
-// movingReader tells that something moves.
+// movingReader calls moved after each read that returns data.
 type movingReader struct {
 	r     io.Reader
 	moved func()
@@ -280,7 +281,7 @@ func openBackup(c *cli.Context, path string) (io.ReadCloser, error) {
 	return file, err
 }
 
-// checkBackup says what is in a file.
+// checkBackup verifies a backup file and lists its queues.
 func checkBackup(c *cli.Context, path string) error {
 	file, err := openBackup(c, path)
 	if err != nil {
@@ -305,7 +306,7 @@ func checkBackup(c *cli.Context, path string) error {
 	return nil
 }
 
-// faulty is the error of a file that is no whole backup.
+// faulty adds exitDamaged to an error that reports a damaged or incomplete backup.
 func faulty(path string, err error) error {
 	if backup.IsFault(err) {
 		return fail(exitDamaged, "", "%s: %w", path, err)

@@ -20,7 +20,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	file := filepath.Join(dir, "saved")
 	command(t, "", "backup", file, "--api", api).want(t, exitOK, file+": 4 messages in 2 queues, ")
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm()&0o077 != 0 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("stat of the backup: %v, %v; want a file that only its owner can access", info, err)
 	}
 	checked := command(t, "", "backup", "--check", file).want(t, exitOK, " is whole: 4 messages in 2 queues, ", " by b1 of release ")
 	for _, line := range []string{"/      a      3 ", "/      b      1 "} {
@@ -35,7 +35,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 		Queues   []struct{ Name string }
 	}
 	if r := command(t, streamed, "backup", "--check", "-", "--json").want(t, exitOK); json.Unmarshal([]byte(r.stdout), &summary) != nil || summary.Messages != 3 || summary.Queue != "a" || len(summary.Queues) != 1 {
-		t.Errorf("%s", r.stdout)
+		t.Errorf("the summary is %s, want only queue a with 3 messages", r.stdout)
 	}
 
 	to, other := startBroker(t)
@@ -43,7 +43,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	command(t, "", "restore", file, "--api", other).want(t, exitRefused, `queue "a" in vhost "/" has 3 messages`)
 	r := command(t, "", "restore", file, "--append", "--json", "--api", other).want(t, exitOK)
 	if !strings.Contains(r.stdout, `"messages": 4`) {
-		t.Errorf("%s", r.stdout)
+		t.Errorf("the result is %s, want 4 messages", r.stdout)
 	}
 	shell{to}.run(t, "", "consume", "a", "--count", "6").want(t, exitOK).wantOut(t, "1\n2\n3\n1\n2\n3\n")
 	shell{to}.run(t, "", "get", "b").want(t, exitOK).wantOut(t, "4\n")
@@ -63,7 +63,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	command(t, "", "backup", "-", "--json", "--api", other).want(t, exitUsage)
 }
 
-// A backup that breaks off leaves no file, and one that was there as it was.
+// An interrupted backup creates no file, and leaves an existing file unchanged.
 func TestABackupThatBreaksOffLeavesNoFile(t *testing.T) {
 	_, api := startBroker(t)
 	dir := t.TempDir()
@@ -88,9 +88,9 @@ func TestABackupThatBreaksOffLeavesNoFile(t *testing.T) {
 	}))
 	defer hanging.Close()
 	defer close(silent)
-	command(t, "", "backup", file, "--timeout", "200ms", "--api", hanging.URL).want(t, exitTimeout, "nothing came or went for 200ms")
+	command(t, "", "backup", file, "--timeout", "200ms", "--api", hanging.URL).want(t, exitTimeout, "no data was transferred for 200ms")
 	left, err := os.ReadDir(dir)
 	if after, _ := os.ReadFile(file); err != nil || len(left) != 1 || string(after) != string(saved) {
-		t.Error(fmt.Sprint(left), err)
+		t.Errorf("the directory holds %s (%v), want only the unchanged old backup", fmt.Sprint(left), err)
 	}
 }

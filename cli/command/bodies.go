@@ -15,21 +15,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// maxBody is the longest line or file that is taken as one message: what a
-// broker can be set to accept.
+// maxBody is the maximum size of a line or file that is published as one message. It equals the
+// highest limit that a broker can be configured with.
 const maxBody = 512 << 20
 
-// bodies yields the bodies that are to be published: one body many times,
-// made-up ones, or lines as they come.
+// bodies yields the message bodies to publish: one repeated body, generated bodies, or input lines.
 type bodies struct {
-	left  int64 // how many more, at most
+	left  int64 // maximum number of remaining bodies
 	body  []byte
-	size  int // of made-up bodies; 0 is none
+	size  int // size of generated bodies; 0 if none are generated
 	count int64
 	lines <-chan line // nil without a reader
-	typed bool        // by a person, line by line
+	typed bool        // the input is a terminal
 	stop  context.CancelFunc
-	// doubt says what may be wrong with a body that is published all the same.
+	// doubt is a warning about a suspicious body that was published anyway.
 	doubt string
 }
 
@@ -90,7 +89,7 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 	return b, b.left, nil
 }
 
-// next returns the next body, io.EOF after the last. It is valid for good.
+// next returns the next body, or io.EOF after the last. The caller may keep the slice.
 func (b *bodies) next(ctx context.Context) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
@@ -112,7 +111,7 @@ func (b *bodies) next(ctx context.Context) ([]byte, error) {
 		}
 	}
 	if b.size >= numberWidth {
-		// Each made-up body begins with its number, to tell them apart.
+		// Each generated body begins with its number, which makes it unique.
 		numbered := append([]byte(nil), b.body...)
 		copy(numbered, fmt.Sprintf("%0*d", numberWidth-1, b.count))
 		return numbered, nil
@@ -122,7 +121,7 @@ func (b *bodies) next(ctx context.Context) ([]byte, error) {
 
 func (b *bodies) close() { b.stop() }
 
-// doubtOf says what may be wrong with a line, "" for nothing.
+// doubtOf returns a warning about a suspicious line, or "".
 func doubtOf(text []byte, number int64) string {
 	switch {
 	case savedtext.Check(text) != nil:
@@ -133,15 +132,16 @@ func doubtOf(text []byte, number int64) string {
 	return ""
 }
 
-// maxHeldBlanks is how many blank lines are held back until one comes that is none.
+// maxHeldBlanks is the maximum number of blank lines that are buffered until a non-blank line
+// follows.
 const maxHeldBlanks = 100
 
 // readLines reads lines in a goroutine of its own, so that an interrupted
 // command need not wait for the next one. A read of standard input can't be
 // interrupted: the goroutine may outlive close, until its next line.
 //
-// Blank lines behind the last message are those that editors leave, and no messages,
-// unless a person types them.
+// Trailing blank lines, which editors often leave, are not published unless the input is a
+// terminal.
 func (b *bodies) readLines(r io.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	lines := make(chan line)
@@ -179,7 +179,7 @@ func (b *bodies) readLines(r io.Reader) {
 	}()
 }
 
-// readFile is the body that --file names.
+// readFile returns the contents of the file that --file names.
 func readFile(c *cli.Context) ([]byte, error) {
 	path := c.String("file")
 	return await(c.Context, func() ([]byte, error) {
@@ -209,8 +209,8 @@ func readFile(c *cli.Context) ([]byte, error) {
 	})
 }
 
-// numberWidth is the room of the number, with the space behind it, at the
-// beginning of a made-up body.
+// numberWidth is the width of the number that starts a generated body, including the space after
+// it.
 const numberWidth = 11
 
 func madeUp(size int) []byte {

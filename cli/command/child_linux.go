@@ -2,9 +2,8 @@ package command
 
 import "syscall"
 
-// childAttributes puts a child into a process group of its own, so that a
-// Ctrl-C at the terminal reaches only us, and has the kernel kill it when we
-// die, however we do.
+// childAttributes puts a child into its own process group, so that Ctrl-C at the terminal reaches
+// only the parent. It also asks the kernel to kill the child if the parent dies for any reason.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -4,6 +4,6 @@ package command
 
 import "syscall"
 
-// childAttributes puts a child into a process group of its own, so that a
-// Ctrl-C at the terminal reaches only us. Only Linux kills it when we die.
+// childAttributes puts a child into its own process group, so that Ctrl-C at the terminal reaches
+// only the parent. Unlike on Linux, the child survives if the parent dies.
 func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

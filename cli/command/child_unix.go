@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// askToStop asks a process to end cleanly, one that was paused (kill -STOP) as
-// well. Errors say that it has ended.
+// askToStop asks a process to exit cleanly, even if it is paused (kill -STOP). Errors are ignored:
+// they mean that the process has already exited.
 func askToStop(p *os.Process) {
 	_ = p.Signal(syscall.SIGTERM)
 	_ = p.Signal(syscall.SIGCONT)

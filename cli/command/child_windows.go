@@ -13,8 +13,9 @@ func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
 }
 
-// askToStop asks a process to end cleanly, as Ctrl-Break at its console would. Where there is no
-// console it is killed, which loses nothing that was confirmed. Errors say that it has ended.
+// askToStop sends Ctrl-Break to ask a process to exit cleanly. Without a console it kills the
+// process, which loses no confirmed messages. An error from Kill means that the process has already
+// exited.
 func askToStop(p *os.Process) {
 	if windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(p.Pid)) != nil {
 		_ = p.Kill()

@@ -18,7 +18,7 @@ import (
 
 const (
 	maxLocalBrokers = 9
-	// readyPoll is how often a broker that starts is asked whether it is ready.
+	// readyPoll is the interval of the readiness checks while a broker starts.
 	readyPoll = 50 * time.Millisecond
 )
 
@@ -27,26 +27,28 @@ func clusterCommand() *cli.Command {
 		Name:      "cluster",
 		Usage:     "run a cluster of brokers on this machine",
 		ArgsUsage: "[-- FLAGS OF serve]",
-		Description: `Starts brokers b1, b2, … as processes of their own, on ports that follow one
-another, and stops them all on SIGTERM or Ctrl-C; a second signal kills them,
-which loses nothing that was confirmed. Their output comes with their names in
-front: warnings and errors, or what --log-level says behind --. It is for trying
-out and for tests: on one machine the brokers share what can fail. A broker
-that dies and that you start again by hand is stopped with the others.
+		Description: `Starts brokers b1, b2, … as separate processes on consecutive ports. SIGTERM or
+Ctrl-C stops them all. A second signal kills them, which loses no confirmed
+messages. If you restart a dead broker by hand, it is stopped with the others.
+
+Each line of output begins with the broker's name. Brokers print only warnings and
+errors, unless you pass --log-level after --.
+
+Use this command for experiments and tests: if the machine fails, all brokers fail.
 
 Examples:
    mirrormq cluster --data ./data
    mirrormq cluster --data ./data --brokers 5 --restart
    mirrormq cluster --data ./data -- --ack-quorum all --log-level debug`,
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "brokers", Value: 3, Usage: "`N` brokers, up to 9; an odd number loses less"},
-			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "as serve's"},
-			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` of the brokers", DefaultText: "as serve's"},
-			&cli.StringFlag{Name: "data", Value: "mirrormq-data", Usage: "`DIR` of the brokers' data, a directory for each in it; made if missing"},
+			&cli.IntFlag{Name: "brokers", Value: 3, Usage: "run `N` brokers, up to 9; an odd number is best"},
+			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "same as serve"},
+			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` of the brokers", DefaultText: "same as serve"},
+			&cli.StringFlag{Name: "data", Value: "mirrormq-data", Usage: "`DIR` that holds one data directory per broker; created if missing"},
 			&cli.IntFlag{Name: "amqp-port", Value: 5672, Usage: "first `PORT` for AMQP; 0 for free ones"},
 			&cli.IntFlag{Name: "http-port", Value: 15672, Usage: "first `PORT` for the management API; 0 for free ones"},
 			&cli.IntFlag{Name: "prometheus-port", Usage: "first `PORT` for metrics under RabbitMQ's names", DefaultText: "20 above --http-port"},
-			&cli.IntFlag{Name: "backbone-port", Value: 6222, Usage: "first `PORT` for what the brokers tell one another; 0 for free ones"},
+			&cli.IntFlag{Name: "backbone-port", Value: 6222, Usage: "first `PORT` for traffic between the brokers; 0 for free ones"},
 			&cli.BoolFlag{Name: "restart", Usage: "start a broker again when it dies"},
 		},
 		Action:      runCluster,
@@ -82,7 +84,7 @@ func runCluster(c *cli.Context) error {
 	return l.unclean()
 }
 
-// planCluster makes the brokers' command lines. Nothing is started yet.
+// planCluster builds the brokers' command lines, but starts nothing.
 func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 	n := c.Int("brokers")
 	if n < 1 || n > maxLocalBrokers {
@@ -95,7 +97,7 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 		return nil, usage("--data %s is no directory", c.String("data"))
 	}
 	if arg := c.Args().First(); arg != "" && arg[0] != '-' {
-		return nil, usage("unexpected argument %q: the number of brokers is --brokers; behind -- there are flags of serve", arg)
+		return nil, usage("unexpected argument %q: the number of brokers is --brokers; only flags of serve may follow --", arg)
 	}
 	ports, err := clusterPorts(c, n)
 	if err != nil {
@@ -146,17 +148,17 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 	}), nil
 }
 
-// localCluster is the brokers that this process has started.
+// localCluster manages the brokers that this process has started.
 type localCluster struct {
 	brokers []*localBroker
-	data    string // the directory that has theirs
+	data    string // parent of the brokers' data directories
 	restart bool
 	say     func(format string, args ...any)
 	// fail ends the cluster with an error.
 	fail context.CancelCauseFunc
-	// kill is closed when the brokers are to be killed instead of stopped.
+	// kill is closed to kill the brokers instead of waiting for a clean stop.
 	kill chan struct{}
-	// wasReady says that all brokers have served at the same time.
+	// wasReady is set once all brokers have become ready.
 	wasReady atomic.Bool
 }
 
@@ -194,7 +196,7 @@ func (l *localCluster) run(ctx context.Context) {
 	<-started
 }
 
-// members are the brokers but those that have ended since they were removed.
+// members returns all brokers, except any that exited after being removed from the cluster.
 func (l *localCluster) members() (members []*localBroker) {
 	for _, b := range l.brokers {
 		if b.isMember() {
@@ -222,7 +224,8 @@ func isDone(c <-chan struct{}) bool {
 	}
 }
 
-// tellDeath says that a broker died unasked, how many live, and what to do.
+// tellDeath reports a broker's unexpected exit and how the broker gets restarted. It warns if no
+// majority is left.
 func (l *localCluster) tellDeath(e event, living int) {
 	l.say("%s has died: %v", e.broker.name, e.err)
 	if 2*living <= len(l.members()) {
@@ -235,8 +238,8 @@ func (l *localCluster) tellDeath(e event, living int) {
 	}
 }
 
-// killOnSignal kills the brokers at the second signal: the first has ended ctx,
-// and is heard no more. The function it returns ends that.
+// killOnSignal kills the brokers on the second signal. The first signal only cancels ctx. The
+// returned function stops listening for signals.
 func (l *localCluster) killOnSignal(ctx context.Context) (stop func()) {
 	done, quit := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -264,7 +267,7 @@ func (l *localCluster) killOnSignal(ctx context.Context) (stop func()) {
 
 func (l *localCluster) killed() bool { return isDone(l.kill) }
 
-// unclean is the error of a stop that some broker did not end well.
+// unclean returns an error if any broker did not stop cleanly.
 func (l *localCluster) unclean() error {
 	for _, b := range l.brokers {
 		if b.stopError != nil {

@@ -11,14 +11,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// adoptPoll is how often the cluster looks for a broker that somebody else starts, and for its end.
+// adoptPoll is the interval at which adopt polls for a manually started broker, and then for its
+// exit.
 const adoptPoll = 100 * time.Millisecond
 
-// adoptProofTime bounds one wait for such a broker's proof.
+// adoptProofTime is the timeout of one call to provesItself.
 const adoptProofTime = 5 * time.Second
 
-// adopt waits until somebody else starts the broker again, and then treats that process as run
-// treats its own. It can't know the exit code, because the process is not its child.
+// adopt waits until the user restarts the broker manually, and then watches that process as run
+// does. It can't get the exit code, because the process is not a child.
 func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started func()) error {
 	p := b.successor(ctx)
 	for ; p == nil; p = b.successor(ctx) { // It looks once more after ctx has ended.
@@ -45,7 +46,7 @@ func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started f
 	})
 }
 
-// successor returns the running process that has the broker's data directory, or nil.
+// successor returns the running process that uses the broker's data directory, or nil.
 func (b *localBroker) successor(ctx context.Context) *os.Process {
 	access, err := localaccess.Read(b.data)
 	if err != nil || access.PID <= 0 || access.Broker != b.name {

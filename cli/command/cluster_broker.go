@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// A broker that dies is started again after restartMin, each time later when
-	// it did not live longer than that, up to restartMax.
+	// A broker that dies is restarted after restartMin. The delay doubles with each restart, up to
+	// restartMax. It is reset once the broker has run for longer than restartMax.
 	restartMin = time.Second
 	restartMax = 30 * time.Second
-	// outputDelay is how long the output of a broker that has ended is waited for.
+	// outputDelay is how long to wait for the remaining output of a broker that has exited.
 	outputDelay = time.Second
 )
 
@@ -33,9 +33,9 @@ type localBroker struct {
 	amqp, http    string // URLs
 	out           *prefixed
 	pid           atomic.Int64  // 0 while it does not run
-	ended         chan struct{} // closed when it is not started any more
-	// stopError is how it ended when it was asked to, and removed says that it ended since it was removed
-	// from the cluster; read after ended.
+	ended         chan struct{} // closed once it won't be restarted
+	// stopError is the result of a requested stop. removed is set if the broker exited because it was
+	// removed from the cluster. Read both only after ended is closed.
 	stopError error
 	removed   bool
 }
@@ -45,20 +45,21 @@ type eventKind uint8
 const (
 	brokerStarted eventKind = iota + 1
 	brokerDied
-	// brokerGaveUp: it is not started any more. The last event of a broker.
+	// brokerGaveUp is a broker's last event: it won't be restarted.
 	brokerGaveUp
 )
 
-// event is what becomes of a broker.
+// event reports a change in the state of a broker's process.
 type event struct {
 	broker *localBroker
 	kind   eventKind
-	err    error         // of brokerDied
-	again  time.Duration // of brokerDied: until it is started again
+	err    error         // for brokerDied: the cause
+	again  time.Duration // for brokerDied: the delay before the restart
 }
 
-// supervise runs the broker until ctx ends, or until it is removed from the cluster. After its death it
-// is started again or, without --restart, adopted when it comes back. It ends with brokerGaveUp.
+// supervise runs the broker until ctx ends or the broker is removed from the cluster. With
+// --restart it restarts a broker that dies; otherwise it adopts the broker when the user restarts
+// it. The last event is always brokerGaveUp.
 func (b *localBroker) supervise(ctx context.Context, l *localCluster, events chan<- event) {
 	defer func() {
 		close(b.ended)
@@ -73,7 +74,7 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 			return
 		}
 		if b.removed = b.wasRemoved(); b.removed {
-			return // It has said so.
+			return // The broker has already reported its removal.
 		}
 		if err == nil {
 			err = errors.New("it ended by itself")
@@ -81,7 +82,8 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 		if time.Since(began) > restartMax {
 			wait = restartMin
 		}
-		// Before all were ready once, a death is a mistake in the setup. --restart tries again, but not wrong flags.
+		// An exit before the cluster was first ready indicates a setup error. --restart retries, unless
+		// the flags are wrong.
 		if !l.wasReady.Load() && (!l.restart || isWrongUsage(err)) {
 			l.fail(fail(exitFailure, "its output above says why", "%s did not start: %v", b.name, err))
 			return
@@ -102,20 +104,20 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 	}
 }
 
-// run runs the broker's process once: until it ends, or ctx does and it stops,
-// or kill is closed after that.
+// run starts the broker's process and waits for it to exit. See watch for the effects of ctx and
+// kill.
 func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started func()) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	// The kernel ends a child with the thread that started it: this one stays
-	// until the child is gone.
+	// The kernel kills a child when the thread that started it exits, so keep this thread until the
+	// child is gone.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command(b.program, b.args...)
 	cmd.Stdout, cmd.Stderr = b.out, b.out
 	if variable := envName("log-level")[0]; os.Getenv(variable) == "" {
-		cmd.Env = append(os.Environ(), variable+"=warn") // What goes well is told by the cluster.
+		cmd.Env = append(os.Environ(), variable+"=warn") // The cluster command reports normal events itself.
 	}
 	cmd.SysProcAttr = childAttributes()
 	cmd.WaitDelay = outputDelay
@@ -159,18 +161,19 @@ func isWrongUsage(err error) bool {
 	return errors.As(err, &exit) && exit.ExitCode() == exitUsage
 }
 
-// wasRemoved reports whether the directory is that of a broker which was removed from the cluster.
+// wasRemoved reports whether the data directory belongs to a broker that was removed from the
+// cluster.
 func (b *localBroker) wasRemoved() bool {
 	const free = "127.0.0.1:0"
 	_, err := broker.Check(broker.Config{Name: b.name, Data: b.data, AMQP: free, HTTP: free, Cluster: map[string]string{b.name: free}})
 	return errors.Is(err, broker.ErrRemoved)
 }
 
-// isMember is false from when the broker has ended since it was removed.
+// isMember returns false once the broker has exited because it was removed from the cluster.
 func (b *localBroker) isMember() bool { return !isDone(b.ended) || !b.removed }
 
-// unlessAsked is err unless it only says that the process ended because we asked
-// it to, before it could do so in its own way.
+// unlessAsked returns nil if our stop signal ended the process before it was able to shut down
+// cleanly. Otherwise it returns err.
 func unlessAsked(err error) error {
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
@@ -182,7 +185,7 @@ func unlessAsked(err error) error {
 	return err
 }
 
-// commandLine is what a person types to start the broker.
+// commandLine returns the shell command that starts the broker.
 func (b *localBroker) commandLine() string {
 	words := []string{programName()}
 	for _, arg := range b.args {
@@ -191,7 +194,8 @@ func (b *localBroker) commandLine() string {
 	return strings.Join(words, " ")
 }
 
-// programName is how this program was called, if that is shorter than its path.
+// programName returns the name that this program was invoked by if it begins with "./", and
+// "mirrormq" otherwise.
 func programName() string {
 	if strings.HasPrefix(os.Args[0], "./") {
 		return os.Args[0]
@@ -199,8 +203,8 @@ func programName() string {
 	return "mirrormq"
 }
 
-// asTyped has the commands in a text for people begin as this program was called: who has just
-// built it types ./mirrormq. A path that ends in the name is none.
+// asTyped replaces "mirrormq" with programName in the commands that text suggests, because a user
+// who has just built the program types ./mirrormq. Paths that end in "mirrormq" are left alone.
 func asTyped(text string) string {
 	return ownName.ReplaceAllStringFunc(text, func(found string) string {
 		return strings.TrimSuffix(found, "mirrormq ") + programName() + " "

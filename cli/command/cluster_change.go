@@ -17,38 +17,42 @@ import (
 )
 
 const (
-	// changeTime is how long a change of a cluster is waited for: gigabytes may have to move.
+	// changeTime is the default timeout of a cluster change, which may copy gigabytes.
 	changeTime = 24 * time.Hour
-	// changePoll is how often it is looked how far it is.
+	// changePoll is the interval at which the change's progress is polled.
 	changePoll = 500 * time.Millisecond
-	// unreachableTime is how long none of the brokers may answer meanwhile.
+	// unreachableTime is how long the command keeps polling while no broker responds.
 	unreachableTime = 15 * time.Second
-	// hearTime is how long a broker may take to hear of a change that another one has decided on.
+	// hearTime is how long a broker may take to learn of a change that another broker has accepted.
 	hearTime = 5 * time.Second
-	// explainTime is how long a change waits for the same thing before the command says so.
+	// explainTime is how long a change must be blocked for one reason before the command prints that
+	// reason.
 	explainTime = 2 * time.Second
 )
 
-// clusterChange is what an operator has a running cluster do. The brokers go on with it when the
-// command ends.
+// clusterChange is an operator's request to change a running cluster. The brokers continue the
+// change even if the command exits.
 type clusterChange struct {
 	order string // the path below /api/cluster/
 	body  any
 	what  string // "b3 is being drained"
-	undo  string // the command that takes it back, if there is one
-	// left says what there is to wait for, "" for nothing, or why it can't be done.
+	undo  string // the command that reverts the change, if any
+	// left describes the remaining work, or returns "" when the change is done. It returns an error
+	// if the change can't finish.
 	left func(*httpapi.Cluster) (string, error)
-	// leaves is the broker that ends by the change, and so can't be asked how far it is; "" for none.
+	// leaves names the broker that the change shuts down, if any. That broker can't report the
+	// progress.
 	leaves string
 }
 
 // errOvertaken is returned for a change that a later one has undone or replaced.
 var errOvertaken = errors.New("a later change has overtaken this one")
 
-// errLeaves is that of a broker which is asked for its own removal.
-var errLeaves = errors.New("it ends when it is out, and could not tell")
+// errLeaves is returned when the broker that responds is the one being removed.
+var errLeaves = errors.New("it stops when it is removed, so it can't report the result")
 
-// ask has fn talk to the first broker that answers, doesn't leave, and isn't cut off from the others.
+// ask calls fn with the first broker that responds, is not leaving, and is not cut off from the
+// others.
 func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api, *httpapi.Cluster) error) error {
 	return withAPIFor(c, apiTimeout, func(ctx context.Context, a *api) error {
 		v := &httpapi.Cluster{}
@@ -70,13 +74,13 @@ func isCutOff(v *httpapi.Cluster) bool {
 	return !hasMajority(v) && slices.ContainsFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return g.Kind == "topology" && g.Leader == "" })
 }
 
-// do gives the order and waits until it is done. It returns the cluster as it was seen last.
+// do requests the change and waits until it is done. It returns the latest state of the cluster.
 func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 	err := o.ask(c, func(ctx context.Context, a *api, _ *httpapi.Cluster) error {
 		return a.do(ctx, http.MethodPost, "cluster/"+o.order, o.body, &json.RawMessage{})
 	})
 	if errors.Is(err, context.Canceled) {
-		return nil, fail(exitInterrupted, "mirrormq status shows whether they do it", "interrupted while the brokers were asked")
+		return nil, fail(exitInterrupted, "mirrormq status shows whether the change has begun", "interrupted while the brokers were asked")
 	}
 	if err != nil {
 		return nil, err
@@ -84,7 +88,8 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 	return o.await(c)
 }
 
-// await waits until the change is done. If it waits for the same thing for explainTime, it says so once.
+// await waits until the change is done. If the change is blocked for explainTime, await prints the
+// reason once.
 func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
@@ -122,7 +127,7 @@ func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 		case c.Context.Err() != nil:
 		case time.Since(answered) > unreachableTime:
 			f := classify(err)
-			return nil, fail(f.code, "see mirrormq status at another broker", "%s, and the brokers go on; but how far they are can't be seen: %w", o.what, f.err)
+			return nil, fail(f.code, "see mirrormq status at another broker", "%s, and the brokers go on, but their progress is unknown: %w", o.what, f.err)
 		}
 		select {
 		case <-ticker.C:
@@ -140,7 +145,7 @@ func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 	}
 }
 
-// brokerNamed is one of the cluster's, nil for none.
+// brokerNamed returns the cluster's broker with the given name, or nil.
 func brokerNamed(v *httpapi.Cluster, name string) *httpapi.Broker {
 	i := slices.IndexFunc(v.Brokers, func(b httpapi.Broker) bool { return b.Name == name && b.Number > 0 })
 	if i < 0 {
@@ -149,16 +154,17 @@ func brokerNamed(v *httpapi.Cluster, name string) *httpapi.Broker {
 	return &v.Brokers[i]
 }
 
-// noSuchBroker is the error of a change of a broker that there is not.
+// noSuchBroker rewords a not-found error to name the broker. It returns other errors unchanged.
 func noSuchBroker(name string, err error) error {
 	var f *failure
 	if errors.As(err, &f) && f.code == exitNotFound {
-		return fail(exitNotFound, "see mirrormq status for those that there are", "there is no broker %q", name)
+		return fail(exitNotFound, "see mirrormq status for the list of brokers", "there is no broker %q", name)
 	}
 	return err
 }
 
-// movesLeft says which queue groups move and how many moves are left, "" for none.
+// movesLeft describes the queue groups that are moving between brokers, and counts the pending
+// moves. It returns "" if there are none.
 func movesLeft(v *httpapi.Cluster) string {
 	var parts []string
 	for i := range v.Groups {
@@ -182,12 +188,12 @@ func movesLeft(v *httpapi.Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-// isDrained reports whether nothing more moves away from a broker that drains, and it may be stopped.
+// isDrained reports whether a draining broker has handed over all that it can and may be stopped.
 func isDrained(v *httpapi.Cluster, b *httpapi.Broker) bool {
 	return b.State == "draining" && !b.Leaves && b.Copies <= b.CopiesAhead && b.MayStop && drainedToo(v, b) == ""
 }
 
-// goingOn says what changes in a cluster, "" for nothing.
+// goingOn describes the cluster changes in progress, or returns "".
 func goingOn(v *httpapi.Cluster) string {
 	var parts []string
 	for i := range v.Brokers {
@@ -214,7 +220,7 @@ func goingOn(v *httpapi.Cluster) string {
 	return strings.Join(parts, ", ")
 }
 
-// leftOn says what a broker has that is to go to others, "" for nothing.
+// leftOn describes the leadership and copies that a broker must still hand over, or returns "".
 func leftOn(v *httpapi.Cluster, b *httpapi.Broker) string {
 	var parts []string
 	if b.Leads > 0 {

@@ -13,13 +13,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// changingCluster answers as a broker whose cluster changes: once it has an order it is as the next
-// of views each time that it is asked, and stays as the last.
+// changingCluster fakes the API of a broker whose cluster changes. After a change is requested,
+// each poll returns the next element of views. The last view repeats.
 type changingCluster struct {
 	mu     sync.Mutex
 	views  []httpapi.Cluster
-	orders []string // with their bodies
-	code   int      // of the answer to an order
+	orders []string // the change requests, with their bodies
+	code   int      // status code of the response to a change request
 	reason string
 }
 
@@ -47,7 +47,8 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 	return s.URL
 }
 
-// viewOf is a cluster with these brokers beside b1, of which b4 has a copy of a group that moves.
+// viewOf returns a cluster of b1 and the given brokers. If moves is positive, a group's copy is
+// moving off b4.
 func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 	v := httpapi.Cluster{Name: "b1", MovesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
 	g := httpapi.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}
@@ -97,7 +98,7 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 		{"drain b4 --undo", []httpapi.Cluster{viewOf(2, b4("active", busy))}, exitOK, "b4 gets its share again", `undrain {"broker":"b4"}`},
 		{"remove b4", []httpapi.Cluster{viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("draining", leaves)), viewOf(0)}, exitOK, "b4 is no member of the cluster any more", `remove {"broker":"b4"}`},
 		{"remove b4", []httpapi.Cluster{viewOf(0), viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("active"))}, exitRefused, "b4 stays a member", `remove {"broker":"b4"}`},
-		{"remove b1", []httpapi.Cluster{viewOf(0)}, exitRefused, "it ends when it is out", ""},
+		{"remove b1", []httpapi.Cluster{viewOf(0)}, exitRefused, "it stops when it is removed", ""},
 		{"set copies 4", []httpapi.Cluster{viewOf(3), viewOf(0), four}, exitOK, "each queue group is on 4 brokers", `settings {"copies":4}`},
 		{"set copies 2", []httpapi.Cluster{copies(0, 3), copies(1, 2), copies(0, 3)}, exitRefused, "set to 3, not 2: a later change has overtaken", `settings {"copies":2}`},
 		{"set copies 4", []httpapi.Cluster{copies(0, 4)}, exitRefused, "only 1 active broker for 4 copies", `settings {"copies":4}`},
@@ -122,7 +123,7 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 		f := &changingCluster{views: c.views}
 		command(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).want(t, c.code, c.says)
 		if got := strings.Join(f.orders, ", "); got != c.orders {
-			t.Errorf("%s: asked for %s", c.line, got)
+			t.Errorf("%s: requested %s, want %s", c.line, got, c.orders)
 		}
 	}
 }
@@ -153,7 +154,7 @@ func TestChangesOfTheClusterAsJSON(t *testing.T) {
 	url := (&changingCluster{views: []httpapi.Cluster{viewOf(0, b4)}}).serve(t)
 	r := command(t, "", "drain", "b4", "--json", "--api", url).want(t, exitOK)
 	if !strings.Contains(r.stdout, `"may_stop": true`) || r.stderr != "" {
-		t.Errorf("%q, and %q", r.stdout, r.stderr)
+		t.Errorf("stdout %q, stderr %q; want may_stop true and no stderr", r.stdout, r.stderr)
 	}
 	url = (&changingCluster{views: []httpapi.Cluster{viewOf(0)}}).serve(t)
 	command(t, "", "remove", "b4", "--json", "--api", url).want(t, exitOK).wantOut(t, "{\n  \"broker\": \"b4\"\n}\n")
@@ -168,7 +169,7 @@ func TestTheBrokersGoOnWhenTheCommandIsInterrupted(t *testing.T) {
 		f.ServeHTTP(w, r)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if r.Method == http.MethodGet && len(f.orders) > 0 { // So the command knows that its order was taken.
+		if r.Method == http.MethodGet && len(f.orders) > 0 { // A poll shows that the command knows its request was accepted.
 			once.Do(func() { close(asked) })
 		}
 	}))
@@ -176,7 +177,7 @@ func TestTheBrokersGoOnWhenTheCommandIsInterrupted(t *testing.T) {
 	p := start(t, "remove", "b4", "--api", s.URL)
 	<-asked
 	if code := p.signal(t, os.Interrupt); code != exitInterrupted {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 130", code)
 	}
 	p.stderr.waitFor(t, "interrupted; the brokers go on")
 	p.stderr.waitFor(t, "to take it back: mirrormq drain b4 --undo")
@@ -197,7 +198,7 @@ func TestStatusSaysWhatChanges(t *testing.T) {
 		want string
 	}{
 		{viewOf(0, broker("b4", "active")), ""},
-		{viewOf(0, broker("b4", "")), ""}, // Beside release 0.1.0.
+		{viewOf(0, broker("b4", "")), ""}, // The state is empty while release 0.1.0 is in the cluster.
 		{viewOf(0, broker("b4", "joining")), "b4 joins"},
 		{viewOf(2, broker("b4", "draining")), "b4 is being drained, group 2 moves from b4 to b1, 2 moves left"},
 		{viewOf(1, broker("b4", "draining", func(b *httpapi.Broker) { b.Leaves = true })), "b4 leaves, group 2 moves from b4 to b1, 1 move left"},
@@ -213,6 +214,6 @@ func TestStatusSaysWhatChanges(t *testing.T) {
 	var out strings.Builder
 	v := viewOf(0, broker("b4", "active"))
 	if err := printCluster(&out, &v, nil, v.Brokers[0].Since, 0); err != nil || strings.Contains(out.String(), "Changing") {
-		t.Errorf("%v: %s", err, out.String())
+		t.Errorf("want a status without a Changing line, got %v: %s", err, out.String())
 	}
 }

@@ -12,15 +12,15 @@ import (
 func clusterOpenCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "open",
-		Usage: "have other brokers be able to join one that runs alone",
-		Description: `The broker goes on with all that it has, and its clients notice nothing. It listens for
-others at --backbone, which is how they reach it, and keeps that and the secret in its
-data: it is started as before. Then, on another machine:
+		Usage: "allow other brokers to join a standalone broker",
+		Description: `The broker keeps running with all its data, and its clients notice nothing. It
+listens for other brokers at --backbone. It stores that address and the secret in
+its data directory, so you start it as before. Then run on another machine:
 
    mirrormq serve --join HOST:PORT --cluster-secret-file FILE
 
-With two more brokers each queue is on three. The secret goes to the broker over its
-HTTP API: ask it on its own machine, or over HTTPS.
+Once two more brokers have joined, each queue has three copies. The secret is sent
+over the HTTP API, so run this command on the broker's machine or use HTTPS.
 
 Examples:
    openssl rand -hex 32 > secret
@@ -28,7 +28,7 @@ Examples:
 		Flags: apiFlags(
 			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which the others reach this broker: HOST:PORT"},
 			&cli.StringFlag{Name: "cluster-secret-file", Usage: "secret shared by the brokers: the file at `PATH`"},
-			&cli.IntFlag{Name: "copies", Usage: "have each queue on `N` brokers, once there are as many", DefaultText: "3"},
+			&cli.IntFlag{Name: "copies", Usage: "keep each queue on `N` brokers, once enough have joined", DefaultText: "3"},
 			&cli.IntFlag{Name: "groups", Usage: "spread queues over `N` groups", DefaultText: "3, or as many as there are"},
 		),
 		Action: openCluster,

@@ -21,13 +21,13 @@ import (
 // portFlags say where the brokers listen, in the order of clusterPorts' result.
 var portFlags = []string{"amqp-port", "http-port", "backbone-port"}
 
-// clusterPorts are the addresses of n brokers, by portFlags. It looks first whether they
-// are free: brokers that find theirs taken would each say so, in their own words. With 0 they are
-// free a moment before they are used.
+// clusterPorts returns the addresses of n brokers, in the order of portFlags. It checks that the
+// ports are free, so that the user gets one error instead of one per broker. For a flag that is 0,
+// it picks ports that are free now, but does not reserve them.
 func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 	var taken []int
 	free := map[string]int{}
-	// All at once: what one search finds is free again for the next.
+	// Find all ports in one call: separate calls could return the same port.
 	found, err := freeport.Addresses(n * len(portFlags))
 	if err != nil {
 		return addresses, fail(exitFailure, "", "%w", err)
@@ -52,8 +52,9 @@ func clusterPorts(c *cli.Context, n int) (addresses [3][]string, err error) {
 	return addresses, fail(exitFailure, "stop what listens there, or take other ports: "+clusterCommandLine(c, free), "%s", whoHas(taken))
 }
 
-// prometheusAddresses are where the brokers have their metrics for RabbitMQ's dashboards: not where they have something
-// else. Who has chosen no ports needs none.
+// prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
+// dashboards. An address is "-" (disabled) if it collides with one in others, or if the user asked
+// for arbitrary free ports.
 func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, error) {
 	const aboveHTTP = 15692 - 15672
 	first := c.Int("prometheus-port")
@@ -75,21 +76,22 @@ func prometheusAddresses(c *cli.Context, n int, others []string) ([]string, erro
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// takenOf are those of the n ports from first on that somebody listens on; with 0 none.
+// takenOf checks n ports starting at first, and returns the ports in use. It returns nil if first
+// is 0.
 func takenOf(first, n int) (taken []int) {
 	for port := first; first > 0 && port < first+n; port++ {
 		l, err := net.Listen("tcp", loopback(port))
 		if err == nil {
 			_ = l.Close()
-		} else if errors.Is(err, syscall.EADDRINUSE) { // A broker says best what else is wrong.
+		} else if errors.Is(err, syscall.EADDRINUSE) { // The broker reports other errors better.
 			taken = append(taken, port)
 		}
 	}
 	return taken
 }
 
-// freeFrom is where the next n free ports begin, in steps that are easy to remember; 0,
-// for any, if there are none.
+// freeFrom returns the start of the next n free ports. It searches in steps of 100, which are easy
+// to remember. If it finds none it returns 0, which means any free port.
 func freeFrom(first, n int) int {
 	for first += 100; first+n-1 <= 65535; first += 100 {
 		if len(takenOf(first, n)) == 0 {
@@ -99,7 +101,7 @@ func freeFrom(first, n int) int {
 	return 0
 }
 
-// clusterCommandLine is what was typed with other ports.
+// clusterCommandLine returns the user's command line with the given ports substituted.
 func clusterCommandLine(c *cli.Context, ports map[string]int) string {
 	words := []string{programName(), "cluster"}
 	for _, f := range c.Command.Flags {
@@ -149,10 +151,11 @@ func whoHas(ports []int) string {
 	return strings.Join(parts, "; ")
 }
 
-// listener is who listens on a port, as far as Linux tells this user: "" if it doesn't.
+// listener describes the process that listens on a port. It returns "" if /proc does not reveal
+// that to this user.
 func listener(port int) string {
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		text, _ := os.ReadFile(table) // Elsewhere there is none.
+		text, _ := os.ReadFile(table) // Only Linux has these files.
 		for line := range strings.Lines(string(text)) {
 			// Address, peer, state (0A listens), queues, timer, retransmissions, user, timeout, inode.
 			f := strings.Fields(line)
@@ -170,7 +173,7 @@ func listener(port int) string {
 	return ""
 }
 
-// listenerOf is who has the address that an error is about.
+// listenerOf describes the process that listens on the address in err.
 func listenerOf(err error) string {
 	var operation *net.OpError
 	if errors.As(err, &operation) {
@@ -181,7 +184,8 @@ func listenerOf(err error) string {
 	return "another process"
 }
 
-// processWith names the process that has a file open, "" if it is none of this user's.
+// processWith names the process that has a file open. It returns "" if none of this user's
+// processes does.
 func processWith(file string) string {
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // Fails for bad patterns only.
 	for _, path := range descriptors {

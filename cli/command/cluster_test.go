@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// localBrokers is a cluster command under way.
+// localBrokers is a running cluster command.
 type localBrokers struct {
 	*process
 	amqp, http map[string]string // by name
@@ -49,19 +49,19 @@ func clusterIn(t *testing.T, data string, more ...string) *localBrokers {
 		l.pids[m[1]], _ = strconv.Atoi(m[4])
 	}
 	if len(l.pids) != 3 {
-		t.Fatalf("not three brokers in: %s", text)
+		t.Fatalf("want three brokers in: %s", text)
 	}
 	return l
 }
 
-// leaderOf is the broker that leads a queue now.
+// leaderOf returns the current leader of a queue.
 func (l *localBrokers) leaderOf(t *testing.T, queue string) string {
 	t.Helper()
 	r := command(t, "", "leader", queue, "--api", l.apis()).want(t, exitOK)
 	return strings.TrimSpace(r.stdout)
 }
 
-// urls and apis are those of all brokers, the named ones first.
+// urls and apis return the addresses of all brokers, with the named brokers first.
 func (l *localBrokers) urls(names ...string) string { return inOrder(l.amqp, names) }
 func (l *localBrokers) apis(names ...string) string { return inOrder(l.http, names) }
 
@@ -75,7 +75,7 @@ func inOrder(addresses map[string]string, first []string) string {
 	return strings.Join(list, ",")
 }
 
-// others are the brokers but one.
+// others returns all brokers except the named one.
 func (l *localBrokers) others(name string) (names []string) {
 	for _, other := range []string{"b1", "b2", "b3"} {
 		if other != name {
@@ -100,18 +100,18 @@ func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
 	rest := l.others(leader)
 	first, second := rest[0], rest[1]
 	command(t, "", "leader", "nosuch", "--api", l.apis()).want(t, exitNotFound, `there is no queue "nosuch"`)
-	command(t, "", "leader", "q", "--pid", "--timeout", "300ms", "--api", l.http[first]).want(t, exitNotFound, "led by "+leader+", and none of --api is that one")
+	command(t, "", "leader", "q", "--pid", "--timeout", "300ms", "--api", l.http[first]).want(t, exitNotFound, "led by "+leader+", which is not listed in --api")
 	counted := regexp.MustCompile(`/ +q +classic +running +2 +0 `)
 	for name, api := range l.http {
 		if r := command(t, "", "queues", "--api", api).want(t, exitOK); !counted.MatchString(r.stdout) {
-			t.Errorf("queues at %s: %s", name, r.stdout)
+			t.Errorf("queues at %s: got %s, want a match for %v", name, r.stdout, counted)
 		}
 	}
 
 	l.kill(t, leader)
 	l.stderr.waitFor(t, "start it again with: mirrormq serve --name "+leader)
 	command(t, "c\n", "publish", "q", "--url", l.amqp[first]).want(t, exitOK, "1 confirmed")
-	// The dead broker's address is passed over.
+	// The dead broker's address is skipped.
 	command(t, "", "consume", "q", "--url", l.amqp[leader]+","+l.amqp[second]).want(t, exitOK).wantOut(t, "a\nb\nc\n")
 	r := command(t, "", "status", "--api", l.http[second]).want(t, exitOK)
 	for _, want := range []string{leader + `\s+DOWN`, `queues +` + first + `|` + second, "0 unclean"} {
@@ -119,29 +119,29 @@ func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
 			t.Errorf("no %q in: %s", want, r.stdout)
 		}
 	}
-	// A slow machine has later ones, for which the table has no room.
+	// Use JSON: on a slow machine, later promotions may push this one out of the table.
 	r = command(t, "", "status", "--json", "--api", l.http[second]).want(t, exitOK)
 	if !regexp.MustCompile(`"reason": "(gone|silent)"`).MatchString(r.stdout) {
-		t.Errorf("nobody was promoted for %s: %s", leader, r.stdout)
+		t.Errorf("no broker was promoted to replace %s: %s", leader, r.stdout)
 	}
 
 	if code := l.signal(t, os.Interrupt); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, l.stderr.waitFor(t, ""))
+		t.Fatalf("exit code %d, want 0: %s", code, l.stderr.waitFor(t, ""))
 	}
 	for name, pid := range l.pids {
 		if err := signalTo(pid, syscall.Signal(0)); !errors.Is(err, os.ErrProcessDone) {
-			t.Errorf("%s is still there: %v", name, err)
+			t.Errorf("%s still runs after the cluster stopped: %v", name, err)
 		}
 	}
 }
 
 func TestTransferByAnyBroker(t *testing.T) {
 	l := clusterAt(t)
-	for _, to := range []string{"b2", "b3"} { // One of them leads it.
+	for _, to := range []string{"b2", "b3"} { // One of them may already lead the group.
 		command(t, "", "transfer", "1", to, "--api", l.http["b1"]).want(t, exitOK, to+" leads group 1")
 	}
 	for name, api := range l.http {
-		// Who leads is known before everybody has heard why.
+		// Brokers learn the new leader before they learn the reason for the change.
 		told := regexp.MustCompile(`(?s)1 +queues +b3.*ordered`)
 		deadline := time.Now().Add(10 * time.Second)
 		r := command(t, "", "status", "--api", api).want(t, exitOK)
@@ -149,13 +149,13 @@ func TestTransferByAnyBroker(t *testing.T) {
 			r = command(t, "", "status", "--api", api).want(t, exitOK)
 		}
 		if !told.MatchString(r.stdout) {
-			t.Errorf("status of %s: %s", name, r.stdout)
+			t.Errorf("status of %s does not show the ordered transfer to b3: %s", name, r.stdout)
 		}
 	}
 	command(t, "", "transfer", "1", "b9", "--api", l.http["b1"]).want(t, exitRefused, `no broker "b9"`)
 	command(t, "", "transfer", "9", "b1", "--api", l.http["b1"]).want(t, exitNotFound, "no group 9")
 	if code := l.signal(t, syscall.SIGTERM); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, l.stderr.waitFor(t, ""))
+		t.Fatalf("exit code %d, want 0: %s", code, l.stderr.waitFor(t, ""))
 	}
 }
 
@@ -166,7 +166,7 @@ func TestABrokerThatDiedIsStartedAgain(t *testing.T) {
 	l.stderr.waitForCount(t, `msg="broker is ready" name=b2`, 2)
 	command(t, "", "publish", "--declare", "q", "x", "--url", l.amqp["b2"]).want(t, exitOK)
 	if code := l.signal(t, os.Interrupt); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, l.stderr.waitFor(t, ""))
+		t.Fatalf("exit code %d, want 0: %s", code, l.stderr.waitFor(t, ""))
 	}
 }
 
@@ -209,7 +209,8 @@ func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
 	p.stderr.waitFor(t, "b1 did not start: exit status 2")
 }
 
-// A broker that was removed, while it ran or after its death, is not started again, and the others are.
+// A removed broker is not restarted, whether it was running or dead at its removal. The other
+// brokers are restarted.
 func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
 	for _, dead := range []bool{false, true} {
 		t.Run(fmt.Sprint("dead: ", dead), func(t *testing.T) {
@@ -223,16 +224,16 @@ func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
 				l.stderr.waitFor(t, "b3 is no member of its cluster any more")
 			}
 			if code := l.signal(t, syscall.SIGTERM); code != exitOK {
-				t.Fatalf("exit code %d: %s", code, l.stderr.waitFor(t, ""))
+				t.Fatalf("exit code %d, want 0: %s", code, l.stderr.waitFor(t, ""))
 			}
 			if text := l.stderr.waitFor(t, ""); !dead && strings.Contains(text, "has died") {
-				t.Errorf("it says: %s", text)
+				t.Errorf("the removal should not be reported as a death: %s", text)
 			}
 			for range 2 {
 				again := start(t, "cluster", "--data", data, "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0")
 				again.stderr.waitFor(t, "2 brokers are ready")
 				if code := again.signal(t, syscall.SIGTERM); code != exitOK {
-					t.Fatalf("exit code %d: %s", code, again.stderr.waitFor(t, ""))
+					t.Fatalf("exit code %d, want 0: %s", code, again.stderr.waitFor(t, ""))
 				}
 			}
 		})
@@ -251,13 +252,13 @@ func TestBrokersDoNotOutliveTheirParent(t *testing.T) {
 		for {
 			c, err := net.Dial("tcp", address)
 			if err != nil {
-				break // Nobody listens there any more.
+				break // The port is closed.
 			}
 			_ = c.SetReadDeadline(deadline)
-			_, _ = c.Read(make([]byte, 1)) // Until the broker ends, or has heard nothing for too long.
+			_, _ = c.Read(make([]byte, 1)) // Blocks until the broker exits or the connection times out.
 			_ = c.Close()
 			if time.Now().After(deadline) {
-				t.Errorf("%s lives", name)
+				t.Errorf("%s still runs, want it to exit with its parent", name)
 				_ = signalTo(l.pids[name], os.Kill)
 				break
 			}
@@ -276,12 +277,12 @@ func TestAClusterLooksWhetherItsPortsAreFree(t *testing.T) {
 	args := []string{"cluster", "--brokers", "1", "--data", data, "--amqp-port", strconv.Itoa(port), "--http-port", "0", "--backbone-port", "0"}
 	r := command(t, "", append(args, "--", "--log-level", "debug")...).want(t, exitFailure, fmt.Sprintf("mirrormq: port %d is taken", port))
 	if runtime.GOOS == "linux" && !strings.Contains(r.stderr, fmt.Sprintf("(pid %d)", os.Getpid())) {
-		t.Errorf("it doesn't say by whom: %s", r.stderr)
+		t.Errorf("the error does not name the process that holds the port: %s", r.stderr)
 	}
 	if _, err := os.Stat(data); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a broker was started: %v", err)
 	}
-	// What it says to type works.
+	// The suggested command works.
 	offer := regexp.MustCompile(`take other ports: mirrormq (cluster .* --data '(.*)' --amqp-port (\d+) .* -- --log-level debug)\n`).FindStringSubmatch(r.stderr)
 	if offer == nil || offer[2] != data {
 		t.Fatalf("no command in: %s", r.stderr)
@@ -289,10 +290,10 @@ func TestAClusterLooksWhetherItsPortsAreFree(t *testing.T) {
 	p := start(t, strings.Fields(strings.Replace(offer[1], "'"+data+"'", t.TempDir(), 1))...)
 	p.stderr.waitFor(t, "1 broker is ready")
 	if !strings.Contains(p.stderr.waitFor(t, ""), "127.0.0.1:"+offer[3]) {
-		t.Errorf("it listens elsewhere: %s", p.stderr.waitFor(t, ""))
+		t.Errorf("the cluster does not listen on the suggested port: %s", p.stderr.waitFor(t, ""))
 	}
 	if code := p.signal(t, os.Interrupt); code != exitOK {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 }
 
@@ -301,10 +302,10 @@ func TestAClusterSaysWhyItDoesNotStart(t *testing.T) {
 	<-p.ended
 	text := p.stderr.waitFor(t, "b1 did not start: exit status 2")
 	if !strings.Contains(text, "b1 | mirrormq: ") || !strings.Contains(text, "a whole number is wanted") {
-		t.Errorf("it says: %s", text)
+		t.Errorf("want b1's error about the invalid number, got: %s", text)
 	}
 	if code := p.cmd.ProcessState.ExitCode(); code != exitFailure {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 1", code)
 	}
 }
 
@@ -312,8 +313,8 @@ func TestAClusterSaysOnlyWhatIsWrongBeforeItsWelcome(t *testing.T) {
 	text := clusterAt(t).stderr.waitFor(t, "")
 	before, _, _ := strings.Cut(text, "\n3 brokers are ready")
 	for line := range strings.Lines(before) {
-		if !strings.Contains(line, "level=WARN") { // A machine may stand still.
-			t.Errorf("it says before: %s", line)
+		if !strings.Contains(line, "level=WARN") { // A stalled machine may cause warnings.
+			t.Errorf("want only warnings before the welcome, got: %s", line)
 		}
 	}
 }
@@ -325,9 +326,9 @@ func TestDataOfOthersIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	start(t, "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").stderr.waitFor(t, "that of a cluster")
+	start(t, "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").stderr.waitFor(t, "belongs to a cluster")
 	if got := brokerBelow(filepath.Join(data, "b1")); got != "" {
-		t.Errorf("a single broker's has that of %s", got)
+		t.Errorf("brokerBelow found %s in a single broker's directory, want nothing", got)
 	}
 	single := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(single, "log", "wal"), 0o700); err != nil {
@@ -361,7 +362,7 @@ func TestASecondSignalKillsBrokersThatDoNotStop(t *testing.T) {
 	cancel(nil)
 	out.waitFor(t, "once more to kill")
 	if isDone(done) {
-		t.Fatal("it stopped though it was deaf")
+		t.Fatal("the cluster stopped, although its broker ignores the first signal")
 	}
 	if err := signalTo(os.Getpid(), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -369,7 +370,7 @@ func TestASecondSignalKillsBrokersThatDoNotStop(t *testing.T) {
 	<-done
 	stop()
 	if !l.killed() || l.unclean() == nil {
-		t.Errorf("killed %t, %v", l.killed(), l.unclean())
+		t.Errorf("killed %t, error %v; want a kill and an unclean stop", l.killed(), l.unclean())
 	}
 }
 
@@ -382,7 +383,7 @@ func TestWholeLinesGetAPrefix(t *testing.T) {
 		text string
 	}{{a, "one\ntw"}, {b, "other\n\n"}, {a, "o\nthree"}, {b, "x"}} {
 		if n, err := io.WriteString(s.to, s.text); n != len(s.text) || err != nil {
-			t.Fatalf("wrote %d: %v", n, err)
+			t.Fatalf("Write returned %d, %v; want a complete write", n, err)
 		}
 	}
 	a.flush()
@@ -393,7 +394,7 @@ func TestWholeLinesGetAPrefix(t *testing.T) {
 	}
 	out.Reset()
 	if _, err := b.Write(bytes.Repeat([]byte("y"), maxHeldLine)); err != nil || out.Len() < maxHeldLine {
-		t.Errorf("an endless line is held: %d bytes are out, %v", out.Len(), err)
+		t.Errorf("%d bytes were written (%v), want an overlong line to be flushed", out.Len(), err)
 	}
 }
 
@@ -407,7 +408,7 @@ func TestCommandsBeginAsTheProgramWasCalled(t *testing.T) {
 		"/var/lib/mirrormq is a directory":              "/var/lib/mirrormq is a directory",
 	} {
 		if got := asTyped(text); got != want {
-			t.Errorf("%q: got %q", text, got)
+			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
 }

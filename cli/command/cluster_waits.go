@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// waits returns a line for each thing that a change of the cluster waits for, with the way out.
+// waits returns one line for each obstacle to a cluster change, with advice on how to remove it.
 func waits(v *httpapi.Cluster) []string {
 	var lines []string
 	for i := range v.Groups {
@@ -20,7 +20,8 @@ func waits(v *httpapi.Cluster) []string {
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
-// moveWaits says what the move of a group waits for, "" if the group doesn't move.
+// moveWaits describes what blocks a group from moving between brokers. It returns "" if the group
+// is not moving.
 func moveWaits(v *httpapi.Cluster, g *httpapi.ClusterGroup) string {
 	down := brokersWhere(v, func(b *httpapi.Broker) bool { return !b.Running && slices.Contains(g.Members, b.Name) })
 	if v.MovesLeft > 0 && 2*len(down) >= len(g.Members) && (g.Leader == "" || slices.Contains(down, g.Leader)) {
@@ -41,7 +42,7 @@ func moveWaits(v *httpapi.Cluster, g *httpapi.ClusterGroup) string {
 	return fmt.Sprintf("group %d and later moves wait until %s has its copy%s; to give that up: mirrormq drain %s", g.ID, name, state, shellWord(name))
 }
 
-// brokerWaits says how a broker holds a change up, "" if it doesn't.
+// brokerWaits describes how a broker blocks a change, or returns "".
 func brokerWaits(v *httpapi.Cluster, b *httpapi.Broker) string {
 	if b.State == "joining" && !b.Running {
 		return fmt.Sprintf("%s can't join while it is down: start it, or mirrormq remove %s", b.Name, shellWord(b.Name))

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// threeBrokers is a cluster at rest, with b2 and b3 in a state.
+// threeBrokers returns an idle cluster in which b2 and b3 have the given state.
 func threeBrokers(state string) httpapi.Cluster {
 	return viewOf(0,
 		httpapi.Broker{Name: "b2", Number: 2, State: state, Running: true, MayStop: true},
@@ -45,7 +45,7 @@ func TestStatusSaysWhyAChangeWaitsAndHowToGetOut(t *testing.T) {
 	}
 }
 
-// The brokers say that both may be stopped, as those of release 0.2.0 do.
+// As in release 0.2.0, the API reports that both drained brokers may be stopped.
 func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 	f := &changingCluster{views: []httpapi.Cluster{threeBrokers("draining")}}
 	p := start(t, "drain", "b2", "--api", f.serve(t))

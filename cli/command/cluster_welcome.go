@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// awaitReady waits until every broker serves, and reports false when that was
-// not to be.
+// awaitReady waits until every broker is ready. It returns false if a member exits for good or ctx
+// ends first.
 func (l *localCluster) awaitReady(ctx context.Context) bool {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
 	poll := time.NewTicker(readyPoll)
@@ -44,7 +44,7 @@ func (b *localBroker) ready(ctx context.Context, client *http.Client) bool {
 	return answer.StatusCode == http.StatusOK
 }
 
-// welcome says what there is and what to try next.
+// welcome prints the brokers' addresses and suggests commands to try.
 func (l *localCluster) welcome() {
 	if n := len(l.members()); n == 1 {
 		l.say("\n1 broker is ready; Ctrl-C stops it.\n")
@@ -58,7 +58,7 @@ func (l *localCluster) welcome() {
 	me := programName()
 	l.say("\nTry in another terminal:\n")
 	if err := l.writeEnvironment(); err != nil {
-		l.say("   export %s", strings.Join(l.environment(), " ")) // As good, but longer.
+		l.say("   export %s", strings.Join(l.environment(), " ")) // Equivalent to the file, but longer to type.
 	} else {
 		l.say("   . %s   # tells the commands where the brokers are", shellWord(l.environmentPath()))
 	}
@@ -71,8 +71,8 @@ func (l *localCluster) welcome() {
 	l.say("")
 }
 
-// environment are the variables that tell the commands of this program where the
-// brokers are: all, so that any may be down.
+// environment returns the variables that point mirrormq's commands at the brokers. They list all
+// brokers, so that the commands work while one is down.
 func (l *localCluster) environment() []string {
 	var urls, apis []string
 	for _, b := range l.members() {
@@ -82,8 +82,8 @@ func (l *localCluster) environment() []string {
 	return []string{"MIRRORMQ_URL=" + strings.Join(urls, ","), "MIRRORMQ_API=" + strings.Join(apis, ",")}
 }
 
-// environmentPath is a file for a shell to read. It has a slash, or shells would look
-// for it elsewhere.
+// environmentPath returns the path of the file for the shell to source. The path always contains a
+// slash; otherwise the shell would search PATH.
 func (l *localCluster) environmentPath() string {
 	if path := filepath.Join(l.data, "env"); strings.Contains(path, "/") {
 		return path
@@ -99,5 +99,5 @@ func (l *localCluster) writeEnvironment() error {
 	return os.WriteFile(l.environmentPath(), []byte(text), 0o644)
 }
 
-// anonymous is a broker's URL without guest, whom all commands are by default.
+// anonymous removes guest's credentials from a URL. All commands log in as guest by default.
 func anonymous(url string) string { return strings.Replace(url, "guest:guest@", "", 1) }

@@ -8,9 +8,9 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// The shells ask the binary itself, by the hidden command `completion words`: it prints what may
-// stand in the place of the last word, a line each, and ends with exit code 1 where files may.
-// Scripts of 0.1.0 ask with --generate-bash-completion, which urfave/cli goes on answering.
+// The scripts call the hidden command `completion words`. It prints the completions of the last
+// word, one per line, or exits with code 1 if the shell should complete file names. The scripts of
+// 0.1.0 use --generate-bash-completion, which urfave/cli still supports.
 const bashCompletion = `# bash completion for mirrormq; load it with: source <(mirrormq completion bash)
 _mirrormq() {
   local program="${COMP_WORDS[0]/#\~/$HOME}" answer line
@@ -63,8 +63,9 @@ func completionCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "completion",
 		Usage: "print a shell's completion script",
-		Description: `Names of queues, exchanges, users and vhosts come from the broker that --api and --url on the
-line that is typed, or MIRRORMQ_API and MIRRORMQ_URL, name; none if it doesn't answer at once.
+		Description: `The script also completes the names of queues, exchanges, users and vhosts, if a
+broker responds quickly. It finds the broker from --api and --url on the command
+line, or from MIRRORMQ_API and MIRRORMQ_URL.
 
 Examples:
    source <(mirrormq completion bash)
@@ -74,20 +75,20 @@ Examples:
 	}
 }
 
-// errFiles has a shell offer its files.
+// errFiles tells the shell to complete file names.
 var errFiles = &failure{exitFailure, errSilent, ""}
 
 func wordsCommand() *cli.Command {
 	return hidden(&cli.Command{
-		Name: "words", Usage: "print what may stand in the place of the last word", ArgsUsage: "[WORD …]",
+		Name: "words", Usage: "print the completions of the last word", ArgsUsage: "[WORD …]",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "line", Usage: "`TEXT` up to the cursor, as bash has it"},
-			&cli.StringFlag{Name: "replaces", Usage: "`TEXT` at its end in whose place bash puts the answer"},
+			&cli.StringFlag{Name: "replaces", Usage: "`TEXT` at the end of the line that bash replaces"},
 		},
 		Action: func(c *cli.Context) error {
 			words, last := c.Args().Slice(), typedWord{}
 			for i := range words[:max(len(words)-1, 0)] {
-				words[i] = os.ExpandEnv(words[i]) // They come as they were typed.
+				words[i] = os.ExpandEnv(words[i]) // The shell passes the words unexpanded.
 			}
 			if c.IsSet("line") {
 				if words, last = splitLine(c.String("line")); last.redirected {

@@ -19,23 +19,22 @@ import (
 // maxConfig bounds a configuration file, in bytes.
 const maxConfig = 1 << 20
 
-// configFile is the file that --config names. The zero value is none.
+// configFile is the file that --config names. The zero value means no file.
 type configFile struct {
 	path    string
-	lines   map[string]int // where each flag that it has set is
+	lines   map[string]int // line number of each flag that the file has set
 	origins origins
 }
 
-// readConfig sets the flags that the YAML file at path gives and neither the
-// command line nor a variable has set. The file is a mapping of flag names,
-// without dashes in front, to values:
+// readConfig sets flags from the YAML file at path. The command line and environment variables take
+// precedence. The file maps flag names, without the leading dashes, to values:
 //
 //	data: /var/lib/mirrormq
 //	max-message-size: 64MiB
 //	cluster: [b1=10.0.0.1:6222, b2=10.0.0.2:6222]
 //
-// A key that is no flag is refused, with its line: a misspelt limit must not
-// go unnoticed. The error has all that is wrong.
+// An unknown key is rejected with its line number, so that a misspelt limit does not go unnoticed.
+// The error lists all problems.
 func readConfig(c *cli.Context, path string) (configFile, error) {
 	file := configFile{path: path, lines: map[string]int{}, origins: variablesOf(c)}
 	if path == "" {
@@ -83,7 +82,7 @@ func readConfig(c *cli.Context, path string) (configFile, error) {
 	return file, together(errs...)
 }
 
-// parse returns the mapping that the file is, nil if it is empty.
+// parse returns the file's top-level mapping, or nil if the file is empty.
 func (f configFile) parse(text []byte) (*yaml.Node, error) {
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	var root *yaml.Node
@@ -101,20 +100,20 @@ func (f configFile) parse(text []byte) (*yaml.Node, error) {
 		switch {
 		case content.Kind == yaml.ScalarNode && content.Tag == "!!null": // Nothing, or comments only.
 		case root != nil:
-			return nil, usage("%s:%d: a second document begins behind ---: take that line out, and have each flag once", f.path, content.Line)
+			return nil, usage("%s:%d: a second document begins after ---: remove that line, and set each flag once", f.path, content.Line)
 		case content.Kind != yaml.MappingNode:
-			return nil, usage("%s:%d: expected lines of the form flag: value, with a space behind the colon", f.path, content.Line)
+			return nil, usage("%s:%d: expected lines of the form flag: value, with a space after the colon", f.path, content.Line)
 		default:
 			root = content
 		}
 	}
 }
 
-// parserLine is where the parser says that an error is: sometimes the line before it,
-// sometimes nothing.
+// parserLine matches the prefix of a YAML error. Its line number is unreliable: it may be missing,
+// or one too low.
 var parserLine = regexp.MustCompile(`^yaml: (line \d+: )?`)
 
-// firstBadLine is the line from which on text is no YAML, counted from 1.
+// firstBadLine returns the number of the first line that makes text invalid YAML, counting from 1.
 func firstBadLine(text []byte) int {
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	return 1 + sort.Search(len(lines)-1, func(n int) bool {
@@ -124,23 +123,23 @@ func firstBadLine(text []byte) int {
 }
 
 var (
-	// keyWithBlanks is the beginning of a line up to its value.
+	// keyWithBlanks matches the beginning of a line up to its value.
 	keyWithBlanks = regexp.MustCompile(`(?m)^[ \p{Zs}]*[\w-]+[ \p{Zs}]*:[ \p{Zs}]+`)
 	otherBlanks   = regexp.MustCompile(`\p{Zs}`)
 	lastBlanks    = regexp.MustCompile(`(?m)[ \t\p{Zs}]+$`)
-	// loneDash is a value that means none to a flag, and a list to YAML.
+	// loneDash matches the value "-", which means "none" for a flag but starts a list in YAML.
 	loneDash = regexp.MustCompile(`(?m)^([\w-]+: +)-( +#.*)?$`)
 )
 
-// plainYAML writes what people mean as YAML wants it: text from web pages has no-break
-// spaces where a space belongs, and "amqps: -" is no list. Lines stay where they are.
+// plainYAML fixes two common mistakes. It replaces the no-break spaces of text copied from web
+// pages, and quotes the dash in "amqps: -". Line numbers don't change.
 func plainYAML(text []byte) []byte {
 	text = keyWithBlanks.ReplaceAllFunc(text, func(b []byte) []byte { return otherBlanks.ReplaceAll(b, []byte(" ")) })
 	text = lastBlanks.ReplaceAll(text, nil)
 	return loneDash.ReplaceAll(text, []byte(`$1"-"$2`))
 }
 
-// configKeys are the flags that a file may set: all but those that say what to do with it.
+// configKeys returns the flags that a file may set: all except config, check and help.
 func configKeys(c *cli.Context) []string {
 	var names []string
 	for _, f := range c.Command.Flags {
@@ -167,14 +166,15 @@ func checkKey(path string, key *yaml.Node, names []string, seen map[string]int) 
 	return nil
 }
 
-// configValue is a value as the command line would have it. Only two may have parts: the cluster is a
-// list of b1=HOST:PORT, or b1: HOST:PORT below one another, and join a list of addresses.
+// configValue converts a YAML value to its command-line form. Only two keys accept more than a
+// scalar. cluster takes a list of b1=HOST:PORT or a mapping of b1: HOST:PORT, and join takes a list
+// of addresses.
 func configValue(key string, value *yaml.Node) (string, error) {
 	switch {
 	case value.Kind == yaml.ScalarNode && value.Tag != "!!null":
 		return value.Value, nil
 	case value.Kind == yaml.ScalarNode:
-		return "", fmt.Errorf("%s needs a single value: write it behind the colon, or leave the line out", key)
+		return "", fmt.Errorf("%s needs a single value: write it after the colon, or leave the line out", key)
 	case key != "cluster" && (key != "join" || value.Kind != yaml.SequenceNode):
 		return "", fmt.Errorf("%s needs a single value, and has a list", key)
 	}

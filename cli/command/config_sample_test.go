@@ -13,7 +13,7 @@ import (
 
 const sampleConfig = "../../docs/mirrormq.yaml"
 
-// commentedKey is a line of the sample that counts once its # is taken away.
+// commentedKey matches a commented-out setting in the sample.
 var commentedKey = regexp.MustCompile(`(?m)^#([a-z-]+: )`)
 
 func TestTheSampleConfigurationLoads(t *testing.T) {
@@ -27,12 +27,12 @@ func TestTheSampleConfigurationLoads(t *testing.T) {
 	}
 	got.Logger, want.Logger = nil, nil
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
-		t.Errorf("it means more than its data directory: %+v", got)
+		t.Errorf("the sample should change only the data directory, got %+v", got)
 	}
 }
 
 func TestCheckTakesTheSampleConfiguration(t *testing.T) {
-	// Its own addresses and directory may be somebody's here.
+	// The sample's addresses and directory may be in use on this machine.
 	command(t, "", "serve", "--check", "--config", sampleConfig, "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").want(t, exitOK)
 }
 
@@ -56,9 +56,9 @@ func TestTheSampleConfigurationHasEveryFlag(t *testing.T) {
 			_, there := file.lines[name]
 			switch value := fmt.Sprint(c.Value(name)); {
 			case !there:
-				t.Errorf("it lacks %s", name)
+				t.Errorf("the sample lacks %s", name)
 			case name != "data" && standard != "" && standard != "0" && value != standard:
-				t.Errorf("%s is %s, and by default %s", name, value, standard)
+				t.Errorf("%s is %s in the sample, want the default %s", name, value, standard)
 			}
 		}
 		return nil

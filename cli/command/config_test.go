@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// configOf is the configuration that a serve command line means.
+// configOf returns the configuration for a serve command line.
 func configOf(t *testing.T, args ...string) (config broker.Config, err error) {
 	t.Helper()
 	app := newApp(nil, io.Discard, io.Discard)
@@ -49,7 +49,7 @@ func TestServeDefaults(t *testing.T) {
 	if c.Data != "mirrormq-data" || c.AMQP != "127.0.0.1:5672" || c.HTTP != "127.0.0.1:15672" || c.Fsync != "always" ||
 		c.AckQuorum != "majority" || c.Groups != 0 || c.Copies != 0 || c.MaxMessageSize != 16<<20 || c.DiskFreeLimit != 512<<20 ||
 		c.Heartbeat != time.Minute || c.FrameMax != 131072 || c.ChannelMax != 2047 || c.MemoryLimit <= 0 || c.Logger == nil {
-		t.Fatalf("%+v", c)
+		t.Fatalf("the configuration is %+v, want the documented defaults", c)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestCommandLineBeatsVariableBeatsFileBeatsDefault(t *testing.T) {
 	}
 	if c.Name != "line" || c.Data != "variable" || c.AMQP != "127.0.0.1:1" || c.Heartbeat != 5*time.Second ||
 		c.MaxMessageSize != 1<<20 || c.Groups != 3 || c.HTTP != "127.0.0.1:15672" {
-		t.Fatalf("%+v", c)
+		t.Fatalf("the configuration is %+v, want the precedence command line, variable, file, default", c)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestEveryServeFlagHasAVariableAndAPlaceInTheFile(t *testing.T) {
 	for _, f := range serveFlags() {
 		name := f.Names()[0]
 		if name == "check" {
-			continue // It is asked for, not configured.
+			continue // This flag selects an action and is not a setting.
 		}
 		want := "MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if env, ok := f.(cli.DocGenerationFlag); !ok || len(env.GetEnvVars()) != 1 || env.GetEnvVars()[0] != want {
@@ -99,7 +99,7 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 		{"name=a\n", ":1: expected lines of the form flag: value, with a space"},
 		{"name: a\n---\nlog-level: bogus\n", "mirrormq.yaml:3: a second document begins"},
 		{"name: Zo\xeb\n", "mirrormq.yaml: line 1 is not UTF-8 text: save the file as UTF-8"},
-		// What is checked later has its line too.
+		// Errors from later validation also include the line number.
 		{"name: x\nlog-level: bogus\n", `mirrormq.yaml:2: --log-level "bogus": use debug`},
 		{"\nmax-message-size: 1XB\n", "mirrormq.yaml:2: --max-message-size: "},
 		{"name: x\ncluster: a=b\n", `mirrormq.yaml:2: --cluster: "a=b" is not NAME=HOST:PORT`},
@@ -112,16 +112,16 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 	} {
 		_, err := configOf(t, "--config", writeConfig(t, c.text))
 		if err == nil || !strings.Contains(err.Error(), c.want) || classify(err).code != exitUsage {
-			t.Errorf("%q: %v", c.text, err)
+			t.Errorf("%q: got %v, want a usage error with %q", c.text, err, c.want)
 		}
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n"} {
 		if _, err := configOf(t, "--config", writeConfig(t, text)); err != nil {
-			t.Errorf("%q: %v", text, err)
+			t.Errorf("%q: got %v, want the file to be accepted", text, err)
 		}
 	}
 	if _, err := configOf(t, "--config", filepath.Join(t.TempDir(), "missing")); classify(err).code != exitNotFound {
-		t.Errorf("a missing file: %v", err)
+		t.Errorf("a missing file: got %v, want a not-found error", err)
 	}
 }
 
@@ -150,7 +150,7 @@ func TestAConfigFileMeansTheSameHoweverItWasSaved(t *testing.T) {
 		c, err := configOf(t, "--config", writeConfig(t, saved))
 		if err != nil || c.Name != "b1" || c.HTTP != "-" || c.PublishTimeout != 48*time.Hour || len(c.Cluster) != 2 || c.Cluster["b2"] != "h:2" ||
 			c.Logger.Enabled(t.Context(), slog.LevelInfo) || !c.Logger.Enabled(t.Context(), slog.LevelWarn) {
-			t.Errorf("%q: %v", saved, err)
+			t.Errorf("%q should give the same configuration as the plain file; error: %v", saved, err)
 		}
 	}
 }
@@ -158,17 +158,17 @@ func TestAConfigFileMeansTheSameHoweverItWasSaved(t *testing.T) {
 func TestTimesAreReadAsPeopleWriteThem(t *testing.T) {
 	for text, want := range map[string]time.Duration{"90s": 90 * time.Second, "1d12h": 36 * time.Hour, "2w": 14 * 24 * time.Hour, "0": 0, " 5m ": 5 * time.Minute, "-1s": -time.Second} {
 		if got, err := parseTime(text); got != want || err != nil {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("parseTime(%q) = %v, %v; want %v", text, got, err, want)
 		}
 	}
 	t.Setenv("MIRRORMQ_PUBLISH_TIMEOUT", "1d")
 	t.Setenv("MIRRORMQ_STOP_TIMEOUT", "")
 	if c, err := configOf(t, "--heartbeat", "10m"); err != nil || c.Heartbeat != 10*time.Minute || c.PublishTimeout != 24*time.Hour {
-		t.Errorf("%v, %v, %v", c.Heartbeat, c.PublishTimeout, err)
+		t.Errorf("heartbeat %v, publish timeout %v, error %v; want 10m and 24h", c.Heartbeat, c.PublishTimeout, err)
 	}
 	t.Setenv("MIRRORMQ_PUBLISH_TIMEOUT", "60")
 	if _, err := configOf(t); err == nil || err.Error() != `MIRRORMQ_PUBLISH_TIMEOUT "60": the unit is missing: write 60s for seconds, or ms, m, h, d` || classify(err).code != exitUsage {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want a usage error about the missing unit", err)
 	}
 }
 
@@ -203,7 +203,7 @@ func TestServeRefusesWhatMakesNoSense(t *testing.T) {
 	} {
 		_, err := configOf(t, strings.Fields(c.args)...)
 		if err == nil || !strings.Contains(err.Error(), c.want) || classify(err).code != exitUsage {
-			t.Errorf("%s: %v", c.args, err)
+			t.Errorf("%s: got %v, want a usage error with %q", c.args, err, c.want)
 		}
 	}
 }

@@ -26,8 +26,8 @@ const (
 	isItRunning = "is the broker running? start one with: mirrormq serve; or name another with --url"
 )
 
-// lastWords is how long a connection may still write after the command was
-// interrupted: enough to hand over acks, short enough for a blocked broker.
+// lastWords is how long a connection may still write after the command is interrupted. It is long
+// enough to send acks, but keeps a blocked broker from hanging the command.
 const lastWords = 5 * time.Second
 
 // amqpFlags are the flags of every command that speaks AMQP.
@@ -35,7 +35,7 @@ func amqpFlags(more ...cli.Flag) []cli.Flag {
 	return append([]cli.Flag{
 		&cli.StringFlag{
 			Name: "url", Aliases: []string{"u"}, EnvVars: []string{"MIRRORMQ_URL"}, Value: defaultURL,
-			Usage: "the broker's `URL`; of a comma list, each is tried in turn", DefaultText: defaultURL,
+			Usage: "the broker's `URL`, or a comma-separated list to try in order", DefaultText: defaultURL,
 		},
 		&cli.DurationFlag{
 			Name: "connect-timeout", EnvVars: []string{"MIRRORMQ_CONNECT_TIMEOUT"}, Value: 10 * time.Second,
@@ -49,7 +49,7 @@ type session struct {
 	*amqp.Channel
 	conn    *amqp.Connection
 	vhost   string
-	release func() bool // of the context's hold on the connection
+	release func() bool // stops watching the context
 
 	raw struct {
 		sync.Mutex
@@ -57,8 +57,8 @@ type session struct {
 	}
 }
 
-// connect opens a session with the first broker of --url that takes it. One that refuses
-// the login may just be dying, since both close the socket: another one is asked.
+// connect opens a session with the first broker of --url that accepts it. After a refused login it
+// tries one more broker, because a dying broker closes the socket in the same way.
 func connect(c *cli.Context) (*session, error) {
 	if err := checkNames(c); err != nil {
 		return nil, err
@@ -94,14 +94,14 @@ func dial(ctx context.Context, url string, timeout time.Duration) (*session, err
 	}
 	if err != nil {
 		var inURL *neturl.Error
-		if errors.As(err, &inURL) { // It repeats the password.
+		if errors.As(err, &inURL) { // A URL error would reveal the password.
 			err = errors.New("it can't be read; in a password write %2F for a /, %40 for an @")
 		}
 		return nil, fail(exitUsage, "URLs look like "+defaultURL, "--url: %w", err)
 	}
 	address := net.JoinHostPort(uri.Host, fmt.Sprint(uri.Port))
 	s := &session{vhost: uri.Vhost}
-	host, _ := os.Hostname() // Without it the name is only less telling.
+	host, _ := os.Hostname() // The host name is only informative.
 	config := amqp.Config{
 		Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (net.Conn, error) {
@@ -113,14 +113,14 @@ func dial(ctx context.Context, url string, timeout time.Duration) (*session, err
 			s.raw.Lock()
 			s.raw.conn = conn
 			s.raw.Unlock()
-			// The library clears it once the connection is open.
+			// The library clears the deadline once the connection is open.
 			return conn, conn.SetDeadline(time.Now().Add(timeout))
 		},
 	}
 	config.Properties["product"] = "mirrormq"
 	config.Properties["version"] = broker.BuildVersion
 	config.Properties.SetClientConnectionName(fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host))
-	// Interrupted while the broker doesn't read: end all the same.
+	// An interrupted command must exit even if the broker has stopped reading.
 	s.release = context.AfterFunc(ctx, func() { s.abort(lastWords) })
 	if s.conn, err = amqp.DialConfig(url, config); err == nil {
 		s.Channel, err = s.conn.Channel()
@@ -135,7 +135,7 @@ func dial(ctx context.Context, url string, timeout time.Duration) (*session, err
 	return s, nil
 }
 
-// dialError tells a broker that says no from one that isn't there.
+// dialError distinguishes a broker that refuses the connection from an unreachable broker.
 func dialError(address string, uri amqp.URI, err error) error {
 	var reply *amqp.Error
 	if !errors.As(err, &reply) {
@@ -146,14 +146,14 @@ func dialError(address string, uri amqp.URI, err error) error {
 		return fail(exitRefused, "check user and password in --url; guest may log in over loopback only",
 			"%s refused the login of user %q", address, uri.Username)
 	case reply.Code == amqp.NotAllowed && strings.Contains(reply.Reason, "limit ("):
-		return fail(exitRefused, "close a connection, or have an administrator raise the limit", "%s refused another connection: %s", address, reply.Reason)
+		return fail(exitRefused, "close a connection, or ask an administrator to raise the limit", "%s refused another connection: %s", address, reply.Reason)
 	case reply.Code == amqp.NotAllowed, errors.Is(err, amqp.ErrVhost):
 		return fail(exitRefused, "the vhost is the path of --url, / written as %2f", "%s refused vhost %q: %s", address, uri.Vhost, reply.Reason)
 	}
 	return fail(exitConnect, "", "cannot connect to %s: %w", address, err)
 }
 
-// abort ends every write that still waits after d, whatever the broker does.
+// abort makes every write fail that is still blocked after d.
 func (s *session) abort(d time.Duration) {
 	s.raw.Lock()
 	defer s.raw.Unlock()
@@ -165,7 +165,7 @@ func (s *session) abort(d time.Duration) {
 // close closes the connection within lastWords, and waits for it.
 func (s *session) close() {
 	if s.conn != nil {
-		_ = s.conn.CloseDeadline(time.Now().Add(lastWords)) // What it says no longer matters.
+		_ = s.conn.CloseDeadline(time.Now().Add(lastWords)) // An error no longer matters.
 	}
 	s.release()
 }
@@ -180,11 +180,11 @@ func withSession(c *cli.Context, fn func(*session) error) error {
 	return fn(s)
 }
 
-// withClient runs fn with a client of the SDK, which goes on with another broker
-// of --url when its own is lost, and tells of that on standard error. Of its
-// connections the one with the role is spoken of. The client is closed afterwards.
+// withClient runs fn with an SDK client, and closes the client afterwards. If its broker is lost,
+// the client reconnects to another broker of --url. State changes of the connection with the given
+// role are printed to standard error.
 func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error) error {
-	host, _ := os.Hostname() // Without it the name is only less telling.
+	host, _ := os.Hostname() // The host name is only informative.
 	connected, err := client.Dial(c.Context, c.String("url"), client.Config{
 		Name: fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host), DialTimeout: c.Duration("connect-timeout"), InOrder: true,
 	})
@@ -198,7 +198,7 @@ func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), lastWords)
 	defer cancel()
 	if c.Context.Err() != nil || err != nil {
-		cancel() // What was to be waited for has been.
+		cancel() // fn has already waited as long as needed.
 	}
 	if closing := connected.Close(ctx); err == nil && c.Context.Err() == nil {
 		err = closing
@@ -207,7 +207,7 @@ func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error)
 	return err
 }
 
-// whileAtWork writes lines for people beside a command's progress.
+// whileAtWork returns a function that prints a line for the user, clearing any progress line first.
 func whileAtWork(w io.Writer) func(format string, args ...any) {
 	begin := ""
 	if isTerminal(w) {
@@ -216,8 +216,8 @@ func whileAtWork(w io.Writer) func(format string, args ...any) {
 	return func(format string, args ...any) { _, _ = fmt.Fprintln(w, begin+visible(fmt.Sprintf(format, args...))) }
 }
 
-// tellStates tells of what a user should know at once, until the client is
-// closed.
+// tellStates prints when the connection is lost, restored, blocked or unblocked, until the client
+// is closed.
 func tellStates(w io.Writer, role client.Role, states <-chan client.Status) {
 	say := whileAtWork(w)
 	last := client.Connected
@@ -239,7 +239,7 @@ func tellStates(w io.Writer, role client.Role, states <-chan client.Status) {
 	}
 }
 
-// whyLost is what an error says without the frills of AMQP.
+// whyLost returns the text of err without the AMQP reply code.
 func whyLost(err error) string {
 	var reply *amqp.Error
 	if errors.As(err, &reply) {
@@ -248,7 +248,7 @@ func whyLost(err error) string {
 	return err.Error()
 }
 
-// connectError gives the SDK's error of a first connection its exit code.
+// connectError adds an exit code to an error from client.Dial.
 func connectError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -16,11 +16,11 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// settleFlags choose what becomes of a message that was printed.
+// settleFlags returns the flags that choose how a printed message is settled.
 func settleFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.BoolFlag{Name: "ack", Usage: "acknowledge what was printed: it leaves the queue (the default)"},
-		&cli.BoolFlag{Name: "requeue", Usage: "put everything back at the end: just look"},
+		&cli.BoolFlag{Name: "ack", Usage: "acknowledge printed messages, which removes them from the queue (the default)"},
+		&cli.BoolFlag{Name: "requeue", Usage: "only look: requeue all messages at the end"},
 		&cli.BoolFlag{Name: "no-ack", Usage: "let the broker forget messages as it sends them; faster, unsafe"},
 	}
 }
@@ -38,13 +38,13 @@ func consumeCommand() *cli.Command {
 		Name:      "consume",
 		Usage:     "print a queue's messages and acknowledge them",
 		ArgsUsage: "QUEUE",
-		Description: `Ends when the queue is empty; with --count after so many messages, waiting for
-them; with --follow when interrupted. A message is acknowledged once it has
-been written to standard output: what the command did not get to print goes
-back to the queue. When its broker is lost it goes on with another one of --url,
-and does not print again what it has printed, if its publisher numbers messages
-as publish and the Go SDK do. With --count, --no-ack acknowledges all the same: no
-more than N leave the queue.
+		Description: `Ends when the queue is empty. With --count it waits for N messages, and with
+--follow it runs until interrupted. A message is acknowledged once it has been
+written to standard output. Messages that were not printed are requeued.
+
+If the broker is lost, the command reconnects to another broker of --url. It prints
+no duplicates if the publisher numbers its messages, as publish and the Go SDK do.
+--count overrides --no-ack, so that at most N messages leave the queue.
 
 Examples:
    mirrormq consume orders
@@ -55,7 +55,7 @@ Examples:
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "end after `N` messages"},
 			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "wait for more until interrupted"},
-			&cli.IntFlag{Name: "prefetch", Aliases: []string{"p"}, Value: 200, Usage: "at most `N` messages on their way; 0 is no bound"},
+			&cli.IntFlag{Name: "prefetch", Aliases: []string{"p"}, Value: 200, Usage: "at most `N` messages in flight; 0 means no limit"},
 			&cli.BoolFlag{Name: "exclusive", Usage: "be the queue's only consumer"},
 			&cli.DurationFlag{Name: "timeout", Usage: "give up after `TIME` without a message"},
 			&cli.StringSliceFlag{Name: "arg", Usage: "consumer argument `NAME=TEXT` or NAME:=JSON, repeatable"},
@@ -70,7 +70,7 @@ type consumer struct {
 	client   *client.Client
 	printer  *printer
 	queue    string
-	count    int64 // 0 is no bound
+	count    int64 // 0 means no limit
 	follow   bool
 	requeue  bool
 	noAck    bool
@@ -108,10 +108,10 @@ func consume(c *cli.Context) error {
 		return err
 	}
 	if k.requeue {
-		prefetch = 0 // All are held until the end.
+		prefetch = 0 // All messages stay unacknowledged until the end.
 	}
 	if k.count > 0 {
-		k.noAck = false // The broker would send, and forget, more than that.
+		k.noAck = false // The broker would send, and drop, more than count messages.
 	}
 	if k.count > 0 && (prefetch == 0 || k.count < int64(prefetch)) {
 		prefetch = int(min(k.count, 65535))
@@ -132,7 +132,8 @@ func consume(c *cli.Context) error {
 	})
 }
 
-// isFile says whether w is a file: what goes elsewhere may come to the terminal in the end.
+// isFile reports whether w is a regular file. Other output, such as a pipe, may end up on the
+// terminal.
 func isFile(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -142,11 +143,11 @@ func isFile(w io.Writer) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// errLate says that no message came for as long as --timeout allows.
+// errLate means that no message arrived within --timeout.
 var errLate = errors.New("no message in time")
 
-// run prints messages until there is a reason to end: nil after Ctrl-C, after
-// count messages, or when the queue is empty.
+// run prints messages. It returns nil after Ctrl-C, after count messages, or when the queue is
+// empty.
 func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, arguments client.Headers) error {
 	config := client.ConsumerConfig{
 		Name: "mirrormq-consume", Prefetch: prefetch, Exclusive: exclusive, NoAck: k.noAck, Arguments: arguments,
@@ -169,8 +170,8 @@ func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, argume
 	return k.loop(ctx, config, func() {})
 }
 
-// loop prints messages and acknowledges each once it is printed. What it does
-// not acknowledge goes back to the queue when it ends; so --requeue does nothing.
+// loop prints messages and acknowledges each once it is printed. Unacknowledged messages are
+// requeued when the loop ends, so --requeue only has to skip the acks.
 func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came func()) error {
 	for d, err := range k.client.Deliveries(ctx, k.queue, config) {
 		if err != nil {
@@ -178,7 +179,7 @@ func (k *consumer) loop(ctx context.Context, config client.ConsumerConfig, came 
 		}
 		came()
 		if err := k.take(d); errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrClosed) {
-			return nil // Whoever read has had enough (| head); the rest goes back.
+			return nil // The reader has closed the pipe (| head). The rest is requeued.
 		} else if err != nil {
 			return err
 		}
@@ -211,7 +212,7 @@ func (k *consumer) take(d *client.Delivery) error {
 
 func acknowledge(d *client.Delivery) error {
 	if err := d.Ack(); err != nil && !errors.Is(err, client.ErrStale) {
-		return err // A stale one comes again.
+		return err // ErrStale is harmless: the message is redelivered.
 	}
 	return nil
 }

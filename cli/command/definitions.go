@@ -15,30 +15,30 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// importTimeout is how long an import may take: longer than the broker lets it.
+// importTimeout is the default timeout of an import. It is longer than the broker's own timeout.
 const importTimeout = time.Minute
 
 func definitionsCommand() *cli.Command {
 	vhost := func(usage string) cli.Flag { return &cli.StringFlag{Name: "vhost", Usage: usage} }
 	return &cli.Command{
 		Name:  "definitions",
-		Usage: "write down what is declared, and make it elsewhere: vhosts, users, queues, policies",
+		Usage: "export and import vhosts, users, queues and policies",
 		Subcommands: []*cli.Command{{
-			Name: "export", Usage: "write all definitions as RabbitMQ does", ArgsUsage: "[FILE]",
-			Description: `Without FILE, or with -, they go to standard output. They have no messages:
-see mirrormq backup. They have hashes of passwords: keep them safe.
+			Name: "export", Usage: "write all definitions in RabbitMQ's format", ArgsUsage: "[FILE]",
+			Description: `Without FILE, or with -, writes to standard output. Definitions contain no messages;
+use mirrormq backup for those. They do contain password hashes, so keep them safe.
 
 Examples:
    mirrormq definitions export cluster.json
    mirrormq definitions export --vhost shop | jq .queues`,
-			Flags:  apiFlags(vhost("only what is in `VHOST`, whose name is in no object then, and no users")),
+			Flags:  apiFlags(vhost("export only `VHOST`, without its name and without users")),
 			Action: exportDefinitions,
 		}, {
-			Name: "import", Usage: "make what a file of MirrorMQ or RabbitMQ has", ArgsUsage: "FILE",
-			Description: `All of it is made at once, or nothing: then the error names what can't be. - reads
-standard input. Nothing is deleted. A queue, an exchange or a binding that is there
-stays as it is, and is named if the file has another; users, permissions, policies,
-limits and parameters become those of the file.
+			Name: "import", Usage: "create the definitions in a file from MirrorMQ or RabbitMQ", ArgsUsage: "FILE",
+			Description: `Imports everything or nothing. On failure, the error names the definition at fault.
+Use - for standard input. Nothing is deleted. Existing queues, exchanges and
+bindings stay unchanged, and are reported if the file defines them differently. The
+file overwrites existing users, permissions, policies, limits and parameters.
 
 Examples:
    mirrormq definitions import rabbitmq.json
@@ -56,7 +56,7 @@ func definitionsPath(c *cli.Context) string {
 	return "definitions"
 }
 
-// withoutVhost names the vhost that isn't there.
+// withoutVhost rewords a not-found error to name the missing vhost.
 func withoutVhost(c *cli.Context, err error) error {
 	var f *failure
 	if vhost := c.String("vhost"); vhost != "" && errors.As(err, &f) && f.code == exitNotFound {

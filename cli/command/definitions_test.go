@@ -14,14 +14,14 @@ func TestDefinitionsGoFromOneBrokerToAnother(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "all.json")
 	command(t, "", "definitions", "export", file, "--api", from).want(t, exitOK, "is written")
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm()&0o077 != 0 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("stat of the export: %v, %v; want a file that only its owner can access", info, err)
 	}
 	_, to := startBroker(t)
 	command(t, "", "definitions", "import", file, "--api", to).want(t, exitOK, "made or changed 3 definitions")
 	command(t, "", "definitions", "import", file, "--api", to).want(t, exitOK, "made or changed 0 definitions")
 	one := command(t, "", "definitions", "export", "--vhost", "/", "--api", from).want(t, exitOK).stdout
 	if strings.Contains(one, "vhost") || !strings.Contains(one, "orders") {
-		t.Error(one)
+		t.Errorf("the export of one vhost is %s, want orders and no vhost field", one)
 	}
 	command(t, one, "definitions", "import", "-", "--vhost", "shop", "--api", to).want(t, exitOK, "made or changed 1 definition")
 	command(t, `{"queues":[{"name":"orders","arguments":{"x-max-length":1}},{"name":"amq.x"}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
@@ -37,7 +37,7 @@ func TestARabbitmqConfIsTranslated(t *testing.T) {
 	const conf = "# old\r\nlisteners.tcp.default = 5672\r\nvm_memory_high_watermark.relative = 0.5\r\nheartbeat = 30\r\ndefault_user = app\r\ndefault_pass = '#1: x'\r\ncollect_statistics_interval = 5000\r\n"
 	yaml := command(t, conf, "translate", "-").want(t, exitOK).stdout
 	if !strings.Contains(yaml, "#   line 7, collect_statistics_interval: ") {
-		t.Error(yaml)
+		t.Errorf("the translation lacks a comment about line 7: %s", yaml)
 	}
 	path := filepath.Join(dir, "mirrormq.yaml")
 	if err := os.WriteFile(path, []byte(yaml), 0o600); err != nil {
@@ -45,7 +45,7 @@ func TestARabbitmqConfIsTranslated(t *testing.T) {
 	}
 	config, err := configOf(t, "--config", path)
 	if err != nil || config.AMQP != "0.0.0.0:5672" || config.Heartbeat.Seconds() != 30 || config.AdminPassword != "#1: x" {
-		t.Errorf("%v, %+v", err, config)
+		t.Errorf("loading the translation: %v, %+v; want the address, heartbeat and password of the rabbitmq.conf", err, config)
 	}
 	command(t, "[{rabbit, []}].", "translate", "-").want(t, exitUsage, "Erlang terms")
 }

@@ -9,17 +9,18 @@ import (
 func drainCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "drain",
-		Usage:     "move all away from a broker, so that it may be stopped",
+		Usage:     "move leadership and copies off a broker, so that it may be stopped",
 		ArgsUsage: "BROKER",
-		Description: `The other brokers take over what it leads and, where there are enough of them, its
-copies of the queues. Clients go on meanwhile. The command ends when the broker may
-be stopped; if it is interrupted, the brokers go on. The broker stays a member, also
-when it is started again, and gets its share back with --undo.
+		Description: `The other brokers take over the groups that BROKER leads. If there are enough
+brokers, they also take over its copies of the queues. Clients keep working. The
+command ends when the broker may be stopped. Interrupting the command does not stop
+the drain. The broker stays a member, even across restarts, and gets its share back
+with --undo.
 
-Drained brokers count as stopped: if the others would be no majority, the command
-waits and says so.
+Drained brokers count as stopped. If the remaining brokers would not form a
+majority, the command waits and says so.
 
-Exclusive and other queues in memory stay with their broker.
+Exclusive and other in-memory queues stay on their broker.
 
 Examples:
    mirrormq drain b3
@@ -55,7 +56,7 @@ func drain(c *cli.Context, name string) error {
 	return report(c, b, "%s may be stopped: it leads nothing, and has no copy of a queue", name)
 }
 
-// leftToDrain is what there is to wait for until a broker may be stopped.
+// leftToDrain describes what must still happen before a broker may be stopped.
 func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 	b := brokerNamed(v, name)
 	switch {
@@ -73,7 +74,7 @@ func leftToDrain(v *httpapi.Cluster, name string) (string, error) {
 	}
 	for i := range v.Groups {
 		if g := &v.Groups[i]; v.MovesLeft == 0 && len(g.Members) == 2 && (g.Members[0] == name || g.Members[1] == name) {
-			return "", fail(exitRefused, "have another broker join first: mirrormq serve --join",
+			return "", fail(exitRefused, "let another broker join first: mirrormq serve --join",
 				"%s leads nothing any more, but can't be stopped: group %d has two copies, and nothing is confirmed there without both", name, g.ID)
 		}
 	}

@@ -40,15 +40,14 @@ const exitCodesHelp = `Exit codes:
    4 not found                  9 log or backup damaged
    130 interrupted`
 
-// failure is an error with the exit code it leads to and, where there is
-// something to be done about it, a hint.
+// failure is an error with an exit code and an optional hint on what to do.
 type failure struct {
 	code int
 	err  error
 	hint string
 }
 
-// errSilent is the error of who wants to be told by the exit code alone.
+// errSilent makes a command fail with only an exit code, without printing an error.
 var errSilent = errors.New("")
 
 func (f *failure) Error() string { return f.err.Error() }
@@ -63,8 +62,7 @@ func usage(format string, args ...any) error {
 	return &failure{exitUsage, fmt.Errorf(format, args...), ""}
 }
 
-// together makes one error of several: each has its line, and the first decides on exit code and
-// hint.
+// together joins errors, one per line. The first error determines the exit code and the hint.
 func together(errs ...error) error {
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	if len(errs) < 2 {
@@ -96,7 +94,7 @@ func classify(err error) *failure {
 		return &failure{exitInterrupted, errors.New("interrupted"), ""}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &failure{exitTimeout, err, ""}
-	case errors.As(err, &file): // What the system says of a file looks like an error of a network, too.
+	case errors.As(err, &file): // A file error would also match net.Error below.
 		return &failure{exitFailure, err, ""}
 	case errors.As(err, &network), errors.Is(err, io.EOF):
 		return &failure{exitConnect, fmt.Errorf("the connection broke: %w", err), ""}
@@ -104,10 +102,10 @@ func classify(err error) *failure {
 	return &failure{exitFailure, err, ""}
 }
 
-// notThere is what brokers say of a queue or an exchange that isn't there.
+// notThere matches a broker's reply about a missing queue or exchange.
 var notThere = regexp.MustCompile(`(?s)no (queue|exchange) '(.*)' in vhost`)
 
-// whatIsThere is the hint to a broker's answer that something isn't there.
+// whatIsThere returns the hint for a broker's not-found reply.
 func whatIsThere(reason string) string {
 	switch of := notThere.FindStringSubmatch(reason); {
 	case of == nil:
@@ -115,13 +113,13 @@ func whatIsThere(reason string) string {
 	case blanksAround(of[2]) != "":
 		return blanksAround(of[2])
 	case of[1] == "exchange":
-		return "see mirrormq exchange list, or make it, with the type that it is to have: mirrormq exchange declare " + shellWord(of[2]) + " --type topic"
+		return "see mirrormq exchange list, or make it with the type that you need: mirrormq exchange declare " + shellWord(of[2]) + " --type topic"
 	default:
 		return "see mirrormq queue list, or make it: mirrormq queue declare " + shellWord(of[2])
 	}
 }
 
-// refusals are what brokers say of declarations, and what to do about it.
+// refusals maps a broker's reasons for refusing a declaration to hints.
 var refusals = []struct{ says, hint string }{
 	{"inequivalent arg", "it exists with other properties: declare it with the same, or delete it first"},
 	{"got longstr", "NAME=5 is a text; write NAME:=5 for a number"},

@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// A publish loop and a consume loop live through the kill of the broker that both
-// are connected to and that leads their queue: nothing is lost, and nothing is printed
-// twice.
+// The test kills the broker that leads the queue while publish and consume are connected to it.
+// Both commands continue, and no message is lost or printed twice.
 func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 	l := clusterAt(t)
 	command(t, "", "declare", "queue", "q", "--url", l.urls()).want(t, exitOK)
@@ -28,14 +27,14 @@ func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 		consumer.stdout.waitFor(t, fmt.Sprintf("%010d", i))
 	}
 	if code := consumer.signal(t, os.Interrupt); code != exitOK {
-		t.Errorf("exit code %d: %s", code, consumer.stderr.waitFor(t, ""))
+		t.Errorf("exit code %d, want 0: %s", code, consumer.stderr.waitFor(t, ""))
 	}
 	lines := strings.Fields(strings.ReplaceAll(consumer.stdout.waitFor(t, ""), " ", "_"))
 	slices.Sort(lines)
 	if distinct := len(slices.Compact(slices.Clone(lines))); len(lines) != 3000 || distinct != 3000 {
-		t.Errorf("%d messages were printed, %d different ones", len(lines), distinct)
+		t.Errorf("%d messages were printed, %d distinct; want 3000 of each", len(lines), distinct)
 	}
 	if code := l.signal(t, os.Interrupt); code != exitOK {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 }

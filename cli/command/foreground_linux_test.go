@@ -29,8 +29,8 @@ func TestProgressIsForWhoWaitsForTheCommand(t *testing.T) {
 	}
 }
 
-// onTerminal runs a script at a terminal of its own, with this program as $0, and returns what is
-// to be seen there.
+// onTerminal runs a script on a new pseudo-terminal, with this program as $0, and returns the
+// terminal's output.
 func onTerminal(t *testing.T, script string) string {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -62,9 +62,9 @@ func onTerminal(t *testing.T, script string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, _ := io.ReadAll(master) // It ends with EIO, when nobody has the terminal open any more.
+	text, _ := io.ReadAll(master) // The read ends with EIO once all processes have closed the terminal.
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%s: %v: %s", script, err, text)
+		t.Fatalf("script %s failed: %v: %s", script, err, text)
 	}
 	return string(text)
 }

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inForeground says whether the shell has given the terminal w to this command. A terminal that
-// isn't its session's has somebody else at work.
+// inForeground reports whether this command is the foreground job of the terminal w. It returns
+// false for the terminal of another session.
 func inForeground(w io.Writer) bool {
 	f, ok := w.(interface{ Fd() uintptr })
 	if !ok {

@@ -2,5 +2,5 @@ package command
 
 import "io"
 
-// inForeground is true: Windows has no jobs in the background of a console.
+// inForeground returns true: a Windows console has no background jobs.
 func inForeground(io.Writer) bool { return true }

@@ -12,7 +12,7 @@ func getCommand() *cli.Command {
 		Name:      "get",
 		Usage:     "take one message (or --count) from a queue without waiting",
 		ArgsUsage: "QUEUE",
-		Description: `Exit code 7 says that the queue holds no message.
+		Description: `Exits with code 7 if the queue is empty.
 
 Examples:
    mirrormq get orders
@@ -20,7 +20,7 @@ Examples:
    while order=$(mirrormq get orders -q); do …; done`,
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "at most `N` messages"},
-			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "don't tell how many are left, or that there is none"},
+			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "don't report how many messages are left, or that the queue is empty"},
 		})...),
 		Action: get,
 	}

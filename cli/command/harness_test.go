@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// result is what a command line did.
+// result holds the exit code and output of a command.
 type result struct {
 	code           int
 	stdout, stderr string
@@ -73,13 +73,13 @@ func (w *watched) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// waitFor returns all the text once it holds the part.
+// waitFor waits until the output contains part, and returns all output.
 func (w *watched) waitFor(t *testing.T, part string) string {
 	t.Helper()
 	return w.waitForCount(t, part, min(len(part), 1))
 }
 
-// waitForCount returns all the text once it holds the part that many times.
+// waitForCount waits until part occurs count times in the output, and returns all output.
 func (w *watched) waitForCount(t *testing.T, part string, count int) string {
 	t.Helper()
 	late := time.AfterFunc(30*time.Second, func() { w.more.Broadcast() })
@@ -89,7 +89,7 @@ func (w *watched) waitForCount(t *testing.T, part string, count int) string {
 	defer w.mu.Unlock()
 	for strings.Count(w.text.String(), part) < count {
 		if time.Now().After(deadline) {
-			t.Fatalf("%q does not come; so far: %s", part, w.text.String())
+			t.Fatalf("timed out waiting for %q; output so far: %s", part, w.text.String())
 		}
 		w.more.Wait()
 	}
@@ -99,12 +99,12 @@ func (w *watched) waitForCount(t *testing.T, part string, count int) string {
 // asCommand is the variable that makes the test binary run as mirrormq.
 const asCommand = "MIRRORMQ_TEST_AS_COMMAND"
 
-// process is a mirrormq of its own, for what lasts and what signals end.
+// process is mirrormq running as a child process, for tests of long-running commands and signals.
 type process struct {
 	cmd            *exec.Cmd
 	stdin          io.WriteCloser
 	stdout, stderr *watched
-	ended          chan struct{} // closed when it has
+	ended          chan struct{} // closed when the process has exited
 }
 
 // start starts a command line. It is killed when the test ends, if need be.
@@ -128,7 +128,7 @@ func start(t *testing.T, args ...string) *process {
 		_ = p.cmd.Wait() // The exit code is in ProcessState.
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // Fails if it has ended, as it should.
+		_ = p.cmd.Process.Kill() // Fails harmlessly if the process has exited.
 		<-p.ended
 	})
 	return p
@@ -144,7 +144,7 @@ func (p *process) signal(t *testing.T, s os.Signal) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// signalTo sends a signal to a process that another one has started.
+// signalTo sends a signal to a process that is not the test's child.
 func signalTo(pid int, s os.Signal) error {
 	p, err := os.FindProcess(pid)
 	if err != nil {
@@ -153,7 +153,7 @@ func signalTo(pid int, s os.Signal) error {
 	return p.Signal(s)
 }
 
-// uniqueName is a name for a queue or an exchange of this test.
+// uniqueName returns a queue or exchange name that is unique to this test.
 func uniqueName(t *testing.T) string {
 	return fmt.Sprintf("cli-test-%d-%d-%s", os.Getpid(), time.Now().UnixNano(), strings.ReplaceAll(t.Name(), "/", "-"))
 }

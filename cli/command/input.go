@@ -29,8 +29,8 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// await returns what do returns, or why ctx ended if it does first. Reading from a person or a
-// pipe can't be called off: do is left behind, since the process ends.
+// await returns the result of do, or the cause of ctx if ctx ends first. A read from a terminal or
+// a pipe can't be cancelled, so do keeps running until the process exits.
 func await[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T

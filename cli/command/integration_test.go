@@ -18,12 +18,11 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// testURL is the variable that names an AMQP broker to run these tests
-// against, a RabbitMQ for comparison. Without it each test starts a broker of
-// ours.
+// testURL is the environment variable that points these tests at another AMQP broker, such as
+// RabbitMQ. If it is unset, each test starts a MirrorMQ broker.
 const testURL = "MIRRORMQ_TEST_URL"
 
-// amqpBroker is the URL of a broker for one test.
+// amqpBroker returns the URL of a broker for one test.
 func amqpBroker(t *testing.T) string {
 	t.Helper()
 	if url := os.Getenv(testURL); url != "" {
@@ -33,7 +32,7 @@ func amqpBroker(t *testing.T) string {
 	return url
 }
 
-// startBroker runs a broker of ours until the test ends.
+// startBroker runs a MirrorMQ broker until the test ends.
 func startBroker(t *testing.T) (amqpURL, apiURL string) {
 	t.Helper()
 	b, err := broker.Start(context.Background(), broker.Config{
@@ -98,11 +97,11 @@ func TestPublishManyInTheWindowAndConsumeInOrder(t *testing.T) {
 	r := c.run(t, "", "consume", q, "--prefetch", "50").want(t, exitOK, "5,000 messages acknowledged")
 	lines := strings.Split(strings.TrimSuffix(r.stdout, "\n"), "\n")
 	if len(lines) != n {
-		t.Fatalf("%d lines", len(lines))
+		t.Fatalf("consume printed %d lines, want %d", len(lines), n)
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, fmt.Sprintf("%010d", i+1)) {
-			t.Fatalf("line %d: %s", i, line)
+			t.Fatalf("line %d is %s, want message number %d", i, line, i+1)
 		}
 	}
 }
@@ -112,7 +111,7 @@ func TestLargeBody(t *testing.T) {
 	q := c.queue(t)
 	c.run(t, "", "publish", q, "--size", "5MiB").want(t, exitOK)
 	if r := c.run(t, "", "consume", q, "-o", "raw").want(t, exitOK); len(r.stdout) != 5<<20 {
-		t.Fatalf("%d bytes", len(r.stdout))
+		t.Fatalf("consume printed %d bytes, want 5 MiB", len(r.stdout))
 	}
 }
 
@@ -130,7 +129,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	headers, _ := m.Properties["headers"].(map[string]any)
 	for _, name := range []string{"x-producer", "x-producer-sequence"} {
 		if headers[name] == nil {
-			t.Errorf("no header %s: a message that is published again would be there twice", name)
+			t.Errorf("no header %s: a resent message would be duplicated", name)
 		}
 		delete(headers, name)
 	}
@@ -142,7 +141,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	}
 	r = c.run(t, "", "get", q, "-o", "json").want(t, exitOK)
 	if !strings.Contains(r.stdout, `"redelivered":true`) {
-		t.Errorf("not redelivered: %s", r.stdout)
+		t.Errorf("want a message marked redelivered, got %s", r.stdout)
 	}
 	c.run(t, "", "get", q).want(t, exitEmpty, "holds no message")
 }
@@ -164,7 +163,7 @@ func TestWhoPublishesOnIntoNothingIsTold(t *testing.T) {
 	said.waitFor(t, "messages come back unroutable; declare the queue: mirrormq queue declare nosuch")
 	_ = w.Close()
 	if code := <-done; code != exitUndelivered {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 5", code)
 	}
 }
 
@@ -227,7 +226,7 @@ func TestTopologyCommands(t *testing.T) {
 	c.run(t, "", "delete", "exchange", e2).want(t, exitOK)
 	c.run(t, "", "delete", "exchange", e2).want(t, exitNotFound, "no exchange")
 	if r := c.run(t, "", "declare", "queue", "").want(t, exitOK); !strings.HasPrefix(r.stdout, "amq.gen-") {
-		t.Errorf("made-up name: %q", r.stdout)
+		t.Errorf("the generated name is %q, want the prefix amq.gen-", r.stdout)
 	} else {
 		c.run(t, "", "delete", "queue", strings.TrimSpace(r.stdout)).want(t, exitOK)
 	}
@@ -242,7 +241,7 @@ func TestFollowAcknowledgesWhatItPrintedWhenInterrupted(t *testing.T) {
 	c.run(t, "", "publish", q, "second").want(t, exitOK)
 	p.stdout.waitFor(t, "second\n")
 	if code := p.signal(t, os.Interrupt); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, p.stderr.waitFor(t, ""))
+		t.Fatalf("exit code %d, want 0: %s", code, p.stderr.waitFor(t, ""))
 	}
 	p.stderr.waitFor(t, "2 messages acknowledged")
 	c.run(t, "", "get", q).want(t, exitEmpty)
@@ -258,7 +257,7 @@ func TestAnInterruptedPublisherSaysWhatIsConfirmed(t *testing.T) {
 	// A line is published as it comes, not when the input ends.
 	c.run(t, "", "consume", q, "--count", "2", "--timeout", "30s").want(t, exitOK).wantOut(t, "a\nb\n")
 	if code := p.signal(t, os.Interrupt); code != exitInterrupted {
-		t.Fatalf("exit code %d", code)
+		t.Fatalf("exit code %d, want 130", code)
 	}
 	p.stderr.waitFor(t, "interrupted; 2 of 2 messages confirmed")
 }
@@ -288,7 +287,7 @@ func TestWaitingHasAnEnd(t *testing.T) {
 	q := c.queue(t)
 	c.run(t, "", "publish", q, "x").want(t, exitOK)
 	c.run(t, "", "consume", q, "--count", "2", "--timeout", "300ms").want(t, exitTimeout, "no message for 300ms; 1 message received").wantOut(t, "x\n")
-	c.run(t, "", "get", q).want(t, exitEmpty) // What was printed is acknowledged all the same.
+	c.run(t, "", "get", q).want(t, exitEmpty) // The printed messages were acknowledged despite the timeout.
 	c.run(t, "", "consume", q+"-missing").want(t, exitNotFound, "no queue '"+q+"-missing'")
 }
 
@@ -297,6 +296,6 @@ func TestTheBrokerSaysNo(t *testing.T) {
 	wrong := strings.Replace(c.url, "guest:guest@", "guest:wrong@", 1)
 	command(t, "", "get", "q", "--url", wrong).want(t, exitRefused, `refused the login of user "guest"`, "hint: check user and password")
 	command(t, "", "get", "q", "--url", strings.TrimSuffix(c.url, "/")+"/nowhere").want(t, exitRefused, `refused vhost "nowhere"`)
-	// A broker that can't be reached is passed over.
+	// An unreachable broker is skipped.
 	command(t, "", "get", "missing", "--url", "amqp://127.0.0.1:1,"+c.url).want(t, exitNotFound)
 }

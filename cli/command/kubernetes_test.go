@@ -20,21 +20,21 @@ func TestServeTakesWhatKubernetesGivesIt(t *testing.T) {
 			t.Setenv(name, value)
 		}
 		if pod.Args[0] != "serve" {
-			t.Fatalf("%s runs %q", pod.Name, pod.Args)
+			t.Fatalf("%s runs %q, want serve", pod.Name, pod.Args)
 		}
 		config, err := configOf(t, pod.Args[1:]...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if want := fmt.Sprintf("mirrormq-%d", i); config.Name != want || len(config.Cluster) != len(all) {
-			t.Errorf("%s, of %d brokers, is %s of %v", want, len(all), config.Name, config.Cluster)
+			t.Errorf("want %s in a cluster of %d brokers, got %s in %v", want, len(all), config.Name, config.Cluster)
 		}
 		if config.Data != pod.Data || config.AdminUser == "" || config.AdminPassword != "secret" || config.ClusterSecret == "" {
-			t.Errorf("%s: data in %s, administrator %q", pod.Name, config.Data, config.AdminUser)
+			t.Errorf("%s: data in %s, administrator %q; want the pod's volume, an administrator and both secrets", pod.Name, config.Data, config.AdminUser)
 		}
 		for _, other := range all {
 			if address := config.Cluster[other.Name]; address != other.Name+"."+other.Service+".shop.svc:6222" {
-				t.Errorf("%s looks for %s at %q", pod.Name, other.Name, address)
+				t.Errorf("%s looks for %s at %q, want the pod's DNS name", pod.Name, other.Name, address)
 			}
 		}
 	}

@@ -19,14 +19,15 @@ func leaderCommand() *cli.Command {
 		Name:      "leader",
 		Usage:     "print which broker leads a queue",
 		ArgsUsage: "QUEUE",
-		Description: `Leaders move: when a broker is lost or stops, and back when it has caught up.
+		Description: `Leadership moves to another broker when the leader fails or stops. It moves back
+once that broker has caught up.
 
 Examples:
    mirrormq leader orders
    kill -9 $(mirrormq leader orders --pid)     (to see another one take over)`,
 		Flags: apiFlags(
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
-			&cli.BoolFlag{Name: "pid", Usage: "print its process id instead; --api lists all brokers then"},
+			&cli.BoolFlag{Name: "pid", Usage: "print its process id instead; --api must list all brokers"},
 		),
 		Action: func(c *cli.Context) error {
 			args, err := positional(c, "a queue")
@@ -38,7 +39,7 @@ Examples:
 	}
 }
 
-// leaderPoll is how often a queue whose leader has just been lost is asked for again.
+// leaderPoll is the retry interval while a queue has no leader.
 const leaderPoll = 100 * time.Millisecond
 
 func leader(ctx context.Context, c *cli.Context, a *api, queue string) error {
@@ -71,8 +72,8 @@ func printLeader(c *cli.Context, answer *leaderResult) error {
 	return err
 }
 
-// errLeaderUnknown says that a leader was lost and has no successor yet, or is not
-// among the brokers that can be asked.
+// errLeaderUnknown is returned when a queue has no leader yet, or its leader is not listed in
+// --api.
 var errLeaderUnknown = errors.New("its leader can't be reached")
 
 func leaderNow(ctx context.Context, c *cli.Context, a *api, queue string) (*leaderResult, error) {
@@ -93,13 +94,13 @@ func leaderNow(ctx context.Context, c *cli.Context, a *api, queue string) (*lead
 	}
 	if answer.PID = pidOf(ctx, c.String("api"), q.Node); answer.PID == "" {
 		return nil, fail(exitNotFound, "list all brokers: --api http://HOST:PORT,http://HOST:PORT",
-			"queue %q is led by %s, and none of --api is that one: %w", queue, q.Node, errLeaderUnknown)
+			"queue %q is led by %s, which is not listed in --api: %w", queue, q.Node, errLeaderUnknown)
 	}
 	return answer, nil
 }
 
-// pidOf asks the brokers of a comma list until one says that it has the name, "" if none
-// does. A process of a machine that is not in the list is no use here.
+// pidOf returns the process id of the named broker, or "" if no broker of the comma-separated list
+// has that name. The id of a process on an unlisted machine would be useless.
 func pidOf(ctx context.Context, list, name string) string {
 	for address := range strings.SplitSeq(list, ",") {
 		a, err := newAPI(strings.TrimSpace(address))
@@ -107,10 +108,10 @@ func pidOf(ctx context.Context, list, name string) string {
 			continue
 		}
 		var nodes []httpapi.Node
-		_ = a.get(ctx, "nodes?own=true", &nodes) // It may be down; the leader is not.
+		_ = a.get(ctx, "nodes?own=true", &nodes) // A broker that is down is not the leader.
 		a.client.CloseIdleConnections()
 		for _, n := range nodes {
-			if n.Name == name && n.PID != "" && n.PID != "0" { // 0: it is another broker's.
+			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports 0 for other brokers.
 				return n.PID
 			}
 		}

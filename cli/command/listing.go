@@ -8,21 +8,22 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// listing is a command that lists things of one kind, as the HTTP API has them.
+// listing is a command that lists one kind of object from the HTTP API.
 type listing[T any] struct {
 	things, path string
 	perVhost     bool // --vhost narrows the list down
 	columns      []string
 	row          func(*T) []string
-	// key names a thing of which a broker that can't ask the others knows only its own clients', so that all
-	// brokers of --api are asked for theirs; nil for what the whole cluster has.
+	// key identifies an object that belongs to a client. A broker that is cut off knows only its own
+	// clients, so all brokers of --api are asked and the results are merged by key. key is nil for
+	// cluster-wide objects.
 	key func(*T) string
 }
 
 func (l *listing[T]) command() *cli.Command {
 	flags := apiFlags()
 	if l.perVhost {
-		flags = apiFlags(&cli.StringFlag{Name: "vhost", Usage: "only those of `VHOST`"})
+		flags = apiFlags(&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`"})
 	}
 	return &cli.Command{
 		Name: "list", Usage: "list " + l.things, Flags: flags,
@@ -65,7 +66,7 @@ func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api) error {
 	return table(c.App.Writer, l.columns, rows)
 }
 
-// addOthers adds the things of all brokers of --api to those of the one that has answered.
+// addOthers adds the objects from the other brokers of --api to all, skipping duplicates.
 func (l *listing[T]) addOthers(ctx context.Context, c *cli.Context, all []json.RawMessage, path string) []json.RawMessage {
 	known := map[string]bool{}
 	isNew := func(raw json.RawMessage) bool {

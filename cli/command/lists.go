@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// flagWord is a property that something has or hasn't.
+// flagWord is a boolean property with its name.
 type flagWord struct {
 	set  bool
 	word string
@@ -26,8 +26,8 @@ func flagWords(flags ...flagWord) string {
 	return orDash(strings.Join(words, ","))
 }
 
-// queueCommand and the other nouns have all that can be done with one. `declare queue` and
-// `delete queue` are older names.
+// queueCommand groups all operations on queues, as the other noun commands do for their objects.
+// `declare queue` and `delete queue` are older names.
 func queueCommand() *cli.Command {
 	list := queuesCommand()
 	list.Name = "list"
@@ -64,7 +64,7 @@ func bindingCommand() *cli.Command {
 		},
 		nil,
 	}
-	return noun("binding", "list what exchanges route where (see also bind, unbind)", bindings.command())
+	return noun("binding", "list the bindings of exchanges (see also bind, unbind)", bindings.command())
 }
 
 func connectionCommand() *cli.Command {
@@ -108,14 +108,14 @@ func consumerCommand() *cli.Command {
 		},
 		func(k *httpapi.Consumer) string { return k.Channel.Node + " " + k.Channel.Name + " " + k.Tag },
 	}
-	return noun("consumer", "list who consumes what", consumers.command())
+	return noun("consumer", "list consumers and their queues", consumers.command())
 }
 
 func noun(name, usage string, verbs ...*cli.Command) *cli.Command {
 	return &cli.Command{Name: name, Usage: usage, Subcommands: verbs}
 }
 
-// named returns a subcommand by another name.
+// named renames a subcommand of group and returns it.
 func named(group *cli.Command, subcommand, name string) *cli.Command {
 	for _, c := range group.Subcommands {
 		if c.Name == subcommand {

@@ -24,7 +24,7 @@ func TestTheUsualWaysToAskForHelpAndVersion(t *testing.T) {
 		var stdout, stderr strings.Builder
 		code := run(t.Context(), append([]string{"mirrormq"}, strings.Fields(c.args)...), strings.NewReader(""), &stdout, &stderr)
 		if said := stdout.String() + stderr.String(); code != c.code || !strings.Contains(said, c.want) {
-			t.Errorf("%s: exit code %d, %s", c.args, code, said)
+			t.Errorf("%s: exit code %d, output %s; want %d and %q", c.args, code, said, c.code, c.want)
 		}
 	}
 }
@@ -40,6 +40,6 @@ func TestClientsOfAllBrokersAreListed(t *testing.T) {
 		"b1      /      q      c    b1 (1)   guest  9         acks\n"+
 		"b2      /      q      c    b2 (1)   guest  9         acks\n")
 	if r := command(t, "", "consumer", "list", "--json", "--api", b1); strings.Count(r.stdout, `"consumer_tag": "c"`) != 1 {
-		t.Errorf("json: %s", r.stdout)
+		t.Errorf("the JSON list is %s, want consumer c exactly once", r.stdout)
 	}
 }

@@ -28,24 +28,24 @@ Examples:
    mirrormq log inspect ./data --group 1 --json | tail`,
 			Flags: []cli.Flag{
 				&cli.Int64Flag{Name: "group", Value: -1, DefaultText: "all", Usage: "only records of group `ID`"},
-				&cli.BoolFlag{Name: "json", Usage: "an object a line"},
+				&cli.BoolFlag{Name: "json", Usage: "print one JSON object per line"},
 			},
 			Action: logInspect,
 		}, {
 			Name: "verify", Usage: "check every checksum", ArgsUsage: "DIR",
-			Description: `DIR is the data directory of a stopped broker. Nothing in it is changed. A torn
-tail is no damage: it was never confirmed, and is cut at the next start. Exit
-code 9 says that something that was confirmed is damaged.
+			Description: `DIR is the data directory of a stopped broker. Nothing in it is changed. A torn tail
+does not count as damage: it was never confirmed, and is cut off at the next start.
+Exit code 9 means that confirmed data is damaged.
 
 Examples:
    mirrormq log verify ./data`,
-			Flags:  []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print an object"}},
+			Flags:  []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"}},
 			Action: logVerify,
 		}},
 	}
 }
 
-// logDirectory is the argument, if it is a directory.
+// logDirectory returns the log directory that the command's argument refers to.
 func logDirectory(c *cli.Context) (string, error) {
 	args, err := positional(c, "a data directory")
 	if err != nil {
@@ -68,17 +68,17 @@ func logDirectory(c *cli.Context) (string, error) {
 	return args[0], nil
 }
 
-// brokerBelow is the data directory of a broker in data, where mirrormq cluster has put them; ""
-// if there is none, or data is itself a broker's.
+// brokerBelow returns the first broker directory that mirrormq cluster has created in data. It
+// returns "" if there is none, or if data is itself a broker's directory.
 func brokerBelow(data string) string {
-	logs, _ := filepath.Glob(filepath.Join(data, "*", "log", "wal")) // Fails for a pattern only: then there is none.
+	logs, _ := filepath.Glob(filepath.Join(data, "*", "log", "wal")) // Fails only for a bad pattern, which matches nothing.
 	if len(logs) == 0 || isDirectory(filepath.Join(data, "log")) {
 		return ""
 	}
 	return filepath.Dir(filepath.Dir(logs[0]))
 }
 
-// logError tells what to do about an error of the log's.
+// logError adds an exit code and a hint to an error from package log.
 func logError(err error) error {
 	var damaged *log.DamagedError
 	switch {
@@ -92,7 +92,7 @@ func logError(err error) error {
 	return err
 }
 
-const damagedHint = "if it has mirrors, start the broker with an empty --data directory and have it refilled by mirrormq replace; else restore a copy of the directory"
+const damagedHint = "if it has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; otherwise restore a copy of the directory"
 
 // recordView is a record as JSON.
 type recordView struct {
@@ -141,8 +141,8 @@ func logErrorOrNil(err error) error {
 	return logError(err)
 }
 
-// printRecord prints one line. The columns are fixed: the records go by as
-// they are read, and a log may hold millions.
+// printRecord prints one line. The columns have fixed widths, because a log may hold millions of
+// records and they are printed as they are read.
 func printRecord(w *bufio.Writer, r *log.RecordInfo) error {
 	what := fmt.Sprintf("%d/%d", r.Term, r.Index)
 	if r.HardState != (log.HardState{}) {
@@ -192,7 +192,7 @@ func printReport(c *cli.Context, r *log.Report) error {
 	p.line("%s, %s, %s, %s", plural(int64(r.Segments), "segment"), plural(int64(r.Records), "record"),
 		plural(int64(r.Checkpoints), "checkpoint"), bytesize.Format(r.Bytes))
 	if r.TornBytes > 0 {
-		p.line("%s after the last whole record, cut at the next start: room for more, or what was never confirmed", plural(r.TornBytes, "byte"))
+		p.line("%s after the last whole record, cut at the next start: preallocated space, or data that was never confirmed", plural(r.TornBytes, "byte"))
 	}
 	for _, d := range r.Damaged {
 		p.line("%v", d)

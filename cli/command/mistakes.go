@@ -7,16 +7,16 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// otherVerbs are what other programs call the things that can be done with a noun.
+// otherVerbs maps the verbs of other programs to our subcommands.
 var otherVerbs = map[string][]string{
 	"create": {"declare", "add"}, "new": {"declare", "add"}, "make": {"declare", "add"}, "add": {"declare"}, "declare": {"add"},
 	"remove": {"delete"}, "rm": {"delete"}, "drop": {"delete"}, "del": {"delete"}, "ls": {"list"}, "show": {"list"}, "get": {"list"},
 	"passwd": {"password"}, "grant": {"permit"}, "revoke": {"forbid"}, "clear": {"purge"}, "empty": {"purge"},
 }
 
-// meant is the command line that somebody had in mind whose words are in another order, or
-// who used a plural or another program's verb; "" if there is none. Words are those before
-// the first flag.
+// meant guesses the intended command line when the user has swapped words, or has used a plural or
+// another program's verb. It returns "" if it has no guess. words holds the arguments before the
+// first flag.
 func meant(app *cli.App, words []string) string {
 	for i, word := range words[:min(len(words), 3)] {
 		noun := app.Command(strings.TrimSuffix(word, "s"))
@@ -36,7 +36,7 @@ func meant(app *cli.App, words []string) string {
 	return ""
 }
 
-// verbOf is what a noun calls a verb, "" if it has nothing like it.
+// verbOf returns the noun's subcommand that corresponds to word, or "".
 func verbOf(noun *cli.Command, word string) string {
 	for _, verb := range append([]string{word}, otherVerbs[word]...) {
 		if slices.ContainsFunc(noun.Subcommands, func(c *cli.Command) bool { return c.Name == verb }) {
@@ -54,7 +54,7 @@ func commandLine(noun, verb string, rest []string) string {
 	return strings.TrimSpace(line)
 }
 
-// noCommand is the error of words that name no command.
+// noCommand returns the error for an unknown command.
 func noCommand(c *cli.Context, given string, list []*cli.Command) error {
 	words, _ := c.App.Metadata[givenArgs].([]string)
 	words = words[min(1, len(words)):]
@@ -76,11 +76,13 @@ func noCommand(c *cli.Context, given string, list []*cli.Command) error {
 	return usage("no command %q", given)
 }
 
-// notFoundHint is the key in the app's Metadata of the hint to show if the command does not find what it names.
+// notFoundHint is a key in the app's Metadata. Its value is the hint for a failure with
+// exitNotFound.
 const notFoundHint = "hint if not found"
 
-// checkNamedArguments recognizes rabbitmqadmin's name=x among the arguments of a command that takes so many. name=x is a
-// valid name, so only commands that would create it refuse it, unless it follows "--". Others give a hint if it is missing.
+// checkNamedArguments detects rabbitmqadmin's name=x syntax. takes is the number of arguments that
+// the command expects. "name=x" is also a valid name, so only commands that would create the object
+// reject it, unless it follows "--". Other commands add a hint if the object is not found.
 func checkNamedArguments(c *cli.Context, takes int) error {
 	args := c.Args().Slice()
 	var named, values []string
@@ -105,7 +107,7 @@ func checkNamedArguments(c *cli.Context, takes int) error {
 	return nil
 }
 
-// noFlag is the error of a flag that a command doesn't have.
+// noFlag returns the error for an unknown flag.
 func noFlag(c *cli.Context, name string) error {
 	given := dashed(name)
 	var flags []cli.Flag
@@ -125,7 +127,7 @@ func noFlag(c *cli.Context, name string) error {
 	return usage("no such flag: %s", given)
 }
 
-// dashed is a flag as it is written.
+// dashed returns a flag's name with its leading dashes.
 func dashed(name string) string {
 	if len(name) == 1 {
 		return "-" + name
@@ -133,7 +135,7 @@ func dashed(name string) string {
 	return "--" + name
 }
 
-// nearest is the name that differs least from given, "" if none is near.
+// nearest returns the name that is most similar to given, or "" if none is close.
 func nearest(given string, names []string) string {
 	best, least := "", 3
 	for _, name := range names {

@@ -71,7 +71,7 @@ func TestBlanksAroundNamesAreTold(t *testing.T) {
 		command(t, "", c.args...).want(t, c.code, blank)
 	}
 	if r := command(t, "", "get", "q "); strings.Contains(r.stderr, "blank") {
-		t.Errorf("of a queue that is there: %s", r.stderr)
+		t.Errorf("want no warning about blanks for an existing queue, got %s", r.stderr)
 	}
 }
 
@@ -88,12 +88,12 @@ func TestFilesOfMessagesAreNamed(t *testing.T) {
 }
 
 func TestReadingABodyEndsWithTheCommand(t *testing.T) {
-	r, w := io.Pipe() // Nothing is written, and it stays open.
+	r, w := io.Pipe() // The pipe stays open and empty.
 	defer func() { _ = w.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	if code := run(ctx, []string{"mirrormq", "publish", "q", "--file", "-"}, r, io.Discard, io.Discard); code != exitTimeout {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code %d, want 6", code)
 	}
 }
 

@@ -14,14 +14,14 @@ import (
 func moveCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "move",
-		Usage: "say which brokers have a group of queues, and which group has a queue",
+		Usage: "move a queue group to other brokers, or a queue to another group",
 		Subcommands: []*cli.Command{{
-			Name: "group", Usage: "have a queue group on these brokers, led by the first", ArgsUsage: "GROUP BROKER…",
-			Description: `The cluster spreads groups evenly by itself. A group that is moved by hand stays where it
-is put, unless a broker of it is drained or removed, until --auto gives it back. Clients
-go on meanwhile. The command ends when the group is there; if it is interrupted, the
-brokers go on. mirrormq queue list and mirrormq status show which queue is in which group,
-and which group is where.
+			Name: "group", Usage: "move a queue group to these brokers; the first becomes its leader", ArgsUsage: "GROUP BROKER…",
+			Description: `The cluster spreads groups evenly by itself. A group that you move stays on its new
+brokers until you use --auto, or until one of them is drained or removed. Clients
+keep working. The command ends when the group has arrived. If you interrupt the
+command, the group keeps moving. mirrormq queue list shows each queue's group, and
+mirrormq status shows each group's brokers.
 
 Examples:
    mirrormq move group 2 b4 b5 b1
@@ -29,11 +29,11 @@ Examples:
 			Flags:  patient(apiFlags(&cli.BoolFlag{Name: "auto", Usage: "let the cluster choose the brokers again"}), changeTime),
 			Action: moveGroup,
 		}, {
-			Name: "queue", Usage: "have a queue go to another group", ArgsUsage: "QUEUE GROUP",
-			Description: `The cluster spreads queues over its groups by itself. This is for one that others are to be
-relieved of. Publishers wait for a moment, and its messages follow while clients go on. All
-brokers have to be there. mirrormq queue list shows which group has it, and mirrormq status
-how many queues are on their way.
+			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
+			Description: `The cluster spreads queues over its groups by itself. Use this command to separate a
+busy queue from others. Publishers pause briefly. The messages then move to the new
+group while clients keep working. All brokers must be running. mirrormq queue list
+shows each queue's group, and mirrormq status shows how many queues are moving.
 
 Example:
    mirrormq move queue orders 3`,
@@ -57,7 +57,7 @@ func moveGroup(c *cli.Context) error {
 	case auto && len(brokers) > 0:
 		return usage("--auto lets the cluster choose: name no brokers")
 	case !auto && len(brokers) == 0:
-		return usage("needs the names of the brokers that are to have group %d, or --auto", n)
+		return usage("needs the names of the brokers that should hold group %d, or --auto", n)
 	}
 	place := httpapi.GroupPlace{Group: uint32(n), Brokers: brokers}
 	o := clusterChange{
@@ -66,7 +66,7 @@ func moveGroup(c *cli.Context) error {
 	}
 	var f *failure
 	if _, err := o.do(c); errors.As(err, &f) && f.code == exitNotFound {
-		return fail(exitNotFound, "see mirrormq status for those that there are", "there is no queue group %d", n)
+		return fail(exitNotFound, "see mirrormq status for the list of groups", "there is no queue group %d", n)
 	} else if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func moveQueue(c *cli.Context) error {
 	return report(c, move, "queue %s is in group %d", args[0], n)
 }
 
-// leftToPlace is what there is to wait for until a group is where it is to be.
+// leftToPlace describes what must still happen before a group is on the requested brokers.
 func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) (string, error) {
 	i := slices.IndexFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return g.ID == wanted.Group })
 	if i < 0 || len(wanted.Brokers) == 0 {
@@ -106,7 +106,7 @@ func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) (string, error) 
 	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Moves != nil && slices.Contains(g.Moves.From, name) })
 	switch {
 	case !slices.Equal(destination, wanted.Brokers):
-		return "", fail(exitRefused, "somebody has moved it elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
+		return "", fail(exitRefused, "another command has moved it elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
 			"group %d goes to %s: %w", g.ID, strings.Join(destination, ", "), errOvertaken)
 	case g.Moves != nil:
 		return movesLeft(v), nil

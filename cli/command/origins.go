@@ -11,14 +11,14 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// origins are where the flags come from that the command line doesn't have: FILE:LINE of the
-// configuration file, or a variable.
+// origins records the source of each flag that was not set on the command line: FILE:LINE of the
+// configuration file, or an environment variable.
 type origins struct {
 	flags map[string]string
-	files map[string]string // by the path of a file that a flag names
+	files map[string]string // keyed by the file path that is a flag's value
 }
 
-// variablesOf are the origins of the flags that variables have set.
+// variablesOf returns the origins of the flags that environment variables have set.
 func variablesOf(c *cli.Context) origins {
 	o := origins{map[string]string{}, map[string]string{}}
 	args, _ := c.App.Metadata[givenArgs].([]string)
@@ -37,13 +37,14 @@ func variablesOf(c *cli.Context) origins {
 
 func (o origins) add(flag, value, from string) {
 	o.flags[flag] = from
-	if filepath.IsAbs(value) && flag != "data" { // Errors about that name it.
+	if filepath.IsAbs(value) && flag != "data" { // Errors about --data name the flag.
 		o.files[value] = from
 	}
 }
 
-// locate adds its origin to each line of an error about a flag. Such errors begin with the flag or
-// its words: "--frame-max 1: …", "frame max 1: …". Others have the path of a file that it names.
+// locate prefixes each line of err with the origin of the flag that the line is about. Such a line
+// either begins with the flag's name ("--frame-max 1: …", "frame max 1: …"), or contains the path
+// that the flag was set to.
 func (o origins) locate(err error) error {
 	if err == nil || len(o.flags) == 0 {
 		return err
@@ -58,7 +59,7 @@ func (o origins) locate(err error) error {
 	return &failure{said.code, errors.New(strings.Join(lines, "\n")), said.hint}
 }
 
-// of is the origin of what an error is about, "" if that isn't known.
+// of returns the origin of the flag that an error text is about, or "" if unknown.
 func (o origins) of(text string) (from string) {
 	words := strings.ReplaceAll(strings.TrimPrefix(text, "--"), " ", "-") + "-"
 	longest := ""
@@ -78,7 +79,7 @@ func (o origins) of(text string) (from string) {
 	return from
 }
 
-// misspeltVariables are those that nobody reads, each with the one that may be meant.
+// misspeltVariables maps each misspelt MIRRORMQ_ variable to the name that was probably intended.
 func misspeltVariables(c *cli.Context) map[string]string {
 	known := []string{"MIRRORMQ_URL", "MIRRORMQ_API"} // Other commands read them.
 	for _, f := range c.Command.Flags {

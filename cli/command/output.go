@@ -25,19 +25,19 @@ import (
 func outputFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "output", Aliases: []string{"o"}, Value: "body",
-		Usage: "`FORMAT`: body (a line each; control characters are escaped on a terminal), raw (bodies and nothing else), json (an object a line)",
+		Usage: "`FORMAT`: body (one per line; control characters are escaped on a terminal), raw (bodies and nothing else), json (one object per line)",
 	}
 }
 
-// messagesFlags are the flags that choose it.
+// messagesFlags returns the flags that choose the output format.
 func messagesFlags() []cli.Flag {
-	return []cli.Flag{outputFlag(), &cli.BoolFlag{Name: "json", Usage: "as --output json"}}
+	return []cli.Flag{outputFlag(), &cli.BoolFlag{Name: "json", Usage: "same as --output json"}}
 }
 
 // printer writes messages to standard output.
 type printer struct {
 	format string
-	escape bool // what a terminal would obey
+	escape bool // escape control characters
 	out    *bufio.Writer
 }
 
@@ -58,14 +58,14 @@ type messageView struct {
 	Exchange    string         `json:"exchange"`
 	RoutingKey  string         `json:"routing_key"`
 	Redelivered bool           `json:"redelivered"`
-	Remaining   *uint32        `json:"message_count,omitempty"` // of get
+	Remaining   *uint32        `json:"message_count,omitempty"` // only for get
 	Properties  map[string]any `json:"properties"`
 	Bytes       int            `json:"payload_bytes"`
 	Payload     string         `json:"payload"`
 	Encoding    string         `json:"payload_encoding"` // string or base64
 }
 
-// print writes one message to the buffer; flush hands it on.
+// print writes one message to the buffer. Call flush to write the buffer out.
 func (p *printer) print(d *amqp.Delivery, remaining *uint32) error {
 	switch p.format {
 	case "raw":
@@ -85,7 +85,7 @@ func (p *printer) print(d *amqp.Delivery, remaining *uint32) error {
 		v.Payload, v.Encoding = base64.StdEncoding.EncodeToString(d.Body), "base64"
 	}
 	b, err := json.Marshal(v)
-	if err != nil { // A NaN in a header: JSON has none.
+	if err != nil { // JSON can't represent a NaN in a header.
 		v.Properties = map[string]any{"unprintable": fmt.Sprint(d.Headers)}
 		if b, err = json.Marshal(v); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (p *printer) write(text []byte) error {
 	return err
 }
 
-// delivery writes one message of the SDK's to the buffer.
+// delivery writes an SDK delivery to the buffer.
 func (p *printer) delivery(d *client.Delivery) error {
 	view := amqp.Delivery{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Redelivered: d.Redelivered, Body: d.Body, Headers: d.Headers,
@@ -121,7 +121,7 @@ func (p *printer) delivery(d *client.Delivery) error {
 
 func (p *printer) flush() error { return p.out.Flush() }
 
-// properties are those that the message has.
+// properties returns the message's non-empty properties.
 func properties(d *amqp.Delivery) map[string]any {
 	m := map[string]any{}
 	for name, value := range map[string]string{
@@ -148,13 +148,13 @@ func properties(d *amqp.Delivery) map[string]any {
 	return m
 }
 
-// isTerminal says whether a person watches w, or types into it.
+// isTerminal reports whether stream is a terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// style marks text where a person watches; elsewhere output is plain.
+// style is true if output may use bold and color, as on a terminal.
 type style bool
 
 func styleOf(w io.Writer) style {
@@ -164,7 +164,7 @@ func styleOf(w io.Writer) style {
 	return style(isTerminal(w) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb")
 }
 
-// What text is marked with.
+// ANSI codes of the text styles.
 const (
 	boldMark  = "1"
 	alarmMark = "1;31"
@@ -180,8 +180,8 @@ func (s style) code(code, text string) string {
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-// table prints rows in columns under a header. The marks of bold would count
-// as width, so the header line is marked as a whole afterwards.
+// table prints rows in columns under a header. The header is made bold after alignment, because
+// tabwriter would count the escape codes as width.
 func table(w io.Writer, header []string, rows [][]string) error {
 	var b strings.Builder
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -244,7 +244,7 @@ func plural(n int64, noun string) string {
 	return thousands(n) + " " + noun + "s"
 }
 
-// printableName is a name that can't disturb a terminal or a table.
+// printableName quotes a name that is empty or could garble a terminal or a table.
 func printableName(name string) string {
 	quoted := strconv.Quote(name)
 	if quoted == `"`+name+`"` && name != "" {

@@ -29,10 +29,10 @@ func printed(t *testing.T, format string, deliveries ...amqp.Delivery) string {
 func TestOutputFormats(t *testing.T) {
 	a, b := amqp.Delivery{Body: []byte("a")}, amqp.Delivery{Body: []byte("b\x00")}
 	if got := printed(t, "body", a, b); got != "a\nb\x00\n" {
-		t.Errorf("body: %q", got)
+		t.Errorf("format body printed %q, want one body per line", got)
 	}
 	if got := printed(t, "raw", a, b); got != "ab\x00" {
-		t.Errorf("raw: %q", got)
+		t.Errorf("format raw printed %q, want the bodies without separators", got)
 	}
 	full := amqp.Delivery{
 		Exchange: "e", RoutingKey: "k", Redelivered: true, Body: []byte("é"), DeliveryMode: 2, Priority: 3, ContentType: "text/plain",
@@ -48,10 +48,10 @@ func TestOutputFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v.Payload != "/wA=" || v.Encoding != "base64" || v.Bytes != 2 {
-		t.Errorf("binary: %+v", v)
+		t.Errorf("a binary body is printed as %+v, want 2 bytes in base64", v)
 	}
 	odd := amqp.Delivery{Headers: amqp.Table{"nan": math.NaN()}}
 	if err := json.Unmarshal([]byte(printed(t, "json", odd)), &v); err != nil {
-		t.Errorf("a header that is no JSON: %v", err)
+		t.Errorf("want valid JSON even for a header that JSON can't represent: %v", err)
 	}
 }

@@ -16,16 +16,16 @@ import (
 func TestWatermarks(t *testing.T) {
 	for text, want := range map[string]int64{"0.4": 400, "40%": 400, "1": 1000, "100%": 1000, "2MiB": 2 << 20, "5000000": 5_000_000} {
 		if got, err := parseWatermark(text, 1000); err != nil || got != want {
-			t.Errorf("%s: %d, %v", text, got, err)
+			t.Errorf("parseWatermark(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "0", "101%", "-1", "x", "0%", "NaN", "4", "1000KiB"} {
 		if n, err := parseWatermark(text, 1000); err == nil {
-			t.Errorf("%q is taken for %d", text, n)
+			t.Errorf("%q was parsed as %d, want an error", text, n)
 		}
 	}
 	if _, err := parseWatermark("0.4", 0); err == nil {
-		t.Error("a share of unknown memory is taken")
+		t.Error("a share of unknown memory was accepted, want an error")
 	}
 }
 
@@ -38,19 +38,19 @@ func TestTables(t *testing.T) {
 		"table": amqp.Table{"k": int64(2)}, "empty": "", "null": nil,
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Fatalf("got %#v, %v", got, err)
+		t.Fatalf("parseTable returned %#v, %v; want %#v", got, err, want)
 	}
 	if err := got.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	for _, bad := range []string{"x", "=v", ":=1", "x:=", "x:=1 2"} {
 		if _, err := parseTable("arg", []string{bad}); err == nil {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("%q was accepted, want an error", bad)
 		}
 	}
 }
 
-// bodiesOf runs fn with the bodies that a publish command line means.
+// bodiesOf returns the bodies that a publish command line would send.
 func bodiesOf(t *testing.T, stdin string, args ...string) (texts []string, total int64, err error) {
 	t.Helper()
 	app := newApp(strings.NewReader(stdin), io.Discard, io.Discard)
@@ -104,20 +104,20 @@ func TestBodies(t *testing.T) {
 		{"", "--size 0", []string{""}, 1},
 	} {
 		got, total, err := bodiesOf(t, c.stdin, strings.Fields(c.args)...)
-		if c.args == "--size 15 --count 2" { // Numbered, then the made-up text.
+		if c.args == "--size 15 --count 2" { // A number, followed by filler text.
 			for i := range got {
 				if len(got[i]) != 15 || !strings.HasPrefix(got[i], fmt.Sprintf("%010d", i+1)) {
-					t.Errorf("made up: %q", got[i])
+					t.Errorf("the generated body is %q, want 15 bytes that begin with its number", got[i])
 				}
 			}
 			continue
 		}
 		if err != nil || !reflect.DeepEqual(got, c.want) || total != c.total {
-			t.Errorf("%q %s: got %q, %d, %v", c.stdin, c.args, got, total, err)
+			t.Errorf("%q %s: got %q, %d, %v; want %q, %d", c.stdin, c.args, got, total, err, c.want, c.total)
 		}
 	}
 	if _, _, err := bodiesOf(t, "", "--file", t.TempDir()+"/missing"); classify(err).code != exitNotFound {
-		t.Errorf("a missing file: %v", err)
+		t.Errorf("a missing file: got %v, want a not-found error", err)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestDoubtfulBodiesAreTold(t *testing.T) {
 	}
 	command(t, "\ufeff{}", "publish", "q", "--file", "-", "--url", url).want(t, exitOK, "begins with a byte-order mark")
 	if r := command(t, "\ufeffZoë\r\n", "publish", "q", "--quiet", "--url", url).want(t, exitOK); r.stderr != "" {
-		t.Errorf("it says: %s", r.stderr)
+		t.Errorf("want no warning for valid UTF-8, got %s", r.stderr)
 	}
 }
 
@@ -142,10 +142,10 @@ func TestReadingLinesEndsWithTheCommand(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := b.next(ctx); err != context.Canceled {
-		t.Fatalf("got %v", err)
+		t.Fatalf("next returned %v, want context.Canceled", err)
 	}
 	b.close()
-	_ = w.Close() // Ends the reader's goroutine; TestMain checks.
+	_ = w.Close() // Ends the reader's goroutine. TestMain checks for leaks.
 }
 
 func TestProgressLine(t *testing.T) {
@@ -173,17 +173,17 @@ func TestProgressLine(t *testing.T) {
 func TestNames(t *testing.T) {
 	for name, want := range map[string]string{"a.b": "a.b", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "#": "'#'", "$x": "'$x'", "'\x1b[1m\"": `$'\'\x1b[1m\"'`, "b1=h:1,b2=h:2": "b1=h:1,b2=h:2"} {
 		if got := shellWord(name); got != want {
-			t.Errorf("%q: got %s", name, got)
+			t.Errorf("shellWord(%q) = %s, want %s", name, got, want)
 		}
 	}
 	for name, want := range map[string]string{"a b": "a b", "": `""`, "a\x1b[1m": `"a\x1b[1m"`} {
 		if got := printableName(name); got != want {
-			t.Errorf("%q: got %s", name, got)
+			t.Errorf("printableName(%q) = %s, want %s", name, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", -1234567: "-1,234,567"} {
 		if got := thousands(n); got != want {
-			t.Errorf("%d: got %s", n, got)
+			t.Errorf("thousands(%d) = %s, want %s", n, got, want)
 		}
 	}
 }

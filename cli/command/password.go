@@ -15,17 +15,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// maxPassword bounds what is read as a password, in bytes.
+// maxPassword is the maximum size of a password input, in bytes.
 const maxPassword = 32 << 10
 
-// passwordFlag has a script hand over a password without showing it in the
-// process list.
+// passwordFlag lets a script pass a password without exposing it in the process list.
 func passwordFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "password-stdin", Usage: "read the password from standard input; else it is asked for"}
+	return &cli.BoolFlag{Name: "password-stdin", Usage: "read the password from standard input instead of prompting for it"}
 }
 
-// newPassword is the password that somebody is to have: from standard input with
-// --password-stdin, or asked for twice where a person sits.
+// newPassword reads a user's new password. With --password-stdin it reads standard input; otherwise
+// it prompts twice on the terminal.
 func newPassword(c *cli.Context, whose string) (string, error) {
 	if c.Bool("password-stdin") {
 		password, err := await(c.Context, func() (string, error) { return readPassword("--password-stdin", c.App.Reader) })
@@ -39,8 +38,7 @@ func newPassword(c *cli.Context, whose string) (string, error) {
 	return askTwice(whose, ask)
 }
 
-// askTwice asks for a new password until it was typed the same twice, three times
-// at most.
+// askTwice prompts for a new password and its confirmation. It allows three attempts.
 func askTwice(whose string, ask func(prompt string) (string, error)) (string, error) {
 	prompt := fmt.Sprintf("New password of %s: ", whose)
 	for range 3 {
@@ -49,7 +47,7 @@ func askTwice(whose string, ask func(prompt string) (string, error)) (string, er
 			return "", err
 		}
 		if first == "" {
-			return "", usage("an empty password lets nobody in")
+			return "", usage("the password must not be empty")
 		}
 		again, err := ask("Once more: ")
 		if err != nil {
@@ -63,8 +61,8 @@ func askTwice(whose string, ask func(prompt string) (string, error)) (string, er
 	return "", usage("the two differ")
 }
 
-// readPassword reads a password that was saved as text: one line, and blank ones
-// around it. flag is what errors name.
+// readPassword reads a password that is one line of text, ignoring blank lines around it. Errors
+// begin with flag.
 func readPassword(flag string, r io.Reader) (string, error) {
 	text, err := savedtext.Read(r, maxPassword)
 	if errors.Is(err, savedtext.ErrTooLarge) {
@@ -92,19 +90,19 @@ func readPassword(flag string, r io.Reader) (string, error) {
 	return password, nil
 }
 
-// tellBlanks says that a password has blanks which may be a mistake: nobody sees them.
+// tellBlanks warns about invisible white space in a password, which may be a mistake.
 func tellBlanks(c *cli.Context, flag, password string) {
 	if password != strings.TrimSpace(password) {
-		say(c, "%s: the password begins or ends with a space, which counts: save it without, if that is not meant", flag)
+		say(c, "%s: the password begins or ends with a space, which counts: remove the space if it is unintended", flag)
 	} else if strings.ContainsAny(password, "\u00a0\u202f\u200b") {
-		say(c, "%s: the password has a no-break space, which counts: type it anew, if that is not meant", flag)
+		say(c, "%s: the password has a no-break space, which counts: retype the password if that is unintended", flag)
 	}
 }
 
-// errNoTerminal is for scripts that don't say where the password comes from.
+// errNoTerminal is returned when a script omits --password-stdin.
 var errNoTerminal = errors.New("there is no terminal to ask for the password on")
 
-// asker asks on the terminal, without showing what is typed.
+// asker returns a function that prompts on the terminal and reads a line without echo.
 func asker(c *cli.Context) (func(prompt string) (string, error), error) {
 	stdin, ok := c.App.Reader.(*os.File)
 	if !ok || !isTerminal(stdin) {
@@ -117,8 +115,8 @@ func asker(c *cli.Context) (func(prompt string) (string, error), error) {
 	}, nil
 }
 
-// typed reads a line from a terminal without echo. When ctx ends first the
-// terminal is as it was before, and the read is left behind: the process ends.
+// typed reads a line from a terminal without echo. If ctx ends first, typed restores the terminal
+// and abandons the read, since the process is exiting.
 func typed(ctx context.Context, terminal int) (string, error) {
 	before, err := term.GetState(terminal)
 	if err != nil {
@@ -126,12 +124,12 @@ func typed(ctx context.Context, terminal int) (string, error) {
 	}
 	line, err := await(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
 	if ctx.Err() != nil {
-		_ = term.Restore(terminal, before) // It can't be told to anybody.
+		_ = term.Restore(terminal, before) // There is no way to report an error.
 	}
 	return string(line), err
 }
 
-// firstAdmin is the administrator that serve is to make.
+// firstAdmin returns the credentials of the administrator that serve creates.
 func firstAdmin(c *cli.Context) (name, password string, err error) {
 	name, password = c.String("admin-user"), c.String("admin-password")
 	path := c.String("admin-password-file")

@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// maxHeldLine bounds a line that has not ended yet; a longer one is cut.
+// maxHeldLine is the maximum size of a buffered partial line. A longer line is split.
 const maxHeldLine = 64 << 10
 
-// prefixes lets several processes write to one stream: whole lines, each with
-// its writer's name in front.
+// prefixes lets several processes share one output stream. It writes whole lines, each prefixed
+// with the name of its process.
 type prefixes struct {
 	mu  sync.Mutex
 	out io.Writer
@@ -26,10 +26,10 @@ func (p *prefixes) say(format string, args ...any) {
 	_, _ = fmt.Fprintf(p.out, format+"\n", args...)
 }
 
-// nameColours tell the brokers apart where a person watches.
+// nameColours are the ANSI colours that distinguish the brokers on a terminal.
 var nameColours = []string{"36", "33", "35", "32", "34", "96", "93", "95", "92"}
 
-// with is the stream of one of them, the n-th.
+// with returns the writer for the n-th process.
 func (p *prefixes) with(name string, n int) *prefixed {
 	mark := styleOf(p.out).code(nameColours[n%len(nameColours)], name+" |")
 	return &prefixed{to: p, prefix: []byte(mark + " ")}
@@ -41,11 +41,11 @@ type prefixed struct {
 	prefix []byte
 
 	mu   sync.Mutex
-	held []byte // a line that has not ended
+	held []byte // the buffered partial line
 }
 
-// Write implements io.Writer. It keeps what follows the last end of line. What
-// can't be written is dropped: a broker must not stop for want of a reader.
+// Write implements io.Writer. It buffers the bytes after the last newline. It ignores write errors,
+// because a broker must keep running even if its output has no reader.
 func (p *prefixed) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,7 +66,7 @@ func (p *prefixed) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// flush writes a last line that has no end.
+// flush writes the buffered partial line, if any.
 func (p *prefixed) flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +75,7 @@ func (p *prefixed) flush() {
 	}
 }
 
-// line is called with mu held.
+// line writes the buffered line with its prefix. REQUIRES: mu held.
 func (p *prefixed) line() {
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()

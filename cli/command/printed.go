@@ -2,19 +2,19 @@ package command
 
 import "github.com/mirrormq/mirrormq/client"
 
-// maxPrinted is how many messages are remembered: more than can be on their way between
-// an acknowledgement here and the broker's disk.
+// maxPrinted is how many messages are remembered. It exceeds the number of acks that can be in
+// flight to the broker's disk.
 const maxPrinted = 1 << 17
 
-// publication is what tells a message from all others, as MirrorMQ does: its producer's
-// name and number. Message ids won't do, since anybody chooses them.
+// publication identifies a message as MirrorMQ does, by producer name and sequence number. Message
+// ids won't do, because publishers need not keep them unique.
 type publication struct {
 	producer string
 	sequence int64
 }
 
-// printedMessages remembers the newest messages that were printed and acknowledged. Those come
-// again when their broker is lost before it has the acknowledgement on disk.
+// printedMessages remembers the newest messages that were printed and acknowledged. They are
+// redelivered if their broker fails before the ack is on disk.
 type printedMessages struct {
 	known map[publication]struct{}
 	ring  []publication
@@ -40,14 +40,15 @@ func (p *printedMessages) add(d *client.Delivery) {
 	p.known[id] = struct{}{}
 }
 
-// has reports whether a message came again that was printed before.
+// has reports whether d is a redelivery of a printed message.
 func (p *printedMessages) has(d *client.Delivery) bool {
 	id, ok := publicationOf(d)
 	_, known := p.known[id]
 	return d.Redelivered && ok && known
 }
 
-// publicationOf reads a message's headers; false if its producer doesn't number.
+// publicationOf reads a message's identity from its headers. It returns false if the producer
+// doesn't number its messages.
 func publicationOf(d *client.Delivery) (id publication, ok bool) {
 	producer, named := d.Headers["x-producer"].(string)
 	sequence, numbered := d.Headers["x-producer-sequence"].(int64)

@@ -24,16 +24,16 @@ func TestWhatWasPrintedIsKnownWhenItComesAgain(t *testing.T) {
 		{message("a", int64(2), true), false},
 		{message("b", int64(1), true), false},
 		{message("a", "1", true), false},
-		{&client.Delivery{Redelivered: true}, false}, // Nothing tells it from others.
+		{&client.Delivery{Redelivered: true}, false}, // No headers identify this message.
 	} {
 		if p.has(c.d) != c.want {
-			t.Errorf("%+v: want %t", c.d.Headers, c.want)
+			t.Errorf("headers %+v: want has to return %t", c.d.Headers, c.want)
 		}
 	}
 	for n := range int64(maxPrinted) {
 		p.add(message("b", n, false))
 	}
 	if p.has(message("a", int64(1), true)) || !p.has(message("b", int64(0), true)) || len(p.known) != maxPrinted {
-		t.Errorf("it remembers %d", len(p.known))
+		t.Errorf("%d messages are remembered, want only the newest %d", len(p.known), maxPrinted)
 	}
 }

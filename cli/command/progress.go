@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// progress is a line on a terminal that shows how far a command is.
+// progress is a progress line on a terminal.
 type progress struct {
 	w    io.Writer
 	line func(took time.Duration, width int) string
@@ -25,14 +25,14 @@ type progress struct {
 
 	mu struct {
 		sync.Mutex
-		drawn bool // the terminal's line is ours
-		taken bool // somebody else has begun one
+		drawn bool // the current line shows the progress
+		taken bool // other output has left a partial line
 	}
 }
 
-// startProgress draws on w five times a second until stop, if w is a terminal whose shell
-// waits for this command: behind a & it would draw over what is typed.
-// Nothing is drawn in the first moments: a short command needs no bar.
+// startProgress draws on w five times a second until stop is called. It draws only if w is a
+// terminal and the command is in the foreground, because a background job would overwrite the
+// user's typing. The first draw is delayed, so a short command shows no bar.
 func startProgress(w io.Writer, wanted bool, line func(took time.Duration, width int) string) *progress {
 	p := &progress{w: w, line: line, started: time.Now(), quit: make(chan struct{})}
 	if !wanted || !isTerminal(w) || os.Getenv("TERM") == "dumb" {
@@ -61,13 +61,13 @@ func (p *progress) draw() {
 		p.mu.drawn = false
 		return
 	}
-	// The last column stays free: some terminals go on to the next line behind it.
+	// Leave the last column free: some terminals wrap when it is filled.
 	width := sizeOf(p.w).width - 1
 	_, _ = io.WriteString(p.w, "\r"+cut(p.line(time.Since(p.started), width), width)+clearLine)
 	p.mu.drawn = true
 }
 
-// clear takes the line away, if the terminal is still ours.
+// clear erases the progress line, if the command is still in the foreground.
 func (p *progress) clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,7 +83,7 @@ func (p *progress) stop() {
 	p.done.Wait()
 }
 
-// beside is a writer to the same terminal, whose lines come in place of the progress.
+// beside writes to the same terminal as progress. It erases the progress line before each write.
 type beside struct {
 	progress *progress
 	w        io.Writer
@@ -97,15 +97,15 @@ func (b *beside) Write(text []byte) (int, error) {
 	return b.w.Write(text)
 }
 
-// withClock has a command, and those below it, show how long it has been at work.
+// withClock makes a command and its subcommands show the elapsed time.
 func withClock(c *cli.Command) *cli.Command {
 	for _, sub := range c.Subcommands {
 		withClock(sub)
 	}
 	if do := c.Action; do != nil {
 		c.Action = func(c *cli.Context) error {
-			if c.Args().Present() { // As pidof of several brokers gives them.
-				say(c, "passed over, since all that counts are flags: %s", strings.Join(c.Args().Slice(), " "))
+			if c.Args().Present() { // For example, extra ids from $(pidof mirrormq).
+				say(c, "ignored, because this command takes only flags: %s", strings.Join(c.Args().Slice(), " "))
 			}
 			p := startProgress(c.App.ErrWriter, true, func(took time.Duration, _ int) string {
 				return c.Command.Name + ", " + took.Truncate(time.Second).String()
@@ -120,11 +120,11 @@ func withClock(c *cli.Command) *cli.Command {
 	return c
 }
 
-// messagesLine is the progress of messages that go by.
+// messagesLine returns a function that formats the progress of a message count.
 func messagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration, width int) string {
 	return func(took time.Duration, width int) string {
 		n := int64(0)
-		for _, count := range counts { // The first that counts: without confirms nothing is settled.
+		for _, count := range counts { // Use the first non-zero count: without confirms nothing is settled.
 			if n = count.Load(); n > 0 {
 				break
 			}
@@ -133,8 +133,8 @@ func messagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration,
 	}
 }
 
-// progressLine shows n messages of total, which is 0 if unknown: a bar, and beside it what there
-// is room for. The speed goes first, which the summary has, too.
+// progressLine formats n of total messages as a bar with as many figures as fit. total is 0 if
+// unknown. The rate is dropped first, because the summary shows it too.
 func progressLine(n, total int64, took time.Duration, width int) string {
 	speed := "  " + perSecond(n, took)
 	if total == 0 {

@@ -13,12 +13,14 @@ func publishCommand() *cli.Command {
 		Name:      "publish",
 		Usage:     "publish messages and wait until the broker has confirmed them",
 		ArgsUsage: "QUEUE [BODY]   (with --exchange or --routing-key: [BODY])",
-		Description: `The body is the argument; or --file; or --size bytes; or else each line of
-standard input is a message (text in any encoding that it marks; blank lines at
-the end are none). Messages are persistent, must reach a queue, and are confirmed
-by the broker, unless told otherwise. When its broker is lost the command goes on
-with another one of --url: what was unconfirmed is published again, and MirrorMQ
-drops what it has (headers x-producer, x-producer-sequence).
+		Description: `The body comes from the argument, --file or --size. Without any of these, each line
+of standard input is one message. A byte-order mark selects the input's encoding,
+and trailing blank lines are ignored. By default, messages are persistent, must
+reach a queue, and are confirmed by the broker.
+
+If the broker is lost, the command reconnects to another broker of --url and resends
+the unconfirmed messages. MirrorMQ drops duplicates, which it recognizes by the
+headers x-producer and x-producer-sequence.
 
 Examples:
    mirrormq publish --declare orders 'order 1'
@@ -31,26 +33,26 @@ Examples:
 			&cli.StringFlag{Name: "routing-key", Aliases: []string{"k"}, Usage: "`KEY` to route by"},
 			&cli.BoolFlag{Name: "declare", Usage: "declare the (durable) queue first"},
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the body is the content of `PATH` (- is standard input)"},
-			&cli.StringFlag{Name: "size", Usage: "make bodies of `SIZE` (512, 1KiB, 2MiB) up"},
-			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "publish the body `N` times; of lines, publish at most N"},
+			&cli.StringFlag{Name: "size", Usage: "generate bodies of `SIZE` (512, 1KiB, 2MiB)"},
+			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "publish the body `N` times, or at most N lines of standard input"},
 			&cli.Float64Flag{Name: "rate", Usage: "at most `N` messages a second"},
 			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, Usage: "`NAME=TEXT` or NAME:=JSON, repeatable"},
 			&cli.StringFlag{Name: "content-type", Usage: "`TYPE` of the body"},
 			&cli.StringFlag{Name: "content-encoding", Usage: "`ENCODING` of the body"},
-			&cli.StringFlag{Name: "correlation-id", Usage: "`ID` that an answer refers to"},
-			&cli.StringFlag{Name: "reply-to", Usage: "`QUEUE` for an answer"},
+			&cli.StringFlag{Name: "correlation-id", Usage: "`ID` that a reply refers to"},
+			&cli.StringFlag{Name: "reply-to", Usage: "`QUEUE` for the reply"},
 			&cli.StringFlag{Name: "message-id", Usage: "`ID` of the message"},
 			&cli.StringFlag{Name: "type", Usage: "`TYPE` of the message"},
 			&cli.StringFlag{Name: "app-id", Usage: "`ID` of the application"},
 			&cli.DurationFlag{Name: "expiration", Usage: "discard after `TIME` in a queue"},
 			&cli.UintFlag{Name: "priority", Usage: "`N` from 0 to 255"},
-			&cli.BoolFlag{Name: "persistent", Value: true, Usage: "keep messages on disk (--persistent=false: need not)"},
+			&cli.BoolFlag{Name: "persistent", Value: true, Usage: "keep messages on disk (--persistent=false: mark them transient)"},
 			&cli.BoolFlag{Name: "mandatory", Value: true, Usage: "fail if no queue takes a message (--mandatory=false: drop it)"},
 			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "wait for the broker's confirms (--confirm=false: fire and forget)"},
-			&cli.IntFlag{Name: "window", Value: 200, Usage: "at most `N` messages unconfirmed at a time, 4000 at most"},
+			&cli.IntFlag{Name: "window", Value: 200, Usage: "allow `N` unconfirmed messages at a time, up to 4000"},
 			&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "give up after `TIME` without a confirm; 0 waits forever"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "no progress, no summary"},
-			&cli.BoolFlag{Name: "json", Usage: "print the summary as an object to standard output"},
+			&cli.BoolFlag{Name: "json", Usage: "print the summary as JSON to standard output"},
 		),
 		Action: publish,
 	}
@@ -96,8 +98,8 @@ func publish(c *cli.Context) error {
 	})
 }
 
-// newPublisher reads the flags that say what a message is and where it goes,
-// and returns the arguments that are left for the body.
+// newPublisher reads the flags for the messages' properties and destination. It also returns the
+// remaining arguments, which hold the body.
 func newPublisher(c *cli.Context) (*publisher, []string, error) {
 	args := c.Args().Slice()
 	p := &publisher{

@@ -16,20 +16,20 @@ import (
 // maxWindow is the largest window of the SDK.
 const maxWindow = 4000
 
-// tellReturnsAfter is how long messages come back before somebody is told who goes on publishing.
+// tellReturnsAfter is the delay between the first returned message and the warning about it.
 const tellReturnsAfter = 500 * time.Millisecond
 
 // publisher sends messages with at most window of them unconfirmed.
 //
-// Two goroutines: run publishes; settle waits for the confirms in order. An
-// error that ends all cancels the sending.
+// It uses two goroutines: run publishes, and settle waits for the confirms in order. A fatal error
+// in settle cancels the publishing.
 type publisher struct {
 	exchange, key string
 	template      client.Message
 	confirm       bool
 	window        int
-	rate          float64       // messages a second; 0 is as fast as it goes
-	timeout       time.Duration // without a confirm; 0 is forever
+	rate          float64       // messages per second; 0 means no limit
+	timeout       time.Duration // maximum wait for a confirm; 0 means no limit
 
 	sent    atomic.Int64
 	settled atomic.Int64 // acked, nacked or returned
@@ -41,11 +41,11 @@ type publisher struct {
 		since time.Time
 		told  bool
 	}
-	tell func(format string, args ...any) // while the command goes on
+	tell func(format string, args ...any) // prints a warning while the command runs
 }
 
-// run publishes every body and waits for all confirms. After a cancelled ctx it
-// still waits for the confirms of what it has sent, briefly.
+// run publishes every body and waits for all confirms. If ctx is cancelled, it still waits briefly
+// for the pending confirms.
 func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) error {
 	config := client.ProducerConfig{Name: "mirrormq-publish", Window: min(p.window, maxWindow), Timeout: p.timeout}
 	if p.timeout == 0 {
@@ -104,8 +104,8 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies 
 	}
 }
 
-// settle waits for the confirm of each message, in the order they were sent. That
-// one was nacked or came back counts; it is no error until the end.
+// settle waits for the confirm of each message, in the order they were sent. It only counts nacked
+// and returned messages; outcome turns them into an error later.
 func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmation) error {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -130,8 +130,8 @@ func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmati
 	return nil
 }
 
-// returned counts a message that came back. Who goes on publishing into nothing is told soon, not
-// only at the end, which may never come; a short command has its error at once anyway.
+// returned counts a returned message. If returns continue for tellReturnsAfter, it prints one
+// warning, because the command may never end. A short command just reports the error at its end.
 func (p *publisher) returned(message *client.UnroutableError) {
 	if p.returns.count++; p.returns.count == 1 {
 		p.returns.first, p.returns.since = message, time.Now()
@@ -142,7 +142,7 @@ func (p *publisher) returned(message *client.UnroutableError) {
 	}
 }
 
-// wayToAQueue is what to do about messages that came back.
+// wayToAQueue returns the hint for unroutable messages.
 func (p *publisher) wayToAQueue() string {
 	r := p.returns.first
 	switch {
@@ -154,8 +154,8 @@ func (p *publisher) wayToAQueue() string {
 	return "bind a queue: mirrormq bind " + shellWord(r.Exchange) + " QUEUE --routing-key " + shellWord(r.RoutingKey)
 }
 
-// outcome is the error that tells most: what ended the waiting for confirms, then
-// what became of the messages, then what ended the sending.
+// outcome returns the most informative error. The order is: a failure while waiting for confirms,
+// returned messages, a failure to send, nacked messages.
 func (p *publisher) outcome(settling, sending error) error {
 	tell := func(err error) error {
 		f := classify(err)
@@ -184,7 +184,7 @@ func (p *publisher) outcome(settling, sending error) error {
 
 func (p *publisher) acked() int64 { return p.settled.Load() - p.nacked.Load() - p.returns.count }
 
-// result is the summary for a script.
+// result returns the summary for --json.
 func (p *publisher) result(took time.Duration) publishResult {
 	r := publishResult{Published: p.sent.Load(), Returned: p.returns.count, Nacked: p.nacked.Load(), Seconds: took.Seconds()}
 	if p.confirm {
@@ -193,7 +193,7 @@ func (p *publisher) result(took time.Duration) publishResult {
 	return r
 }
 
-// summarize tells what was done.
+// summarize prints the summary for the user.
 func (p *publisher) summarize(w io.Writer, took time.Duration) {
 	n := p.sent.Load()
 	text := fmt.Sprintf("%s published", plural(n, "message"))

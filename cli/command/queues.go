@@ -23,7 +23,7 @@ func queuesCommand() *cli.Command {
    mirrormq queues
    mirrormq queues --vhost /
    mirrormq queues orders --json`,
-		Flags: apiFlags(&cli.StringFlag{Name: "vhost", Usage: "only those of `VHOST` (with a name: / if not given)"}),
+		Flags: apiFlags(&cli.StringFlag{Name: "vhost", Usage: "limit the list to `VHOST`; defaults to / if NAME is given"}),
 		Action: func(c *cli.Context) error {
 			return withAPI(c, func(ctx context.Context, a *api) error { return queues(ctx, c, a) })
 		},

@@ -20,10 +20,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// Called rabbitmqctl or rabbitmq-diagnostics the program takes those programs' arguments, and says what they say, for
-// scripts that manage a RabbitMQ.
+// When invoked as rabbitmqctl or rabbitmq-diagnostics, the program accepts the arguments of those
+// tools and imitates their output, so that scripts written for RabbitMQ keep working.
 
-// Exit codes of RabbitMQ's tools, which are those of sysexits.h.
+// Exit codes of RabbitMQ's tools, from sysexits.h.
 const (
 	ctlUsage       = 64
 	ctlBadData     = 65
@@ -33,9 +33,10 @@ const (
 	ctlTimeout     = 75
 )
 
-// asRabbitMQs says which of RabbitMQ's tools a command line calls, "" if none, and what it tells it.
+// asRabbitMQs returns the name of the RabbitMQ tool that a command line invokes, and the tool's
+// arguments. The name is "" for other command lines.
 func asRabbitMQs(args []string) (name string, rest []string) {
-	for i, arg := range args[:min(2, len(args))] { // As a link, or as in `mirrormq rabbitmqctl`.
+	for i, arg := range args[:min(2, len(args))] { // Invoked through a link, or as `mirrormq rabbitmqctl`.
 		name := strings.TrimSuffix(filepath.Base(arg), ".exe")
 		if name == "rabbitmqctl" || name == "rabbitmq-diagnostics" {
 			return name, args[i+1:]
@@ -44,11 +45,11 @@ func asRabbitMQs(args []string) (name string, rest []string) {
 	return "", nil
 }
 
-// ctlError is a failure as RabbitMQ's tools tell it.
+// ctlError is an error in the format of RabbitMQ's tools.
 type ctlError struct {
 	code int
 	text string
-	bare bool // nothing comes before the text
+	bare bool // omit the "Error:" line
 }
 
 func (e *ctlError) Error() string { return e.text }
@@ -57,19 +58,20 @@ func ctlFail(code int, format string, args ...any) error {
 	return &ctlError{code: code, text: fmt.Sprintf(format, args...)}
 }
 
-// ctl is one call.
+// ctl holds the state of one invocation.
 type ctl struct {
-	name           string // of the program
-	broker         string // its name
+	name           string // the tool's name
+	broker         string // the broker's name
 	api            *api
 	in             io.Reader
-	out, err       io.Writer // escape what a terminal would obey
+	out, err       io.Writer // both escape control characters
 	styled         io.Writer // out without escaping, for bold titles
 	options        map[string]string
 	quiet, headers bool
 }
 
-// ctlValues are the options with a value, and ctlSwitches those without, by what they are called in ctl.options.
+// ctlValues lists the options that take a value, and ctlSwitches the options that don't. Both map
+// to keys of ctl.options.
 var (
 	ctlValues = map[string]string{
 		"-n": "node", "--node": "node", "-t": "timeout", "--timeout": "timeout", "-p": "vhost", "--vhost": "vhost", "--formatter": "formatter",
@@ -82,7 +84,7 @@ var (
 	}
 )
 
-// ctlOptions takes the options out of a command line.
+// ctlOptions splits a command line into options and arguments.
 func ctlOptions(args []string) (options map[string]string, rest []string, err error) {
 	options = make(map[string]string)
 	for i := 0; i < len(args); i++ {
@@ -156,7 +158,7 @@ func rabbitmqctl(ctx context.Context, name string, args []string, in io.Reader, 
 	return x.finish(ctx, command, args, timeout, err)
 }
 
-// ctlTimeoutOf is how long a command may take.
+// ctlTimeoutOf returns a command's timeout.
 func ctlTimeoutOf(options map[string]string, c *ctlCommand) (time.Duration, error) {
 	text, given := options["timeout"]
 	switch {
@@ -172,7 +174,7 @@ func ctlTimeoutOf(options map[string]string, c *ctlCommand) (time.Duration, erro
 	return time.Duration(seconds) * time.Second, nil
 }
 
-// finish tells how a command went, and returns the exit code.
+// finish prints the command's error, if any, and returns the exit code.
 func (x *ctl) finish(ctx context.Context, c *ctlCommand, args []string, timeout time.Duration, err error) int {
 	var told *ctlError
 	var refused *failure
@@ -198,7 +200,7 @@ func (x *ctl) finish(ctx context.Context, c *ctlCommand, args []string, timeout 
 	return told.code
 }
 
-// ctlRefuse tells what is wrong with a command line.
+// ctlRefuse prints a usage error and returns its exit code.
 func ctlRefuse(w io.Writer, name string, c *ctlCommand, args []string, err error) int {
 	fmt.Fprintf(w, "Error (argument validation): %v\nArguments given:\n\t%s\n", err, strings.Join(args, " "))
 	if c != nil {
@@ -214,8 +216,8 @@ func ctlHelp(w io.Writer, name string) {
 	}
 }
 
-// connect finds the broker: that of MIRRORMQ_API, or the one that has this machine's data directory. It waits for one
-// that starts if it is to.
+// connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
+// waits is set, it waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv("MIRRORMQ_API"); list != "" {
 		return x.connectToAny(ctx, strings.Split(list, ","))
@@ -227,7 +229,7 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 		if err == nil {
 			x.broker = access.Broker
 			if access.API == "" {
-				return ctlFail(ctlUnavailable, "%s serves no HTTP without TLS: say where it is, and who you are, in MIRRORMQ_API", access.Broker)
+				return ctlFail(ctlUnavailable, "%s serves no HTTP without TLS: set MIRRORMQ_API to its URL, with user and password", access.Broker)
 			}
 			if x.api, err = newAPI(access.API); err == nil {
 				x.api.useAccess(access)
@@ -248,8 +250,9 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 // ctlAnswerTime is how long one of several brokers may take to answer before the next one is asked.
 const ctlAnswerTime = 5 * time.Second
 
-// connectToAny chooses the first broker that answers and fits --node, or else the last one: the command then reports
-// what is wrong with it. The command itself is never repeated, because it may have taken effect.
+// connectToAny chooses the first broker that responds and matches --node. If none does, it chooses
+// the last broker, and the command reports that broker's error. The command itself is never
+// retried, because it may have taken effect.
 func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 	for i, address := range addresses {
 		a, err := newAPI(strings.TrimSpace(address))
@@ -274,7 +277,8 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 	return x.checkNode()
 }
 
-// checkNode refuses a --node that is another one. RabbitMQ's are called rabbit@HOST unless told otherwise.
+// checkNode rejects a --node that names a different broker. It accepts RabbitMQ's default node
+// name, rabbit@HOST.
 func (x *ctl) checkNode() error {
 	node := x.options["node"]
 	name, host, _ := strings.Cut(node, "@")
@@ -285,14 +289,14 @@ func (x *ctl) checkNode() error {
 }
 
 func hostName() string {
-	name, _ := os.Hostname() // Without one no node is called by it.
+	name, _ := os.Hostname() // An empty name matches no other node.
 	short, _, _ := strings.Cut(name, ".")
 	return short
 }
 
-// ctlAccess reads how to manage the broker of this machine.
+// ctlAccess reads the local broker's address and token from its data directory.
 func ctlAccess() (*localaccess.Access, error) {
-	data := cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") // Never one that depends on where somebody stands.
+	data := cmp.Or(os.Getenv("MIRRORMQ_DATA"), "/var/lib/mirrormq") // The default must not depend on the working directory.
 	access, err := localaccess.Read(data)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -303,7 +307,7 @@ func ctlAccess() (*localaccess.Access, error) {
 	return access, err
 }
 
-// say tells what is done, unless it is to be quiet.
+// say prints a status line, unless quiet is set.
 func (x *ctl) say(format string, args ...any) {
 	if !x.quiet {
 		fmt.Fprintf(x.out, format+"\n", args...)
@@ -312,7 +316,7 @@ func (x *ctl) say(format string, args ...any) {
 
 func (x *ctl) vhost() string { return cmp.Or(x.options["vhost"], "/") }
 
-// put, remove and there are requests to the API.
+// put sends a PUT request to the API.
 func (x *ctl) put(ctx context.Context, path string, body any) error {
 	return x.api.do(ctx, http.MethodPut, path, body, nil)
 }
@@ -321,7 +325,7 @@ func (x *ctl) remove(ctx context.Context, path string) error {
 	return x.api.do(ctx, http.MethodDelete, path, nil, nil)
 }
 
-// isMissing reports whether an error says that something isn't there.
+// isMissing reports whether err is a not-found error.
 func isMissing(err error) bool {
 	var f *failure
 	return errors.As(err, &f) && f.code == exitNotFound

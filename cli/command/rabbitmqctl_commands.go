@@ -22,9 +22,9 @@ import (
 // ctlCommand is a command of RabbitMQ's tools.
 type ctlCommand struct {
 	name, arguments, help string
-	least, most           int // arguments; most -1 for any number
+	least, most           int // number of arguments; most is -1 for no limit
 	timeout               time.Duration
-	waits                 bool // for a broker that starts
+	waits                 bool // wait for the broker to start
 	run                   func(ctx context.Context, x *ctl, args []string) error
 }
 
@@ -42,13 +42,13 @@ func (c *ctlCommand) checkCount(args []string) string {
 
 var ctlCommands []ctlCommand
 
-func init() { // ctlHelp lists them.
+func init() { // ctlHelp lists the commands in this order.
 	const startTime = 5 * time.Minute
 	ctlCommands = []ctlCommand{
 		{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, startTime, true, ctlAwait},
 		{"cluster_status", "", "shows the brokers of the cluster", 0, 0, 0, false, ctlClusterStatus},
 		{"ping", "", "checks that the broker answers", 0, 0, time.Minute, false, ctlPing},
-		{"status", "", "shows the broker", 0, 0, 0, false, ctlStatus},
+		{"status", "", "shows the broker's status", 0, 0, 0, false, ctlStatus},
 		{"version", "", "shows the version of RabbitMQ that the broker behaves as", 0, 0, 0, false, ctlVersion},
 		{"check_running", "", "checks that clients are served", 0, 0, 0, false, ctlRunning},
 		{"check_alarms", "", "checks for alarms in the cluster", 0, 0, 0, false, ctlAlarms},
@@ -56,33 +56,33 @@ func init() { // ctlHelp lists them.
 		{"check_port_connectivity", "", "connects to each port of the broker", 0, 0, 0, false, ctlPorts},
 		{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, false, ctlListConnections},
 		{"list_queues", "[--vhost <vhost>] [--local] [--no-table-headers] [<column>, ...]", "lists queues", 0, -1, time.Minute, false, ctlListQueues},
-		{"add_user", "<username> <password>", "makes a user", 1, 2, 0, false, ctlAddUser},
-		{"change_password", "<username> <password>", "gives a user another password", 1, 2, 0, false, ctlChangePassword},
-		{"clear_password", "<username>", "takes the password from a user, who can't log in by one any more", 1, 1, 0, false, ctlClearPassword},
+		{"add_user", "<username> <password>", "creates a user", 1, 2, 0, false, ctlAddUser},
+		{"change_password", "<username> <password>", "changes a user's password", 1, 2, 0, false, ctlChangePassword},
+		{"clear_password", "<username>", "removes a user's password, which disables password login", 1, 1, 0, false, ctlClearPassword},
 		{"authenticate_user", "<username> <password>", "checks a password", 1, 2, 0, false, ctlAuthenticate},
-		{"list_user_permissions", "[--no-table-headers] <username>", "lists what a user may do where", 1, 1, 0, false, ctlListUserPermissions},
+		{"list_user_permissions", "[--no-table-headers] <username>", "lists a user's permissions in each vhost", 1, 1, 0, false, ctlListUserPermissions},
 		{"delete_user", "<username>", "deletes a user", 1, 1, 0, false, ctlDeleteUser},
 		{"list_users", "[--no-table-headers]", "lists users", 0, 0, 0, false, ctlListUsers},
-		{"set_user_tags", "<username> <tag> [...]", "says which tags a user has", 1, -1, 0, false, ctlSetTags},
-		{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists who may do what in a vhost", 0, 0, 0, false, ctlListPermissions},
-		{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "says what a user may do in a vhost", 4, 4, 0, false, ctlSetPermissions},
-		{"clear_permissions", "[--vhost <vhost>] <username>", "takes all permissions in a vhost from a user", 1, 1, 0, false, ctlClearPermissions},
+		{"set_user_tags", "<username> <tag> [...]", "replaces a user's tags", 1, -1, 0, false, ctlSetTags},
+		{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the permissions in a vhost", 0, 0, 0, false, ctlListPermissions},
+		{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "sets a user's permissions in a vhost", 4, 4, 0, false, ctlSetPermissions},
+		{"clear_permissions", "[--vhost <vhost>] <username>", "removes a user's permissions in a vhost", 1, 1, 0, false, ctlClearPermissions},
 		{"list_topic_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the topic permissions in a vhost", 0, 0, 0, false, ctlListTopicPermissions},
 		{"list_user_topic_permissions", "[--no-table-headers] <username>", "lists the topic permissions of a user", 1, 1, 0, false, ctlListUserTopicPermissions},
 		{"set_topic_permissions", "[--vhost <vhost>] <username> <exchange> <write> <read>", "limits a user's routing keys at a topic exchange", 4, 4, 0, false, ctlSetTopicPermissions},
-		{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes these limits, at one exchange or at all", 1, 2, 0, false, ctlClearTopicPermissions},
+		{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes a user's topic permissions for one exchange or all", 1, 2, 0, false, ctlClearTopicPermissions},
 		{"list_policies", "[--vhost <vhost>] [--no-table-headers]", "lists the policies of a vhost", 0, 0, 0, false, ctlListPolicies},
-		{"set_policy", "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>", "makes or changes a policy", 3, 3, 0, false, ctlSetPolicy},
+		{"set_policy", "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>", "creates or changes a policy", 3, 3, 0, false, ctlSetPolicy},
 		{"clear_policy", "[--vhost <vhost>] <name>", "deletes a policy", 1, 1, 0, false, ctlClearPolicy},
-		{"add_vhost", "<vhost> [--description <description> --tags \"<tag1>,<tag2>,<...>\" --default-queue-type <quorum|classic|stream>]", "makes a vhost", 1, 1, 0, false, ctlAddVhost},
+		{"add_vhost", "<vhost> [--description <description> --tags \"<tag1>,<tag2>,<...>\" --default-queue-type <quorum|classic|stream>]", "creates a vhost", 1, 1, 0, false, ctlAddVhost},
 		{"delete_vhost", "<vhost>", "deletes a vhost with its queues", 1, 1, 0, false, ctlDeleteVhost},
 		{"list_vhosts", "[--no-table-headers] [<column>, ...]", "lists vhosts", 0, -1, 0, false, ctlListVhosts},
 		{"export_definitions", "<file_path | \"-\"> [--format <json>]", "writes all definitions to a file", 1, 1, 0, false, ctlExport},
-		{"import_definitions", "<file_path | \"-\"> [--format <json>]", "makes what a file has", 0, 1, 0, false, ctlImport},
+		{"import_definitions", "<file_path | \"-\"> [--format <json>]", "imports definitions from a file", 0, 1, 0, false, ctlImport},
 	}
 }
 
-// ctlPassword is the second argument, or what comes on standard input.
+// ctlPassword returns the second argument, or else a line from standard input.
 func ctlPassword(x *ctl, args []string) (string, error) {
 	if len(args) == 2 {
 		return args[1], nil
@@ -106,7 +106,7 @@ func noUser(name string, err error) error {
 }
 
 type ctlUser struct {
-	Password *string  `json:"password,omitempty"` // Without it there is none.
+	Password *string  `json:"password,omitempty"` // nil clears the password
 	Tags     []string `json:"tags"`
 }
 
@@ -168,7 +168,7 @@ func ctlAuthenticate(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	// Who is known and lacks a tag for the API has the right password, too.
+	// not_authorised means that the password is right, but the user lacks a tag for the API.
 	if kind, _ := reasonOf(text, ""); answer.StatusCode != http.StatusOK && kind != "not_authorised" {
 		return ctlFail(ctlBadData, "failed to authenticate user %q", args[0])
 	}
@@ -184,7 +184,7 @@ func ctlSetTags(ctx context.Context, x *ctl, args []string) error {
 		return noUser(args[0], err)
 	}
 	return x.put(ctx, userPath(args[0]), struct {
-		Hash      string   `json:"password_hash"` // Who is put without one has no password any more.
+		Hash      string   `json:"password_hash"` // A PUT without the hash would clear the password.
 		Algorithm string   `json:"hashing_algorithm,omitempty"`
 		Tags      []string `json:"tags"`
 	}{u.Hash, u.Algorithm, append([]string{}, tags...)})
@@ -195,7 +195,7 @@ func ctlDeleteUser(ctx context.Context, x *ctl, args []string) error {
 	return noUser(args[0], x.remove(ctx, userPath(args[0])))
 }
 
-// ctlInvalid is the error of what the broker finds wrong.
+// ctlInvalid converts the broker's rejection of a request to a ctlError.
 func ctlInvalid(err error) error {
 	var f *failure
 	if errors.As(err, &f) && (f.code == exitUsage || f.code == exitRefused) {
@@ -238,7 +238,7 @@ func ctlClearPolicy(ctx context.Context, x *ctl, args []string) error {
 
 func ctlAddVhost(ctx context.Context, x *ctl, args []string) error {
 	x.say("Adding vhost %q ...", args[0])
-	if there, err := x.api.has(ctx, vhostPath(args[0])); err != nil || there { // It stays as it is.
+	if there, err := x.api.has(ctx, vhostPath(args[0])); err != nil || there { // An existing vhost is left unchanged.
 		return err
 	}
 	body := map[string]any{}
@@ -253,7 +253,7 @@ func ctlAddVhost(ctx context.Context, x *ctl, args []string) error {
 	return ctlInvalid(x.put(ctx, vhostPath(args[0]), body))
 }
 
-// noVhost is told without "Error:", as RabbitMQ does.
+// noVhost returns the error for a missing vhost. As in RabbitMQ, it is printed without "Error:".
 func noVhost(name string) error {
 	return &ctlError{ctlBadData, fmt.Sprintf("Virtual host '%s' does not exist", name), true}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// ctlColumn is a column of a list: what it is called, and the field of the API that it shows, if that has another name.
+// ctlColumn is a column of a list: its name, and the API field that it shows.
 type ctlColumn struct{ name, field string }
 
 func ctlColumns(names string) (columns []ctlColumn) {
@@ -25,7 +25,7 @@ func ctlColumns(names string) (columns []ctlColumn) {
 	return columns
 }
 
-// What can be listed of each. pid has no counterpart: it is the broker.
+// The available columns of each list. MirrorMQ has no Erlang pids, so pid shows the broker's name.
 var (
 	queueColumns = ctlColumns(`name durable auto_delete exclusive arguments policy operator_policy effective_policy_definition pid=node node
 		messages messages_ready messages_unacknowledged message_bytes message_bytes_ready message_bytes_unacknowledged
@@ -35,10 +35,10 @@ var (
 	vhostColumns = ctlColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// chosen are the columns that are asked for, or those of a usual list.
+// chosen returns the columns that args request, or the columns in usual if args is empty.
 func chosen(all []ctlColumn, args []string, usual string) ([]ctlColumn, error) {
 	var names []string
-	for _, arg := range args { // "name,messages" and "name messages" are alike.
+	for _, arg := range args { // "name,messages" and "name messages" are equivalent.
 		names = append(names, strings.FieldsFunc(arg, func(r rune) bool { return r == ',' || r == ' ' })...)
 	}
 	if len(names) == 0 {
@@ -60,7 +60,7 @@ func chosen(all []ctlColumn, args []string, usual string) ([]ctlColumn, error) {
 	return columns, nil
 }
 
-// list shows some columns of a list of the API.
+// list fetches a list from the API and prints the given columns.
 func (x *ctl) list(ctx context.Context, path string, columns []ctlColumn) error {
 	var raw json.RawMessage
 	if err := x.api.get(ctx, path, &raw); err != nil {
@@ -120,10 +120,10 @@ func (x *ctl) writeTable(items []gjson.Result, columns []ctlColumn, asCSV bool) 
 	}
 	for _, row := range rows {
 		for i := range row {
-			if asCSV { // All are quoted.
+			if asCSV { // Every cell is quoted.
 				row[i] = `"` + strings.ReplaceAll(row[i], `"`, `""`) + `"`
 			} else {
-				row[i] = visibleCell(row[i]) // A tab in a name is not the next column.
+				row[i] = visibleCell(row[i]) // A tab in a name must not start a new column.
 			}
 		}
 		if _, err := io.WriteString(x.out, strings.Join(row, separator)+"\n"); err != nil {
@@ -133,7 +133,8 @@ func (x *ctl) writeTable(items []gjson.Result, columns []ctlColumn, asCSV bool) 
 	return nil
 }
 
-// ctlCell writes a value as RabbitMQ's tables have it: [a, b] for a list, [{"key",value}] for an object.
+// ctlCell formats a value as in RabbitMQ's tables: [a, b] for a list, [{"key",value}] for an
+// object.
 func ctlCell(v gjson.Result) string {
 	var parts []string
 	switch {
@@ -167,7 +168,7 @@ func ctlListQueues(ctx context.Context, x *ctl, args []string) error {
 	}
 	var raw json.RawMessage
 	err = x.api.get(ctx, "queues/"+url.PathEscape(x.vhost()), &raw)
-	if err != nil && !isMissing(err) { // Those of no vhost are none, as with RabbitMQ.
+	if err != nil && !isMissing(err) { // As in RabbitMQ, a missing vhost gives an empty list.
 		return err
 	}
 	items := gjson.ParseBytes(raw).Array()

@@ -18,7 +18,7 @@ import (
 
 func ctlPing(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Will ping %s.", x.broker)
-	if err := x.probe(ctx, "/healthz"); err != nil { // It may be starting.
+	if err := x.probe(ctx, "/healthz"); err != nil { // Not /readyz: the broker may still be starting.
 		return ctlFail(ctlUnavailable, "Failed to connect and authenticate to %s: %v", x.broker, err)
 	}
 	fmt.Fprintln(x.out, "Ping succeeded")
@@ -34,7 +34,7 @@ func ctlVersion(ctx context.Context, x *ctl, _ []string) error {
 	return nil
 }
 
-// ready is nil while the broker serves clients.
+// ready returns nil if the broker serves clients.
 func (x *ctl) ready(ctx context.Context) error { return x.probe(ctx, "/readyz") }
 
 func (x *ctl) probe(ctx context.Context, path string) error {
@@ -72,14 +72,14 @@ func ctlAwait(ctx context.Context, x *ctl, _ []string) error {
 		}
 		select {
 		case <-poll.C:
-			_ = x.connect(ctx, false) // It may have started again, with another address and token.
+			_ = x.connect(ctx, false) // The broker may have restarted with a new address and token.
 		case <-ctx.Done():
 			return err
 		}
 	}
 }
 
-// nodes are the brokers, this one first.
+// nodes returns all brokers, with the connected broker first.
 func (x *ctl) nodes(ctx context.Context) ([]httpapi.Node, error) {
 	var nodes []httpapi.Node
 	if err := x.api.get(ctx, "nodes", &nodes); err != nil {
@@ -171,7 +171,7 @@ func ctlPorts(ctx context.Context, x *ctl, _ []string) error {
 			missed = append(missed, port)
 			continue
 		}
-		_ = conn.Close() // Nothing was said.
+		_ = conn.Close() // Nothing was sent.
 		reached = append(reached, port)
 	}
 	if missed != nil {

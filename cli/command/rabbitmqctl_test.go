@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// What RabbitMQ 3.10's tools say of the same, but for what has no counterpart. Text that ends with … is how it begins.
+// The expected output comes from RabbitMQ 3.10's tools, minus the parts that MirrorMQ lacks. A text
+// that ends with … is matched as a prefix.
 func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	s := serveAt(t, data, "--name", "b1")
@@ -46,7 +47,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"set_permissions -q -p none app .* .* .*", 69, "", "Error:\nVirtual host none does not exist\n"},
 		{"set_permissions -q -p shop nobody .* .* .*", 67, "", "Error:\nUser nobody does not exist\n"},
 		{"set_permissions -q -p shop app ( .* .*", 69, "", "Error:\n…"},
-		{"authenticate_user -q app other", 0, "Success\n", ""}, // The tags have left it.
+		{"authenticate_user -q app other", 0, "Success\n", ""}, // Setting the tags kept the password.
 		{"authenticate_user -q app secret", 65, "", "Error:\nfailed to authenticate user \"app\"\n"},
 		{"list_user_permissions -q app", 0, "vhost\tconfigure\twrite\tread\nshop\t.*\t^$\t^a\n", ""},
 		{"list_user_topic_permissions app --formatter json", 0, "[\n]\n", ""},
@@ -101,7 +102,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		}
 		r := command(t, "", append([]string{"rabbitmqctl"}, strings.Fields(c.line)...)...)
 		if r.code != c.code || !begins(r.stdout, c.stdout) || !begins(r.stderr, c.stderr) {
-			t.Errorf("%s: %d, want %d\nstdout: %s\nstderr: %s", c.line, r.code, c.code, r.stdout, r.stderr)
+			t.Errorf("%s: wrong output or exit code; got code %d, want %d\nstdout: %s\nstderr: %s", c.line, r.code, c.code, r.stdout, r.stderr)
 		}
 	}
 	s.end(t)
@@ -154,14 +155,14 @@ func begins(text, want string) bool {
 	return text == want || partly && strings.HasPrefix(text, start)
 }
 
-// Who may not read the data directory can't manage the broker without a password.
+// Managing the broker without a password requires read access to its data directory.
 func TestTheTokenIsItsOwners(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	s := serveAt(t, data)
 	defer s.end(t)
 	const name = "local-access.json"
 	if info, err := os.Stat(filepath.Join(data, name)); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("stat of %s: %v, %v; want mode 0600", name, info, err)
 	}
 	text, err := os.ReadFile(filepath.Join(data, name))
 	if err != nil {

@@ -18,26 +18,27 @@ import (
 func recoverCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "recover",
-		Usage:     "go on from one broker when most of its cluster are lost for good",
+		Usage:     "rebuild a cluster from one broker after the majority is lost for good",
 		ArgsUsage: "[OTHER…]",
-		Description: `A cluster that has lost the majority of its brokers confirms nothing any more. If they
-won't come back, one that is left can begin another cluster with what it has: this
-changes its data, while it is stopped. It is started as before, and others join it with
-mirrormq serve --join and an empty data directory. The other brokers are left out for
-good; their data stay as they are.
+		Description: `A cluster that has lost the majority of its brokers confirms nothing. If they won't
+come back, a surviving broker can start a new cluster from its own data. Stop the
+broker, run this command to change its data, and start it as before. Other brokers
+then join with mirrormq serve --join and an empty data directory. The old members
+are excluded for good; their data is not changed.
 
-What was confirmed at a majority may be missing on a broker alone. Choose the one that
-has most: on each broker that is left write down what it has, and name those files here.
+A single broker may lack messages that a majority confirmed, so choose the survivor
+with the most data. To compare them, save the output of --json on each survivor, and
+pass those files as arguments.
 
 Examples:
    mirrormq recover --data /var/lib/mirrormq --json > b3.json       # on b3
    mirrormq recover --data /var/lib/mirrormq b3.json                # on b1`,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data", Usage: "data directory of the stopped broker: `DIR`"},
-			&cli.StringFlag{Name: "name", Usage: "the broker's `NAME`, if its data don't tell"},
+			&cli.StringFlag{Name: "name", Usage: "the broker's `NAME`, if its data directory doesn't record it"},
 			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which others will reach the broker: HOST:PORT", DefaultText: "as before"},
-			&cli.StringFlag{Name: "confirm", Usage: "the cluster's `NAME`, in place of the question for it"},
-			&cli.BoolFlag{Name: "json", Usage: "print what the broker has, and change nothing"},
+			&cli.StringFlag{Name: "confirm", Usage: "skip the prompt by giving the cluster's `NAME`"},
+			&cli.BoolFlag{Name: "json", Usage: "print a summary of the broker's data, and change nothing"},
 		},
 		Action: recoverCluster,
 	}
@@ -72,7 +73,7 @@ func recoverCluster(c *cli.Context) error {
 	}
 	answer := c.String("confirm")
 	if answer == "" {
-		say(c, "To have %s go on without the others, type the name of the cluster that is given up, %s:", s.Broker, s.Cluster)
+		say(c, "To continue with %s alone, type the name of the old cluster, %s:", s.Broker, s.Cluster)
 		answer, _ = await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
 	}
 	if strings.TrimSpace(answer) != s.Cluster {
@@ -81,11 +82,11 @@ func recoverCluster(c *cli.Context) error {
 	if err := s.Begin(c.String("backbone")); err != nil {
 		return fail(exitFailure, "repair the cause and do it again before the broker starts", "%w", err)
 	}
-	say(c, "%s is a cluster of its own now: start it as before, and have others join it with mirrormq serve --join", s.Broker)
+	say(c, "%s is a cluster of its own now: start it as before, and let others join it with mirrormq serve --join", s.Broker)
 	return nil
 }
 
-// readSurvivors reads what other brokers have, as recover --json has printed it.
+// readSurvivors reads the files that recover --json has written on other brokers.
 func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivor, err error) {
 	for _, path := range paths {
 		file, err := openNamed("OTHER", path)
@@ -96,7 +97,7 @@ func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivo
 		err = json.NewDecoder(file).Decode(other)
 		_ = file.Close()
 		if err != nil {
-			return nil, usage("%s is no output of mirrormq recover --json: %w", path, err)
+			return nil, usage("%s is not the output of mirrormq recover --json: %w", path, err)
 		}
 		if _, err := s.Lacks(other); err != nil {
 			return nil, usage("%s: %w", path, err)
@@ -106,7 +107,8 @@ func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivo
 	return others, nil
 }
 
-// printSurvivors shows what brokers have of each group, and what is lost if the first goes on alone.
+// printSurvivors prints each broker's position in each group, and what is lost if s continues
+// alone.
 func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) error {
 	p := &lines{w: w}
 	header, rows := []string{"GROUP", "QUEUES", strings.ToUpper(s.Broker)}, [][]string{}
@@ -127,7 +129,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 			empty = append(empty, g.Queues...)
 		}
 	}
-	p.line("What the brokers have, as TERM/INDEX of the last entry; the higher has more:")
+	p.line("Last entry on each broker, as TERM/INDEX; higher means more data:")
 	p.line("")
 	p.table(header, rows)
 	p.line("")
@@ -145,7 +147,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 			p.line("%s has more of %s: what %s lacks of it is lost", o.Broker, groupsNamed(lacks), s.Broker)
 		}
 	}
-	p.line("What other brokers alone have confirmed is lost. Exclusive and other queues in memory are gone.")
+	p.line("Confirmed messages that only other brokers have are lost. Exclusive and other queues in memory are gone.")
 	return p.err
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// stoppedCluster returns the data directories of three brokers that were a cluster for a moment.
+// stoppedCluster runs a cluster of three brokers, stops it, and returns their data directories.
 func stoppedCluster(t *testing.T) (data []string) {
 	t.Helper()
 	addresses, err := freeport.Addresses(3)
@@ -51,7 +51,7 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 	printed := command(t, "", "recover", "--data", data[2], "--name", "b3", "--json").want(t, exitOK)
 	var b3 broker.Survivor
 	if err := json.Unmarshal([]byte(printed.stdout), &b3); err != nil || b3.Broker != "b3" || b3.Cluster != "b1,b2,b3" || len(b3.Groups) != 4 {
-		t.Fatalf("%v: %s", err, printed.stdout)
+		t.Fatalf("want b3 of cluster b1,b2,b3 with 4 groups, got %v: %s", err, printed.stdout)
 	}
 	b3.Groups[0].Index += 5
 	more, err := json.Marshal(b3)
@@ -64,13 +64,13 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 	}
 	line := []string{"recover", "--data", data[0], "--name", "b1", "--backbone", "127.0.0.1:1", file}
 	before, err := os.ReadFile(filepath.Join(data[0], "members.json"))
-	command(t, "b1\n", line...).want(t, exitRefused, "no copy", "b3 has more of groups 0, 2", "type the name of the cluster that is given up, b1,b2,b3", "nothing was changed")
+	command(t, "b1\n", line...).want(t, exitRefused, "no copy", "b3 has more of groups 0, 2", "type the name of the old cluster, b1,b2,b3", "nothing was changed")
 	if after, again := os.ReadFile(filepath.Join(data[0], "members.json")); string(after) != string(before) || (err == nil) != (again == nil) {
-		t.Errorf("%s became %s", before, after)
+		t.Errorf("members.json changed from %s to %s, want it unchanged", before, after)
 	}
 	command(t, "b1,b2,b3\n", line...).want(t, exitOK, "b1 is a cluster of its own now")
 	if now := command(t, "", "recover", "--data", data[0], "--json").want(t, exitOK); !strings.Contains(now.stdout, `"cluster": "b1"`) {
-		t.Errorf("it is now %s", now.stdout)
+		t.Errorf("the recovered broker reports %s, want a cluster of only b1", now.stdout)
 	}
 }
 
@@ -90,6 +90,6 @@ func TestRecoverSaysWhatItNeeds(t *testing.T) {
 		command(t, "", strings.Fields(r.line)...).want(t, r.code, r.says)
 	}
 	data := stoppedCluster(t)
-	command(t, "", "recover", "--name", "b1", "--data", data[0], file).want(t, exitUsage, "no output of mirrormq recover --json")
+	command(t, "", "recover", "--name", "b1", "--data", data[0], file).want(t, exitUsage, "not the output of mirrormq recover --json")
 	command(t, "", "recover", "--name", "b9", "--data", data[0]).want(t, exitFailure, `no broker "b9"`)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// givenArgs is where the app keeps the command line, so that it can be read again.
+// givenArgs is the key of the command line in the app's Metadata. It is kept so that it can be
+// parsed again.
 const givenArgs = "args"
 
 // adjustable is a log handler whose level can change.
@@ -24,13 +25,14 @@ type adjustable struct {
 	level *slog.LevelVar
 }
 
-// hangups receives SIGHUP where it means "read your configuration again": from a supervisor or
-// an operator. In a terminal it means that the terminal is gone, and ends the broker; nil then.
+// hangups returns a channel that receives SIGHUP, which a supervisor or an operator sends to reload
+// the configuration. It returns nil if the process has a terminal: SIGHUP then means that the
+// terminal is gone, and ends the broker.
 func hangups() <-chan os.Signal {
 	terminal, err := os.Open("/dev/tty")
 	if err == nil {
 		_ = terminal.Close()
-		if !signal.Ignored(syscall.SIGHUP) { // As nohup has it.
+		if !signal.Ignored(syscall.SIGHUP) { // nohup ignores the signal.
 			return nil
 		}
 	}
@@ -39,30 +41,29 @@ func hangups() <-chan os.Signal {
 	return received
 }
 
-// reloadable are the flags that count without a restart.
+// reloadable lists the flags that take effect without a restart.
 var reloadable = []string{"log-level", "cluster-secret", "cluster-secret-file"}
 
-// reload reads the configuration again, as a restart would, and has the running broker take
-// up what it can: certificates, the cluster's secret and the log level. What else has changed
-// is named. A configuration that is of no use changes nothing; the certificates, whose files
-// have not moved, are looked at all the same.
+// reload reads the configuration again, as a restart would. It applies the certificates, the
+// cluster's secret and the log level to the running broker, and logs any other changed flags. If
+// the configuration is invalid, it only reloads the certificates from their current paths.
 func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
 	logger := running.Logger
 	again, config, err := readAgain(c)
 	if err != nil {
-		logger.Error("SIGHUP: the configuration is of no use, and the present one goes on", "err", err)
+		logger.Error("SIGHUP: the configuration is invalid; keeping the current one", "err", err)
 		if err := b.ReloadCertificates(); err != nil {
-			logger.Error("SIGHUP: a certificate can't be taken up, and the present one goes on", "err", err)
+			logger.Error("SIGHUP: a certificate can't be reloaded; keeping the current one", "err", err)
 		}
 		return
 	}
 	from, to := logger.Handler().(adjustable).level, config.Logger.Handler().(adjustable).level
 	from.Set(to.Level())
 	if err := b.Reload(config); err != nil {
-		logger.Error("SIGHUP: something can't be taken up, and the present one goes on", "err", err)
+		logger.Error("SIGHUP: a certificate or secret can't be reloaded; keeping the current one", "err", err)
 	}
 	if waiting := changedFlags(c, again); len(waiting) > 0 {
-		logger.Warn("SIGHUP: these have changed, and count from the next start on", "flags", waiting)
+		logger.Warn("SIGHUP: these changed flags take effect at the next start", "flags", waiting)
 	}
 	logger.Info("SIGHUP: certificates, secrets and the log level are up to date", "log level", logger.Handler().(adjustable).level.Level())
 }
@@ -85,7 +86,7 @@ func readAgain(c *cli.Context) (again *cli.Context, config broker.Config, err er
 	return again, config, nil
 }
 
-// changedFlags are those that differ, and need a restart to count.
+// changedFlags returns the changed flags that need a restart to take effect.
 func changedFlags(before, now *cli.Context) (names []string) {
 	for _, f := range now.Command.Flags {
 		name := f.Names()[0]

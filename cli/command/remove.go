@@ -11,14 +11,16 @@ import (
 func removeCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "remove",
-		Usage:     "take a broker out of the cluster for good, also a dead one",
+		Usage:     "remove a running or dead broker from the cluster for good",
 		ArgsUsage: "BROKER",
-		Description: `The other brokers take over what it leads and its copies of the queues, and then it
-is no member any more: it ends, and its data are of no use. To come back it joins with
-an empty data directory. If the command is interrupted, the brokers go on.
+		Description: `The other brokers take over the groups that BROKER leads and its copies of the
+queues. BROKER then leaves the cluster and exits, and its data can no longer be
+used. To come back, it must join with an empty data directory. Interrupting the
+command does not stop the removal.
 
-Another broker has to be asked. One that can't be reached is removed too, unless queues
-would be lost with it: then they are named. Exclusive and other queues in memory go with their broker.
+--api must name another broker. An unreachable broker can be removed too, unless
+queues would be lost with it; the error then lists them. Exclusive and other
+in-memory queues are lost with their broker.
 
 Examples:
    mirrormq remove b3
@@ -51,7 +53,7 @@ func remove(c *cli.Context, name string) error {
 	return report(c, request, "%s is no member of the cluster any more; once it has ended, its data directory can be deleted", name)
 }
 
-// leftToRemove is what there is to wait for until a broker is out.
+// leftToRemove describes what must still happen before a broker is removed.
 func leftToRemove(v *httpapi.Cluster, name string) (string, error) {
 	b := brokerNamed(v, name)
 	switch {

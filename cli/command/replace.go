@@ -12,21 +12,21 @@ import (
 func replaceCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "replace",
-		Usage:     "let a broker that has lost its data take part again",
+		Usage:     "let a broker that has lost its data rejoin its cluster",
 		ArgsUsage: "BROKER",
-		Description: `A broker that comes back with an empty data directory is kept out: it has
-forgotten what it promised, and so has an id that nobody may trust again. This
-removes that id from all groups and takes the broker in as a new member, which
-gets all data from the others and then votes again. A majority of the brokers has
-to be there without it. What only the lost data had is lost.
+		Description: `A broker that comes back with an empty data directory is kept out, because it has
+forgotten its votes and the messages it confirmed. This command removes the broker's
+old id from all groups and adds the broker as a new member. It gets all data from
+the others and then votes again. The other running brokers must form a majority.
+Data that only this broker had is lost.
 
-First make sure that the data are really gone (no disk that is not mounted), and
-start the broker with its name and an empty --data directory. Any other broker of
-the cluster can be asked.
+First make sure that the data is really gone, and not just on an unmounted disk.
+Then start the broker with its name and an empty --data directory. --api can name
+any other broker of the cluster.
 
 Examples:
    mirrormq replace b3 --api http://127.0.0.1:15672`,
-		Flags: patient(apiFlags(), 30*time.Second), // The API answers within 20.
+		Flags: patient(apiFlags(), 30*time.Second), // The API responds within 20 seconds.
 		Action: func(c *cli.Context) error {
 			args, err := positional(c, "a broker's name")
 			if err != nil {
@@ -45,7 +45,7 @@ func replace(ctx context.Context, c *cli.Context, a *api, name string) error {
 	var f *failure
 	switch {
 	case errors.As(err, &f) && f.code == exitNotFound:
-		return fail(exitNotFound, "see mirrormq status for those that there are; a broker can't replace itself", "there is no other broker %q", name)
+		return fail(exitNotFound, "see mirrormq status for the list of brokers; a broker can't replace itself", "there is no other broker %q", name)
 	case err != nil:
 		return err
 	}

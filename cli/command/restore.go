@@ -17,24 +17,25 @@ import (
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "restore",
-		Usage:     "make in a running cluster what a backup has",
+		Usage:     "restore a backup into a running cluster",
 		ArgsUsage: "FILE",
-		Description: `FILE was written by mirrormq backup; - reads standard input. The cluster may have
-any number of brokers, copies and groups. Messages are as safe as published ones
-when this ends, and users come last, so that clients find all of it.
+		Description: `FILE comes from mirrormq backup. Use - for standard input. The cluster may have any
+number of brokers, copies and groups. When the command ends, the messages are as
+safe as published ones. Users are restored last, so that their clients find
+everything in place.
 
-What is there already and is the same is kept. What is not the same, and a queue
-that has messages, is named and refused before anything is changed. If it fails
-later, the queues that were made are deleted again, and you can try again.
+Existing objects that match the backup are kept. If an object differs, or a queue
+already holds messages, the command names it and changes nothing. If the restore
+fails later, the new queues are deleted, and you can try again.
 
 Examples:
    mirrormq restore monday.backup
    mirrormq restore --queue orders monday.backup
    gunzip < monday.backup.gz | mirrormq restore -`,
 		Flags: streamFlags(
-			&cli.StringFlag{Name: "vhost", Usage: "only what is in `VHOST`, without users"},
-			&cli.StringFlag{Name: "queue", Usage: "only `QUEUE`, of vhost / unless --vhost names another, with its exchanges and bindings"},
-			&cli.BoolFlag{Name: "append", Usage: "put messages behind those that queues have"},
+			&cli.StringFlag{Name: "vhost", Usage: "restore only `VHOST`, without users"},
+			&cli.StringFlag{Name: "queue", Usage: "restore only `QUEUE`, with its exchanges and bindings; --vhost defaults to /"},
+			&cli.BoolFlag{Name: "append", Usage: "append to queues that already hold messages"},
 		),
 		Action: func(c *cli.Context) error {
 			args, err := positional(c, "a file, or - for standard input")
@@ -53,7 +54,7 @@ func restore(c *cli.Context, path string) error {
 	}
 	defer func() { _ = file.Close() }()
 	size := int64(0)
-	if f, is := file.(*os.File); is { // It can be read twice, unless it is a pipe with a name.
+	if f, is := file.(*os.File); is { // A regular file can be read twice, so verify it first.
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 			size = info.Size()
 			if _, err := summarize(c, f); err != nil {
@@ -79,7 +80,7 @@ func restore(c *cli.Context, path string) error {
 	return nil
 }
 
-// sendBackup has a broker restore a backup, which has a size if it is known.
+// sendBackup uploads a backup for a broker to restore. size is 0 if unknown.
 func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Restored, err error) {
 	ctx, moved, stop := whileMoving(c)
 	defer stop()
@@ -114,7 +115,7 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Re
 	return restored, err
 }
 
-// countedReader counts what was read.
+// countedReader counts the bytes read.
 type countedReader struct {
 	movingReader
 	n *atomic.Int64

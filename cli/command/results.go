@@ -2,13 +2,13 @@ package command
 
 import "github.com/urfave/cli/v2"
 
-// jsonFlag is that of commands which change something: with it they print what they did to
-// standard output, as an object with the names of the HTTP API, and say nothing.
+// jsonFlag returns the --json flag of commands that change something. With it, they print only
+// their result to standard output, using the field names of the HTTP API.
 func jsonFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "json", Usage: "print what was done as an object"}
+	return &cli.BoolFlag{Name: "json", Usage: "print the result as JSON"}
 }
 
-// report tells what was done: a person in words, with --json a script.
+// report prints result as JSON if --json is set, and the formatted text otherwise.
 func report(c *cli.Context, result any, format string, args ...any) error {
 	if c.Bool("json") {
 		return printJSON(c.App.Writer, result)
@@ -42,14 +42,14 @@ type bindingResult struct {
 	Arguments       map[string]any `json:"arguments"`
 }
 
-// dropResult is a queue that was purged or deleted, with the messages that went.
+// dropResult is a queue that was purged or deleted, with the number of dropped messages.
 type dropResult struct {
 	Name     string `json:"name"`
 	Vhost    string `json:"vhost"`
 	Messages int    `json:"message_count"`
 }
 
-// nameResult is what was changed or deleted, by name.
+// nameResult names an object that was changed or deleted.
 type nameResult struct {
 	Name  string `json:"name"`
 	Vhost string `json:"vhost,omitempty"`
@@ -61,7 +61,7 @@ type userResult struct {
 	Tags []string `json:"tags"`
 }
 
-// leaderResult is who leads a queue.
+// leaderResult identifies a queue's leader.
 type leaderResult struct {
 	Name  string `json:"name"`
 	Vhost string `json:"vhost"`
@@ -69,7 +69,7 @@ type leaderResult struct {
 	PID   string `json:"os_pid,omitempty"` // with --pid
 }
 
-// publishResult is what became of messages, with the names of the API's message_stats.
+// publishResult counts the outcomes of publishes, using the field names of the API's message_stats.
 type publishResult struct {
 	Published int64   `json:"publish"`
 	Confirmed int64   `json:"confirm"`

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// With --json each command prints one shape, whose names scripts rely on.
+// With --json, each command prints an object with fixed field names, which scripts rely on.
 func TestResultsForScripts(t *testing.T) {
 	url, api := startBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
@@ -38,7 +38,7 @@ func TestResultsForScripts(t *testing.T) {
 		r := command(t, "a long password\n", append(strings.Fields(c.line), "--json")...).want(t, exitOK)
 		var line bytes.Buffer
 		if err := json.Compact(&line, []byte(r.stdout)); err != nil {
-			t.Errorf("%s: %v in %s", c.line, err, r.stdout)
+			t.Errorf("%s: invalid JSON: %v in %s", c.line, err, r.stdout)
 		}
 		got := regexp.MustCompile(`"seconds":[^}]*`).ReplaceAllString(line.String(), `"seconds":S`)
 		if got != c.want && !(strings.HasSuffix(c.want, ",") && strings.HasPrefix(got, c.want)) {

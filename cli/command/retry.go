@@ -17,14 +17,16 @@ import (
 
 func retryCommand() *cli.Command {
 	return &cli.Command{
-		Name: "retry", Usage: "bring dead letters back to the queues where they have died, or to another one", ArgsUsage: "QUEUE",
-		Description: `Each message goes back to the queue of its newest x-death entry, with the exchange and the
-routing key that it had there. One without such a queue stays, and so do those that
-consumers of QUEUE have just now. With --to all go to one queue.
+		Name: "retry", Usage: "move dead letters back to their original queues, or to another queue", ArgsUsage: "QUEUE",
+		Description: `Moves each message to the queue named in its newest x-death entry, with the exchange
+and routing key that it had there. A message stays in QUEUE if there is no such
+queue, or if a consumer currently holds it. With --to, all messages move to one
+queue.
 
-Each message is there once, also if the command is interrupted or a broker is lost, and
-then run again within a day. The user needs permission to read from QUEUE and to write to
-the default exchange; without --to also to publish to each message's exchange with its key.
+If the command is interrupted or a broker is lost, run it again within a day: each
+message still arrives exactly once. The user needs permission to read from QUEUE and
+to write to the default exchange. Without --to, the user must also be allowed to
+publish to each message's exchange with its routing key.
 
 Examples:
    mirrormq retry orders.dead
@@ -32,8 +34,8 @@ Examples:
    mirrormq retry orders.dead --to orders.check`,
 		Flags: patient(apiFlags(
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
-			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, in upper or lower case"},
-			&cli.StringFlag{Name: "to", Usage: "bring them to this `QUEUE` of the same vhost"},
+			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, ignoring case"},
+			&cli.StringFlag{Name: "to", Usage: "move the messages to this `QUEUE` of the same vhost"},
 		), changeTime),
 		Action: retry,
 	}
@@ -47,7 +49,7 @@ type retryRequest struct {
 	Until string `json:"until,omitempty"`
 }
 
-// retried is what a retry has done.
+// retried counts the outcomes of a retry.
 type retried struct {
 	Moved    int `json:"moved"`
 	Homeless int `json:"without_queue"`
@@ -75,7 +77,7 @@ func retry(c *cli.Context) error {
 	bar.stop()
 	if err != nil {
 		f := classify(err)
-		return fail(f.code, "run it again for the others: what has gone is not doubled", "%s: %w", numbered(done.Moved, "message has gone", "messages have gone"), f.err)
+		return fail(f.code, "run it again to move the remaining messages; none is duplicated", "%s: %w", numbered(done.Moved, "message has gone", "messages have gone"), f.err)
 	}
 	if err := report(c, done, "%s", done); err != nil || done.Refused == 0 {
 		return err
@@ -83,7 +85,7 @@ func retry(c *cli.Context) error {
 	return &failure{exitUndelivered, errSilent, ""}
 }
 
-// String says what has happened, and what has not.
+// String describes how many messages were moved, and why others were not.
 func (r retried) String() string {
 	parts := []string{numbered(r.Moved, "message has gone", "messages have gone")}
 	if r.Homeless > 0 {
@@ -102,8 +104,8 @@ func numbered(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// eachPart has the broker move part after part. While a queue has no leader, or no broker answers, it is asked again for
-// unreachableTime.
+// eachPart asks the broker to move the messages, one batch at a time. If a queue has no leader or
+// no broker responds, it retries for up to unreachableTime.
 func eachPart(c *cli.Context, path string, done func(*httpapi.Moved)) error {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
@@ -132,5 +134,5 @@ func eachPart(c *cli.Context, path string, done func(*httpapi.Moved)) error {
 	}
 }
 
-// moveTime is how long a part may take: a queue may have no leader for some seconds.
+// moveTime is the timeout of one batch. It allows for some seconds without a leader.
 const moveTime = 40 * time.Second

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/term"
 )
 
-// What a terminal understands. A picture has a screen of its own, so that what was there
-// comes back in the end; lines that are cut to its width must not be wrapped, whatever
-// width the terminal takes a character for.
+// ANSI escape sequences. A picture is drawn on the alternate screen, so that the terminal's
+// contents are restored on exit. Line wrapping is turned off, because the terminal may draw a
+// character wider than we expect.
 const (
 	openScreen  = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 	closeScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
@@ -21,10 +21,10 @@ const (
 	clearBelow  = "\x1b[J"
 )
 
-// terminalSize is that of a terminal, in characters.
+// terminalSize is the size of a terminal, in characters.
 type terminalSize struct{ width, height int }
 
-// sizeOf is the size of the terminal that w is; that of old times if it doesn't say.
+// sizeOf returns the size of the terminal w, or 80 by 24 if it is unknown.
 func sizeOf(w io.Writer) terminalSize {
 	if f, ok := w.(interface{ Fd() uintptr }); ok {
 		if width, height, err := term.GetSize(int(f.Fd())); err == nil && width > 0 && height > 0 {
@@ -34,26 +34,26 @@ func sizeOf(w io.Writer) terminalSize {
 	return terminalSize{80, 24}
 }
 
-// pictureLine is a line of a picture, marked as a whole.
+// pictureLine is one line of a picture, in a single style.
 type pictureLine struct {
 	text string
-	mark string // a code of style's, "" for none
+	mark string // ANSI style code, or "" for plain text
 }
 
-// block is a part of a picture: lines, or a table. What matters most comes first in it.
+// block is a part of a picture: either lines or a table. Its most important entries come first.
 type block struct {
 	lines []pictureLine
 
 	header []string
 	rows   [][]string
-	spare  int    // columns at the end that are for wide terminals
-	things string // what the rows are
-	total  int    // rows that there are, with those that were not asked for
+	spare  int    // trailing columns that a narrow terminal may drop
+	things string // the noun for one row
+	total  int    // number of all rows, including rows that were not fetched
 	least  int    // rows to show before blocks below get more than a line
 }
 
-// height is how many lines it takes to show that many of the rows: an empty one and the
-// header before them, and how many are left out behind them.
+// height returns the number of lines needed to show the given number of rows. That includes a blank
+// line, the header, and a last line that counts any omitted rows.
 func (b *block) height(rows int) int {
 	switch {
 	case b.header == nil:
@@ -66,11 +66,11 @@ func (b *block) height(rows int) int {
 	return rows + 2
 }
 
-// fit makes a picture of blocks, the most important first, that is no larger than a
-// terminal. Each gets its least first, then what room there is is theirs in order.
+// fit lays out blocks, most important first, in a picture that fits the terminal. Each block first
+// gets its minimum number of rows. The remaining space then goes to the blocks in order.
 func fit(blocks []block, to terminalSize) []pictureLine {
 	left := to.height
-	shown := make([]int, len(blocks)) // rows of each, or lines
+	shown := make([]int, len(blocks)) // number of rows or lines per block
 	for i := range blocks {
 		b := &blocks[i]
 		if b.header == nil {
@@ -84,7 +84,7 @@ func fit(blocks []block, to terminalSize) []pictureLine {
 			tables++
 		}
 	}
-	left -= tables // Each has a line at least.
+	left -= tables // Each table gets at least one line.
 	for _, all := range []bool{false, true} {
 		seen := 0
 		for i := range blocks {
@@ -122,7 +122,7 @@ func fit(blocks []block, to terminalSize) []pictureLine {
 	return picture
 }
 
-// table is the block with that many rows, in columns that fit the width if they can.
+// table renders the block's first rows, narrowing the columns to fit width if possible.
 func (b *block) table(rows, width int) []pictureLine {
 	leftOut := pictureLine{text: "… " + plural(int64(b.total), b.things)}
 	if rows == 0 {
@@ -160,10 +160,10 @@ func (b *block) table(rows, width int) []pictureLine {
 	return out
 }
 
-// leastColumn is how narrow a column gets for the others' sake.
+// leastColumn is the minimum width that a column is narrowed to.
 const leastColumn = 8
 
-// columnWidths are those of the widest cells.
+// columnWidths returns the width of the widest cell in each column.
 func columnWidths(cells [][]string) []int {
 	widths := make([]int, len(cells[0]))
 	for _, row := range cells {
@@ -174,7 +174,7 @@ func columnWidths(cells [][]string) []int {
 	return widths
 }
 
-// lineWidth is that of a row with two spaces between its columns.
+// lineWidth returns the width of a row with two spaces between its columns.
 func lineWidth(columns []int) int {
 	sum := -2
 	for _, width := range columns {
@@ -183,7 +183,7 @@ func lineWidth(columns []int) int {
 	return sum
 }
 
-// narrow takes from the widest columns until all fit, or none is wide any more.
+// narrow shrinks the widest columns until the row fits, or no column is wider than leastColumn.
 func narrow(columns []int, width int) {
 	for over := lineWidth(columns) - width; over > 0; over-- {
 		widest := 0
@@ -207,7 +207,7 @@ func cut(text string, width int) string {
 	return runewidth.Truncate(text, width, "…")
 }
 
-// cutMiddle shortens a name to a width. Names that begin alike often end differently.
+// cutMiddle shortens a name by removing its middle, because similar names often differ at the end.
 func cutMiddle(name string, width int) string {
 	if runewidth.StringWidth(name) <= width || width < leastColumn {
 		return cut(name, width)
@@ -216,8 +216,8 @@ func cutMiddle(name string, width int) string {
 	return cut(name, width-runewidth.StringWidth(end)) + end
 }
 
-// paint is what a terminal is sent to show a picture in place of the last one. It comes in
-// one piece and overwrites, so nothing flickers; no line ends behind the last one, so nothing scrolls.
+// paint returns the terminal output that replaces the previous picture. It overwrites the screen in
+// one write, which avoids flicker. It omits the final newline, which avoids scrolling.
 func paint(picture []pictureLine, to terminalSize, marks style) string {
 	var b strings.Builder
 	b.WriteString(toTopLeft)
@@ -230,7 +230,7 @@ func paint(picture []pictureLine, to terminalSize, marks style) string {
 		}
 		b.WriteString(l.text)
 		if runewidth.StringWidth(picture[i].text) < to.width {
-			b.WriteString(clearLine) // At the edge it would take the last character.
+			b.WriteString(clearLine) // On a full line this would erase the last character.
 		}
 	}
 	if len(picture) < to.height {
@@ -239,7 +239,7 @@ func paint(picture []pictureLine, to terminalSize, marks style) string {
 	return b.String()
 }
 
-// troubleFirst sorts what needs somebody before all else, which stays as it was.
+// troubleFirst returns a copy of list, stably sorted by descending trouble.
 func troubleFirst[T any](list []T, trouble func(*T) int) []T {
 	sorted := slices.Clone(list)
 	slices.SortStableFunc(sorted, func(a, b T) int { return cmp.Compare(trouble(&b), trouble(&a)) })

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// crowded is a cluster with more than a terminal has room for.
+// crowded returns the blocks of a status that is too large for a terminal.
 func crowded(t *testing.T) []block {
 	t.Helper()
 	v := &watchedStatus{seen: &seen{cluster: &httpapi.Cluster{}}, at: time.Date(2026, 1, 1, 1, 0, 5, 0, time.UTC), queueCount: 50}
@@ -33,11 +33,11 @@ func TestAPictureFitsAnyTerminal(t *testing.T) {
 		for _, height := range []int{0, 1, 2, 5, 8, 12, 16, 24, 25, 70, 100} {
 			picture := fit(blocks, terminalSize{width, height})
 			if len(picture) > height {
-				t.Fatalf("%d×%d: %d lines", width, height, len(picture))
+				t.Fatalf("%d×%d: %d lines don't fit the height", width, height, len(picture))
 			}
 			for _, l := range picture {
 				if runewidth.StringWidth(l.text) > width || strings.ContainsAny(l.text, "\n\x1b") {
-					t.Fatalf("%d×%d: %q", width, height, l.text)
+					t.Fatalf("%d×%d: line %q is too wide or has control characters", width, height, l.text)
 				}
 			}
 		}
@@ -82,7 +82,7 @@ QUEUE                             READY  UNACKED  CONSUMERS  IN/S  OUT/S  LEADER
 func TestAPictureIsPaintedOverTheLastOne(t *testing.T) {
 	picture := []pictureLine{{"full", alarmMark}, {"abc", ""}}
 	for height, want := range map[int]string{
-		2: toTopLeft + "\x1b[1;31mfull\x1b[0m\r\nabc" + clearLine, // No end of line at the end: it would scroll.
+		2: toTopLeft + "\x1b[1;31mfull\x1b[0m\r\nabc" + clearLine, // No final newline: it would scroll the screen.
 		3: toTopLeft + "\x1b[1;31mfull\x1b[0m\r\nabc" + clearLine + "\r\n" + clearBelow,
 	} {
 		if got := paint(picture, terminalSize{4, height}, true); got != want {

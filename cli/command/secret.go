@@ -15,10 +15,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// howToMakeASecret is the hint of errors about short ones.
+// howToMakeASecret is the hint for a secret that is too short.
 const howToMakeASecret = "make one: openssl rand -hex 32 > FILE; all brokers get the same"
 
-// clusterSecret is what the brokers of a cluster share, from its file if there is one.
+// clusterSecret returns the brokers' shared secret, from --cluster-secret or --cluster-secret-file.
 func clusterSecret(c *cli.Context) (string, error) {
 	secret, path := c.String("cluster-secret"), c.String("cluster-secret-file")
 	switch {
@@ -29,7 +29,7 @@ func clusterSecret(c *cli.Context) (string, error) {
 	}
 	secret, err := passwordFile("--cluster-secret-file", path)
 	if err == nil && len(secret) < broker.MinClusterSecret {
-		return "", fail(exitUsage, howToMakeASecret, "--cluster-secret-file %s: the secret has %d characters, and needs %d: who reads what brokers send one another can try out short ones",
+		return "", fail(exitUsage, howToMakeASecret, "--cluster-secret-file %s: the secret has %d characters, and needs %d: an eavesdropper could guess a shorter one",
 			path, len(secret), broker.MinClusterSecret)
 	}
 	return secret, err
@@ -45,8 +45,8 @@ func passwordFile(flag, path string) (string, error) {
 	return readPassword(flag+" "+path, file)
 }
 
-// preferGiven passes over a secret of the configuration file where the command line or a
-// variable names another in the other way: they come first.
+// preferGiven gives the command line and environment precedence across the two secret flags. If
+// they set one of the flags and the configuration file sets the other, it clears the file's value.
 func (f configFile) preferGiven(c *cli.Context) error {
 	ways := []string{"cluster-secret", "cluster-secret-file"}
 	for i, way := range ways {
@@ -58,9 +58,9 @@ func (f configFile) preferGiven(c *cli.Context) error {
 	return nil
 }
 
-// localSecret has the file of a secret for the brokers of a cluster on this machine, whose
-// other users can reach its ports too. It returns the flags for it: none if the brokers are
-// given a secret anyway.
+// localSecret creates a secret file for a local cluster if it is missing, because other users of
+// this machine can reach the cluster's ports. It returns the flags that name the file, or nil if
+// the user has supplied a secret.
 func localSecret(data string, given []string) ([]string, error) {
 	own := func(arg string) bool { return strings.HasPrefix(strings.TrimLeft(arg, "-"), "cluster-secret") }
 	if slices.ContainsFunc(given, own) || os.Getenv("MIRRORMQ_CLUSTER_SECRET") != "" || os.Getenv("MIRRORMQ_CLUSTER_SECRET_FILE") != "" {
@@ -76,7 +76,7 @@ func localSecret(data string, given []string) ([]string, error) {
 	}
 	secret := make([]byte, 32)
 	rand.Read(secret) // never fails (crypto/rand)
-	// Whole or not at all: a part of it would be a secret, too.
+	// Write the file atomically: a partial secret would be used as if it were complete.
 	draft := path + ".new"
 	if err := os.WriteFile(draft, []byte(hex.EncodeToString(secret)+"\n"), 0o600); err != nil {
 		return nil, err

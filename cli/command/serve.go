@@ -25,18 +25,17 @@ func serveCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "serve",
 		Usage: "run a broker",
-		Description: `Ends cleanly on SIGTERM or Ctrl-C: clients are told, the log is synced. A
-second signal ends it at once, which loses nothing that was confirmed. SIGHUP,
-without a terminal, has it take up certificates, secrets and the log level anew.
+		Description: `SIGTERM or Ctrl-C stops the broker cleanly: it notifies clients and syncs the log. A
+second signal stops it at once, which loses no confirmed messages. If the broker has
+no terminal, SIGHUP reloads certificates, secrets and the log level.
 
-With little to do it runs on one processor, unless the variable GOMAXPROCS says
-on how many.
+Under light load the broker runs on one processor, unless GOMAXPROCS is set.
 
-Addresses are loopback ones unless told otherwise; guest (password guest) may
-log in from this machine only. Others are made with mirrormq user add, or, where
-nobody can get at this machine, the first one with --admin-user: what it says
-counts while there are no users but guest, who goes unless it has a password of
-its own, and is passed over later.
+By default the broker listens on loopback only. The user guest (password guest) may
+log in only from this machine. Create other users with mirrormq user add. If you
+can't run commands on this machine, create the first user with --admin-user. That
+flag is ignored once a user other than guest exists. It also deletes guest, unless
+guest's password was changed.
 
 Examples:
    mirrormq serve --data ./data
@@ -60,7 +59,7 @@ func serve(c *cli.Context) error {
 	if c.Bool("check") {
 		return file.origins.locate(checkServing(c, config))
 	}
-	// Whoever reads the log may end: that is no reason to.
+	// Keep running if the process that reads the log exits.
 	signal.Ignore(syscall.SIGPIPE)
 	received := hangups()
 	stopProfiler, err := startProfiler(c.String("pprof"), config.Logger)
@@ -69,7 +68,7 @@ func serve(c *cli.Context) error {
 	}
 	defer stopProfiler()
 	if other := brokerBelow(config.Data); other != "" {
-		config.Logger.Warn("the data directory is that of a cluster on this machine, whose messages this broker doesn't have: mirrormq cluster starts it", "data", config.Data, "has", other)
+		config.Logger.Warn("the data directory belongs to a cluster on this machine, whose messages this broker doesn't have: mirrormq cluster starts it", "data", config.Data, "has", other)
 	}
 	following, stopFollowing := context.WithCancel(c.Context)
 	defer stopFollowing()
@@ -119,7 +118,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 			running = false
 		}
 	}
-	if !errors.Is(failed, broker.ErrNewcomer) { // Who says that it stops has to end.
+	if !errors.Is(failed, broker.ErrNewcomer) { // After STOPPING, systemd expects the process to exit.
 		systemd.stopping(c.Duration("stop-timeout"))
 	}
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))
@@ -128,7 +127,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	switch {
 	case errors.Is(failed, broker.ErrNewcomer):
 		return failed
-	case errors.Is(failed, broker.ErrRemoved): // As it was told to: a supervisor need not start it again.
+	case errors.Is(failed, broker.ErrRemoved): // The operator asked for this, so a supervisor should not restart the broker.
 		say(c, "%s is no member of its cluster any more, and has ended; its data directory can be deleted", c.String("name"))
 		return nil
 	case errors.Is(failed, broker.ErrLost):
@@ -143,13 +142,13 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	return err
 }
 
-// startError tells what to do about a broker that does not start.
+// startError adds an exit code and a hint to an error from starting the broker.
 func startError(err error) error {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
-		return fail(exitUsage, "its messages are at the other brokers; to have it join again: empty the data directory, and mirrormq serve --join", "%w", err)
+		return fail(exitUsage, "its messages are at the other brokers; to join again: empty the data directory, and mirrormq serve --join", "%w", err)
 	case errors.Is(err, broker.ErrLost):
-		return fail(exitRefused, "to have it join the others: mirrormq serve --join, with an empty data directory", "%w", err)
+		return fail(exitRefused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
 	case errors.Is(err, broker.ErrDefinitions):
 		return fail(exitUsage, "nothing of the file took effect", "%w", err)
 	case errors.Is(err, log.ErrLocked):
@@ -161,12 +160,11 @@ func startError(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return fail(exitFailure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
 	}
-	// Not what a client would make of it: a listener's error is no lost
-	// connection.
+	// Don't leave this to classify, which would report a listener's error as a lost connection.
 	return fail(exitFailure, diskHint(err), "%w", err)
 }
 
-// diskHint tells what to do about a disk that can't be written, "" for other errors.
+// diskHint returns the hint for a full or failing disk, or "" for other errors.
 func diskHint(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):

@@ -17,7 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// checkServing says what a broker would do with config, or all that keeps it from starting.
+// checkServing prints what a broker would do with config, or returns all errors that would prevent
+// its start.
 func checkServing(c *cli.Context, config broker.Config) error {
 	o, err := broker.Check(config)
 	if address := c.String("pprof"); address != "" && address != "-" {
@@ -54,7 +55,7 @@ func checkServing(c *cli.Context, config broker.Config) error {
 	return err
 }
 
-// outlook is what there is to say of a broker that would start, by subject.
+// outlook returns the lines that --check prints, as pairs of subject and text.
 func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	c := o.Config
 	add := func(subject, format string, args ...any) {
@@ -69,7 +70,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	add("broker", "%s, %s", c.Name, cluster)
 	switch {
 	case o.InUse:
-		add("data", "%s: %s, which a running broker uses; what is here counts from its next start on", c.Data, bytesize.Format(o.DataBytes))
+		add("data", "%s: %s, which a running broker uses; this configuration takes effect at its next start", c.Data, bytesize.Format(o.DataBytes))
 	case o.HasData:
 		add("data", "%s: %s from earlier", c.Data, bytesize.Format(o.DataBytes))
 	default:
@@ -110,7 +111,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 		case now.After(certificate.Expiry):
 			valid = "others refuse it: it has expired on"
 		case now.Before(certificate.Start):
-			valid = "others refuse it yet: is the clock right? It is valid until"
+			valid = "others refuse it as not yet valid: is the clock right? It is valid until"
 		}
 		add("certificate", "%s: %s %s", certificate.File, valid, certificate.Expiry.UTC().Format(time.DateOnly))
 	}

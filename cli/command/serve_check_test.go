@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testcert"
 )
 
-// contents is what a directory has, by path.
+// contents returns a snapshot of a directory's files, for comparison.
 func contents(t *testing.T, dir string) string {
 	t.Helper()
 	var all strings.Builder
@@ -49,7 +49,7 @@ func TestCheckLeavesTheDataAsTheyAre(t *testing.T) {
 	}
 	check(data + ": new")
 	if _, err := os.Stat(filepath.Dir(data)); err == nil {
-		t.Error("the directory is made")
+		t.Error("--check created the data directory")
 	}
 	s := serveAt(t, data)
 	command(t, "a\n", "publish", "--declare", "q", "--url", s.amqp).want(t, exitOK)
@@ -58,7 +58,7 @@ func TestCheckLeavesTheDataAsTheyAre(t *testing.T) {
 	before := contents(t, data)
 	check("from earlier")
 	if after := contents(t, data); after != before {
-		t.Errorf("the data were\n%.2000s\nand are\n%.2000s", before, after)
+		t.Errorf("--check changed the data from\n%.2000s\nto\n%.2000s", before, after)
 	}
 }
 
@@ -110,8 +110,8 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 	}
 }
 
-// systemd would start a broker every five seconds, for ever, that can't start before somebody mends
-// its configuration or its disk.
+// A broker with a bad configuration or a damaged log can't start until an operator repairs it.
+// systemd must not keep restarting it every five seconds.
 func TestSystemdLeavesAloneWhatDoesNotMendItself(t *testing.T) {
 	unit, err := os.ReadFile("../../packaging/linux/mirrormq.service")
 	if err != nil {
@@ -139,7 +139,7 @@ func TestWhatVariablesSayWrongIsTheirs(t *testing.T) {
 	command(t, "", "serve", "--check", "--groups", "998").want(t, exitUsage, "MIRRORMQ_HEARTBEAT: heartbeat 19h26m40s", "mirrormq: groups 998")
 	r := command(t, "", "serve", "--check", "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "-", "--groups", "1", "--heartbeat", "1m").want(t, exitOK)
 	if !strings.Contains(r.stdout, "MIRRORMQ_LOGLEVEL means nothing; did you mean MIRRORMQ_LOG_LEVEL?") {
-		t.Errorf("a misspelt variable passes: %s", r.stdout)
+		t.Errorf("the misspelt variable is not reported: %s", r.stdout)
 	}
 }
 

@@ -16,13 +16,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
-// envName is the variable of a flag of serve.
+// envName returns the environment variable for a flag of serve.
 func envName(flag string) []string {
 	return []string{"MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
 }
 
-// serveFlags are the flags of serve. Sizes and shares are text: serveConfig
-// reads them, so that a flag, a variable and the file get the same errors.
+// serveFlags returns the flags of serve. Sizes and shares are strings that serveConfig parses, so
+// that the command line, variables and the file all produce the same errors.
 func serveFlags() []cli.Flag {
 	text := func(name, value, use string) cli.Flag {
 		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
@@ -34,59 +34,59 @@ func serveFlags() []cli.Flag {
 		return &cli.DurationFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
 	}
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "config", EnvVars: envName("config"), Usage: "read flags from the YAML file `PATH`; the command line and variables come first"},
+		&cli.StringFlag{Name: "config", EnvVars: envName("config"), Usage: "read flags from the YAML file `PATH`; the command line and variables take precedence"},
 		&cli.StringFlag{Name: "name", EnvVars: envName("name"), Usage: "`NAME` of the broker", DefaultText: "the host's name"},
-		text("data", "mirrormq-data", "`DIR` of the write-ahead log; made if missing"),
+		text("data", "mirrormq-data", "`DIR` of the write-ahead log; created if missing"),
 		text("amqp", "127.0.0.1:5672", "`ADDRESS` for AMQP; - for none"),
 		text("amqps", "", "`ADDRESS` for AMQP over TLS; - for none"),
-		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; a renewed one is taken up by itself"),
+		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; reloaded automatically when renewed"),
 		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
 		text("tls-client-ca", "", "clients of --amqps must show a certificate that this CA signed: PEM file at `PATH`"),
-		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` where clients reach --amqp, which the cluster tells them; - for none", DefaultText: "as --amqp; for 0.0.0.0 the host of this broker in --cluster"},
+		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; - for none", DefaultText: "as --amqp; for 0.0.0.0 the host of this broker in --cluster"},
 		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "the same for --amqps: `HOST[:PORT]`", DefaultText: "the host of --advertise-amqp, or as --amqps"},
-		text("admin-user", "", "make an administrator of this `NAME` in place of guest, while there are no other users"),
+		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
 		text("admin-password-file", "", "the administrator's password: the file at `PATH`"),
-		text("admin-password", "", "the administrator's `PASSWORD`, for the variable: a command line is for all to see"),
-		text("load-definitions", "", "make what the file at `PATH` says, as RabbitMQ exports it, unless the cluster has applied it last; what is there stays"),
+		text("admin-password", "", "the administrator's `PASSWORD`; use the variable, because other users can see the command line"),
+		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless the cluster last loaded the same ones; deletes nothing"),
 		text("http", "127.0.0.1:15672", "`ADDRESS` for the management API, metrics and health; - for none"),
 		text("https", "", "`ADDRESS` for the same over TLS; - for none"),
 		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
 		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose --fsync-interval); never (it may lose more)"),
 		duration("fsync-interval", 100*time.Millisecond, "`TIME` between fsyncs with --fsync interval"),
-		duration("commit-delay", 0, "have publishes wait up to `TIME` after those before them, to share fsyncs: less work, and sooner where there is too much"),
+		duration("commit-delay", 0, "delay publishes up to `TIME` after the previous batch, to share fsyncs; saves work, and lowers latency under overload"),
 		text("ack-quorum", "majority", "confirm publishes at `QUORUM` copies: leader, a number, majority or all"),
-		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or as many as the data has"},
-		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, or all if they are fewer, or as the data has"},
+		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
+		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
 		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB"),
-		text("memory-high-watermark", "0.4", "block publishers from this `SHARE` of the machine's memory, or from a size (2GiB)"),
+		text("memory-high-watermark", "0.4", "block publishers above this `SHARE` of the machine's memory, or above a size (2GiB)"),
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
-		duration("heartbeat", time.Minute, "`TIME` between heartbeats that clients are offered"),
-		text("frame-max", "131072", "largest frame that clients are offered: `SIZE` from 4096"),
-		number("channel-max", 2047, "channels that clients are offered for a connection: `N`"),
-		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "AMQP connections that can be open: `N`", DefaultText: "as many as open files and memory have room for"},
+		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
+		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
+		number("channel-max", 2047, "offer clients up to `N` channels per connection"),
+		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open AMQP connections", DefaultText: "as many as open files and memory have room for"},
 		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
 		text("log-format", "text", "`FORMAT`: text or json"),
 		text("pprof", "", "`ADDRESS` for Go's profiler, which has no password; none if not given"),
 		duration("stop-timeout", 30*time.Second, "`TIME` that a clean stop may take"),
 		text("cluster", "", "all brokers of the cluster, the same list for each: `b1=HOST:PORT,b2=…` (backbone addresses)"),
-		text("join", "", "with an empty data directory, join the running cluster that has a broker's backbone at `ADDRESS`, or at one of several: HOST:PORT,…"),
-		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this one's in --cluster; with --join 0.0.0.0:6222"},
-		text("cluster-secret-file", "", "secret shared by the brokers: the file at `PATH`; needed, or TLS, unless all listen on loopback"),
-		text("cluster-secret", "", "the `SECRET` itself, for the variable: a command line is for all to see"),
-		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this one's host in --cluster: PEM file at `PATH`"),
+		text("join", "", "with an empty data directory, join a running cluster through the backbone `ADDRESS` of any of its brokers: HOST:PORT,…"),
+		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this broker's address in --cluster; with --join 0.0.0.0:6222"},
+		text("cluster-secret-file", "", "secret shared by the brokers: the file at `PATH`; required unless the brokers use TLS or all listen on loopback"),
+		text("cluster-secret", "", "the `SECRET` itself; use the variable, because other users can see the command line"),
+		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this broker's host in --cluster: PEM file at `PATH`"),
 		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
 		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
-		duration("publish-timeout", 30*time.Second, "nack a publish that no leader took, and none before it, for this `TIME`"),
+		duration("publish-timeout", 30*time.Second, "nack a publish after `TIME` in which no leader completed it or any earlier publish"),
 	}
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
 
-// defaultPrometheus is where RabbitMQ has its metrics.
+// defaultPrometheus uses RabbitMQ's port for metrics.
 const defaultPrometheus = "127.0.0.1:15692"
 
-// prometheusBeside is the default of --prometheus. A broker that was given another port for HTTP has neighbours, who may
-// want this one.
+// prometheusBeside returns the default of --prometheus. It disables the listener if HTTP has a
+// non-default port, because another broker on this machine may need the metrics port.
 func prometheusBeside(http string) string {
 	if _, port, err := net.SplitHostPort(http); err != nil || port != "15672" {
 		return "-"
@@ -94,8 +94,7 @@ func prometheusBeside(http string) string {
 	return defaultPrometheus
 }
 
-// serveConfig reads the flags, and the file with more of them, into the broker's
-// configuration.
+// serveConfig builds the broker's configuration from the flags and the configuration file.
 func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	if c.NArg() > 0 {
 		return broker.Config{}, configFile{}, usage("serve takes flags only; unexpected argument %q", c.Args().First())
@@ -114,7 +113,8 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	return config, file, nil
 }
 
-// flagsConfig is what the flags say. The error has all that is wrong with one alone.
+// flagsConfig converts the flags to a configuration. The error lists every flag that is invalid on
+// its own.
 func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var errs []error
 	refuse := func(err error) { errs = append(errs, err) }
@@ -190,8 +190,8 @@ func parseCluster(list string) (map[string]string, error) {
 	return brokers, nil
 }
 
-// checkServe refuses what the broker would take for "not given", and words.
-// The broker checks the rest itself.
+// checkServe rejects unknown keywords, and zero values that the broker would treat as unset. The
+// broker checks the rest itself.
 func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	errs = append(errs, oneOf("fsync", config.Fsync, "always", "interval", "never"))
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
@@ -219,7 +219,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	return errs
 }
 
-// minWatermark is less than any broker can do with.
+// minWatermark is the smallest accepted memory limit. Every broker needs more than this.
 const minWatermark = 1 << 20
 
 // parseWatermark reads a share of memory (0.4, 40%) or a size, into bytes.

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// served is a serve command under way.
+// served is a running serve command.
 type served struct {
 	*process
 	amqp, http string
@@ -43,7 +43,7 @@ func serveAt(t *testing.T, data string, more ...string) *served {
 func (s *served) end(t *testing.T) {
 	t.Helper()
 	if code := s.signal(t, syscall.SIGTERM); code != exitOK {
-		t.Fatalf("serve ended with %d: %s", code, s.stderr.waitFor(t, ""))
+		t.Fatalf("serve ended with %d, want 0: %s", code, s.stderr.waitFor(t, ""))
 	}
 }
 
@@ -53,20 +53,20 @@ func TestServeKeepsMessagesOverACleanStop(t *testing.T) {
 	command(t, "a\nb\n", "publish", "--declare", "q", "--url", s.amqp).want(t, exitOK, "2 messages published, 2 confirmed")
 	r := command(t, "", "queues", "--api", s.http).want(t, exitOK)
 	if !regexp.MustCompile(`/ +q +classic +running +2 +0 `).MatchString(r.stdout) {
-		t.Errorf("queues: %s", r.stdout)
+		t.Errorf("queues printed %s, want q with 2 ready messages", r.stdout)
 	}
 	r = command(t, "", "status", "--api", s.http).want(t, exitOK)
 	if !strings.Contains(r.stdout, "2 ready, 0 unacknowledged") || !strings.Contains(r.stdout, "leader") {
-		t.Errorf("status: %s", r.stdout)
+		t.Errorf("status printed %s, want 2 ready messages and a leader", r.stdout)
 	}
 	command(t, "", "log", "verify", data).want(t, exitFailure, "hint: stop the broker first")
 	s.end(t)
 
 	if r := command(t, "", "log", "verify", data).want(t, exitOK); !strings.Contains(r.stdout, "every checksum is right") {
-		t.Errorf("verify: %s", r.stdout)
+		t.Errorf("log verify printed %s, want no damage", r.stdout)
 	}
 	if r := command(t, "", "log", "inspect", data).want(t, exitOK); !strings.Contains(r.stdout, "entry") {
-		t.Errorf("inspect: %s", r.stdout)
+		t.Errorf("log inspect printed %s, want an entry", r.stdout)
 	}
 	s = serveAt(t, data)
 	command(t, "", "consume", "q", "--url", s.amqp).want(t, exitOK).wantOut(t, "a\nb\n")
@@ -94,7 +94,7 @@ func TestProfiler(t *testing.T) {
 	s := serveAt(t, t.TempDir(), "--pprof", "127.0.0.1:0")
 	m := regexp.MustCompile(`address=(http://\S+/debug/pprof/)`).FindStringSubmatch(s.stderr.waitFor(t, "profiler is on"))
 	if m == nil {
-		t.Fatal("no address")
+		t.Fatal("the log does not contain the profiler's address")
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	answer, err := client.Get(m[1])
@@ -103,7 +103,7 @@ func TestProfiler(t *testing.T) {
 	}
 	_ = answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		t.Fatalf("%s", answer.Status)
+		t.Fatalf("the profiler responded with %s, want 200", answer.Status)
 	}
 	s.end(t)
 }
@@ -117,7 +117,7 @@ func TestABrokerThatStoppedForItsDiskSaysWhatToDo(t *testing.T) {
 	} {
 		var f *failure
 		if err := startError(fmt.Errorf("log: open: %w", &os.PathError{Op: "write", Path: "wal", Err: cause})); !errors.As(err, &f) || !strings.Contains(f.hint, want) || f.code != exitFailure {
-			t.Errorf("%v: %+v", cause, err)
+			t.Errorf("%v: got %+v, want exit code 1 and a hint with %q", cause, err, want)
 		}
 	}
 }

@@ -14,9 +14,10 @@ func setCommand() *cli.Command {
 		Usage: "change how many copies or groups a running cluster has",
 		Subcommands: []*cli.Command{
 			{
-				Name: "copies", Usage: "have each queue on so many brokers", ArgsUsage: "N",
-				Description: `Three copies survive the loss of a broker, five of two. Clients go on while copies are
-made or given up; the command ends when all are. If it is interrupted, the brokers go on.
+				Name: "copies", Usage: "keep each queue on N brokers", ArgsUsage: "N",
+				Description: `Three copies survive the loss of one broker, and five copies survive the loss of
+two. Clients keep working while copies are added or removed. The command ends when
+the change is complete. Interrupting the command does not stop the change.
 
 Examples:
    mirrormq set copies 5`,
@@ -26,8 +27,8 @@ Examples:
 				},
 			},
 			{
-				Name: "groups", Usage: "spread queues over so many groups", ArgsUsage: "N",
-				Description: `New queues go to the new groups too. There can be more groups, not fewer.
+				Name: "groups", Usage: "spread queues over N groups", ArgsUsage: "N",
+				Description: `New queues go to the new groups too. The number of groups can only grow.
 
 Examples:
    mirrormq set groups 6`,
@@ -60,13 +61,14 @@ func set(c *cli.Context, things string, put func(*httpapi.ClusterSettings, int))
 		return err
 	}
 	if wanted.Groups > 0 {
-		wanted.Groups = max(n, len(v.Groups)-1) // Somebody may have asked for more meanwhile.
+		wanted.Groups = max(n, len(v.Groups)-1) // Another command may have added more meanwhile.
 		return report(c, wanted, "there are %s", plural(int64(wanted.Groups), "queue group"))
 	}
 	return report(c, wanted, "each queue group is on %s", plural(int64(n), "broker"))
 }
 
-// leftToSet is what there is to wait for until a cluster has as many copies and groups as it is to have.
+// leftToSet describes what must still happen before the cluster has the requested copies and
+// groups.
 func leftToSet(v *httpapi.Cluster, wanted httpapi.ClusterSettings) (string, error) {
 	if wanted.Copies > 0 && v.Copies > 0 && v.Copies != wanted.Copies {
 		return "", fail(exitRefused, "", "the number of copies is set to %d, not %d: %w", v.Copies, wanted.Copies, errOvertaken)

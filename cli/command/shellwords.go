@@ -10,12 +10,13 @@ import (
 // typedWord is the last word of a line as it was typed.
 type typedWord struct {
 	raw        string
-	quote      byte // that it stands in: ' or ", 0 for none
+	quote      byte // the open quote: ' or ", or 0 for none
 	redirected bool // it names a file: > word
 }
 
-// splitLine cuts a command line into words as a shell does that knows only quotes, backslashes and
-// exported variables. Nothing is executed. The last word is the one at the cursor, and may be empty.
+// splitLine splits a command line into words like a shell, but handles only quotes, backslashes and
+// exported variables. Nothing is executed. The last word is the one at the cursor, and may be
+// empty.
 func splitLine(line string) ([]string, typedWord) {
 	var words []string
 	var word strings.Builder
@@ -64,7 +65,7 @@ func splitLine(line string) ([]string, typedWord) {
 	return append(words, word.String()), last
 }
 
-// variableAt is the name at the beginning of text, with its braces if it has some.
+// variableAt returns the variable name at the start of text, including any braces.
 func variableAt(text string) string {
 	if strings.HasPrefix(text, "{") {
 		return text[:strings.IndexByte(text, '}')+1]
@@ -78,8 +79,9 @@ func variableAt(text string) string {
 	return text[:end]
 }
 
-// complete is what has to stand in the place of replaced, the end of the word, for the shell to
-// read the word as text. Bash takes only what follows the last : or = for the word.
+// complete returns the escaped string that bash must substitute for replaced so that the word
+// becomes text. replaced is a suffix of the word: bash completes only the part after the last : or
+// =.
 func (w *typedWord) complete(text, replaced string) string {
 	kept, _ := splitLine(strings.TrimSuffix(w.raw, replaced))
 	text = strings.TrimPrefix(text, kept[0])
@@ -99,7 +101,7 @@ func (w *typedWord) complete(text, replaced string) string {
 	return b.String()
 }
 
-// shellWord is a word as a shell would take it, and a terminal shows it.
+// shellWord quotes s, if necessary, so that it is safe to print and a shell reads it as one word.
 func shellWord(s string) string {
 	plain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-/:@%+,=", r)

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testcert"
 )
 
-// serveApart runs serve with a configuration file and without a terminal, as a supervisor does.
-// What it logs goes to stderr.
+// serveApart runs serve with a configuration file and without a terminal, as a supervisor does. The
+// broker's log goes to stderr.
 func serveApart(t *testing.T, config string, stderr any) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -69,14 +69,14 @@ func TestAHangupReadsTheConfigurationAgain(t *testing.T) {
 	hangUp(`are up to date" "log level"=DEBUG`)
 	log.waitFor(t, `flags="[max-message-size heartbeat]"`)
 	save(t, config, append(files, "log-level: loud")...)
-	hangUp("of no use, and the present one goes on")
+	hangUp("is invalid; keeping the current one")
 	a.Issue("server")
 	hangUp("new certificate files are in use")
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	if err := cmd.Wait(); err != nil {
-		t.Errorf("it ended with %v: %s", err, log.waitFor(t, ""))
+		t.Errorf("the broker ended with %v, want a clean stop: %s", err, log.waitFor(t, ""))
 	}
 }
 
@@ -101,17 +101,17 @@ func TestABrokerOutlivesTheReaderOfItsLog(t *testing.T) {
 		}
 	}
 	if url == "" {
-		t.Fatal("it is not ready")
+		t.Fatal("the broker did not become ready")
 	}
 	reader.Close()
-	for range 2 { // Each has it log something.
+	for range 2 { // Each connection makes the broker write to its log.
 		command(t, "a\n", "publish", "--declare", "q", "--url", url).want(t, exitOK, "1 confirmed")
 	}
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	if err := cmd.Wait(); err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("the broker ended with %v, want a clean stop", err)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestACrashDoesNotLookLikeWrongUsage(t *testing.T) {
 		p.stderr.waitFor(t, "broker is ready")
 		p.signal(t, s)
 		if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGABRT || status.CoreDump() {
-			t.Errorf("after %v it ends with %v, want SIGABRT without a core", s, p.cmd.ProcessState)
+			t.Errorf("after %v the broker ended with %v, want SIGABRT without a core", s, p.cmd.ProcessState)
 		}
 		p.stderr.waitFor(t, "goroutine ")
 	}

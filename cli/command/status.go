@@ -18,13 +18,13 @@ import (
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "status",
-		Usage: "show how a broker and its cluster are: alarms, messages, log, groups, leaders",
-		Description: `The cluster is shown as the first broker of --api that answers sees it; the mirrors
-of a group are known to its leader. Rates, connections, channels and consumers are
-those of all brokers in --api. Exit code 1 says that the broker is up but no longer
-works (a disk failed).
+		Usage: "show the state of a broker and its cluster: alarms, messages, log, groups, leaders",
+		Description: `Shows the cluster as seen by the first broker of --api that responds. Only a group's
+leader knows the state of its mirrors. Rates, connections, channels and consumers
+are totals over all brokers in --api. Exit code 1 means that the broker is up but no
+longer works (a disk failed).
 
-With --watch a terminal shows what it has room for, what matters most first, and the
+On a terminal, --watch shows as much as fits, most important first, and lists the
 fullest queues.
 
 Examples:
@@ -32,7 +32,7 @@ Examples:
    mirrormq status --watch --api http://127.0.0.1:15672,http://127.0.0.1:15673
    mirrormq status --api http://admin:secret@10.0.0.7:15672 --json`,
 		Flags: apiFlags(
-			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "show it again every second, until interrupted"},
+			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every second, until interrupted"},
 			&cli.IntFlag{Name: "promotions", Value: 5, Usage: "show the newest `N` changes of leaders"},
 		),
 		Action: func(c *cli.Context) error {
@@ -47,24 +47,24 @@ Examples:
 	}
 }
 
-// statusAnswer is what status prints as JSON: the API's own objects.
+// statusAnswer is the output of status --json. It holds the API's responses unchanged.
 type statusAnswer struct {
 	Overview json.RawMessage `json:"overview"`
 	Nodes    json.RawMessage `json:"nodes"`
-	Cluster  json.RawMessage `json:"cluster,omitempty"` // a RabbitMQ has none
+	Cluster  json.RawMessage `json:"cluster,omitempty"` // empty for RabbitMQ
 }
 
-// seen is what a broker says of itself and its cluster.
+// seen is a broker's view of itself and its cluster.
 type seen struct {
 	raw      statusAnswer
 	overview httpapi.Overview
 	missing  []string // brokers whose clients overview does not count
 	nodes    []httpapi.Node
-	cluster  *httpapi.Cluster // nil of a RabbitMQ
+	cluster  *httpapi.Cluster // nil for RabbitMQ
 }
 
-// look asks a broker. Unless its bare answer is wanted, the others of the comma list are
-// asked for the counts of their clients.
+// look fetches a broker's view. Unless bare is set, it also adds the client counts of the other
+// brokers in the comma-separated list.
 func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
 	v := &seen{}
 	if err := a.get(ctx, "overview", &v.raw.Overview); err != nil {
@@ -86,7 +86,7 @@ func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
 			return nil, err
 		}
 	}
-	if !bare && v.cluster != nil && v.cluster.MovesLeft > 0 { // Only a group's leader knows how far a new copy is.
+	if !bare && v.cluster != nil && v.cluster.MovesLeft > 0 { // Only a group's leader knows the progress of a new copy.
 		if whole := new(httpapi.Cluster); a.get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
 		}
@@ -97,7 +97,7 @@ func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
 	return v, nil
 }
 
-// failed is an error if the broker that was asked no longer works.
+// failed returns an error if the queried broker no longer works.
 func (v *seen) failed() error {
 	for i := range v.nodes {
 		if v.nodes[i].Name == v.overview.Node && !v.nodes[i].Running {
@@ -107,7 +107,7 @@ func (v *seen) failed() error {
 	return nil
 }
 
-// status asks a broker and prints what it says to w.
+// status fetches a broker's status and prints it to w.
 func status(ctx context.Context, c *cli.Context, a *api, w io.Writer) error {
 	v, err := look(ctx, a, c.String("api"), c.Bool("json"))
 	if err != nil {
@@ -124,8 +124,8 @@ func status(ctx context.Context, c *cli.Context, a *api, w io.Writer) error {
 	return v.failed()
 }
 
-// printStatus shows the broker that was asked, and others if it knows more of
-// them than their names. missing are the brokers whose clients o does not count.
+// printStatus prints the queried broker, and any other broker whose details are known. missing
+// lists the brokers whose clients o does not count.
 func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []httpapi.Node, groups bool) error {
 	s := styleOf(w)
 	p := &lines{w: w}
@@ -137,7 +137,7 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 	if len(missing) > 0 {
 		p.line("             without the clients of %s: list all brokers with --api", strings.Join(missing, ", "))
 	}
-	if o.Listeners != nil { // Only those who may monitor are told.
+	if o.Listeners != nil { // Only users with monitoring rights see the listeners.
 		for _, l := range *o.Listeners {
 			if l.Node != "" && l.Node != o.Node {
 				continue

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// printCluster shows a cluster as of now, with up to that many promotions.
+// printCluster prints the state of a cluster. promotions limits how many leader changes are listed.
 func printCluster(w io.Writer, v *httpapi.Cluster, nodes []httpapi.Node, now time.Time, promotions int) error {
 	s := styleOf(w)
 	p := &lines{w: w}
@@ -54,8 +54,8 @@ func printCluster(w io.Writer, v *httpapi.Cluster, nodes []httpapi.Node, now tim
 	return p.err
 }
 
-// releases returns each release with the brokers that run it: "0.3.0 (b1 b2)". A broker that doesn't answer runs
-// an unknown one.
+// releases returns each release with the brokers that run it: "0.3.0 (b1 b2)". A broker that
+// doesn't respond is listed under "unknown".
 func releases(v *httpapi.Cluster, nodes []httpapi.Node) (list []string) {
 	versions, brokers := make(map[string]string), make(map[string][]string)
 	for i := range nodes {
@@ -83,7 +83,7 @@ func onLoopback(v *httpapi.Cluster) []string {
 	return names
 }
 
-// brokerState is how the broker that was asked finds another one.
+// brokerState describes a broker's state as the queried broker sees it.
 func brokerState(b *httpapi.Broker) string {
 	switch {
 	case b.DataLost:
@@ -100,7 +100,7 @@ func brokerState(b *httpapi.Broker) string {
 	return "up"
 }
 
-// hasMajority says whether the broker that was asked reaches one.
+// hasMajority reports whether the queried broker can reach a majority.
 func hasMajority(v *httpapi.Cluster) bool {
 	up := 0
 	for _, b := range v.Brokers {
@@ -111,7 +111,7 @@ func hasMajority(v *httpapi.Cluster) bool {
 	return 2*up > len(v.Brokers)
 }
 
-// groupCells are what tables show of a group.
+// groupCells holds the table cells of a group.
 type groupCells struct{ id, leader, copies, term, commit, last, here, mirrors string }
 
 func groupRow(g *httpapi.ClusterGroup) groupCells {
@@ -149,7 +149,7 @@ func groupRow(g *httpapi.ClusterGroup) groupCells {
 	return row
 }
 
-// memberState is a broker's number in the cluster, and how far it takes part.
+// memberState returns a broker's member number and membership state.
 func memberState(b *httpapi.Broker) string {
 	if b.Number == 0 {
 		return "-"
@@ -195,7 +195,7 @@ func promotionRow(o *httpapi.Promotion, now time.Time) []string {
 	}
 }
 
-// mirrorState is how far a mirror is.
+// mirrorState describes a mirror's replication progress.
 func mirrorState(m *httpapi.Mirror) string {
 	switch {
 	case !m.Heard:
@@ -227,7 +227,7 @@ func orDash(text string) string {
 	return text
 }
 
-// ago is how long before now a time was, in its largest two units at most.
+// ago formats the time between then and now, using at most two units.
 func ago(now, then time.Time) string {
 	d := max(now.Sub(then), 0)
 	switch {

@@ -7,11 +7,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// addOthers adds the counts of clients of those brokers to an overview that the one which answered could not
-// ask, or didn't, being of release 0.1.0: each broker of the comma list is asked for its own. It
-// returns the running brokers whose clients are missing.
+// addOthers completes the client counts of an overview. The queried broker omits the brokers that
+// it can't reach, and release 0.1.0 omits all others. So addOthers asks each broker of the
+// comma-separated list directly. It returns the running brokers whose counts are still missing.
 func addOthers(ctx context.Context, list string, o *httpapi.Overview, cluster *httpapi.Cluster) (missing []string) {
-	if cluster == nil || o.Node == "" { // Who may not monitor sees no counts of others.
+	if cluster == nil || o.Node == "" { // A user without monitoring rights can't see other users' counts.
 		return nil
 	}
 	for _, b := range cluster.Brokers {

@@ -12,10 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// maxWatchedQueues is how many queues are asked for: those with the most messages.
+// maxWatchedQueues is how many queues are fetched, starting with the fullest.
 const maxWatchedQueues = 100
 
-// watchedStatus is what status --watch shows.
+// watchedStatus holds the data that status --watch shows.
 type watchedStatus struct {
 	*seen
 	at         time.Time
@@ -23,7 +23,7 @@ type watchedStatus struct {
 	queueCount int
 }
 
-// watch asks a broker for what a picture has.
+// watch fetches the data for one picture.
 func watch(ctx context.Context, a *api, list string) (*watchedStatus, error) {
 	v, err := look(ctx, a, list, false)
 	if err != nil {
@@ -33,14 +33,14 @@ func watch(ctx context.Context, a *api, list string) (*watchedStatus, error) {
 		Items []httpapi.Queue `json:"items"`
 		Total int             `json:"total_count"`
 	}
-	// The rest of it is worth seeing without them, as for who may see no queues.
+	// Ignore errors: the status is still useful to a user who may not list queues.
 	_ = a.get(ctx, fmt.Sprintf("queues?page=1&page_size=%d&sort=messages&sort_reverse=true"+
 		"&columns=vhost,name,node,messages,messages_ready,messages_unacknowledged,consumers,message_stats", maxWatchedQueues), &page)
 	slices.SortStableFunc(page.Items, func(a, b httpapi.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
 	return &watchedStatus{v, time.Now(), page.Items, page.Total}, nil
 }
 
-// blocks are the parts of a picture, the most important first.
+// blocks returns the parts of the picture, most important first.
 func (v *watchedStatus) blocks() []block {
 	blocks := []block{{lines: append(v.alarms(), v.totals()...)}}
 	if v.cluster != nil {
@@ -53,7 +53,7 @@ func (v *watchedStatus) blocks() []block {
 	return blocks
 }
 
-// alarms are what needs somebody.
+// alarms returns a line for each problem that needs attention.
 func (v *watchedStatus) alarms() []pictureLine {
 	var out []pictureLine
 	alarm := func(format string, args ...any) {
@@ -84,7 +84,7 @@ func (v *watchedStatus) alarms() []pictureLine {
 	return out
 }
 
-// totals are the cluster in numbers.
+// totals returns the title and the cluster-wide counts.
 func (v *watchedStatus) totals() []pictureLine {
 	o := &v.overview
 	title := o.ProductName + " " + o.ProductVersion

@@ -61,7 +61,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	v.Brokers[1].Running = false
 	out.Reset()
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "No majority can be reached from here") || strings.Contains(out.String(), "PROMOTED") {
-		t.Errorf("%v: %s", err, out.String())
+		t.Errorf("want a warning about the majority and no promotions, got %v: %s", err, out.String())
 	}
 	v.Brokers[1].Address = "127.0.0.1:2"
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "can't reach the loopback address of b2") {
@@ -70,23 +70,23 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	v.Brokers[1].DeadLink = "replication"
 	out.Reset()
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "its replication link stays closed") {
-		t.Errorf("%v: %s", err, out.String())
+		t.Errorf("want a warning about the replication link, got %v: %s", err, out.String())
 	}
 }
 
 func TestStatusAddsTheCluster(t *testing.T) {
 	url := fakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": strings.Replace(nodesAnswer, "}]}]", `}]},{"name":"b3","running":false}]`, 1), "/api/cluster": clusterAnswer})
-	r := command(t, "", "status", "--api", url).want(t, exitOK) // b3 is down, and that is no failure of b1.
+	r := command(t, "", "status", "--api", url).want(t, exitOK) // b3 is down, but b1's status still succeeds.
 	for _, want := range []string{"Broker b1  running", "b2 lacks 1,200", "2 seen", "12 ms"} {
 		if !strings.Contains(r.stdout, want) {
 			t.Errorf("no %q in: %s", want, r.stdout)
 		}
 	}
 	if strings.Contains(r.stdout, "Broker b3") || strings.Contains(r.stdout, "APPLIED") {
-		t.Errorf("too much: %s", r.stdout)
+		t.Errorf("want no details of b3 and no APPLIED column, got %s", r.stdout)
 	}
 	if r := command(t, "", "status", "--api", url, "--json").want(t, exitOK); !strings.Contains(r.stdout, `"promotions_unclean": 1`) {
-		t.Errorf("json: %s", r.stdout)
+		t.Errorf("status --json printed %s, want 1 unclean promotion", r.stdout)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestStatusCountsTheClientsOfAllBrokers(t *testing.T) {
 			}
 		}
 		if len(c.want) == 2 && strings.Contains(r.stdout, "without") != strings.Contains(c.want[1], "without") {
-			t.Errorf("%s: %s", c.list, r.stdout)
+			t.Errorf("%s: want a note about missing clients only if a broker is not counted, got %s", c.list, r.stdout)
 		}
 	}
 }
@@ -135,9 +135,9 @@ func TestStatusIsWatchedUntilInterrupted(t *testing.T) {
 	p.stdout.waitFor(t, "asking again every second")
 	p.stdout.waitForCount(t, "Broker b1  running", 2)
 	if code := p.signal(t, os.Interrupt); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, p.stderr.waitFor(t, ""))
+		t.Fatalf("exit code %d, want 0: %s", code, p.stderr.waitFor(t, ""))
 	}
-	// The first time, it is a mistake.
+	// A failure of the first request ends the command.
 	command(t, "", "status", "--watch", "--api", "http://127.0.0.1:1").want(t, exitConnect)
 }
 
@@ -178,7 +178,7 @@ func TestTransferSaysWhatTheBrokerSays(t *testing.T) {
 		code, answer = c.code, c.answer
 		command(t, "", "transfer", "1", "b3", "--api", s.URL).want(t, c.exit, c.says)
 		if sent != `POST /api/cluster/transfer {"group":1,"to":"b3"}` {
-			t.Errorf("sent %q", sent)
+			t.Errorf("the command sent %q, want a transfer of group 1 to b3", sent)
 		}
 	}
 	command(t, "", "transfer", "x", "b3").want(t, exitUsage, `"x" is no group's number`)

@@ -11,14 +11,13 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// watchInterval is how often status --watch asks again.
+// watchInterval is the refresh interval of status --watch.
 const watchInterval = time.Second
 
-// resizeInterval is how often it looks whether its terminal has another size.
+// resizeInterval is how often status --watch checks the terminal's size.
 const resizeInterval = 100 * time.Millisecond
 
-// frame is one picture of a watched thing for elsewhere than a terminal, put together
-// before it is shown.
+// frame buffers one refresh of the status when it is not drawn full-screen.
 type frame struct {
 	bytes.Buffer
 	marks style
@@ -26,8 +25,8 @@ type frame struct {
 
 func (f *frame) style() style { return f.marks }
 
-// watchStatus shows the status every second until it is interrupted. A broker
-// that can't be reached is told and asked again: that is when one watches.
+// watchStatus shows the status every second until it is interrupted. If the broker becomes
+// unreachable, it prints the error and keeps trying, because users often watch during an outage.
 func watchStatus(c *cli.Context) error {
 	if isTerminal(c.App.Writer) && os.Getenv("TERM") != "dumb" && !c.Bool("json") {
 		return watchOnScreen(c)
@@ -45,7 +44,7 @@ func watchStatus(c *cli.Context) error {
 		case err != nil:
 			f.WriteString(visible(classify(err).Error()) + "\nasking again every second\n")
 		}
-		f.WriteByte('\n') // An empty line parts the pictures.
+		f.WriteByte('\n') // An empty line separates the frames.
 		if _, err := c.App.Writer.Write(f.Bytes()); err != nil {
 			return err
 		}
@@ -57,7 +56,7 @@ func watchStatus(c *cli.Context) error {
 	}
 }
 
-// watchOnScreen shows pictures that fit the terminal, whatever its size is now.
+// watchOnScreen draws the status full-screen, and adapts to the terminal's size.
 func watchOnScreen(c *cli.Context) error {
 	w := c.App.Writer
 	resized, again := time.NewTicker(resizeInterval), time.NewTicker(watchInterval)
@@ -96,7 +95,7 @@ func watchOnScreen(c *cli.Context) error {
 			}
 			if last == nil {
 				if got.err != nil {
-					return got.err // The first time, it is a mistake.
+					return got.err // A failure of the first request is probably a usage mistake.
 				}
 				if _, err := io.WriteString(w, openScreen); err != nil {
 					return err
@@ -124,7 +123,7 @@ func watchOnScreen(c *cli.Context) error {
 	}
 }
 
-// troubleOf tells that a broker could not be asked; what is below it is older.
+// troubleOf returns a block that shows err and marks the data below it as stale.
 func troubleOf(err error) []block {
 	if err == nil {
 		return nil
@@ -133,6 +132,6 @@ func troubleOf(err error) []block {
 	for text := range strings.SplitSeq(classify(err).Error(), "\n") {
 		b.lines = append(b.lines, pictureLine{text, alarmMark})
 	}
-	b.lines = append(b.lines, pictureLine{text: "asking again every second; this is how it was:"})
+	b.lines = append(b.lines, pictureLine{text: "asking again every second; last known state:"})
 	return []block{b}
 }

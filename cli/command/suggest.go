@@ -9,22 +9,22 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// suggestion is a word that may follow on a command line, with what a shell can say about it.
+// suggestion is a possible completion, with a description that the shell may show.
 type suggestion struct{ text, about string }
 
-// suggester finds what may stand in the place of the last word of a command line.
+// suggester finds the completions of the last word of a command line.
 type suggester struct {
 	app   *cli.App
-	path  []string // the names of the command
+	path  []string // the command and its subcommands
 	at    *cli.Command
 	given map[string]string // values of flags by their first name
 	args  []string
-	// ask returns names of things of a broker, as the API calls them.
+	// ask fetches object names from a broker. things is the kind of object, such as "queues".
 	ask func(s *suggester, things, prefix string) []suggestion
 }
 
-// suggest returns the words that begin with the last of words, which may be empty. files says
-// that the shell shall offer its files instead.
+// suggest returns the completions of the last word, which may be empty. files is true if the shell
+// should complete file names instead.
 func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	before, current := words[:len(words)-1], words[len(words)-1]
 	pending, flags := s.read(before)
@@ -49,8 +49,8 @@ func (s *suggester) suggest(words []string) (list []suggestion, files bool) {
 	return slices.DeleteFunc(list, func(o suggestion) bool { return !strings.HasPrefix(o.text, current) }), files
 }
 
-// read takes in the words before the one that is wanted. pending is the flag whose value that
-// is, if any, and flags says whether it may be a flag.
+// read parses the words before the one being completed. pending is the flag that still needs a
+// value, if any. flags reports whether the next word may be a flag.
 func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 	s.given, flags = map[string]string{}, true
 	for _, word := range words {
@@ -91,7 +91,7 @@ func (s *suggester) flag(word string) cli.Flag {
 	return flagOf(s.at, word)
 }
 
-// flags are those that the command has and that are not given yet.
+// flags returns the command's flags that are repeatable or not yet given.
 func (s *suggester) flags() []suggestion {
 	list := []suggestion{{"--help", "show help"}}
 	if s.at == nil {
@@ -128,13 +128,13 @@ func usageOf(f cli.Flag) string {
 	return ""
 }
 
-// flagWordsOf are the values of flags that have a few.
+// flagWordsOf lists the values of flags that take keywords.
 var flagWordsOf = map[string]string{
 	"output": "body raw json", "ack-quorum": "majority all leader", "tags": "administrator monitoring management",
 	"fsync": "always interval never", "log-level": "debug info warn error", "log-format": "text json",
 }
 
-// placeholder is what stands in a flag's usage for its value: `QUEUE`.
+// placeholder matches the name of the value in a flag's usage text, such as `QUEUE`.
 var placeholder = regexp.MustCompile("`([^`]+)`")
 
 func (s *suggester) valuesOf(f cli.Flag, prefix string) ([]suggestion, bool) {
@@ -164,7 +164,7 @@ func wordsOf(words string) (list []suggestion) {
 	return list
 }
 
-// arguments are for the place behind those that are given, by what the command's help calls it.
+// arguments completes the next positional argument, based on its placeholder in ArgsUsage.
 func (s *suggester) arguments(prefix string) ([]suggestion, bool) {
 	places := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(s.at.ArgsUsage))
 	if s.path[0] == "publish" && (s.given["exchange"] != "" || s.given["routing-key"] != "") || len(places) == 0 {
@@ -186,7 +186,7 @@ func (s *suggester) arguments(prefix string) ([]suggestion, bool) {
 	return s.things(place, prefix)
 }
 
-// named is of what NAME is one; "" if it is to be new.
+// named returns the kind of object that NAME refers to, or "" if the command creates the object.
 func (s *suggester) named() string {
 	if slices.ContainsFunc(s.path, func(word string) bool { return word == "declare" || word == "add" }) {
 		return ""
@@ -199,7 +199,7 @@ func (s *suggester) named() string {
 	return ""
 }
 
-// things are what a place in a command's help can be filled with.
+// things returns the completions for a placeholder such as QUEUE.
 func (s *suggester) things(place, prefix string) ([]suggestion, bool) {
 	switch place {
 	case "DIR", "PATH", "FILE":

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// suggestTimeout is how long somebody who types waits for names.
+	// suggestTimeout is how long completion waits for a broker.
 	suggestTimeout = 700 * time.Millisecond
 	maxSuggested   = 200
-	// maxSoughtPrefix bounds the pattern that a broker is asked to look for.
+	// maxSoughtPrefix is the maximum length of the prefix that is sent to the broker.
 	maxSoughtPrefix = 50
 )
 
-// namesOf asks the broker that the command line and the environment name. Nobody is told if
-// there is none: the line that is typed would be lost among errors.
+// namesOf returns a function that fetches names from the broker given on the command line or in the
+// environment. The function prints no errors, because they would garble the line being typed.
 func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []suggestion {
 	return func(s *suggester, things, prefix string) []suggestion {
 		addresses, vhost := s.whom()
@@ -47,7 +47,7 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 	}
 }
 
-// whom returns the APIs to ask, as --api lists them, and the vhost that the command is for.
+// whom returns the comma-separated API URLs to query, and the command's vhost.
 func (s *suggester) whom() (addresses, vhost string) {
 	addresses = cmp.Or(s.given["api"], os.Getenv("MIRRORMQ_API"), defaultAPI)
 	if s.flag("url") == nil {
@@ -71,9 +71,9 @@ func (s *suggester) whom() (addresses, vhost string) {
 	return strings.Join(beside, ","), vhost
 }
 
-// apiBeside is where the API of an AMQP broker is by RabbitMQ's convention, which mirrormq
-// cluster follows: 10000 ports further. It is "" for other ports: who listens there need not be
-// one that may see the password.
+// apiBeside derives the API URL from an AMQP URI by adding 10000 to the port. That is RabbitMQ's
+// convention, which mirrormq cluster follows. For unusual ports it returns "", so that the password
+// is not sent to an unrelated server.
 func apiBeside(uri amqp.URI) string {
 	if uri.Port < 5671 || uri.Port >= 5700 {
 		return ""
@@ -88,7 +88,7 @@ func apiBeside(uri amqp.URI) string {
 	return at.String()
 }
 
-// names lists things that begin with a prefix.
+// names lists objects of one kind. The broker filters queues and exchanges by prefix.
 func (a *api) names(ctx context.Context, things, vhost, prefix string) (list []suggestion, err error) {
 	var found []struct {
 		Name string `json:"name"`
@@ -125,7 +125,7 @@ func (a *api) names(ctx context.Context, things, vhost, prefix string) (list []s
 		return list, nil
 	}
 	for _, thing := range found {
-		if thing.Name != "" { // The default exchange has none to type.
+		if thing.Name != "" { // The default exchange has no name.
 			list = append(list, suggestion{text: thing.Name})
 		}
 	}

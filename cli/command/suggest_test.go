@@ -68,7 +68,7 @@ func TestNamesComeFromTheBrokerOfTheLine(t *testing.T) {
 		{"", "", "consume ", "http://guest:guest@127.0.0.1:15672", "/"},
 		{"", "", "consume --url amqps://u:p@h:5671/v%2F ", "https://u:p@h:15671", "v/"},
 		{"", "amqp://a,amqp://b:5673/v", "consume ", "http://guest:guest@a:15672,http://guest:guest@b:15673", "v"},
-		{"", "", "consume --url amqp://h:7000 ", "", "/"}, // Who knows who listens at 17000.
+		{"", "", "consume --url amqp://h:7000 ", "", "/"}, // An unrelated server might listen on port 17000.
 		{"http://x", "amqp://h:7000/v", "consume ", "http://x", "v"},
 		{"http://x", "", "consume --url amqp://h ", "http://guest:guest@h:15672", "/"},
 		{"http://x", "", "leader --vhost v ", "http://x", "v"},
@@ -81,7 +81,7 @@ func TestNamesComeFromTheBrokerOfTheLine(t *testing.T) {
 		words := strings.Split(c.line, " ")
 		s.read(words[:len(words)-1])
 		if addresses, vhost := s.whom(); addresses != c.addresses || vhost != c.vhost {
-			t.Errorf("%+v: got %s, %s", c, addresses, vhost)
+			t.Errorf("%+v: got APIs %q and vhost %q, want %q and %q", c, addresses, vhost, c.addresses, c.vhost)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestLinesAreReadAsShellsDo(t *testing.T) {
 	for _, c := range []struct {
 		line     string
 		words    []string
-		name     string // that is completed
+		name     string // the completion to insert
 		replaced string
 		want     string
 	}{
@@ -115,7 +115,7 @@ func TestLinesAreReadAsShellsDo(t *testing.T) {
 	}
 	for line, want := range map[string]bool{"m get q > ": true, "m get q >f": true, "m get q 2>f x": false, "m get q > f x": false, "m get '>": false} {
 		if words, last := splitLine(line); last.redirected != want || slices.Contains(words[:len(words)-1], "f") {
-			t.Errorf("%s: %q, redirected %t", line, words, last.redirected)
+			t.Errorf("%s: words %q, redirected %t; want %t, and no redirection target among the earlier words", line, words, last.redirected, want)
 		}
 	}
 }
@@ -129,10 +129,10 @@ func TestShellsGetNamesOfQueues(t *testing.T) {
 	command(t, "", "completion", "words", "--", "consume", "ord").want(t, exitOK).wantOut(t, "order one\t\norder:two\t\n")
 	command(t, "", "completion", "words", "--line", "mirrormq consume order:", "--replaces=").want(t, exitOK).wantOut(t, "two\n")
 	if r := command(t, "", "completion", "words", "--", "log", "verify", "").want(t, exitFailure); r.stdout+r.stderr != "" {
-		t.Errorf("for files it says %s%s", r.stdout, r.stderr)
+		t.Errorf("want no output when completing files, got %s%s", r.stdout, r.stderr)
 	}
 	t.Setenv("MIRRORMQ_API", "http://127.0.0.1:1")
 	if r := command(t, "", "completion", "words", "--", "consume", "").want(t, exitOK); r.stdout+r.stderr != "" {
-		t.Errorf("without a broker it says %s%s", r.stdout, r.stderr)
+		t.Errorf("want no output without a broker, got %s%s", r.stdout, r.stderr)
 	}
 }

@@ -11,25 +11,24 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// supervisor is systemd, or who speaks its protocol, where it has started this program: the
-// variable NOTIFY_SOCKET says where it listens. Elsewhere nobody is told.
+// supervisor reports the broker's state to systemd, or to any service manager that speaks its
+// protocol. It sends to NOTIFY_SOCKET, and does nothing if that variable is unset.
 //
-// Its watchdog counts from the first ready on, and so has to be fed from there until the broker
-// stops, whatever that waits for meanwhile. One goroutine at a time calls the methods.
+// The watchdog starts with the first call to ready. It must be fed from then until the broker
+// stops, even while the broker is waiting. The methods must not be called concurrently.
 type supervisor struct {
 	logger *slog.Logger
-	asked  atomic.Pointer[supervised] // by follow
-	end    func()                     // ends follow and waits for it; nil before it begins
+	asked  atomic.Pointer[supervised] // the broker that follow polls
+	end    func()                     // stops follow and waits for it; nil until follow starts
 }
 
-// supervised is a broker, as far as a supervisor wants to know.
+// supervised is the part of a broker that the supervisor uses.
 type supervised interface {
 	Condition() string
 	CheckProgress(context.Context) error
 }
 
-// newcomer stands for a broker that has ended, to start again as a new member of its cluster,
-// until the next one is there.
+// newcomer stands in for a broker while it restarts as a new member of its cluster.
 type newcomer struct{}
 
 func (newcomer) Condition() string {
@@ -39,13 +38,13 @@ func (newcomer) CheckProgress(context.Context) error { return nil }
 
 func (s *supervisor) tell(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		s.logger.Warn("the supervisor can't be told how the broker stands", "err", err)
+		s.logger.Warn("cannot send the broker's status to the supervisor", "err", err)
 	}
 }
 
-// ready is said once clients are served. A broker that has to wait for others says it too:
-// whoever starts one after the other would wait for ever. From the first time on the supervisor is
-// told how b stands, until ctx ends or the broker stops.
+// ready notifies the supervisor that the broker has started. It is also called while the broker
+// waits for other brokers; otherwise starting them one at a time would hang. The first call starts
+// periodic status reports, which continue until ctx ends or the broker stops.
 func (s *supervisor) ready(ctx context.Context, b supervised) {
 	s.watched(b)
 	s.tell(daemon.SdNotifyReady + "\nSTATUS=" + b.Condition())
@@ -64,29 +63,29 @@ func (s *supervisor) ready(ctx context.Context, b supervised) {
 	}
 }
 
-// watched has the supervisor told of b from now on, if it is told already.
+// watched makes b the subject of the periodic status reports.
 func (s *supervisor) watched(b supervised) { s.asked.Store(&b) }
 
-// reloading is said before a reload, and ready after it.
+// reloading announces a reload. Call ready when the reload is done.
 func (s *supervisor) reloading() {
 	s.tell(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() + "STATUS=taking up the configuration")
 }
 
-// stopping is said before a stop that takes up to patience: the supervisor's own is as long then.
+// stopping announces a stop, and extends the supervisor's timeout to cover patience.
 func (s *supervisor) stopping(patience time.Duration) {
 	s.release()
 	s.tell(fmt.Sprintf("%s\nSTATUS=stopping\nEXTEND_TIMEOUT_USEC=%d", daemon.SdNotifyStopping, (patience + 5*time.Second).Microseconds()))
 }
 
-// release ends what ready has begun.
+// release stops the periodic status reports.
 func (s *supervisor) release() {
 	if s.end != nil {
 		s.end()
 	}
 }
 
-// follow tells how the broker stands until ctx ends, and feeds the watchdog while it makes
-// progress. What has come to a halt has a few chances until the watchdog ends the broker.
+// follow reports the broker's status until ctx ends, and feeds the watchdog while the broker makes
+// progress. It checks four times per watchdog period, so a brief stall does not kill the broker.
 func (s *supervisor) follow(ctx context.Context) {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
@@ -114,7 +113,7 @@ func (s *supervisor) follow(ctx context.Context) {
 			case ctx.Err() != nil:
 				return
 			case err != nil:
-				s.logger.Error("the broker makes no progress; the watchdog is to end it", "err", err)
+				s.logger.Error("the broker makes no progress; the watchdog will end it", "err", err)
 				state = "STATUS=no progress: " + err.Error()
 			default:
 				state += "\n" + daemon.SdNotifyWatchdog

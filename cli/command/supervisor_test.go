@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// supervise has this process, and those that it starts, tell a supervisor how they stand. The
-// function it returns gives the next thing told.
+// supervise sets up a fake supervisor for this process and its children. The returned function
+// waits for the next notification.
 func supervise(t *testing.T) (next func() string) {
 	t.Helper()
 	address := net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"}
@@ -35,7 +35,7 @@ func supervise(t *testing.T) (next func() string) {
 		_ = l.SetReadDeadline(time.Now().Add(30 * time.Second))
 		n, err := l.Read(buffer)
 		if err != nil {
-			t.Fatalf("the supervisor is told nothing more: %v", err)
+			t.Fatalf("the supervisor got no further notification: %v", err)
 		}
 		return string(buffer[:n])
 	}
@@ -68,7 +68,7 @@ func TestASupervisorIsToldHowTheBrokerStands(t *testing.T) {
 	}
 }
 
-// serveWithoutMajority runs b1 of three brokers. Where the others should be nobody answers.
+// serveWithoutMajority runs only b1 of a cluster of three brokers.
 func serveWithoutMajority(t *testing.T) *process {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -80,18 +80,18 @@ func serveWithoutMajority(t *testing.T) *process {
 		"--name", "b1", "--cluster", fmt.Sprintf("b1=127.0.0.1:0,b2=%s,b3=%[1]s", l.Addr()))
 }
 
-// One of three that started alone was ended by the watchdog every minute.
+// Regression test: the watchdog used to kill a broker every minute while it waited for its cluster.
 func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	next := supervise(t)
 	p := serveWithoutMajority(t)
 	const waits = "STATUS=clients have to wait: b1 has no majority of the brokers: it can't reach b2, b3"
 	for _, want := range []string{"READY=1\n" + waits, waits + "\nWATCHDOG=1", waits + "\nWATCHDOG=1"} {
 		if got := next(); got != want {
-			t.Fatalf("the supervisor is told %q, want %q", got, want)
+			t.Fatalf("the supervisor got %q, want %q", got, want)
 		}
 	}
 	if code := p.signal(t, syscall.SIGTERM); code != exitOK {
-		t.Errorf("the supervisor's stop ends it with %d: %s", code, p.stderr.waitFor(t, ""))
+		t.Errorf("exit code %d after SIGTERM, want 0: %s", code, p.stderr.waitFor(t, ""))
 	}
 }
 
@@ -99,11 +99,11 @@ func TestCtrlCOfABrokerThatWaitsForOthersIsAnInterruption(t *testing.T) {
 	p := serveWithoutMajority(t)
 	p.stderr.waitFor(t, "clients are refused until most brokers can be reached")
 	if code := p.signal(t, os.Interrupt); code != exitInterrupted {
-		t.Errorf("it ended with %d: %s", code, p.stderr.waitFor(t, ""))
+		t.Errorf("exit code %d after Ctrl-C, want 130: %s", code, p.stderr.waitFor(t, ""))
 	}
 }
 
-// halting is a broker that makes progress until it is told not to.
+// halting is a fake broker that makes progress until halted is set.
 type halting struct{ halted atomic.Bool }
 
 func (*halting) Condition() string { return "clients have to wait" }
@@ -122,26 +122,26 @@ func TestABrokerThatHaltsDoesNotFeedTheWatchdog(t *testing.T) {
 	s.ready(t.Context(), b)
 	for _, want := range []string{"READY=1\nSTATUS=clients have to wait", "STATUS=clients have to wait\nWATCHDOG=1"} {
 		if got := next(); got != want {
-			t.Fatalf("the supervisor is told %q, want %q", got, want)
+			t.Fatalf("the supervisor got %q, want %q", got, want)
 		}
 	}
 	b.halted.Store(true)
 	const halted = "STATUS=no progress: a loop does not answer"
 	got := next()
-	for strings.HasSuffix(got, "\nWATCHDOG=1") { // What was on its way.
+	for strings.HasSuffix(got, "\nWATCHDOG=1") { // Skip the notifications that were already in flight.
 		got = next()
 	}
 	for range 3 {
 		if got != halted {
-			t.Fatalf("the supervisor is told %q, want %q", got, halted)
+			t.Fatalf("the supervisor got %q, want %q", got, halted)
 		}
 		got = next()
 	}
-	s.watched(newcomer{}) // A successor has its own chances.
+	s.watched(newcomer{}) // A restarting broker feeds the watchdog again.
 	for got == halted {
 		got = next()
 	}
 	if !strings.HasSuffix(got, "as a new member of the cluster\nWATCHDOG=1") {
-		t.Errorf("the supervisor is told %q", got)
+		t.Errorf("the supervisor got %q, want the new member's status and WATCHDOG=1", got)
 	}
 }

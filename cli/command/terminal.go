@@ -7,15 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// forTerminal says whether what is written to w comes to a terminal, which obeys control
-// characters: those in a message could move its cursor, or type for its user.
+// forTerminal reports whether output to w reaches a terminal. Such output must be escaped: control
+// characters in a message could move the cursor or inject input.
 func forTerminal(w io.Writer) bool {
 	_, marked := w.(interface{ style() style })
 	return marked || isTerminal(w)
 }
 
-// obeyed says whether a terminal might do something with r rather than show it: control
-// characters, and those that turn the direction of the text around them. A tab is harmless.
+// obeyed reports whether a terminal might interpret r instead of displaying it. That applies to
+// control characters other than tab, and to characters that change the text direction.
 func obeyed(r rune) bool {
 	switch {
 	case r == '\t':
@@ -26,8 +26,8 @@ func obeyed(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069
 }
 
-// visible writes what a terminal would obey as \u001b, which is right in JSON too, and bytes
-// that are no UTF-8 as \x9b. Ends of line stay.
+// visible escapes control characters as \u001b, which is also valid in JSON, and invalid UTF-8
+// bytes as \x9b. It keeps line endings.
 func visible(text string) string {
 	if strings.IndexFunc(text, func(r rune) bool { return obeyed(r) && r != '\n' || r == utf8.RuneError }) < 0 {
 		return text
@@ -48,7 +48,7 @@ func visible(text string) string {
 	return b.String()
 }
 
-// visibleCell is visible for a table, whose rows have one line.
+// visibleCell is like visible, but also escapes newlines and tabs for use in a table.
 func visibleCell(text string) string {
 	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(visible(text))
 }

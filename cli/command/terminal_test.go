@@ -56,7 +56,7 @@ func TestMessagesAreEscapedOnTerminalsOnly(t *testing.T) {
 			}
 		}
 		if terminal.String() != test.terminal || pipe.String() != test.pipe {
-			t.Errorf("%s: %q on a terminal, %q into a pipe", test.format, terminal.String(), pipe.String())
+			t.Errorf("%s: %q on a terminal, %q into a pipe; want %q and %q", test.format, terminal.String(), pipe.String(), test.terminal, test.pipe)
 		}
 	}
 }

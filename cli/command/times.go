@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// parseTime reads a time as people write it: with a unit, up to days and weeks.
+// parseTime parses a duration. Unlike time.ParseDuration, it also accepts days and weeks.
 func parseTime(text string) (time.Duration, error) {
 	text = strings.TrimSpace(text)
 	if d, err := time.ParseDuration(text); err == nil {
@@ -28,7 +28,7 @@ func parseTime(text string) (time.Duration, error) {
 	return 0, errors.New("no time: write 500ms, 30s, 5m, 2h or 7d")
 }
 
-// timeFlag is a DurationFlag that takes what parseTime does.
+// timeFlag is a DurationFlag that uses parseTime.
 type timeFlag struct{ *cli.DurationFlag }
 
 // Apply implements cli.Flag.

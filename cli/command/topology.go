@@ -24,10 +24,10 @@ func declareCommand() *cli.Command {
    mirrormq queue declare recent --arg x-max-length:=1000
    mirrormq queue declare orders --passive        (only check that it exists)`,
 			Flags: amqpFlags(
-				&cli.StringFlag{Name: "type", Usage: "`TYPE`: classic or quorum; here both are mirrored"},
+				&cli.StringFlag{Name: "type", Usage: "`TYPE`: classic or quorum; MirrorMQ mirrors both"},
 				&cli.StringFlag{Name: "ack-quorum", Usage: "confirm publishes at `QUORUM`: leader, a number, majority or all"},
 				&cli.BoolFlag{Name: "transient", Usage: "not durable: gone with the broker"},
-				&cli.BoolFlag{Name: "auto-delete", Usage: "delete with the last consumer"},
+				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create it; exit code 4 if it is missing"},
 				argFlag("queue"), jsonFlag(),
 			),
@@ -40,7 +40,7 @@ func declareCommand() *cli.Command {
 			Flags: amqpFlags(
 				&cli.StringFlag{Name: "type", Value: "direct", Usage: "`TYPE`: direct, fanout, topic, headers"},
 				&cli.BoolFlag{Name: "transient", Usage: "not durable: gone with the broker"},
-				&cli.BoolFlag{Name: "auto-delete", Usage: "delete with the last binding"},
+				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
 				&cli.BoolFlag{Name: "internal", Usage: "reached through bindings only, not by publishers"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create it; exit code 4 if it is missing"},
 				argFlag("exchange"), jsonFlag(),
@@ -50,7 +50,7 @@ func declareCommand() *cli.Command {
 	}
 }
 
-// say tells a person what was done.
+// say prints a line for the user to standard error.
 func say(c *cli.Context, format string, args ...any) {
 	_, _ = fmt.Fprintf(escaping(c.App.ErrWriter), asTyped(format)+"\n", args...)
 }
@@ -81,7 +81,7 @@ func declareQueue(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if args[0] == "" && !c.Bool("json") { // The broker made a name up: that is the result.
+		if args[0] == "" && !c.Bool("json") { // Print the name that the broker generated.
 			_, err := fmt.Fprintln(escaping(c.App.Writer), q.Name)
 			return err
 		}
@@ -142,8 +142,8 @@ func bindCommand() *cli.Command {
 func unbindCommand() *cli.Command {
 	return &cli.Command{
 		Name: "unbind", Usage: "remove a binding", ArgsUsage: "EXCHANGE DESTINATION",
-		Description: `The routing key and arguments must be those of the binding. A binding that is
-not there is no error.
+		Description: `The routing key and arguments must match the binding. The command also succeeds if
+the binding does not exist.
 
 Examples:
    mirrormq unbind logs errors --routing-key '*.error'`,
@@ -211,7 +211,7 @@ Examples:
 
 func deleteCommand() *cli.Command {
 	unused := &cli.BoolFlag{Name: "if-unused", Usage: "only if nothing uses it"}
-	ifExists := &cli.BoolFlag{Name: "if-exists", Usage: "a missing one is no error"}
+	ifExists := &cli.BoolFlag{Name: "if-exists", Usage: "succeed even if it does not exist"}
 	return &cli.Command{
 		Name: "delete", Usage: "delete a queue or an exchange",
 		Subcommands: []*cli.Command{{
@@ -230,9 +230,8 @@ func deleteCommand() *cli.Command {
 	}
 }
 
-// exists runs a passive declare on a channel of its own, which an error
-// closes. AMQP's delete is silent about what was not there; a person who
-// mistyped a name should know.
+// exists runs a passive declare. It uses a separate channel, because an error closes the channel.
+// AMQP's delete succeeds for a missing object, but a user who mistypes a name should get an error.
 func exists(s *session, passive func(*amqp.Channel) error) error {
 	ch, err := s.conn.Channel()
 	if err != nil {
@@ -284,8 +283,8 @@ func deleteExchange(c *cli.Context) error {
 	})
 }
 
-// missing says whether err is that of a thing that isn't there and need not be, which it
-// reports as deleted.
+// missing handles the error from exists. If the object is missing and --if-exists is set, it prints
+// that there is nothing to delete and returns true.
 func missing(c *cli.Context, err error, result any) (bool, error) {
 	if err == nil {
 		return false, nil
@@ -296,8 +295,8 @@ func missing(c *cli.Context, err error, result any) (bool, error) {
 	return true, report(c, result, "nothing to delete: %v", classify(err))
 }
 
-// notMade is the error of a command for which a queue or an exchange has to be there already:
-// to declare it is no advice.
+// notMade replaces the hint of a not-found error. The usual advice to declare the object makes no
+// sense for purge and delete.
 func notMade(err error) error {
 	f := classify(err)
 	if f.code == exitNotFound && !strings.Contains(f.hint, blankCounts) {

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// README's tour as it stands there, typed at once and typed while messages flow: the
-// leader of the queue is killed, which serves the publisher and the consumer too, and
-// every message comes once.
+// The test runs the README's tour twice: without pauses, and with the kill delayed until messages
+// flow. The tour kills the queue's leader, which also serves the publisher and the consumer. Every
+// message must arrive exactly once.
 func TestTheTour(t *testing.T) {
 	t.Run("typed at once", func(t *testing.T) { tour(t, "") })
 	t.Run("typed while messages flow", func(t *testing.T) {
@@ -18,8 +18,8 @@ func TestTheTour(t *testing.T) {
 	})
 }
 
-// tour plays README's commands behind `make run`, with fewer messages, and with
-// something else in the place of "kill" at the beginning of a line if that is given.
+// tour runs the README's commands that follow `make run`, with fewer messages. A non-empty kill
+// replaces the word "kill" at the start of a line.
 func tour(t *testing.T, kill string) {
 	dir := t.TempDir()
 	self, err := os.Executable()
@@ -40,7 +40,7 @@ func tour(t *testing.T, kill string) {
 	shell.Stderr = said
 	out, err := shell.Output()
 	if err != nil {
-		t.Fatalf("%v: %s\n%s", err, out, said.waitFor(t, ""))
+		t.Fatalf("the tour failed: %v: %s\n%s", err, out, said.waitFor(t, ""))
 	}
 	for _, want := range []string{"first message\n", "\n3000\n", "DOWN", "0 unclean"} {
 		if !strings.Contains(string(out), want) {
@@ -48,11 +48,11 @@ func tour(t *testing.T, kill string) {
 		}
 	}
 	if !strings.Contains(l.stderr.waitFor(t, " has died: signal: killed"), "start it again with: ") {
-		t.Error("it doesn't say how to start the killed broker")
+		t.Error("the cluster doesn't say how to start the killed broker")
 	}
 }
 
-// tourCommands are the blocks of README that use the program that make has built.
+// tourCommands returns the README's code blocks that run the program built by make.
 func tourCommands(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile("../../README.md")

@@ -14,11 +14,11 @@ import (
 func transferCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "transfer",
-		Usage:     "have another broker lead a group",
+		Usage:     "transfer a group's leadership to another broker",
 		ArgsUsage: "GROUP BROKER",
-		Description: `Any broker of the cluster can be asked. Groups are numbered as status shows them.
-The group stays with that broker until it stops or is lost; publishers and
-consumers notice a pause of some milliseconds.
+		Description: `--api can name any broker of the cluster. GROUP is a number from mirrormq status.
+BROKER leads the group until it stops or is lost. Publishers and consumers notice a
+pause of a few milliseconds.
 
 Examples:
    mirrormq transfer 1 b3
@@ -48,7 +48,7 @@ func transfer(ctx context.Context, c *cli.Context, a *api, group uint32, to stri
 	var f *failure
 	switch {
 	case errors.As(err, &f) && f.code == exitNotFound:
-		return fail(exitNotFound, "see mirrormq status for those that there are", "there is no group %d", group)
+		return fail(exitNotFound, "see mirrormq status for the list of groups", "there is no group %d", group)
 	case err != nil:
 		return err
 	}

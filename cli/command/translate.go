@@ -14,13 +14,13 @@ import (
 func translateCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "translate",
-		Usage:     "write a rabbitmq.conf as a configuration of mirrormq serve",
+		Usage:     "convert a rabbitmq.conf to a configuration for mirrormq serve",
 		ArgsUsage: "FILE",
-		Description: `Standard output gets YAML for mirrormq serve --config: each line with the setting
-that it comes from, and those without a counterpart as comments that say why. -
-reads standard input. Users, queues and policies come by mirrormq definitions import.
-Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
+		Description: `Prints YAML for mirrormq serve --config. Each line names the setting that it comes
+from. Settings without a counterpart become comments that say why. Use - for
+standard input. For users, queues and policies, use mirrormq definitions import.
 
+Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
 If leaving out a setting would weaken security, the command names it, writes no YAML
 and ends with exit code 2. --allow-weaker confirms that you accept this.
 
@@ -67,7 +67,8 @@ func translate(c *cli.Context, path string) error {
 	return err
 }
 
-// tellLosses names the settings whose loss matters. It fails if one weakens security, unless that is confirmed.
+// tellLosses prints the important settings that were left out. It fails if that weakens security,
+// unless --allow-weaker is set.
 func tellLosses(c *cli.Context, left []rabbitconf.Left) error {
 	var risky int64
 	for _, l := range left {
@@ -91,7 +92,7 @@ func lossText(l rabbitconf.Left) string {
 	return visibleCell(fmt.Sprintf("%s, %s: %s", l.Place(), l.Key, l.Why))
 }
 
-// translated is a translation as a configuration file.
+// translated formats a translation as a configuration file.
 func translated(t rabbitconf.Translation) (string, error) {
 	var b strings.Builder
 	for _, f := range t.Flags {
@@ -99,7 +100,7 @@ func translated(t rabbitconf.Translation) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if strings.Contains(f.Value, "\n") { // A block of lines would swallow the comment.
+		if strings.Contains(f.Value, "\n") { // The comment would become part of a YAML block scalar.
 			value = fmt.Appendf(nil, "%q", f.Value)
 		}
 		from := f.Note

@@ -17,7 +17,7 @@ import (
 func userCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "user",
-		Usage: "manage users and what they may do",
+		Usage: "manage users and their permissions",
 		Subcommands: []*cli.Command{
 			userListCommand(), userAddCommand(), userPasswordCommand(), userTagsCommand(),
 			userPermitCommand(), userForbidCommand(), userDeleteCommand(),
@@ -25,7 +25,7 @@ func userCommand() *cli.Command {
 	}
 }
 
-// userAction runs f with the API and the user whom the first argument names.
+// userAction returns an action that calls f with the API and the user name from the first argument.
 func userAction(f func(ctx context.Context, c *cli.Context, a *api, name string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := positional(c, "a user's name")
@@ -38,7 +38,7 @@ func userAction(f func(ctx context.Context, c *cli.Context, a *api, name string)
 
 func userPath(name string) string { return "users/" + url.PathEscape(name) }
 
-// noSuchUser says better than the API what a missing path means.
+// noSuchUser rewords a not-found error to name the user.
 func noSuchUser(name string, err error) error {
 	var f *failure
 	if errors.As(err, &f) && f.code == exitNotFound {
@@ -49,7 +49,7 @@ func noSuchUser(name string, err error) error {
 
 func userListCommand() *cli.Command {
 	return &cli.Command{
-		Name: "list", Usage: "list users, their tags and what they may do in which vhost",
+		Name: "list", Usage: "list users with their tags and their permissions in each vhost",
 		Flags: apiFlags(),
 		Action: func(c *cli.Context) error {
 			if _, err := positional(c); err != nil {

@@ -15,16 +15,16 @@ import (
 
 func userAddCommand() *cli.Command {
 	return &cli.Command{
-		Name: "add", Usage: "make a user, who may do nothing yet", ArgsUsage: "NAME",
-		Description: `Asks for the password, or reads it with --password-stdin. What the user may do
-in a vhost is for mirrormq user permit to say; tags are for the HTTP API and
-the commands that use it: administrator, monitoring, management.
+		Name: "add", Usage: "create a user without permissions", ArgsUsage: "NAME",
+		Description: `Prompts for the password, or reads it with --password-stdin. Grant permissions in a
+vhost with mirrormq user permit. The tags administrator, monitoring and management
+give access to the HTTP API and the commands that use it.
 
 Examples:
    mirrormq user add shop
    mirrormq user add root --tags administrator
    mirrormq user add shop --password-stdin < /run/secrets/shop`,
-		Flags:  apiFlags(passwordFlag(), &cli.StringFlag{Name: "tags", Usage: "a comma list of `TAGS`"}),
+		Flags:  apiFlags(passwordFlag(), &cli.StringFlag{Name: "tags", Usage: "comma-separated `TAGS`"}),
 		Action: userAction(userAdd),
 	}
 }
@@ -44,8 +44,8 @@ func userAdd(ctx context.Context, c *cli.Context, a *api, name string) error {
 		"user %q is there; let it use a vhost with: mirrormq user permit %s", name, shellWord(name))
 }
 
-// putPassword gives a user tags, and a password that is asked for now. How long
-// that takes is for the person to say: the API has its --timeout afterwards.
+// putPassword prompts for a password, and sets it together with the user's tags. --timeout starts
+// only after the password has been entered.
 func (a *api) putPassword(ctx context.Context, c *cli.Context, name string, tags []string) error {
 	password, err := newPassword(c, name)
 	if err != nil {
@@ -60,7 +60,7 @@ func (a *api) putPassword(ctx context.Context, c *cli.Context, name string, tags
 	}{password, tags}, nil)
 }
 
-// splitTags reads a comma list; never nil, which JSON would print as null.
+// splitTags parses a comma-separated list. It never returns nil, which JSON would print as null.
 func splitTags(list string) []string {
 	tags := []string{}
 	for tag := range strings.SplitSeq(list, ",") {
@@ -73,8 +73,8 @@ func splitTags(list string) []string {
 
 func userPasswordCommand() *cli.Command {
 	return &cli.Command{
-		Name: "password", Usage: "give a user another password", ArgsUsage: "NAME",
-		Description: `It counts from the next login on: connections that are open stay.
+		Name: "password", Usage: "change a user's password", ArgsUsage: "NAME",
+		Description: `The new password applies from the next login. Open connections stay open.
 
 Examples:
    mirrormq user password shop
@@ -95,7 +95,7 @@ Examples:
 
 func userTagsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "tags", Usage: "say which tags a user has: all others are taken away", ArgsUsage: "NAME [TAG …]",
+		Name: "tags", Usage: "replace a user's tags", ArgsUsage: "NAME [TAG …]",
 		Description: `Tags say what a user sees and may do over HTTP: administrator (everything),
 monitoring (sees the cluster and all connections), management (sees its own
 connections and vhosts). Clients of AMQP need none.
@@ -120,7 +120,7 @@ func userTags(ctx context.Context, c *cli.Context, a *api, name string, tags []s
 	if err := a.get(ctx, userPath(name), &u); err != nil {
 		return noSuchUser(name, err)
 	}
-	// The hash goes along: who is put without a password has none.
+	// Send the hash too: a PUT without it would clear the password.
 	err := a.do(ctx, http.MethodPut, userPath(name), struct {
 		Hash      string   `json:"password_hash"`
 		Algorithm string   `json:"hashing_algorithm,omitempty"`
@@ -145,17 +145,17 @@ func permissionPath(vhost, user string) string {
 
 func userPermitCommand() *cli.Command {
 	return &cli.Command{
-		Name: "permit", Usage: "say what a user may do in a vhost", ArgsUsage: "NAME",
-		Description: `Each is a regular expression (RE2's) that must match somewhere in the name of a
-queue or an exchange; '' allows nothing. What was permitted before is replaced,
-on open connections too.
+		Name: "permit", Usage: "set a user's permissions in a vhost", ArgsUsage: "NAME",
+		Description: `Each PATTERN is a regular expression in RE2 syntax. It may match any part of the
+name of a queue or an exchange; '' allows nothing. The new permissions replace the
+old ones, on open connections too.
 
 Examples:
    mirrormq user permit shop                            (everything in /)
    mirrormq user permit shop --configure '' --write '^orders$' --read ''
    mirrormq user permit shop --vhost test`,
 		Flags: apiFlags(vhostFlag(),
-			&cli.StringFlag{Name: "configure", Value: ".*", Usage: "declare and delete what `PATTERN` matches"},
+			&cli.StringFlag{Name: "configure", Value: ".*", Usage: "declare and delete queues and exchanges that `PATTERN` matches"},
 			&cli.StringFlag{Name: "write", Value: ".*", Usage: "publish to exchanges and bind queues that `PATTERN` matches"},
 			&cli.StringFlag{Name: "read", Value: ".*", Usage: "consume and get from queues that `PATTERN` matches, and bind to such exchanges"},
 		),
@@ -177,8 +177,8 @@ Examples:
 
 func userForbidCommand() *cli.Command {
 	return &cli.Command{
-		Name: "forbid", Usage: "take all permissions in a vhost from a user", ArgsUsage: "NAME",
-		Description: `Open connections stay, and may do nothing more there.
+		Name: "forbid", Usage: "remove a user's permissions in a vhost", ArgsUsage: "NAME",
+		Description: `The user's connections stay open, but lose their permissions in the vhost.
 
 Examples:
    mirrormq user forbid shop
@@ -202,7 +202,7 @@ Examples:
 func userDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Usage: "delete a user, and close its connections", ArgsUsage: "NAME",
-		Description: `The last administrator stays.
+		Description: `The last administrator can't be deleted.
 
 Examples:
    mirrormq user delete shop

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Other tags are no other password, whatever RabbitMQ it has its hash of.
+// Changing a user's tags keeps the password, whichever of RabbitMQ's algorithms hashed it.
 func TestTagsLeaveThePassword(t *testing.T) {
 	_, api := startBroker(t)
 	sum := sha512.Sum512([]byte("saltsecret"))
@@ -49,14 +49,14 @@ func TestUsersAndVhosts(t *testing.T) {
 	run("", "user list").want(t, exitOK).wantOut(t, "NAME   TAGS           VHOST  CONFIGURE  WRITE  READ\n"+
 		"guest  administrator  /      .*         .*     .*\nshop   -              /      \"\"         .*     ^none$\n")
 
-	// Over HTTP the user may do nothing yet.
+	// The user has no access to the HTTP API yet.
 	shopAPI := strings.Replace(api, "guest:guest", "shop:secret", 1)
 	command(t, "", "queues", "--api", shopAPI).want(t, exitRefused, `does not let user "shop" do that: Not management user`, "hint: an administrator")
 	run("", "user tags shop management").want(t, exitOK, `has the tags management`)
 	command(t, "", "queues", "--api", shopAPI).want(t, exitOK)
 	command(t, "", "user", "list", "--api", shopAPI).want(t, exitRefused, "Not administrator user")
 	run("", "user tags shop").want(t, exitOK, "has no tags")
-	publish("shop:secret").want(t, exitOK) // It has kept its password.
+	publish("shop:secret").want(t, exitOK) // The password is unchanged.
 
 	run("new\n", "user password shop --password-stdin").want(t, exitOK)
 	publish("shop:secret").want(t, exitRefused, `refused the login of user "shop"`)
@@ -80,7 +80,7 @@ func TestUsersAndVhosts(t *testing.T) {
 		run("x", line).want(t, exitNotFound, `there is no user "shop"`)
 	}
 	if r := run("", "user list --json").want(t, exitOK); !strings.Contains(r.stdout, `"name": "guest"`) {
-		t.Errorf("json: %s", r.stdout)
+		t.Errorf("user list --json printed %s, want guest in it", r.stdout)
 	}
 }
 
@@ -104,12 +104,12 @@ func TestAPasswordIsTheSameHoweverItWasSaved(t *testing.T) {
 		"\xff\xfes\x003\x00c\x00r\x00\xe9\x00t\x00\r\x00\n\x00", "s\x003\x00c\x00r\x00\xe9\x00t\x00",
 	} {
 		if got, err := readPassword("--flag", strings.NewReader(saved)); got != "s3crét" || err != nil {
-			t.Errorf("%q: %q, %v", saved, got, err)
+			t.Errorf("readPassword(%q) = %q, %v; want s3crét", saved, got, err)
 		}
 	}
 	if _, err := readPassword("--flag", strings.NewReader("s3cr\xe9t\n")); err == nil || classify(err).code != exitUsage ||
 		!strings.Contains(err.Error(), "--flag: line 1 is not UTF-8 text: save the file as UTF-8") {
-		t.Errorf("Windows-1252: %v", err)
+		t.Errorf("Windows-1252: got %v, want an error that asks for UTF-8", err)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestBlanksInAPasswordAreTold(t *testing.T) {
 		var told strings.Builder
 		tellBlanks(cli.NewContext(&cli.App{ErrWriter: &told}, nil, nil), "--flag", password)
 		if !strings.Contains(told.String(), want) || (want == "") != (told.Len() == 0) {
-			t.Errorf("%q: %q", password, told.String())
+			t.Errorf("%q: the warning is %q, want %q", password, told.String(), want)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 		{[]string{"a", "a"}, "a"},
 		{[]string{"a", "b", "c", "c"}, "c"},
 		{[]string{"a", "b", "a", "b", "a", "b"}, "the two differ"},
-		{[]string{""}, "an empty password lets nobody in"},
+		{[]string{""}, "the password must not be empty"},
 		{nil, "nothing more"},
 	} {
 		left := c.typed
@@ -146,7 +146,7 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 			got = err.Error()
 		}
 		if got != c.want || len(left) > 0 {
-			t.Errorf("%q: got %q, with %q left", c.typed, got, left)
+			t.Errorf("%q: got %q, with %q unread; want %q and all input read", c.typed, got, left, c.want)
 		}
 	}
 }

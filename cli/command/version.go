@@ -15,7 +15,7 @@ func versionCommand() *cli.Command {
 		Usage: "print the version",
 		Description: `Examples:
    mirrormq version`,
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print an object"}},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the version as JSON"}},
 		Action: func(c *cli.Context) error {
 			if c.Bool("json") {
 				return printJSON(c.App.Writer, map[string]string{"version": broker.BuildVersion, "revision": broker.Revision, "go": runtime.Version()})

@@ -30,7 +30,7 @@ func vhostCommand() *cli.Command {
 				return withAPI(c, func(ctx context.Context, a *api) error { return vhostList(ctx, c, a) })
 			},
 		}, {
-			Name: "add", Usage: "make a vhost, in which only you may do anything yet", ArgsUsage: "NAME",
+			Name: "add", Usage: "create a vhost; at first only you have permissions in it", ArgsUsage: "NAME",
 			Description: `Others need permissions: mirrormq user permit USER --vhost NAME.
 
 Examples:
@@ -44,10 +44,10 @@ Examples:
 
 Examples:
    mirrormq vhost delete test`,
-			Flags: apiFlags(&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask, as without a terminal"}),
+			Flags: apiFlags(&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (the default without a terminal)"}),
 			Action: func(c *cli.Context) error {
 				if c.NArg() == 1 { // Before the API's --timeout begins.
-					if err := confirm(c, "vhost %q goes with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {
+					if err := confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {
 						return err
 					}
 				}
@@ -118,7 +118,7 @@ func vhostDelete(ctx context.Context, c *cli.Context, a *api, name string) error
 	return report(c, nameResult{Name: name}, "vhost %q is deleted with all that was in it", name)
 }
 
-// confirm asks a person at a terminal, unless --yes is given.
+// confirm asks for confirmation if there is a terminal and --yes is not set.
 func confirm(c *cli.Context, question string, args ...any) error {
 	if c.Bool("yes") || !isTerminal(c.App.Reader) || !isTerminal(c.App.ErrWriter) {
 		return nil

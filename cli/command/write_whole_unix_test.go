@@ -27,10 +27,10 @@ func TestALinkAndAPipeStayWhatTheyAre(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(target); string(text) != "new" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("the link's target holds %q (%v), want new", text, err)
 	}
 	if info, err := os.Lstat(link); err != nil || info.Mode()&os.ModeSymlink == 0 {
-		t.Errorf("the link is %v, %v", info, err)
+		t.Errorf("the link is %v (%v), want it to remain a symlink", info, err)
 	}
 	pipe := filepath.Join(dir, "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -38,13 +38,13 @@ func TestALinkAndAPipeStayWhatTheyAre(t *testing.T) {
 	}
 	read := make(chan string, 1)
 	go func() {
-		text, _ := os.ReadFile(pipe) // What is missing is seen below.
+		text, _ := os.ReadFile(pipe) // A failed read shows in the check below.
 		read <- string(text)
 	}()
 	if err := writeWhole(pipe, fill); err != nil {
 		t.Fatal(err)
 	}
 	if text := <-read; text != "new" {
-		t.Errorf("through the pipe came %q", text)
+		t.Errorf("read %q from the pipe, want new", text)
 	}
 }
