@@ -17,7 +17,8 @@ type file struct {
 	executable   bool
 }
 
-// archives makes a .tar.gz for each platform, a .zip for Windows. All of it is in one directory.
+// archives builds a .tar.gz for each platform, or a .zip for Windows. Each has one top-level
+// directory.
 func archives(r *release, out string) (names []string, err error) {
 	for _, p := range r.programs {
 		files, err := r.archived(p)
@@ -37,7 +38,7 @@ func archives(r *release, out string) (names []string, err error) {
 	return names, nil
 }
 
-// archived are the program, the manual, and what one needs to run it as a service.
+// archived returns an archive's files: the program, the manual and, for Linux, the systemd unit.
 func (r *release) archived(p program) ([]file, error) {
 	binary := "mirrormq"
 	if p.system == "windows" {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestAnArchiveForWindows packs a file in the program's place: building it is for others to test.
+// TestAnArchiveForWindows packs a dummy file as the program. Other tests cover the build.
 func TestAnArchiveForWindows(t *testing.T) {
 	exe := filepath.Join(t.TempDir(), "mirrormq")
 	if err := os.WriteFile(exe, []byte("MZ"), 0o755); err != nil {
@@ -18,7 +18,7 @@ func TestAnArchiveForWindows(t *testing.T) {
 	out := t.TempDir()
 	names, err := archives(&r, out)
 	if err != nil || len(names) != 1 || names[0] != "mirrormq_1.2.3_windows_amd64.zip" {
-		t.Fatalf("%q, %v", names, err)
+		t.Fatalf("archives returned %q, %v; want one zip file", names, err)
 	}
 	archive, err := zip.OpenReader(filepath.Join(out, names[0]))
 	if err != nil {
@@ -31,10 +31,10 @@ func TestAnArchiveForWindows(t *testing.T) {
 	}
 	const dir = "mirrormq_1.2.3_windows_amd64/"
 	if has[dir+"mirrormq.exe"] != 2 || has[dir+"README.md"] == 0 || has[dir+"docs/install.md"] == 0 {
-		t.Errorf("it has %v", has)
+		t.Errorf("the archive holds %v, want the program, the README and the manual", has)
 	}
 	if _, there := has[dir+"mirrormq.service"]; there {
-		t.Error("it has a unit of systemd's")
+		t.Error("the Windows archive should not hold a systemd unit")
 	}
 }
 
@@ -48,13 +48,13 @@ func TestWhatWasMadeEarlierGoes(t *testing.T) {
 	if err := writeSums(out, []string{"mirrormq_1_amd64.deb"}); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // The list names what is gone by then.
+	for range 2 { // The second time, the listed files are already gone.
 		if err := removeEarlier(out); err != nil {
 			t.Fatal(err)
 		}
 	}
 	left, err := filepath.Glob(out + "/*.*")
 	if err != nil || len(left) != 1 || filepath.Base(left[0]) != "notes.txt" {
-		t.Errorf("left are %q, %v", left, err)
+		t.Errorf("the remaining files are %q (%v), want only notes.txt", left, err)
 	}
 }

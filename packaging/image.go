@@ -18,23 +18,23 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// user is who runs the broker in a container. Its number is that which other images without a
-// system in them use, so that volumes fit.
+// user is the uid that runs the broker in a container. Other distroless images use the same uid, so
+// volumes are compatible.
 const user = 65532
 
 // imageName is a full reference, with a host. containerd stores a name as it is, and its clients
 // would look for a short one under docker.io.
 const imageName = "localhost/mirrormq"
 
-// In a container the addresses are the container's own: who may reach them is said outside.
+// The broker listens on all of the container's interfaces. The container's network controls access.
 const imageConfiguration = `data: /var/lib/mirrormq
 amqp: 0.0.0.0:5672
 http: 0.0.0.0:15672
 prometheus: 0.0.0.0:15692
 `
 
-// image makes one image for all processors: the tar of an OCI layout, as skopeo, podman and
-// others read it.
+// image builds one multi-architecture image, as a tar of an OCI layout that skopeo, podman and
+// others can read.
 func image(r *release, out string) ([]string, error) {
 	index := v1.ImageIndex(mutate.IndexMediaType(empty.Index, types.OCIImageIndex))
 	for _, p := range r.programs {
@@ -63,7 +63,7 @@ func image(r *release, out string) ([]string, error) {
 	return save(out, "mirrormq_"+r.version+"_image.tar", func(w io.Writer) error { return r.tarDirectory(w, dir) })
 }
 
-// tag is the version as images can have it.
+// tag returns the version as a valid image tag.
 func (r *release) tag() string { return strings.ReplaceAll(r.version, "+", "-") }
 
 func (r *release) imageFor(p program) (v1.Image, error) {
@@ -90,7 +90,7 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 	return mutate.ConfigFile(img, config)
 }
 
-// configure says how a container runs the program.
+// configure sets how a container runs the program.
 func (r *release) configure(config *v1.ConfigFile, p program) {
 	config.OS, config.Architecture, config.Created = p.system, p.processor, v1.Time{Time: r.time}
 	config.Config = v1.Config{
@@ -108,7 +108,7 @@ func (r *release) configure(config *v1.ConfigFile, p program) {
 	}
 }
 
-// layer has the program and what it needs of a system, uncompressed.
+// layer returns an uncompressed layer with the program and the system files that it needs.
 func (r *release) layer(p program) ([]byte, error) {
 	program, err := os.ReadFile(p.path)
 	if err != nil {
@@ -144,7 +144,7 @@ func (r *release) layer(p program) ([]byte, error) {
 		{"usr/share/doc/mirrormq/copyright", 0o644, 0, license},
 		{"var/", 0o755, 0, nil},
 		{"var/lib/", 0o755, 0, nil},
-		{"var/lib/mirrormq/", 0o750, user, nil}, // A new volume takes its owner and mode.
+		{"var/lib/mirrormq/", 0o750, user, nil}, // A new volume inherits this owner and mode.
 	} {
 		header := &tar.Header{Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, ModTime: r.time}
 		if strings.HasSuffix(f.name, "/") {

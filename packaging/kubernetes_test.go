@@ -20,14 +20,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// manifests is what kubernetes/mirrormq.yaml has, by kind.
+// manifests holds the objects of kubernetes/mirrormq.yaml, by kind.
 type manifests struct {
 	services []*core.Service
 	budget   *policy.PodDisruptionBudget
 	set      *apps.StatefulSet
 }
 
-// readManifests takes no field that Kubernetes' types don't have.
+// readManifests parses the manifests, and rejects fields that Kubernetes doesn't know.
 func readManifests(t *testing.T) (m manifests) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -53,7 +53,7 @@ func readManifests(t *testing.T) (m manifests) {
 		}
 		object, _, err := decoder.Decode(text[:n], nil, nil)
 		if err != nil {
-			t.Fatalf("%v in\n%s", err, text[:n])
+			t.Fatalf("invalid manifest: %v in\n%s", err, text[:n])
 		}
 		switch object := object.(type) {
 		case *core.Service:
@@ -63,11 +63,11 @@ func readManifests(t *testing.T) (m manifests) {
 		case *apps.StatefulSet:
 			m.set = object
 		default:
-			t.Errorf("nothing checks a %T", object)
+			t.Errorf("no test checks manifests of type %T", object)
 		}
 	}
 	if len(m.services) != 2 || m.budget == nil || m.set == nil {
-		t.Fatalf("something is missing: %+v", m)
+		t.Fatalf("want 2 services, a disruption budget and a stateful set, got %+v", m)
 	}
 	return m
 }
@@ -89,21 +89,21 @@ func TestWhatManifestsReferToExists(t *testing.T) {
 				t.Errorf("service %s: no port %q", s.Name, p.TargetPort.StrVal)
 			}
 		}
-		// Brokers have to find those that are not ready; clients must not.
+		// Brokers must be able to find pods that are not ready; clients must not.
 		if own := s.Name == spec.ServiceName; own != (s.Spec.ClusterIP == core.ClusterIPNone) || own != s.Spec.PublishNotReadyAddresses {
-			t.Errorf("service %s: its pods' names: %v, cluster IP %q, publishes those that are not ready: %v", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
+			t.Errorf("service %s: names the pods %v, cluster IP %q, publishes unready pods %v; want only the naming service to be headless and publish them", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
 	// The first broker is not ready before there is a second one.
 	if spec.PodManagementPolicy != apps.ParallelPodManagement {
-		t.Errorf("pods start by the policy %q", spec.PodManagementPolicy)
+		t.Errorf("pods start by the policy %q, want Parallel", spec.PodManagementPolicy)
 	}
 	if !slices.ContainsFunc(m.services, func(s *core.Service) bool { return s.Name == spec.ServiceName }) {
 		t.Errorf("there is no service %s", spec.ServiceName)
 	}
 	for what, selector := range map[string]map[string]string{"StatefulSet": spec.Selector.MatchLabels, "budget": m.budget.Spec.Selector.MatchLabels} {
 		if !labels.SelectorFromSet(selector).Matches(pod) {
-			t.Errorf("the %s has no pods", what)
+			t.Errorf("the %s selects no pods", what)
 		}
 	}
 	for _, term := range spec.Template.Spec.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution {
@@ -127,11 +127,11 @@ func TestKubernetesRunsTheImageAsItIsMade(t *testing.T) {
 		t.Errorf("runs as %s, with a volume of the group %d; the image's user is %s", runs, *as.FSGroup, config.Config.User)
 	}
 	if len(container.Command) > 0 || container.Args[0] != config.Config.Cmd[0] {
-		t.Errorf("runs %q %q, the image %q %q", container.Command, container.Args, config.Config.Entrypoint, config.Config.Cmd)
+		t.Errorf("the container runs %q %q, want the image's command %q %q", container.Command, container.Args, config.Config.Entrypoint, config.Config.Cmd)
 	}
 	for _, mount := range container.VolumeMounts {
 		if _, is := config.Config.Volumes[mount.MountPath]; !is {
-			t.Errorf("the image keeps nothing in %s", mount.MountPath)
+			t.Errorf("the image declares no volume at %s", mount.MountPath)
 		}
 	}
 }
@@ -144,25 +144,25 @@ func TestProbesAndStopsLeaveBrokersTheirTime(t *testing.T) {
 		*core.Probe
 	}{
 		{"startup", "/healthz", container.StartupProbe},
-		// /readyz fails at all brokers while there is no majority: to end them would make it last.
+		// Without a majority /readyz fails on all brokers. Killing them would prolong the outage.
 		{"liveness", "/healthz", container.LivenessProbe},
 		{"readiness", "/readyz", container.ReadinessProbe},
 	} {
 		port := probe.HTTPGet.Port.StrVal
 		if probe.HTTPGet.Path != probe.path || !slices.ContainsFunc(container.Ports, func(p core.ContainerPort) bool { return p.Name == port && p.ContainerPort == 15672 }) {
-			t.Errorf("the %s probe asks %s at port %q", probe.name, probe.HTTPGet.Path, port)
+			t.Errorf("the %s probe asks %s at port %q, want %s at 15672", probe.name, probe.HTTPGet.Path, port, probe.path)
 		}
 	}
 	at := slices.IndexFunc(container.Args, func(arg string) bool { return strings.HasPrefix(arg, "--stop-timeout=") })
 	if at < 0 {
-		t.Fatal("no --stop-timeout")
+		t.Fatal("the container's arguments lack --stop-timeout")
 	}
 	stop, err := time.ParseDuration(strings.TrimPrefix(container.Args[at], "--stop-timeout="))
 	if grace := time.Duration(*spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second; err != nil || grace <= stop {
 		t.Errorf("a broker takes %v to stop, and is killed after %v (%v)", stop, grace, err)
 	}
-	// The kernel ends a broker that has less memory than it was told of.
+	// The kernel may kill a broker that relies on more memory than the pod has reserved.
 	if limits, requests := container.Resources.Limits, container.Resources.Requests; limits.Memory().IsZero() || !limits.Memory().Equal(*requests.Memory()) || !limits.Cpu().IsZero() {
-		t.Errorf("limits %v, requests %v", limits, requests)
+		t.Errorf("limits %v, requests %v; want equal memory and no CPU limit", limits, requests)
 	}
 }

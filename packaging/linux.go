@@ -23,7 +23,7 @@ disk.`
 	unitFile = "packaging/linux/mirrormq.service"
 )
 
-// debs makes the packages for Debian and its like, by the names that dpkg gives them.
+// debs builds the packages for Debian and its derivatives, with dpkg's conventional file names.
 func debs(r *release, out string) ([]string, error) {
 	return r.pack(out, deb.Default, func(info *nfpm.Info) {
 		info.Section, info.Priority = "net", "optional"
@@ -35,14 +35,14 @@ func debs(r *release, out string) ([]string, error) {
 	})
 }
 
-// rpms makes the packages for Fedora, Red Hat, SUSE and their like.
+// rpms builds the packages for Fedora, Red Hat, SUSE and their derivatives.
 func rpms(r *release, out string) ([]string, error) {
 	return r.pack(out, rpm.DefaultRPM, func(info *nfpm.Info) {
 		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Their package has another name on SUSE.
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
-		info.RPM.BuildHost = "localhost" // Not this machine's name: the bytes are the same everywhere.
+		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"
-		// The service would make it at its start; the first serve --check comes before.
+		// The service would create this directory, but serve --check may run before its first start.
 		info.Contents = append(info.Contents, &files.Content{
 			Destination: "/var/lib/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, Owner: "mirrormq", Group: "mirrormq"},
 		})
@@ -79,7 +79,8 @@ func (r *release) pack(out string, packager nfpm.Packager, finish func(*nfpm.Inf
 	return names, nil
 }
 
-// installed are the files of a package. Modes are said here: a checkout's depend on the umask.
+// installed returns the files of a package. It sets the modes explicitly, because a checkout's
+// modes depend on the umask.
 func (r *release) installed(p program) (files.Contents, error) {
 	completion, err := r.completion()
 	if err != nil {
@@ -87,11 +88,11 @@ func (r *release) installed(p program) (files.Contents, error) {
 	}
 	contents := files.Contents{
 		{Source: p.path, Destination: "/usr/bin/mirrormq", FileInfo: &files.ContentFileInfo{Mode: 0o755}},
-		// Not where RabbitMQ has its own of these names.
+		// A private directory avoids conflicts with RabbitMQ's own tools.
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmqctl", Type: files.TypeSymlink},
 		{Source: "/usr/bin/mirrormq", Destination: "/usr/lib/mirrormq/bin/rabbitmq-diagnostics", Type: files.TypeSymlink},
 		{Source: r.source(unitFile), Destination: "/usr/lib/systemd/system/mirrormq.service"},
-		{Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace, FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}}, // It may have passwords.
+		{Source: r.source("docs/mirrormq.yaml"), Destination: "/etc/mirrormq/mirrormq.yaml", Type: files.TypeConfigNoReplace, FileInfo: &files.ContentFileInfo{Mode: 0o640, Group: "mirrormq"}}, // The file may contain passwords.
 		{Source: completion, Destination: "/usr/share/bash-completion/completions/mirrormq"},
 		{Source: r.source("LICENSE"), Destination: "/usr/share/doc/mirrormq/copyright"},
 		{Source: r.source("README.md"), Destination: "/usr/share/doc/mirrormq/README.md"},
@@ -112,7 +113,7 @@ func (r *release) installed(p program) (files.Contents, error) {
 	return contents, nil
 }
 
-// completion is the program's own script for bash.
+// completion writes the program's bash completion script to a file and returns the path.
 func (r *release) completion() (path string, err error) {
 	text, err := exec.Command(r.own.path, "completion", "bash").Output()
 	if err != nil {

@@ -1,10 +1,10 @@
-// Command packaging builds what users install: archives, packages for Debian and for Red Hat's
-// systems, a container image, lists of what is inside, and checksums. `make packages` calls it.
+// Command packaging builds the release files: archives, deb and rpm packages, a container image,
+// software bills of materials, and checksums. `make packages` calls it.
 //
-// It needs no container engine and no tools but Go, and makes the same bytes from the same
-// source: SOURCE_DATE_EPOCH, which make takes from the commit, is the time of all files.
+// It needs only Go, and no container engine. The build is reproducible: all files get the time
+// SOURCE_DATE_EPOCH, which make takes from the commit.
 //
-// It is a module of its own, so that who imports the SDK doesn't get its dependencies.
+// It is a separate module, so that users of the SDK don't inherit its dependencies.
 package main
 
 import (
@@ -33,8 +33,8 @@ func main() {
 	kinds := flag.String("kinds", "archives,deb,rpm,image,sbom", "which `kinds` to make")
 	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to make them for; deb, rpm and image are for Linux alone")
 	flag.StringVar(&r.root, "source", "..", "`directory` of the source")
-	flag.StringVar(&r.setVersion, "version", "", "the `version`, where the source is in no repository")
-	flag.StringVar(&r.ready, "binary", "", "package this program at `path` for this machine's platform, in place of the source's")
+	flag.StringVar(&r.setVersion, "version", "", "the `version`, if the source is not in a repository")
+	flag.StringVar(&r.ready, "binary", "", "package this program at `path` for this machine's platform, instead of building one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -75,7 +75,8 @@ func run(ctx context.Context, r *release, out string, kinds, platforms []string)
 	return writeSums(out, made)
 }
 
-// removeEarlier removes what an earlier run made, so that mirrormq_*.deb is one file.
+// removeEarlier removes the files of an earlier run, so that mirrormq_*.deb matches only the new
+// version.
 func removeEarlier(out string) error {
 	sums, err := os.ReadFile(filepath.Join(out, "SHA256SUMS"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -116,7 +117,7 @@ func writeSums(out string, names []string) error {
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }
 
-// save writes a file in out by write, and leaves none if that fails.
+// save creates a file in out and calls write to fill it. It removes the file on failure.
 func save(out, name string, write func(io.Writer) error) ([]string, error) {
 	path := filepath.Join(out, name)
 	f, err := os.Create(path)

@@ -20,7 +20,7 @@ import (
 	rpmutils "github.com/sassoftware/go-rpmutils"
 )
 
-// copySource copies the files that git doesn't ignore, with a mode and a time of their own.
+// copySource copies the files that git doesn't ignore, and gives them the specified mode and time.
 func copySource(t *testing.T, to string, mode os.FileMode, changed time.Time) {
 	t.Helper()
 	list, err := exec.CommandContext(t.Context(), "git", "-C", "..", "ls-files", "-z", "--cached", "--others", "--exclude-standard").Output()
@@ -30,7 +30,7 @@ func copySource(t *testing.T, to string, mode os.FileMode, changed time.Time) {
 	for _, name := range strings.Split(strings.Trim(string(list), "\x00"), "\x00") {
 		content, err := os.ReadFile(filepath.Join("..", name))
 		if os.IsNotExist(err) {
-			continue // Removed, and not committed.
+			continue // The file's deletion is not committed yet.
 		}
 		path := filepath.Join(to, name)
 		if err == nil {
@@ -68,7 +68,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 		sums = append(sums, string(text))
 	}
 	if sums[0] != sums[1] {
-		t.Errorf("first\n%s\nthen\n%s", sums[0], sums[1])
+		t.Errorf("the checksums of two builds differ; first\n%s\nthen\n%s", sums[0], sums[1])
 	}
 	if n := strings.Count(sums[0], "\n"); n != len(kinds) {
 		t.Errorf("%d files, want %d:\n%s", n, len(kinds), sums[0])
@@ -77,13 +77,13 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	checkRPM(t, out)
 }
 
-// checkRPM sees that the broker has its data directory and may read its configuration, and others
-// may not.
+// checkRPM checks that the broker owns its data directory and can read its configuration, and that
+// other users can't.
 func checkRPM(t *testing.T, out string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(out, "*.rpm"))
 	if err != nil || len(names) != 1 {
-		t.Fatalf("packages %q, %v", names, err)
+		t.Fatalf("found packages %q (%v), want one", names, err)
 	}
 	f, err := os.Open(names[0])
 	if err != nil {
@@ -97,7 +97,7 @@ func checkRPM(t *testing.T, out string) {
 	required, err := header.GetStrings(rpmutils.REQUIRENAME)
 	required = slices.DeleteFunc(required, func(name string) bool { return strings.HasPrefix(name, "rpmlib(") })
 	if want := []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"}; err != nil || !slices.Equal(required, want) {
-		t.Errorf("it requires %q (%v), want the programs %q: distributions name their packages differently", required, err, want)
+		t.Errorf("the package requires %q (%v), want the programs %q: distributions name their packages differently", required, err, want)
 	}
 	list, err := header.GetFiles()
 	if err != nil {
@@ -112,7 +112,7 @@ func checkRPM(t *testing.T, out string) {
 	} {
 		k := slices.IndexFunc(list, func(f rpmutils.FileInfo) bool { return f.Name() == want.path })
 		if k < 0 || list[k].UserName() != want.user || list[k].GroupName() != "mirrormq" || list[k].Mode()&0o777 != want.mode {
-			t.Errorf("%s isn't there for %s and the broker's group alone: %+v", want.path, want.user, list)
+			t.Errorf("%s should exist and be accessible only to %s and the broker's group: %+v", want.path, want.user, list)
 		}
 	}
 }
@@ -122,11 +122,11 @@ func checkImage(t *testing.T, out string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(out, "*_image.tar"))
 	if err != nil || len(names) != 1 {
-		t.Fatalf("images %q, %v", names, err)
+		t.Fatalf("found images %q (%v), want one", names, err)
 	}
 	dir := t.TempDir()
 	if text, err := exec.CommandContext(t.Context(), "tar", "-xf", names[0], "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("unpacking the image: %v: %s", err, text)
 	}
 	index, err := layout.ImageIndexFromPath(dir)
 	if err == nil {
@@ -171,11 +171,11 @@ func checkImage(t *testing.T, out string) {
 		if h.Name == "var/lib/mirrormq/" || h.Name == "var/lib/mirrormq" {
 			data = h.FileInfo().Mode().String()
 			if h.Uid != user || config.Config.User != "65532:65532" {
-				t.Errorf("the data are %d's, and the broker runs as %s", h.Uid, config.Config.User)
+				t.Errorf("uid %d owns the data and the broker runs as %s, want 65532 for both", h.Uid, config.Config.User)
 			}
 		}
 	}
 	if data != "drwxr-x---" {
-		t.Errorf("the directory for data is %q", data)
+		t.Errorf("the data directory has mode %q, want drwxr-x---", data)
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"time"
 )
 
-// release is what is packaged.
+// release describes the release being packaged.
 type release struct {
 	root       string // directory of the source
-	work       string // for what is thrown away
+	work       string // temporary directory
 	setVersion string
-	ready      string // a program to package in place of the source's
+	ready      string // path of a prebuilt program to package, if any
 
 	version  string // such as 0.2.0
-	revision string // the commit, "" if nobody knows
+	revision string // the commit, or "" if unknown
 	time     time.Time
 	programs []program
 	own      program // for this machine
@@ -51,7 +51,7 @@ func (r *release) build(ctx context.Context, platforms []string) (err error) {
 		}
 		r.programs = append(r.programs, p)
 	}
-	if r.own, err = r.compile(ctx, runtime.GOOS, runtime.GOARCH); err != nil { // Built already, if it is among them.
+	if r.own, err = r.compile(ctx, runtime.GOOS, runtime.GOARCH); err != nil { // Reuses the binary if it was built above.
 		return err
 	}
 	text, err := exec.CommandContext(ctx, r.own.path, "version", "--json").Output()
@@ -90,7 +90,7 @@ func (r *release) compile(ctx context.Context, system, processor string) (progra
 	return p, err
 }
 
-// sourceTime is SOURCE_DATE_EPOCH, which all files get as their time.
+// sourceTime returns SOURCE_DATE_EPOCH, the modification time of all files.
 func sourceTime() (time.Time, error) {
 	seconds, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
 	if err != nil {
@@ -99,10 +99,10 @@ func sourceTime() (time.Time, error) {
 	return time.Unix(seconds, 0).UTC(), nil
 }
 
-// source is the path of a file of the source.
+// source returns the path of a file in the source tree.
 func (r *release) source(name string) string { return filepath.Join(r.root, filepath.FromSlash(name)) }
 
-// name is how a file for one platform is called, without what tells its kind.
+// name returns the file name for a platform, without an extension.
 func (r *release) name(p program) string {
 	return "mirrormq_" + r.version + "_" + p.system + "_" + p.processor
 }

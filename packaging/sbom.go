@@ -13,7 +13,8 @@ import (
 	"github.com/CycloneDX/cyclonedx-go"
 )
 
-// sboms lists for each platform the modules that the program was built from, as CycloneDX has it.
+// sboms writes a CycloneDX file for each platform, listing the modules that the program was built
+// from.
 func sboms(r *release, out string) (names []string, err error) {
 	page, err := r.pageParts()
 	if err != nil {
@@ -32,7 +33,7 @@ func sboms(r *release, out string) (names []string, err error) {
 	return names, nil
 }
 
-// pageParts are the npm packages that are in the operators' page.
+// pageParts returns the npm packages that are bundled in the operators' page.
 func (r *release) pageParts() (parts []cyclonedx.Component, err error) {
 	const path = "internal/page/web/package.json"
 	text, err := os.ReadFile(r.source(path))
@@ -59,7 +60,7 @@ func (r *release) contents(p program, more []cyclonedx.Component) *cyclonedx.BOM
 		Licenses: &cyclonedx.Licenses{{License: &cyclonedx.License{ID: license}}},
 	}
 	list.Metadata = &cyclonedx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: own}
-	// The standard library has had faults of its own.
+	// List the standard library too: it can have vulnerabilities.
 	parts := []cyclonedx.Component{module("std", p.info.GoVersion, "")}
 	for _, m := range p.info.Deps {
 		if m.Replace != nil {
@@ -77,7 +78,7 @@ func (r *release) contents(p program, more []cyclonedx.Component) *cyclonedx.BOM
 	return list
 }
 
-// module is a Go module, with the sum that go.sum has of it.
+// module returns the component for a Go module, with its checksum from go.sum.
 func module(path, version, sum string) cyclonedx.Component {
 	c := cyclonedx.Component{
 		Type: cyclonedx.ComponentTypeLibrary, Name: path, Version: version,
@@ -89,7 +90,7 @@ func module(path, version, sum string) cyclonedx.Component {
 	return c
 }
 
-// golangURL is a module's package URL, in which a version's + is escaped.
+// golangURL returns a module's package URL. It escapes a + in the version.
 func golangURL(path, version string) string {
 	return "pkg:golang/" + path + "@" + url.QueryEscape(version)
 }

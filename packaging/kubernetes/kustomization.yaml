@@ -1,4 +1,4 @@
-# For a kustomization of your own, which names the image: docs/install.md has one.
+# Use this as the base of your own kustomization, which sets the image. See docs/install.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,9 +1,9 @@
 # Three brokers that form a cluster. The number is fixed: --cluster lists them.
 #
-# The secret `mirrormq` comes first (docs/install.md): the brokers' cluster-secret, and the
+# Create the secret `mirrormq` first (docs/install.md). It holds the brokers' cluster-secret and the
 # admin-password of the first user, admin.
 
-# Where clients connect: any broker serves every queue.
+# Clients connect to this service. Any broker serves every queue.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +15,7 @@ spec:
     - {name: amqp, port: 5672, targetPort: amqp}
     - {name: http, port: 15672, targetPort: http}
 ---
-# Gives each broker a name, by which the others and clients reach it.
+# This service gives each broker a DNS name for other brokers and clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ metadata:
   labels: {app.kubernetes.io/name: mirrormq}
 spec:
   clusterIP: None
-  # A broker is ready when it has met the others, so they have to find it before.
+  # A broker becomes ready only after it reaches the others, so its name must resolve earlier.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: mirrormq}
   ports:
@@ -51,7 +51,7 @@ spec:
   serviceName: mirrormq-brokers
   # The first broker is ready only when there is a second one.
   podManagementPolicy: Parallel
-  # An upgrade goes on to the next broker when this one has taken back what it leads.
+  # Give a restarted broker time to regain leadership before the next one is upgraded.
   minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: mirrormq}
@@ -59,10 +59,10 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: mirrormq}
     spec:
-      # More than --stop-timeout, in which a broker hands over what it leads.
+      # Longer than --stop-timeout, within which a broker hands over its leadership.
       terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
-      # Kubernetes would set variables such as MIRRORMQ_PORT, which look like the broker's.
+      # Kubernetes would set variables such as MIRRORMQ_PORT, which look like broker settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -73,8 +73,8 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
-          # With three nodes or more for good, make it required: two brokers on one node are lost
-          # together, and with them the majority.
+          # Make this rule required if you always have three or more nodes. If two brokers share a
+          # node, its failure costs the majority.
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -97,7 +97,7 @@ spec:
             - --http=0.0.0.0:15672
             - --prometheus=0.0.0.0:15692
             - --backbone=0.0.0.0:6222
-            # One list for all, of NAME=HOST:PORT. Clients are told these hosts, too.
+            # All brokers use the same list of NAME=HOST:PORT. Clients are given these hosts too.
             - >-
               --cluster=mirrormq-0=mirrormq-0.mirrormq-brokers.$(POD_NAMESPACE).svc:6222,mirrormq-1=mirrormq-1.mirrormq-brokers.$(POD_NAMESPACE).svc:6222,mirrormq-2=mirrormq-2.mirrormq-brokers.$(POD_NAMESPACE).svc:6222
             - --stop-timeout=30s
@@ -106,15 +106,15 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # Brokers refuse those with another one: to change it, delete all pods at once.
+            # All brokers need the same secret. To change it, delete all pods at once.
             - name: MIRRORMQ_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: mirrormq, key: cluster-secret}}
             - name: MIRRORMQ_ADMIN_USER
               value: admin
             - name: MIRRORMQ_ADMIN_PASSWORD
               valueFrom: {secretKeyRef: {name: mirrormq, key: admin-password}}
-            # For the commands: kubectl exec mirrormq-0 -- mirrormq status. They need a password
-            # without characters that URLs escape.
+            # For commands such as: kubectl exec mirrormq-0 -- mirrormq status. The password must
+            # not contain characters that need URL escaping.
             - name: MIRRORMQ_API
               value: http://$(MIRRORMQ_ADMIN_USER):$(MIRRORMQ_ADMIN_PASSWORD)@127.0.0.1:15672
             - name: MIRRORMQ_URL
@@ -124,27 +124,28 @@ spec:
             - {name: http, containerPort: 15672}
             - {name: prometheus, containerPort: 15692}
             - {name: backbone, containerPort: 6222}
-          # A broker that starts reads its log first. To end it would only have it begin again.
+          # A starting broker first reads its log. Killing it would only make it start over.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 2
             failureThreshold: 900
-          # Ready is who can serve clients. Without a majority nobody is, and all go on waiting.
+          # A broker is ready if it can serve clients. Without a majority, all brokers stay unready
+          # and keep waiting.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
-          # Only for a process that hangs. A broker whose disk has failed ends by itself, and one
-          # that can't reach the others is well.
+          # This only detects a hung process. A broker exits by itself if its disk fails, and needs
+          # no restart if it can't reach the others.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            # Publishers wait from 40 % of the memory on. There is no limit for processors: a
-            # broker that is held back looks lost to the others.
+            # Publishers are blocked at 40 % of the memory. There is no CPU limit, because a
+            # throttled broker looks dead to the others.
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}
           securityContext:

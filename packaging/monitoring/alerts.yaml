@@ -1,4 +1,4 @@
-# Alert rules for Prometheus of what MirrorMQ's own metrics tell. All brokers' /metrics are scraped.
+# Prometheus alert rules for MirrorMQ's own metrics. Scrape /metrics on every broker.
 groups:
   - name: mirrormq
     rules:
