@@ -1,5 +1,5 @@
-// Package base has small functions that several packages need and the standard library
-// lacks. What one package alone needs belongs there.
+// Package base has small helpers that several packages need and the standard library lacks. A
+// helper with only one user belongs in that package.
 package base
 
 import (
@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Countdown calls a function once Done was called n times. Any goroutine.
+// Countdown calls a function once Done has been called n times. It is safe for concurrent use.
 type Countdown struct {
 	left atomic.Int64
 	then func()
@@ -32,8 +32,8 @@ func (c *Countdown) Done() {
 	}
 }
 
-// InKeyOrder ranges over a map in the order of its keys. Whatever has effects has to be done
-// in an order that does not change, or a simulation could not be repeated.
+// InKeyOrder iterates over a map in key order. Loops with side effects need a fixed order to keep
+// simulations reproducible.
 func InKeyOrder[K cmp.Ordered, V any](of map[K]V) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for _, id := range slices.Sorted(maps.Keys(of)) {
@@ -44,7 +44,7 @@ func InKeyOrder[K cmp.Ordered, V any](of map[K]V) iter.Seq2[K, V] {
 	}
 }
 
-// IsClosed reports whether a channel is closed that nothing is ever sent to.
+// IsClosed reports whether c is closed. REQUIRES: nothing is ever sent on c.
 func IsClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -61,7 +61,7 @@ func RandomID() uint64 {
 	return binary.LittleEndian.Uint64(b[:]) | 1
 }
 
-// Sleep waits for a time, or returns why ctx ended before.
+// Sleep waits for d. If ctx ends first, it returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -2,6 +2,6 @@ package base
 
 import "errors"
 
-// ErrLoginUnchecked is returned for a login that could not wait behind the wrong passwords from its address. Its own
-// password may be right, so the client should try again.
+// ErrLoginUnchecked is returned when a login is not checked because too many wrong passwords have
+// come from its address. Its password may be right, so the client should retry.
 var ErrLoginUnchecked = errors.New("the password was not checked: too many wrong ones come from this address")

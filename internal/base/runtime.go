@@ -5,14 +5,14 @@ import (
 	"log/slog"
 )
 
-// Runtime is what the parts of a broker share of it, whatever they do.
+// Runtime holds the facilities that all parts of a broker share.
 type Runtime struct {
 	// Context ends when the broker stops.
 	Context context.Context
-	// Spawn runs a function on a goroutine that the broker's stop waits for. Once the
-	// broker stops it returns false and runs nothing.
+	// Spawn runs a function on a goroutine that the broker joins when it stops. Once the broker is
+	// stopping, Spawn runs nothing and returns false.
 	Spawn func(func()) bool
-	// ReadFailed is told of an error of reading the log.
+	// ReadFailed is called when a read from the log fails.
 	ReadFailed func(error)
 	Logger     *slog.Logger
 }

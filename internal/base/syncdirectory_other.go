@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// SyncDirectory returns when the names in a directory are durable.
+// SyncDirectory makes a directory's entries durable.
 func SyncDirectory(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// SyncDirectory returns when the names in a directory are durable. Windows syncs only what is
-// open for writing, and opens a directory so only if asked as for a backup.
+// SyncDirectory makes a directory's entries durable. Windows syncs only handles that are open for
+// writing, and opening a directory that way requires FILE_FLAG_BACKUP_SEMANTICS.
 func SyncDirectory(path string) error {
 	dir, err := os.OpenFile(path, os.O_RDWR|windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 )
 
-// Table is a map that any goroutine may read without a lock, and change, which costs a copy.
-// Its zero value is empty, and so is nil.
+// Table is a copy-on-write map that is safe for concurrent use. Reads take no lock; each change
+// copies the map. The zero value and a nil *Table are empty.
 type Table[K cmp.Ordered, V any] struct {
 	changing sync.Mutex
 	rows     atomic.Pointer[rows[K, V]]
@@ -54,10 +54,10 @@ func (t *Table[K, V]) change(f func(map[K]V)) {
 	t.rows.Store(&rows[K, V]{keys: slices.Sorted(maps.Keys(changed)), byKey: changed})
 }
 
-// Keys are sorted. The caller must not change them.
+// Keys returns the sorted keys. The caller must not change the slice.
 func (t *Table[K, V]) Keys() []K { return t.now().keys }
 
-// All are the rows that there are when it is called, in the order of their keys.
+// All iterates in key order over a snapshot taken when All is called.
 func (t *Table[K, V]) All() iter.Seq2[K, V] {
 	r := t.now()
 	return func(yield func(K, V) bool) {

@@ -8,7 +8,7 @@ import (
 func TestATableChangesWhileItIsRead(t *testing.T) {
 	var none *Table[int, string]
 	if none.Get(1) != "" || len(none.Keys()) > 0 {
-		t.Error("nil is not empty")
+		t.Error("a nil table should be empty")
 	}
 	table := new(Table[int, string])
 	for _, key := range []int{3, 1, 2} {
@@ -17,7 +17,7 @@ func TestATableChangesWhileItIsRead(t *testing.T) {
 	var seen []int
 	for key, value := range table.All() {
 		if value != "old" {
-			t.Errorf("%d is %q, which it became later", key, value)
+			t.Errorf("key %d has value %q, want the old value from the snapshot", key, value)
 		}
 		seen = append(seen, key)
 		table.Put(3, "new")
@@ -25,6 +25,6 @@ func TestATableChangesWhileItIsRead(t *testing.T) {
 		table.Put(key+10, "new")
 	}
 	if !slices.Equal(seen, []int{1, 2, 3}) || !slices.Equal(table.Keys(), []int{11, 12, 13}) || table.Get(3) != "" || table.Get(13) != "new" {
-		t.Errorf("seen %v, then %v", seen, table.Keys())
+		t.Errorf("iterated over %v, and the keys are now %v; want [1 2 3] and [11 12 13]", seen, table.Keys())
 	}
 }
