@@ -1,4 +1,4 @@
-// Package bytesize reads and prints numbers of bytes as people write them.
+// Package bytesize parses and formats human-readable byte sizes.
 package bytesize
 
 import (
@@ -18,9 +18,8 @@ var units = []struct {
 	{"k", 1 << 10}, {"m", 1 << 20}, {"g", 1 << 30}, {"t", 1 << 40}, {"b", 1},
 }
 
-// Parse reads a number of bytes: 4096, 16MiB, 1.5GB, 64k. Units without an i are
-// powers of ten but for single letters; case and spaces do not matter. The error
-// says what to write.
+// Parse parses a size such as 4096, 16MiB, 1.5GB or 64k. Units like KB are powers of 1000; units
+// like KiB and K are powers of 1024. Case and spaces are ignored. The error shows valid examples.
 func Parse(s string) (int64, error) {
 	number, factor := strings.ToLower(strings.TrimSpace(s)), 1.0
 	for _, u := range units {
@@ -36,7 +35,7 @@ func Parse(s string) (int64, error) {
 	return int64(f * factor), nil
 }
 
-// Format prints bytes for people, with three digits or four: 1.5 GiB.
+// Format returns a human-readable size with at most four digits, such as 1.5 GiB.
 func Format(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
