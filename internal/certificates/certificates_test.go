@@ -58,11 +58,11 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 		shows := func(want testcert.Certificate, what string) {
 			t.Helper()
 			if got := s.Certificate(); !got.Leaf.Equal(want.TLS.Leaf) {
-				t.Errorf("%s: certificate %v is shown", what, got.Leaf.SerialNumber)
+				t.Errorf("%s: certificate %v is in use, want %v", what, got.Leaf.SerialNumber, want.TLS.Leaf.SerialNumber)
 			}
 		}
 
-		// The certificate is there, its key not yet.
+		// The new certificate has been written, but not yet its key.
 		oldKey, err := os.ReadFile(first.KeyFile)
 		if err != nil {
 			t.Fatal(err)
@@ -76,14 +76,14 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 		<-time.After(lookEvery + time.Second)
 		shows(first, "half written")
 		if text := log.take(); text != "" {
-			t.Errorf("it complains of files that are being written: %s", text)
+			t.Errorf("want no log output while the files are being written, got %s", text)
 		}
 		<-time.After(10 * lookEvery)
 		if text := log.take(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "is not the key of the certificate") {
-			t.Errorf("of files that stay broken it says: %s", text)
+			t.Errorf("want one log line about the wrong key, got %s", text)
 		}
 		if err := s.Reload(); err == nil {
-			t.Error("Reload finds nothing wrong")
+			t.Error("Reload succeeded, want an error about the wrong key")
 		}
 		shows(first, "broken")
 
@@ -91,7 +91,7 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 		<-time.After(lookEvery + time.Second)
 		shows(second, "renewed")
 		if text := log.take(); !strings.Contains(text, "new certificate files are in use") {
-			t.Errorf("it says %q", text)
+			t.Errorf("the log is %q, want a line about the new files", text)
 		}
 		if err := os.Remove(second.KeyFile); err != nil {
 			t.Fatal(err)
@@ -113,12 +113,12 @@ func write(t *testing.T, path string, text []byte) {
 func TestItWarnsBeforeACertificateExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &lines{}
-		a := testcert.NewAuthority(t) // Both are valid for another hour.
+		a := testcert.NewAuthority(t) // The CA and the certificate are valid for another hour.
 		s, err := Open(config(a.Issue("server"), "", log))
 		if err != nil {
 			t.Fatal(err)
 		}
-		// follow has it look at the files for so long.
+		// follow runs Follow for the duration d.
 		follow := func(d time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			defer cancel()
@@ -126,21 +126,21 @@ func TestItWarnsBeforeACertificateExpires(t *testing.T) {
 		}
 		follow(29 * time.Minute)
 		if text := log.take(); text != "" {
-			t.Errorf("half an hour before it is warned: %s", text)
+			t.Errorf("want no warning until the last half hour, got %s", text)
 		}
 		follow(20 * time.Minute)
 		if text := log.take(); strings.Count(text, "expires soon") != 1 || !strings.Contains(text, "server.pem") {
-			t.Errorf("shortly before it says: %q", text)
+			t.Errorf("want one warning shortly before the expiry, got %q", text)
 		}
 		<-time.After(24 * time.Hour)
 		follow(time.Minute)
 		if text := log.take(); strings.Count(text, "has expired") != 1 {
-			t.Errorf("a day later it says: %q", text)
+			t.Errorf("want one error about the expiry a day later, got %q", text)
 		}
 		a.IssueUntil("server", time.Now().Add(time.Hour))
 		follow(time.Minute)
 		if text := log.take(); !strings.Contains(text, "in use") || strings.Contains(text, "server.pem expired") {
-			t.Errorf("renewed: %q", text)
+			t.Errorf("after the renewal the log is %q, want the new files in use and no expiry", text)
 		}
 	})
 }
@@ -188,14 +188,14 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 			continue
 		}
 		if err != nil {
-			t.Errorf("%s: %v", test.name, err)
+			t.Errorf("%s: got %v, want the files to be accepted", test.name, err)
 		} else if !s.Certificate().Leaf.Equal(c.TLS.Leaf) {
-			t.Errorf("%s: the certificate is %s", test.name, s.Certificate().Leaf.Subject)
+			t.Errorf("%s: the certificate is %s, want the key's certificate", test.name, s.Certificate().Leaf.Subject)
 		}
 	}
 }
 
-// olderKey is a certificate's key as openssl ecparam writes it.
+// olderKey returns a certificate's key in the format of openssl ecparam.
 func olderKey(t *testing.T, c testcert.Certificate) []byte {
 	t.Helper()
 	der, err := x509.MarshalECPrivateKey(c.TLS.PrivateKey.(*ecdsa.PrivateKey))
@@ -205,8 +205,7 @@ func olderKey(t *testing.T, c testcert.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})
 }
 
-// handshake is how a TLS handshake between two configurations ends, at the client and at
-// the server.
+// handshake runs a TLS handshake and returns the errors of the client and the server.
 func handshake(t *testing.T, client, server *tls.Config) (atClient, atServer error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -249,44 +248,44 @@ func TestALinkTakesBrokersOfItsOwnAuthorityOnly(t *testing.T) {
 	}
 	b1, b2, b3 := open(a, "b1"), open(a, "b2"), open(stranger, "b3")
 	if client, server := handshake(t, b1.Link(), b2.Link()); client != nil || server != nil {
-		t.Errorf("brokers of one authority: %v, %v", client, server)
+		t.Errorf("brokers of one authority should connect; client: %v, server: %v", client, server)
 	}
 	if client, _ := handshake(t, b1.Link(), b3.Link()); client == nil {
-		t.Error("a stranger's server is trusted")
+		t.Error("a server with an unknown CA is trusted")
 	}
 	if _, server := handshake(t, b3.Link(), b1.Link()); server == nil {
-		t.Error("a stranger is let in")
+		t.Error("a client with an unknown CA is accepted")
 	}
 	if _, server := handshake(t, &tls.Config{InsecureSkipVerify: true}, b1.Link()); server == nil {
 		t.Error("a client without a certificate is let in")
 	}
-	// An authority signs for others, too: b4 is for a host that is no broker's.
+	// An authority also signs for other services: b4's certificate names no broker's host.
 	c := config(a.Issue("b4"), a.CAFile, &lines{})
 	c.Peers, c.Self = []string{"b1.example"}, "b1.example"
 	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), "not for this broker's host") {
-		t.Errorf("a certificate for another host: %v", err)
+		t.Errorf("a certificate for another host: got %v, want an error about the host", err)
 	}
 	elsewhere := open(a, "b5")
 	elsewhere.config.Peers = c.Peers
 	if client, _ := handshake(t, elsewhere.Link(), b1.Link()); client == nil || !strings.Contains(client.Error(), "none of the cluster's hosts") {
-		t.Errorf("a certificate for no broker's host: %v", client)
+		t.Errorf("a certificate for no broker's host: got %v, want an error about the hosts", client)
 	}
-	// Where a secret is needed too, who joins may come from any host, and nobody connects to one that is not
-	// known.
+	// If a secret is also required, a joining broker may connect from any host. Outgoing connections
+	// still require a known host.
 	b1.config.Guests, elsewhere.config.Peers = true, b1.config.Peers
 	b1.config.Peers = c.Peers
 	if client, server := handshake(t, elsewhere.Link(), b1.Link()); client != nil || server != nil {
-		t.Errorf("a guest: %v, %v", client, server)
+		t.Errorf("a guest should be accepted; client: %v, server: %v", client, server)
 	}
 	if client, _ := handshake(t, b1.Link(), elsewhere.Link()); client == nil {
-		t.Error("it connects to a host that it does not know")
+		t.Error("b1 connected to an unknown host, want an error")
 	}
 	b1.config.Joined = func() []string { return []string{"127.0.0.1"} }
 	if client, server := handshake(t, b1.Link(), elsewhere.Link()); client != nil || server != nil {
-		t.Errorf("once it has joined: %v, %v", client, server)
+		t.Errorf("b1 should connect to a host that has joined; client: %v, server: %v", client, server)
 	}
 	b1.config.Peers = elsewhere.config.Peers
-	// The stranger's authority is added: b3 comes in without a restart of b1.
+	// Once its authority is added, b3 can connect without a restart of b1.
 	both := []byte{}
 	for _, file := range []string{a.CAFile, stranger.CAFile} {
 		text, err := os.ReadFile(file)
@@ -303,6 +302,6 @@ func TestALinkTakesBrokersOfItsOwnAuthorityOnly(t *testing.T) {
 		}
 	}
 	if client, server := handshake(t, b3.Link(), b1.Link()); client != nil || server != nil {
-		t.Errorf("the new authority's broker: %v, %v", client, server)
+		t.Errorf("the new authority's broker should be accepted; client: %v, server: %v", client, server)
 	}
 }

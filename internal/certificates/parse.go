@@ -14,28 +14,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
-// contents is what is in the files.
+// contents holds the raw text of the files.
 type contents struct{ cert, key, ca string }
 
-// pair is what files say: a certificate with its key, and authorities. Both may be missing.
+// pair holds the parsed files: a certificate with its key, and the authorities. Either may be
+// missing.
 type pair struct {
 	text        contents
 	certificate *tls.Certificate
-	chain       []*x509.Certificate // of certificate, itself first
+	chain       []*x509.Certificate // the certificate, then its issuers
 	authorities *x509.CertPool
-	roots       []*x509.Certificate // of authorities
+	roots       []*x509.Certificate // the certificates in authorities
 }
 
-// maxFile bounds a file in bytes. The authorities of a whole system take 250 KB.
+// maxFile is the maximum size of a file in bytes. A system's whole CA bundle takes 250 KB.
 const maxFile = 4 << 20
 
-// Life is when a file's certificates are valid.
+// Life is the validity period of a file's certificates.
 type Life struct {
 	File       string
 	Start, End time.Time
 }
 
-// wrong says what the files are for.
+// wrong wraps err with the purpose of the files.
 func (c Config) wrong(err error) error { return fmt.Errorf("tls for %s: %w", c.Use, err) }
 
 func read(f Files) (contents, error) {
@@ -92,8 +93,8 @@ func (c Config) parse(text contents) (*pair, error) {
 	return p, nil
 }
 
-// checkOwn looks at the own certificate as the other brokers will, but for the time, which
-// passes.
+// checkOwn verifies this broker's certificate as the other brokers will, but ignores its validity
+// period.
 func (c Config) checkOwn(p *pair) error {
 	leaf := p.leaf()
 	within := time.Now()
@@ -111,8 +112,8 @@ func (c Config) checkOwn(p *pair) error {
 	return nil
 }
 
-// verify checks that the authorities have signed the first certificate of chain, by way of
-// the others.
+// verify checks that the first certificate of chain leads to one of the authorities. The other
+// certificates serve as intermediates.
 func (p *pair) verify(chain []*x509.Certificate, now time.Time) error {
 	others := x509.NewCertPool()
 	for _, certificate := range chain[1:] {
@@ -134,8 +135,8 @@ func (p *pair) leaf() *x509.Certificate {
 	return p.certificate.Leaf
 }
 
-// lives are those of the certificate, and of the authority that lasts longest: a file may
-// have old ones beside it.
+// lives returns the validity periods of the certificate and of the authority that expires last. The
+// CA file may also hold outdated authorities.
 func (p *pair) lives(f Files) []Life {
 	var list []Life
 	if leaf := p.leaf(); leaf != nil {
@@ -153,7 +154,7 @@ func (p *pair) lives(f Files) []Life {
 	return list
 }
 
-// blocks are the PEM blocks of a file.
+// blocks returns the PEM blocks of a file.
 func blocks(text string) (list []*pem.Block) {
 	rest := []byte(text)
 	for {
@@ -188,7 +189,7 @@ func parseCertificates(path, text string) ([]*x509.Certificate, error) {
 	return nil, fmt.Errorf("%s has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----", path)
 }
 
-// ReadAuthorities reads a PEM file of authorities for who follows no changes.
+// ReadAuthorities reads a PEM file of authorities once, for callers that don't need reloading.
 func ReadAuthorities(path string) (*x509.CertPool, error) {
 	text, err := read(Files{CA: path})
 	if err != nil {
@@ -213,7 +214,7 @@ func parseKey(path, text string) (crypto.Signer, error) {
 			continue
 		}
 		if block.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED") {
-			return nil, fmt.Errorf("%s has a passphrase, which nobody can type for a broker; take it off: openssl pkey -in OLD -out NEW", path)
+			return nil, fmt.Errorf("%s has a passphrase, which a broker can't ask for; remove it: openssl pkey -in OLD -out NEW", path)
 		}
 		key, err := parsePrivate(block)
 		if err != nil {
@@ -245,9 +246,9 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// inOrder puts the key's certificate first, then its issuer, and so on, as TLS sends them, and
-// the rest behind: of an issuer that two others have signed, both are of use. nil if the key
-// belongs to none.
+// inOrder sorts certificates as TLS sends them: the key's certificate, then its issuer, and so on.
+// The remaining certificates follow, because both certificates of a cross-signed issuer are useful.
+// It returns nil if no certificate matches the key.
 func inOrder(list []*x509.Certificate, key crypto.Signer) []*x509.Certificate {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	if !ok {

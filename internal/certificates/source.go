@@ -1,9 +1,9 @@
-// Package certificates owns the certificate files of a broker: it reads and checks them,
-// takes up new ones while the broker runs, and warns before one expires. The listeners for
-// clients and the links between brokers get their TLS configurations here.
+// Package certificates owns a broker's certificate files. It reads and checks them, reloads them
+// when they change, and warns before they expire. It provides the TLS configurations for client
+// listeners and for the links between brokers.
 //
-// A file that is changed counts from the next handshake on; connections that are open stay.
-// New files that are of no use are told of, and the old ones go on being used.
+// A changed file applies from the next handshake; open connections are not affected. If new files
+// are invalid, the error is logged and the old certificates stay in use.
 package certificates
 
 import (
@@ -15,57 +15,56 @@ import (
 )
 
 const (
-	// lookEvery is how often the files are read. A change by links, as of a mounted
-	// secret, has no event that all systems tell of; a few kilobytes cost nothing.
+	// lookEvery is how often the files are polled. Mounted secrets change by swapping symlinks, which
+	// not all systems report as an event. Reading a few kilobytes is cheap.
 	lookEvery = 5 * time.Second
-	// warnBefore is how long before its end a certificate is warned of, or a quarter of
-	// its life if that is shorter: who renews does so earlier.
+	// warnBefore is how long before a certificate's expiry the warnings begin. They begin no earlier
+	// than the last quarter of its lifetime, because routine renewal comes before that.
 	warnBefore = 14 * 24 * time.Hour
 	warnEvery  = 24 * time.Hour
 )
 
 // Files are the PEM files of a Source.
 type Files struct {
-	// Cert and Key go together. The certificate's file may have those of its issuers
-	// too, in any order.
+	// Cert and Key must be set together. Cert may also hold the issuers' certificates, in any order.
 	Cert, Key string
-	// CA has the authorities that the others' certificates must be signed by.
+	// CA holds the authorities that must have signed a peer's certificate.
 	CA string
 }
 
-// Config says what the files are for.
+// Config describes the files and their purpose.
 type Config struct {
-	// Use is what log and errors call them: "cluster".
+	// Use names the purpose in logs and errors, such as "cluster".
 	Use   string
 	Files Files
-	// Peers are the hosts of brokers that use certificates of the same authorities
-	// among themselves, and Self is this one's. Empty for clients' listeners.
+	// Peers lists the hosts of the cluster's brokers, which share the same authorities. Self is this
+	// broker's host. Both are empty for client listeners.
 	Peers []string
 	Self  string
-	// Joined are the hosts of further ones, as they are now; nil for none.
+	// Joined returns the current hosts of brokers that joined later. It may be nil.
 	Joined func() []string
-	// Guests says that a broker of another host may connect to this one, since it has to know a
-	// secret too. This one connects to none.
+	// Guests accepts incoming connections from brokers on unknown hosts, which must also know a
+	// secret. Outgoing connections still require a known host.
 	Guests bool
-	// Logger is told of changed, broken and old files. Required.
+	// Logger reports changed, invalid and expiring files. Required.
 	Logger *slog.Logger
 }
 
-// Source has the certificates of some files as they are now.
+// Source holds the current certificates from a set of files.
 type Source struct {
 	config  Config
 	current atomic.Pointer[pair]
 
 	mu struct {
 		sync.Mutex
-		refused contents // the last ones that were of no use
-		told    bool     // of refused
+		refused contents // the latest invalid contents
+		told    bool     // the error about refused has been logged
 		warned  time.Time
 	}
 }
 
-// Open reads the files. Its errors name the file and what is wrong with it. A certificate
-// that has expired is told of and used: what doesn't need it works, and a new one may come.
+// Open reads the files. Its errors name the file and the problem. An expired certificate is logged
+// but accepted: the rest of the broker still works, and the file may be renewed.
 func Open(c Config) (*Source, error) {
 	text, err := read(c.Files)
 	if err != nil {
@@ -81,10 +80,10 @@ func Open(c Config) (*Source, error) {
 	return s, nil
 }
 
-// Lives tells when the certificates that are in use are valid, and the authorities.
+// Lives returns the validity periods of the current certificate and authority.
 func (s *Source) Lives() []Life { return s.current.Load().lives(s.config.Files) }
 
-// Follow looks for changed files until ctx ends.
+// Follow polls for changed files until ctx ends.
 func (s *Source) Follow(ctx context.Context) {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
@@ -99,7 +98,7 @@ func (s *Source) Follow(ctx context.Context) {
 	}
 }
 
-// Reload takes up changed files at once. After an error the old ones go on.
+// Reload loads changed files now. After an error the old certificates stay in use.
 func (s *Source) Reload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,8 +106,8 @@ func (s *Source) Reload() error {
 	return err
 }
 
-// look takes up changed files. Those that are of no use are told of once, and not before
-// the next look finds the same: until then somebody may be writing them.
+// look loads changed files. It logs invalid files once, and only if two polls in a row see the same
+// contents, because a write may be in progress.
 func (s *Source) look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +121,7 @@ func (s *Source) look() {
 		return
 	}
 	if !s.mu.told {
-		s.config.Logger.Error("new certificate files are of no use: the old ones go on being used", "err", err)
+		s.config.Logger.Error("new certificate files are invalid; keeping the old ones", "err", err)
 		s.mu.told = true
 	}
 }
@@ -151,7 +150,7 @@ func (s *Source) take() (contents, error) {
 	return text, nil
 }
 
-// warn tells once a day of what has expired, or soon will.
+// warn logs, once a day, the certificates that have expired, expire soon, or are not valid yet.
 func (s *Source) warn(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +166,7 @@ func (s *Source) warn(now time.Time) {
 			s.config.Logger.Error("a certificate is not valid yet: others refuse it; is the clock right?",
 				"use", s.config.Use, "file", l.File, "from", l.Start.UTC().Format(time.RFC3339))
 		case l.End.Sub(now) < min(warnBefore, l.End.Sub(l.Start)/4):
-			s.config.Logger.Warn("a certificate expires soon: renew its file, which is taken up by itself",
+			s.config.Logger.Warn("a certificate expires soon: renew its file, which is reloaded automatically",
 				"use", s.config.Use, "file", l.File, "expires", at)
 		default:
 			continue

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Listener is for servers: its clients must show a certificate that the CA has signed if
-// there is a CA and verify is set.
+// Listener returns the TLS configuration for a server. If verify is set and there is a CA, clients
+// must present a certificate that the CA has signed.
 func (s *Source) Listener(verify bool) *tls.Config {
 	var mu sync.Mutex
 	var made *tls.Config
@@ -22,8 +22,8 @@ func (s *Source) Listener(verify bool) *tls.Config {
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			mu.Lock()
 			defer mu.Unlock()
-			// One for all connections, since clients resume sessions with the keys in it. A
-			// new authority ends them.
+			// All connections share one configuration, because it holds the keys for session resumption.
+			// A new authority invalidates those sessions.
 			if p := s.current.Load(); p != from {
 				from, made = p, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*p.certificate}}
 				if verify && p.authorities != nil {
@@ -35,9 +35,9 @@ func (s *Source) Listener(verify bool) *tls.Config {
 	}
 }
 
-// Link is for both ends of a connection between brokers. Each shows its certificate, which
-// must be signed by the CA, and be for the host of one of the brokers: an authority may
-// sign for many others too. See Config.Guests for who joins.
+// Link returns the TLS configuration for both ends of a connection between brokers. Each end
+// presents a certificate signed by the CA. The certificate must also name a broker's host, because
+// the CA may sign for other services too. Config.Guests relaxes this for joining brokers.
 func (s *Source) Link() *tls.Config {
 	config := s.link(s.verifyPeer)
 	if s.config.Guests {
@@ -54,8 +54,8 @@ func (s *Source) link(verify func(tls.ConnectionState) error) *tls.Config {
 		SessionTicketsDisabled: true,
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificate(), nil },
 		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return s.Certificate(), nil },
-		// crypto/tls would check against authorities that can't change any more:
-		// VerifyConnection does it in its place, at both ends.
+		// crypto/tls can only verify against a fixed set of authorities, so VerifyConnection verifies
+		// instead, at both ends.
 		InsecureSkipVerify: true,
 		VerifyConnection:   verify,
 	}
@@ -84,7 +84,7 @@ func (s *Source) verifyPeer(c tls.ConnectionState) error {
 	return fmt.Errorf("the other's certificate (%s) is for none of the cluster's hosts, %s", leaf.Subject, strings.Join(hosts, ", "))
 }
 
-// Certificate is the certificate as it is now, an empty one if there is none.
+// Certificate returns the current certificate, or an empty one if there is none.
 func (s *Source) Certificate() *tls.Certificate {
 	if c := s.current.Load().certificate; c != nil {
 		return c
@@ -92,5 +92,5 @@ func (s *Source) Certificate() *tls.Certificate {
 	return &tls.Certificate{}
 }
 
-// Authorities are those of the CA file as it is now, nil for the system's.
+// Authorities returns the current authorities from the CA file. nil means the system's authorities.
 func (s *Source) Authorities() *x509.CertPool { return s.current.Load().authorities }
