@@ -1,7 +1,7 @@
 package entry
 
-// bccMark begins the properties field of a content that has BCC keys. No client's properties
-// begin so: as property flags, the bytes would announce a second word of flags, which brokers
+// bccMark begins the properties field of a content that has BCC keys. A client's properties never
+// begin with these bytes: they would announce a second word of property flags, which brokers
 // refuse.
 const bccMark = "\x00\x01"
 

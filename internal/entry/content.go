@@ -23,21 +23,21 @@ type Content struct {
 	RoutingKey []byte
 	Properties []byte
 	Body       []byte
-	// BCC are the routing keys of the publisher's BCC header. They route the message's dead
-	// letter, and no client may see them.
+	// BCC holds the routing keys of the publisher's BCC header. They are used if the message is
+	// dead-lettered, and must never be shown to a client.
 	BCC Keys
 }
 
 // ErrContent is returned for bytes that are not an encoded Content.
 var ErrContent = errors.New("entry: malformed message content")
 
-// ContentSize is the length of a content's encoding, by the lengths of its parts.
+// ContentSize returns the length of a content's encoding, given the lengths of its parts.
 func ContentSize(exchange, key, properties, body int) int {
 	return uvarintLen(exchange) + exchange + uvarintLen(key) + key + uvarintLen(properties) + properties + body
 }
 
-// AppendContentHead appends all of a content but its body, which the caller
-// appends as its frames arrive.
+// AppendContentHead appends a content without its body. The caller appends the body as the frames
+// arrive.
 func AppendContentHead(dst, exchange, key, properties []byte) []byte {
 	dst = appendBytes(dst, exchange)
 	dst = appendBytes(dst, key)

@@ -1,8 +1,7 @@
-// Package entry holds the identities and small formats that every room of the
-// broker shares: groups, positions, queues, messages and where their bodies
-// lie. It has no behaviour beyond comparing, encoding and printing them, and
-// imports nothing of ours, so that queue, log, replicate and elect can speak
-// of the same things without importing one another.
+// Package entry holds the ids and small formats that all parts of the broker share: groups,
+// positions, queues, messages and references to their bodies. It only compares, encodes and prints
+// them. It imports no other package of this module, so queue, log, replicate and elect can share
+// these types without importing one another.
 package entry
 
 import (
@@ -22,24 +21,23 @@ const (
 	Volatile GroupID = 1 << 31
 )
 
-// QueueID identifies a queue for its whole life. It is drawn at random when
-// the queue is declared and never reused: a queue deleted and declared again
-// under the same name has another one.
+// QueueID identifies a queue for its whole life. It is chosen at random when the queue is declared,
+// and is never reused. A queue that is deleted and declared again gets a new id.
 type QueueID uint64
 
-// MessageID is a message's place in its queue's order: the first is 1, each
-// enqueue takes the next. Ids are never reused within a queue, and a requeued
-// message keeps its own, which is what keeps the order.
+// MessageID is a message's position in its queue's order. The first id is 1, and each enqueue takes
+// the next. Ids are never reused within a queue. A requeued message keeps its id, and so keeps its
+// position.
 type MessageID uint64
 
 // Range is the message ids from First to Last, both included.
 // Invariant: First <= Last.
 type Range struct{ First, Last MessageID }
 
-// Len is the number of ids in the range.
+// Len returns the number of ids in the range.
 func (r Range) Len() uint64 { return uint64(r.Last-r.First) + 1 }
 
-// Count is the number of ids in ranges.
+// Count returns the number of ids in ranges.
 func Count(ranges []Range) (n uint64) {
 	for _, r := range ranges {
 		n += r.Len()
@@ -47,8 +45,8 @@ func Count(ranges []Range) (n uint64) {
 	return n
 }
 
-// AppendID adds id to ranges that are built in ascending order, growing the
-// last range where id follows it.
+// AppendID appends id to ranges that are built in ascending order. It extends the last range if id
+// directly follows it.
 func AppendID(ranges []Range, id MessageID) []Range {
 	if n := len(ranges); n > 0 && ranges[n-1].Last+1 == id {
 		ranges[n-1].Last = id
@@ -57,15 +55,15 @@ func AppendID(ranges []Range, id MessageID) []Range {
 	return append(ranges, Range{id, id})
 }
 
-// SessionID identifies one gateway's life: a broker draws a new one at each
-// start. With a sequence it makes submissions idempotent.
+// SessionID identifies one run of a gateway: a broker picks a new id at each start. Together with a
+// sequence number it makes submissions idempotent.
 type SessionID uint64
 
-// Position is the place of a log's entry. Positions are compared, never bare
-// indexes: a longer log of an older term is the older log (Raft, section 5.4.1).
+// Position identifies a log entry. Compare positions, never bare indexes: a log that ends in an
+// older term is less up to date, even if it is longer (Raft, section 5.4.1).
 type Position struct{ Term, Index uint64 }
 
-// Compare is negative when p is before q, 0 when they are equal.
+// Compare returns -1, 0 or +1 if p is before, equal to or after q.
 func (p Position) Compare(q Position) int {
 	if c := cmp.Compare(p.Term, q.Term); c != 0 {
 		return c
@@ -76,8 +74,7 @@ func (p Position) Compare(q Position) int {
 // String prints term/index.
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Term, p.Index) }
 
-// Ref says where a message's Content lies: in the payload of its group's entry
-// Index, Size bytes from Offset.
+// Ref locates a message's Content: Size bytes at Offset in the payload of its group's entry Index.
 type Ref struct {
 	Index  uint64
 	Offset uint32
