@@ -1,5 +1,5 @@
-// Package freeport finds loopback addresses to listen on a moment later, for
-// processes that must be told their own and each other's in advance.
+// Package freeport finds free loopback addresses for processes that must know their own and each
+// other's addresses before they start.
 package freeport
 
 import (
@@ -9,19 +9,17 @@ import (
 	"strconv"
 )
 
-// Ports are looked for below those that systems give to whoever asks for any:
-// one of those could become the local end of a connection before it is listened
-// on.
+// Ports are chosen below the ephemeral range. An ephemeral port could be assigned to an outgoing
+// connection before the process listens on it.
 const (
 	lowest, highest = 10_000, 32_000
 	tries           = 1000
 )
 
-// Addresses returns n different addresses host:port on 127.0.0.1 that nobody
-// listens on.
+// Addresses returns n distinct free addresses on 127.0.0.1, as host:port.
 func Addresses(n int) ([]string, error) { return On("127.0.0.1", n) }
 
-// On is Addresses for another address of this machine.
+// On is like Addresses, but for another IP address of this machine.
 func On(host string, n int) ([]string, error) {
 	addresses := make([]string, 0, n)
 	var last error
@@ -34,7 +32,7 @@ func On(host string, n int) ([]string, error) {
 			last = err
 			continue
 		}
-		defer l.Close() // Held until all are known: none is found twice.
+		defer l.Close() // Hold the port until the end, so that it isn't picked twice.
 		addresses = append(addresses, l.Addr().String())
 	}
 	return addresses, nil
