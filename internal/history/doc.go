@@ -1,10 +1,11 @@
-// Package history keeps what some numbers were over time, in little memory: what has not changed costs nothing.
+// Package history stores time series compactly. Values that don't change take no extra memory.
 //
-// Time goes in ticks. A Series has two parts: Recent has each tick, and Long one of many for as many times longer.
-// Rows are kept as the differences to the row before, in chunks of which the oldest is dropped:
+// Time is counted in ticks, and each tick has a row of numbers. A Series has two parts. The recent
+// part keeps every row. The long part keeps one row per Span.Every ticks, and so reaches further
+// back. Rows are delta-encoded in chunks, and the oldest chunk is dropped first:
 //
-//	chunk  first row: its numbers; others: changed | difference, zigzag, of each column that changed
-//	       changed 0 | uvarint: so many rows are as the one before
+//	chunk  first row: its numbers; later rows: changed | zigzag delta of each changed column
+//	       changed 0 | uvarint: number of rows that repeat the previous row
 //
 // changed is a uvarint with a bit for each column.
 package history

@@ -5,13 +5,13 @@ import (
 	"math/bits"
 )
 
-// chunkRows is how many rows a chunk has before the next change begins another one.
+// chunkRows is the number of rows after which the next change starts a new chunk.
 const chunkRows = 60
 
-// chunkSize is about what a chunk takes beside its data, in bytes.
+// chunkSize is the approximate overhead of a chunk, in bytes.
 const chunkSize = 64
 
-// part has the rows of some ticks in a row.
+// part holds the rows of consecutive ticks.
 type part struct {
 	chunks []chunk // the oldest first
 	last   []uint64
@@ -20,13 +20,13 @@ type part struct {
 type chunk struct {
 	first int64 // tick of its first row
 	rows  int64
-	idle  int64 // rows at the end that are as the one before, and not in data yet
+	idle  int64 // trailing unchanged rows that are not yet encoded in data
 	data  []byte
 }
 
 func (c *chunk) end() int64 { return c.first + c.rows }
 
-// add adds the row of a tick. Ticks that are left out are as the one before.
+// add appends the row of a tick. Skipped ticks repeat the previous row.
 func (p *part) add(tick int64, row []uint64) {
 	if len(p.chunks) == 0 {
 		p.begin(tick, row)
@@ -74,10 +74,10 @@ func (p *part) begin(tick int64, row []uint64) {
 	p.last = append(p.last[:0], row...)
 }
 
-// end is the tick after the last.
+// end returns the tick after the last row.
 func (p *part) end() int64 { return p.chunks[len(p.chunks)-1].end() }
 
-// dropBefore drops chunks without a row from tick on.
+// dropBefore drops the chunks that lie entirely before tick, but keeps the newest chunk.
 func (p *part) dropBefore(tick int64) {
 	n := 0
 	for n < len(p.chunks)-1 && p.chunks[n].end() <= tick {
@@ -95,7 +95,7 @@ func (p *part) size() (size int) {
 	return size
 }
 
-// each calls fn with the rows from a tick on. fn must not keep row.
+// each calls fn for each row, starting at the tick from. fn must not keep row.
 func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	row := make([]uint64, len(p.last))
 	for i := range p.chunks {
@@ -105,7 +105,7 @@ func (p *part) each(from int64, fn func(tick int64, row []uint64)) {
 	}
 }
 
-// each puts one row after the other into row, and calls fn with those from a tick on.
+// each decodes the chunk's rows into row, one at a time, and calls fn for each tick >= from.
 func (c *chunk) each(row []uint64, from int64, fn func(tick int64)) {
 	data, tick := c.data, c.first
 	next := func() (n uint64) {
@@ -117,7 +117,7 @@ func (c *chunk) each(row []uint64, from int64, fn func(tick int64)) {
 		row[i] = next()
 	}
 	repeat := func(n int64) {
-		if before := min(n, from-tick); before > 0 { // May be those of days.
+		if before := min(n, from-tick); before > 0 { // Skip in one step: the run may span days.
 			tick, n = tick+before, n-before
 		}
 		for range n {

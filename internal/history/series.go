@@ -1,19 +1,20 @@
 package history
 
-// Span says how long a Series goes back.
+// Span defines how far back a Series reaches.
 type Span struct {
-	Recent int64 // ticks that it has each of
-	Every  int64 // one of so many ticks is kept for longer
-	Long   int64 // how many of these
+	Recent int64 // number of ticks kept at full resolution
+	Every  int64 // interval of the long-term rows, in ticks
+	Long   int64 // number of long-term rows
 }
 
-// Series is what some numbers were.
+// Series is the history of a row of numbers.
 type Series struct {
 	recent, long part
 	changed      int64 // the tick of the last change
 }
 
-// NewSeries returns a series that has had one row since a tick, and the last of Span.Every before it.
+// NewSeries returns a series that starts with row at the tick since. Its long part starts at since
+// rounded down to a multiple of Span.Every.
 func NewSeries(s Span, since int64, row []uint64) *Series {
 	n := &Series{changed: since}
 	n.recent.add(since, row)
@@ -21,14 +22,14 @@ func NewSeries(s Span, since int64, row []uint64) *Series {
 	return n
 }
 
-// Add adds the row of a tick, and drops what is older than the span.
+// Add appends the row of a tick, and drops rows that are older than the span.
 func (s *Series) Add(span Span, tick int64, row []uint64) {
 	for i, n := range row {
 		if n != s.recent.last[i] {
 			s.changed = tick
 		}
 	}
-	if next, last := s.long.end(), (tick-1)/span.Every; next <= last { // Their ticks were left out.
+	if next, last := s.long.end(), (tick-1)/span.Every; next <= last { // Fill in the long-term rows of skipped ticks.
 		s.long.add(next, s.recent.last)
 		s.long.add(last, s.recent.last)
 	}
@@ -40,14 +41,14 @@ func (s *Series) Add(span Span, tick int64, row []uint64) {
 	}
 }
 
-// Changed is the tick of the last change.
+// Changed returns the tick of the last change.
 func (s *Series) Changed() int64 { return s.changed }
 
-// Size is about what the series takes, in bytes.
+// Size returns the approximate memory use of the series, in bytes.
 func (s *Series) Size() int { return s.recent.size() + s.long.size() }
 
-// Each calls fn with the rows from a tick on, each tick's where they are kept, before that one of Span.Every, and the
-// first may be the last before the tick. fn must not keep row.
+// Each calls fn for each stored row, starting at the tick from. Older rows are Span.Every ticks
+// apart, so the first row may lie just before from. fn must not keep row.
 func (s *Series) Each(span Span, from, now int64, fn func(tick int64, row []uint64)) {
 	recent := now - span.Recent + 1
 	if from < recent {

@@ -8,7 +8,7 @@ import (
 
 var span = Span{Recent: 20, Every: 4, Long: 30}
 
-// The model keeps all rows.
+// The series is compared with a model that keeps all rows.
 func TestASeriesHasWhatWasAdded(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -22,7 +22,7 @@ func TestASeriesHasWhatWasAdded(t *testing.T) {
 			if random.IntN(50) == 0 {
 				missing = random.Int64N(100)
 			}
-			for range missing { // The broker stood still.
+			for range missing { // The broker was paused.
 				now++
 				rows[now] = slices.Clone(row)
 			}
@@ -67,6 +67,6 @@ func TestWhatDoesNotChangeTakesNoMemory(t *testing.T) {
 		busy.Add(day, tick+1, row)
 	}
 	if idle.Size() > 300 || busy.Size() > 40_000 || idle.Changed() != 0 {
-		t.Errorf("an idle one takes %d bytes, a busy one %d", idle.Size(), busy.Size())
+		t.Errorf("an idle series takes %d bytes and a busy one %d, want at most 300 and 40,000, and no change in the idle one", idle.Size(), busy.Size())
 	}
 }
