@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// block is a sorted list of ranges. Removing from the front is O(1) amortised.
-// Any other change moves the ranges behind it.
+// block is a sorted list of ranges. Removing from the front is O(1) amortised. Any other change
+// shifts the later ranges.
 type block struct {
 	// ranges[head:] ascend and do not overlap. Adjacent ones may touch.
 	ranges []entry.Range

@@ -1,8 +1,7 @@
-// Package idset has sets of message ids.
+// Package idset implements sets of message ids.
 //
-// A gateway and a group's leader each keep, for every channel and queue, which messages the
-// channel has. A channel gets and acks ids mostly in ascending order, so a few ranges hold
-// them all.
+// A gateway and a group's leader both track which messages each channel holds from each queue. A
+// channel receives and acks ids mostly in ascending order, so a few ranges cover them all.
 package idset
 
 import (
@@ -12,12 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// maxBlock bounds the ranges that a change out of order moves.
+// maxBlock limits how many ranges an out-of-order change must shift.
 const maxBlock = 128
 
-// Set is a set of ids of one queue's messages. The zero value is empty. Adding at the end
-// and removing from the front are O(1) amortised. Any other change searches in O(log ranges)
-// and moves at most maxBlock ranges; a block that comes or goes moves the list of blocks.
+// Set is a set of ids of one queue's messages. The zero value is empty. Adding at the end and
+// removing from the front are O(1) amortised. Any other change searches in O(log ranges) and shifts
+// at most maxBlock ranges. Adding or removing a block shifts the list of blocks.
 //
 // A set stays one block of any size while it changes in order. Bitmaps would need memory for
 // each id of a long range, and the ids of different priorities lie far apart.
@@ -45,7 +44,7 @@ func (s *Set) Ranges() []entry.Range {
 // Has reports whether the set has an id.
 func (s *Set) Has(id entry.MessageID) bool { return s.block(s.search(id)).has(id) }
 
-// Intersect returns those of the ids in ranges that the set has.
+// Intersect returns the ids that are in both ranges and the set.
 func (s *Set) Intersect(ranges []entry.Range) (in []entry.Range) {
 	for _, r := range ranges {
 		for i, last := s.search(r.First), s.search(r.Last); i <= last; i++ {
@@ -62,15 +61,15 @@ func (s *Set) Add(id entry.MessageID) {
 		s.AddWhole(entry.Range{First: id, Last: id})
 	case !b.empty() && b.end()+1 == id:
 		b.ranges[len(b.ranges)-1].Last = id
-	default: // It was requeued and delivered again, or has a higher priority than others.
+	default: // The message was redelivered, or has a higher priority than others.
 		s.insert(id)
 	}
 }
 
-// insert adds an id out of order. The block of the id before it takes it, so the ranges don't
-// depend on where blocks end: checkpoints contain them.
+// insert adds an id out of order, to the block that covers id-1. The resulting ranges are then
+// independent of the block boundaries, which matters because checkpoints contain them.
 func (s *Set) insert(id entry.MessageID) {
-	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with it.
+	if len(s.earlier) == 0 || !s.Has(id) { // The next block may begin with id.
 		s.block(s.smallBlock(max(id, 1) - 1)).add(id)
 	}
 }
@@ -82,10 +81,10 @@ func (s *Set) AddRange(r entry.Range) {
 	}
 }
 
-// AddWhole adds a range that lies behind all that the set has.
+// AddWhole appends a range. REQUIRES: r lies after all ids in the set.
 func (s *Set) AddWhole(r entry.Range) { s.last.ranges = append(s.last.ranges, r) }
 
-// Remove removes those of the range's ids that the set has.
+// Remove removes the ids of r from the set. It ignores absent ids.
 func (s *Set) Remove(r entry.Range) {
 	if b := &s.last; len(s.earlier) == 0 && !b.empty() && r.First <= b.start() { // In order.
 		switch first := &b.ranges[b.head]; {

@@ -50,7 +50,7 @@ func TestASetHasWhatAMapHas(t *testing.T) {
 		}
 		all := s.Clone()
 		if all.RemoveAll(s.Ranges()); !all.Empty() {
-			t.Fatalf("seed %d: %v are left of all", seed, all.Ranges())
+			t.Fatalf("seed %d: %v remain after RemoveAll, want none", seed, all.Ranges())
 		}
 	}
 }
@@ -64,7 +64,7 @@ func list(ranges []entry.Range) (ids []entry.MessageID) {
 	return ids
 }
 
-// An ack moves the ranges of one block, so the size of the blocks bounds its cost.
+// An ack shifts the ranges of one block, so the block size bounds its cost.
 func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
 	const ids = 20_000
 	r := rand.New(rand.NewPCG(1, 0))
