@@ -9,14 +9,14 @@ import (
 	"sync"
 )
 
-// Cluster is brokers that were started together. A broker alone is one of one.
+// Cluster is a set of brokers that were started together. It may hold a single broker.
 type Cluster struct {
 	Brokers []*Broker
 }
 
-// StartCluster starts n brokers of the program as one cluster, each in a
-// directory of its own (b1, b2, …) below c.Dir, and returns once all of them
-// serve. c's ports must be zero. With n 1 it is Start.
+// StartCluster starts n brokers as one cluster, and returns once all of them serve clients. Each
+// gets its own directory (b1, b2, …) below c.Dir. c's ports must be zero. If n is 1, it behaves
+// like Start.
 func StartCluster(ctx context.Context, program Program, c Config, n int) (*Cluster, error) {
 	if n == 1 {
 		b, err := Start(ctx, program, c)
@@ -38,8 +38,7 @@ func StartCluster(ctx context.Context, program Program, c Config, n int) (*Clust
 		}
 		cluster.Brokers = append(cluster.Brokers, b)
 		if _, first := program.(RabbitMQ); first && i == 0 {
-			// Two that start at the same time might each take themselves for
-			// the first of a cluster.
+			// Wait for the first node. Nodes that start together might each form their own cluster.
 			if err := b.serve(ctx); err != nil {
 				return nil, err
 			}
@@ -69,7 +68,7 @@ func plan(c Config, n int) ([]Config, error) {
 		if err := own.fill(); err != nil {
 			return nil, err
 		}
-		c.epmdPort, c.secret = own.epmdPort, own.secret // the first one's, for all
+		c.epmdPort, c.secret = own.epmdPort, own.secret // All members share the first member's values.
 		if err := os.MkdirAll(own.Dir, 0o700); err != nil {
 			return nil, err
 		}
@@ -81,7 +80,7 @@ func plan(c Config, n int) ([]Config, error) {
 	return configs, nil
 }
 
-// URLs are where the brokers' clients connect to.
+// URLs returns the brokers' client URLs.
 func (c *Cluster) URLs() []string {
 	urls := make([]string, len(c.Brokers))
 	for i, b := range c.Brokers {
@@ -90,7 +89,7 @@ func (c *Cluster) URLs() []string {
 	return urls
 }
 
-// PIDs are the processes that were started.
+// PIDs returns the ids of the started processes.
 func (c *Cluster) PIDs() []int {
 	pids := make([]int, len(c.Brokers))
 	for i, b := range c.Brokers {
@@ -111,7 +110,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// cleanup ends what none of the brokers may end while others run.
+// cleanup stops the helper processes that the brokers shared.
 func (c *Cluster) cleanup() {
 	if len(c.Brokers) > 1 {
 		config := c.Brokers[0].Config
@@ -130,7 +129,7 @@ func (c *Cluster) Kill() {
 	c.cleanup()
 }
 
-// Tail is the last n bytes of what each broker printed.
+// Tail returns the last n bytes of each broker's output.
 func (c *Cluster) Tail(n int64) string {
 	text := ""
 	for i, b := range c.Brokers {

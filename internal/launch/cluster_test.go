@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// odd is a fake whose member b2 goes another way than the others.
+// odd is a fake program whose member b2 behaves differently from the others.
 type odd struct {
 	fake
 	second string
-	// noCluster is what formed answers; told are the members that it was asked of.
+	// formed returns noCluster, and records its argument in told.
 	noCluster error
 	told      *[]Config
 }
@@ -43,12 +43,12 @@ func TestAClusterServesWithAllItsMembers(t *testing.T) {
 	urls := c.URLs()
 	slices.Sort(urls)
 	if len(slices.Compact(urls)) != 3 || len(c.PIDs()) != 3 {
-		t.Errorf("%v", urls)
+		t.Errorf("the URLs are %v, want 3 distinct URLs and 3 processes", urls)
 	}
 	for i, config := range told {
 		if config.secret != told[0].secret || config.epmdPort != told[0].epmdPort || len(config.members) != 3 ||
 			config.members[i].peerPort != config.peerPort || config.name != config.members[i].name {
-			t.Errorf("%+v", config)
+			t.Errorf("the configuration is %+v, want it to agree with the other members", config)
 		}
 		if _, err := os.Stat(filepath.Join(dir, config.name, "output.log")); err != nil {
 			t.Error(err)
@@ -59,7 +59,7 @@ func TestAClusterServesWithAllItsMembers(t *testing.T) {
 	}
 	for _, b := range c.Brokers {
 		if !b.ended() {
-			t.Errorf("%s runs", b.Config.name)
+			t.Errorf("%s still runs after Stop", b.Config.name)
 		}
 	}
 }
@@ -69,10 +69,10 @@ func TestAMemberThatEndsTakesTheOthersAlong(t *testing.T) {
 	var told []Config
 	_, err := StartCluster(within(t, 30*time.Second), odd{fake{"serves", &cleaned}, "ends", nil, &told}, Config{Dir: t.TempDir()}, 3)
 	if err == nil || !strings.Contains(err.Error(), "no disk today") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an error with the failed member's output", err)
 	}
 	if cleaned.Load() < 3 {
-		t.Errorf("%d of 3 cleaned up", cleaned.Load())
+		t.Errorf("%d members were cleaned up, want 3", cleaned.Load())
 	}
 }
 
@@ -82,6 +82,6 @@ func TestMembersThatFormNoClusterAreKilled(t *testing.T) {
 	split := errors.New("two of one mind, one of another")
 	_, err := StartCluster(within(t, 30*time.Second), odd{fake{"serves", &cleaned}, "serves", split, &told}, Config{Dir: t.TempDir()}, 3)
 	if !errors.Is(err, split) || cleaned.Load() < 3 {
-		t.Errorf("%v, %d of 3 cleaned up", err, cleaned.Load())
+		t.Errorf("got %v and %d cleanups, want the error from formed and at least 3", err, cleaned.Load())
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// JetStream runs a NATS server with JetStream: that of the module
-// nats-io/nats-server, which the mirrormq program contains.
+// JetStream runs a NATS server with JetStream, using the nats-io/nats-server module built into
+// mirrormq.
 type JetStream struct {
 	// Binary is the path of the mirrormq program.
 	Binary string
-	// SyncAlways has it sync each write before the answer. Its default is to
-	// sync every two minutes.
+	// SyncAlways makes the server sync each write before it responds. By default it syncs every two
+	// minutes.
 	SyncAlways bool
 }
 
@@ -50,8 +50,8 @@ func (j JetStream) command(c Config) (*exec.Cmd, error) {
 	return exec.Command(path, append(args, c.Args...)...), nil
 }
 
-// ready asks the server's monitoring port whether JetStream works: in a
-// cluster that includes its having a leader.
+// ready checks JetStream's health on the monitoring port. A cluster is healthy only once it has a
+// leader.
 func (j JetStream) ready(ctx context.Context, c Config) error {
 	return getOK(ctx, fmt.Sprintf("http://127.0.0.1:%d/healthz", c.HTTPPort))
 }

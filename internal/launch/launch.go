@@ -1,8 +1,7 @@
-// Package launch starts brokers as processes of their own, alone or as a
-// cluster, MirrorMQ's binary or Debian's RabbitMQ and others beside it, waits
-// until they serve, and stops them. The load generator, the conformance run,
-// the client smoke tests and the crash loops use it; it knows the brokers only
-// by their command lines and ports.
+// Package launch starts brokers as child processes, waits until they serve clients, and stops them.
+// It runs MirrorMQ, Debian's RabbitMQ and others, alone or as a cluster, and knows only their
+// command lines and ports. The load generator, the conformance run, the client smoke tests and the
+// crash loops use it.
 package launch
 
 import (
@@ -22,38 +21,38 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// ErrAbsent is wrapped by what Start returns when the broker's program is not
-// on this machine, so that a caller can skip instead of failing.
+// ErrAbsent is returned, wrapped, when the broker's program is not installed. A caller can then
+// skip instead of failing.
 var ErrAbsent = errors.New("launch: broker program not found")
 
 // Program is a broker that Start knows how to run.
 type Program interface {
-	// Name is the broker's name in reports: "mirrormq", "rabbitmq", …
+	// Name returns the broker's name in reports: "mirrormq", "rabbitmq", …
 	Name() string
-	// find is the path of its executable, or ErrAbsent.
+	// find returns the path of the executable, or ErrAbsent.
 	find() (string, error)
 	// command prepares the directory and builds the command to run.
 	command(Config) (*exec.Cmd, error)
-	// ready answers nil once the broker at c's ports serves clients.
+	// ready returns nil once the broker at c's ports serves clients.
 	ready(ctx context.Context, c Config) error
-	// formed answers nil once the brokers, which are all ready, are one cluster.
+	// formed returns nil once the brokers, which are all ready, form one cluster.
 	formed(ctx context.Context, all []Config) error
-	// url is where the broker's clients connect to.
+	// url returns the URL that clients connect to.
 	url(Config) string
-	// version is the program's version as it tells it itself.
+	// version returns the version that the program reports.
 	version(ctx context.Context) string
-	// cleanup ends what the program left running after its own end.
+	// cleanup stops any processes that outlive the broker.
 	cleanup(Config)
 }
 
-// Installed is nil when the program is on this machine, else it wraps
-// ErrAbsent and says what to do.
+// Installed returns nil if the program is installed. Otherwise the error wraps ErrAbsent and says
+// what to do.
 func Installed(program Program) error {
 	_, err := program.find()
 	return err
 }
 
-// Version is the program's in its own words, "" when it doesn't tell.
+// Version returns the version that the program reports, or "" if unknown.
 func Version(ctx context.Context, program Program) string { return program.version(ctx) }
 
 // Config says where a broker keeps its files and listens. The zero value of
@@ -64,24 +63,24 @@ type Config struct {
 	Dir string
 	// AMQPPort and HTTPPort are on 127.0.0.1.
 	AMQPPort, HTTPPort int
-	// peerPort is where members of a cluster hear one another, epmdPort that of
-	// Erlang's port mapper; kept so that a restart finds the same node.
+	// peerPort carries traffic between cluster members, and epmdPort is for Erlang's port mapper.
+	// They are kept so that a restart finds the same node.
 	peerPort, epmdPort int
-	// HTTP asks for the HTTP API where it costs something: RabbitMQ's
-	// management plugin. MirrorMQ always serves it.
+	// HTTP enables RabbitMQ's management plugin, which adds overhead. MirrorMQ always serves the HTTP
+	// API.
 	HTTP bool
-	// Plugins are others of RabbitMQ's beside that.
+	// Plugins lists further RabbitMQ plugins to enable if HTTP is set.
 	Plugins []string
 	// Args are added to the broker's command line.
 	Args []string
-	// name is the broker's among the members of its cluster, itself included;
-	// there are none for a broker alone. secret is what they share.
+	// name is the broker's name in its cluster. members lists all brokers including this one, and is
+	// empty for a standalone broker. secret is their shared secret.
 	name    string
 	members []member
 	secret  string
 }
 
-// member is what brokers of a cluster must know of each other.
+// member holds a broker's name and ports, which the other brokers must know.
 type member struct {
 	name               string
 	amqpPort, peerPort int
@@ -89,8 +88,8 @@ type member struct {
 
 // Broker is a running broker process.
 type Broker struct {
-	// Program and Config are what it was started with, ports filled in: pass
-	// them to Start again for a restart on the same data.
+	// Program and Config are the arguments of Start, with the ports filled in. Pass them to Start
+	// again to restart on the same data.
 	Program Program
 	Config  Config
 
@@ -98,11 +97,11 @@ type Broker struct {
 	done chan struct{} // closed when the process has been reaped
 
 	mu      sync.Mutex
-	exitErr error // why it ended; set before done is closed
+	exitErr error // the result of Wait; set before done is closed
 }
 
-// Start runs program and returns once it serves AMQP, or the context ends, or
-// the process does. The error then holds the end of the broker's output.
+// Start runs program and waits until it serves clients. If ctx ends or the process exits first, the
+// error includes the end of the broker's output.
 func Start(ctx context.Context, program Program, c Config) (*Broker, error) {
 	if err := c.fill(); err != nil {
 		return nil, err
@@ -140,7 +139,7 @@ func start(program Program, c Config) (*Broker, error) {
 	return b, nil
 }
 
-// serve waits until the broker serves. If that fails it is killed.
+// serve waits until the broker serves clients, and kills the broker if that fails.
 func (b *Broker) serve(ctx context.Context) error {
 	if err := b.awaitReady(ctx); err != nil {
 		b.Kill()
@@ -169,11 +168,11 @@ func (c *Config) fill() error {
 
 func (c Config) outputFile() string { return filepath.Join(c.Dir, "output.log") }
 
-// DataDir is where the broker's data lie, for measuring its size.
+// DataDir returns the broker's data directory, for measuring its size.
 func (c Config) DataDir() string { return filepath.Join(c.Dir, "data") }
 
-// FreePort is a TCP port of 127.0.0.1 that was free a moment ago. Another
-// process may take it before the caller does.
+// FreePort returns a TCP port of 127.0.0.1 that was free a moment ago. Another process may take it
+// before the caller does.
 func FreePort() (int, error) {
 	addresses, err := freeport.Addresses(1)
 	if err != nil {
@@ -221,25 +220,23 @@ func (b *Broker) exit() error {
 	return b.exitErr
 }
 
-// URL is where clients connect to: for AMQP the broker's default vhost, as the
-// user guest.
+// URL returns the URL that clients connect to. For AMQP it names the default vhost and the user
+// guest.
 func (b *Broker) URL() string { return b.Program.url(b.Config) }
 
 func (c Config) amqpURL() string { return fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", c.AMQPPort) }
 
-// HTTPURL is the root of the broker's HTTP API, without a trailing slash.
+// HTTPURL returns the root of the broker's HTTP API, without a trailing slash.
 func (b *Broker) HTTPURL() string { return fmt.Sprintf("http://127.0.0.1:%d", b.Config.HTTPPort) }
 
-// PID is the process that was started. RabbitMQ's virtual machine is a child
-// of it.
+// PID returns the id of the started process. RabbitMQ's virtual machine is a child of that process.
 func (b *Broker) PID() int { return b.cmd.Process.Pid }
 
 // Done is closed when the process has ended.
 func (b *Broker) Done() <-chan struct{} { return b.done }
 
-// Stop asks the broker to stop (SIGTERM) and waits for its end; when ctx ends
-// before that, it kills the broker and returns ctx's error. Calling it for a
-// broker that has ended does nothing.
+// Stop sends SIGTERM and waits for the broker to exit. If ctx ends first, Stop kills the broker and
+// returns ctx's error. It returns nil if the broker has already exited.
 func (b *Broker) Stop(ctx context.Context) error {
 	defer b.Program.cleanup(b.Config)
 	if b.ended() {
@@ -256,7 +253,8 @@ func (b *Broker) Stop(ctx context.Context) error {
 	}
 }
 
-// ended guards against signalling a process id that is someone else's by now.
+// ended reports whether the process has exited. Its pid may then be reused, and must not be
+// signalled.
 func (b *Broker) ended() bool {
 	select {
 	case <-b.done:
@@ -275,7 +273,7 @@ func (b *Broker) Kill() {
 	b.Program.cleanup(b.Config)
 }
 
-// Tail is the last n bytes of what the broker printed, for a failure message.
+// Tail returns the last n bytes of the broker's output, for a failure message.
 func (b *Broker) Tail(n int64) string {
 	f, err := os.Open(b.Config.outputFile())
 	if err != nil {

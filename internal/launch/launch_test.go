@@ -17,8 +17,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain plays a broker when it is started as one: this test's own program
-// stands in for the brokers'.
+// TestMain makes the test binary act as a fake broker if LAUNCH_TEST_BROKER is set.
 func TestMain(m *testing.M) {
 	if how := os.Getenv("LAUNCH_TEST_BROKER"); how != "" {
 		os.Exit(playBroker(how, os.Getenv("LAUNCH_TEST_ADDRESS")))
@@ -26,8 +25,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// playBroker is ready at address until SIGTERM; "ends" ends by itself with a
-// word, "stubborn" ignores SIGTERM.
+// playBroker reports readiness at address until SIGTERM. In mode "ends" it prints a message and
+// exits at once. In mode "stubborn" it ignores SIGTERM.
 func playBroker(how, address string) int {
 	if how == "ends" {
 		fmt.Println("no disk today")
@@ -100,7 +99,7 @@ func TestABrokerServesUntilItIsStoppedAndStartsAgainAtTheSamePorts(t *testing.T)
 		select {
 		case <-b.Done():
 		default:
-			t.Error("stopped, and still running")
+			t.Error("the broker still runs after Stop")
 		}
 		if config.HTTPPort != 0 && b.Config.HTTPPort != config.HTTPPort {
 			t.Errorf("restarted at port %d, want %d", b.Config.HTTPPort, config.HTTPPort)
@@ -108,21 +107,21 @@ func TestABrokerServesUntilItIsStoppedAndStartsAgainAtTheSamePorts(t *testing.T)
 		config = b.Config
 	}
 	if cleaned.Load() != 2 {
-		t.Errorf("cleaned up %d times", cleaned.Load())
+		t.Errorf("cleaned up %d times, want 2", cleaned.Load())
 	}
 }
 
 func TestABrokerThatEndsByItselfIsAnErrorWithItsLastWords(t *testing.T) {
 	_, err := Start(within(t, 30*time.Second), fake{"ends", nil}, Config{Dir: t.TempDir()})
 	if err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no disk today") {
-		t.Errorf("%v", err)
+		t.Errorf("Start returned %v, want exit status 3 and the broker's output", err)
 	}
 }
 
 func TestABrokerThatNeverServesIsKilled(t *testing.T) {
 	_, err := Start(within(t, 300*time.Millisecond), fake{"never", nil}, Config{Dir: t.TempDir()})
 	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v", err)
+		t.Errorf("Start returned %v, want context.DeadlineExceeded", err)
 	}
 }
 
@@ -132,16 +131,16 @@ func TestABrokerThatDoesNotStopIsKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.Stop(within(t, 100*time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v", err)
+		t.Errorf("Stop returned %v, want context.DeadlineExceeded", err)
 	}
 	if err := b.Stop(t.Context()); err != nil {
-		t.Errorf("stopping what has ended: %v", err)
+		t.Errorf("the second Stop returned %v, want nil", err)
 	}
 }
 
 func TestAMissingProgramIsNamedAsSuch(t *testing.T) {
 	_, err := Start(t.Context(), MirrorMQ{Binary: "./no-such-program"}, Config{Dir: t.TempDir()})
 	if !errors.Is(err, ErrAbsent) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want ErrAbsent", err)
 	}
 }

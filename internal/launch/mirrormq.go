@@ -16,7 +16,7 @@ import (
 type MirrorMQ struct {
 	// Binary is the path of the mirrormq program.
 	Binary string
-	// Label is its name in reports, mirrormq when "": it tells builds apart.
+	// Label distinguishes builds in reports. The default is "mirrormq".
 	Label string
 }
 
@@ -56,7 +56,7 @@ func (m MirrorMQ) ready(ctx context.Context, c Config) error {
 	return getOK(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", c.HTTPPort))
 }
 
-// memberList is the --cluster argument.
+// memberList returns the value of --cluster.
 func memberList(members []member) string {
 	list := make([]string, len(members))
 	for i, m := range members {
@@ -65,14 +65,13 @@ func memberList(members []member) string {
 	return strings.Join(list, ",")
 }
 
-// formed has nothing to ask: a member is ready only with a majority.
+// formed has nothing to check: a member is ready only with a majority.
 func (m MirrorMQ) formed(context.Context, []Config) error { return nil }
 
 func (m MirrorMQ) url(c Config) string { return c.amqpURL() }
 
-// version is "" unless the program answers as mirrormq does. It may be any
-// program that somebody took for one, so neither its time nor its output is
-// without bounds.
+// version returns "" unless the program responds like mirrormq. The user may have named the wrong
+// program, so its run time and output are limited.
 func (m MirrorMQ) version(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -85,12 +84,12 @@ func (m MirrorMQ) version(ctx context.Context) string {
 	return strings.TrimSpace(answer.text)
 }
 
-// firstLine refuses what is too long for one.
+// firstLine collects output, and fails if the output is too long for a version line.
 type firstLine struct{ text string }
 
 func (f *firstLine) Write(p []byte) (int, error) {
 	if len(f.text)+len(p) > 1024 {
-		return 0, errors.New("launch: more than a version")
+		return 0, errors.New("launch: the output is too long for a version")
 	}
 	f.text += string(p)
 	return len(p), nil
@@ -98,7 +97,7 @@ func (f *firstLine) Write(p []byte) (int, error) {
 
 func (m MirrorMQ) cleanup(Config) {}
 
-// getOK is nil when a GET of url answers with status 200 within a second.
+// getOK returns nil if a GET of url gets status 200 within a second.
 func getOK(ctx context.Context, url string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

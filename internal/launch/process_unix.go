@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// ownGroup makes the process the leader of a group of its own, so that a
-// Ctrl-C at the terminal reaches only us, and its children can be ended with it.
+// ownGroup gives the child its own process group. Ctrl-C at the terminal then reaches only the
+// parent, and one signal can stop the child with all its descendants.
 func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 // terminateGroup and killGroup ignore errors: the only one is that the group

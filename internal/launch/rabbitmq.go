@@ -19,9 +19,8 @@ import (
 // as the calling user; those in /usr/sbin switch to the user rabbitmq.
 const rabbitBin = "/usr/lib/rabbitmq/bin"
 
-// RabbitMQ runs a node of Debian's RabbitMQ with the settings that it has out
-// of the box, apart from where it listens, keeps its files and finds the other
-// nodes of its cluster.
+// RabbitMQ runs a node of Debian's RabbitMQ. It uses the default settings, except for ports,
+// directories and peer discovery.
 type RabbitMQ struct{}
 
 // Name implements Program.
@@ -74,7 +73,7 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// rabbitNode is the Erlang name of the node that serves clients at the port.
+// rabbitNode returns the Erlang name of the node with the given AMQP port.
 func rabbitNode(amqpPort int) string { return fmt.Sprintf("bench%d@localhost", amqpPort) }
 
 // rabbitEnvironment keeps a node apart from every other one on the machine:
@@ -108,8 +107,8 @@ func (RabbitMQ) ready(ctx context.Context, c Config) error {
 	return nil
 }
 
-// greeted is nil when the port answers a protocol header with a method frame
-// (connection.start) within a second.
+// greeted returns nil if the port answers a protocol header with a method frame (connection.start)
+// within a second.
 func greeted(ctx context.Context, port int) error {
 	dialer := net.Dialer{Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -128,13 +127,13 @@ func greeted(ctx context.Context, port int) error {
 		return err
 	}
 	if first[0] != 1 { // FRAME-METHOD, AMQP 0-9-1 section 4.2.3
-		return fmt.Errorf("port %d speaks something else", port)
+		return fmt.Errorf("port %d does not speak AMQP", port)
 	}
 	return nil
 }
 
-// formed asks the first node who runs. The others join it when they start for
-// the first time: they find it by then (StartCluster).
+// formed waits until the first node sees all nodes online. The others join it on their first start;
+// StartCluster makes sure that it is running by then.
 func (RabbitMQ) formed(ctx context.Context, all []Config) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(rabbitBin, "rabbitmqctl"), "-q", "await_online_nodes", strconv.Itoa(len(all)))
 	cmd.Env = append(os.Environ(), rabbitEnvironment(all[0])...)
@@ -154,20 +153,18 @@ func (RabbitMQ) version(ctx context.Context) string {
 	return "RabbitMQ " + strings.TrimSpace(string(out))
 }
 
-// mapperPatience bounds how long the port mapper may take a node for running
-// that has ended.
+// mapperPatience is how long cleanup waits for the port mapper to notice that a node has exited.
 const mapperPatience = 5 * time.Second
 
-// cleanup ends the Erlang port mapper that the node left behind. It listens
-// on a port that only this node and those of its cluster were told of, and it
-// refuses to end while it takes one of them for running. After the last one's
-// end, which is when c has no members, that is asked again for a while.
+// cleanup stops the Erlang port mapper that the node left behind. Only this node and its cluster
+// use that mapper. The mapper refuses to stop while it believes that a node is running. If c has no
+// members, the last node has exited, and cleanup retries for up to mapperPatience.
 func (RabbitMQ) cleanup(c Config) {
 	deadline := time.Now().Add(mapperPatience)
 	for {
 		cmd := exec.Command("epmd", "-port", strconv.Itoa(c.epmdPort), "-kill")
 		cmd.Env = append(os.Environ(), "ERL_EPMD_ADDRESS=127.0.0.1")
-		// An error is that there is no mapper: all is well.
+		// An error means that no mapper is running, which is fine.
 		out, _ := cmd.CombinedOutput()
 		if !bytes.Contains(out, []byte("not allowed")) || len(c.members) > 0 || time.Now().After(deadline) {
 			return

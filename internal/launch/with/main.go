@@ -25,7 +25,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// skipped is the exit status for "not installed", as automake has it.
+// skipped is the exit status for "not installed", following automake's convention.
 const skipped = 77
 
 func main() { os.Exit(run()) }
@@ -40,7 +40,7 @@ func run() int {
 	flag.IntVar(&config.AMQPPort, "amqp-port", 0, "AMQP port on 127.0.0.1 (0: a free one)")
 	flag.IntVar(&config.HTTPPort, "http-port", 0, "HTTP port on 127.0.0.1 (0: a free one)")
 	flag.BoolVar(&config.HTTP, "http", false, "also start RabbitMQ's management plugin")
-	plugins := flag.String("plugins", "", "plugins of RabbitMQ's beside its management, with commas between")
+	plugins := flag.String("plugins", "", "comma-separated RabbitMQ plugins to enable besides management")
 	flag.Parse()
 	if *plugins != "" {
 		config.Plugins = strings.Split(*plugins, ",")
