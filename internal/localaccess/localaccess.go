@@ -1,6 +1,7 @@
-// Package localaccess lets whoever may read a broker's data directory manage the broker, without a password: the
-// broker writes there, anew at each start, where its HTTP API is and a token for it. It deletes the file when it stops.
-// A crash leaves the file behind, so commands ask the listener for a proof before they send a secret: see Access.Dial.
+// Package localaccess lets a user who can read a broker's data directory manage the broker without
+// a password. At each start, the broker writes a file there with the URL of its HTTP API and a new
+// token. It deletes the file when it stops. A crash leaves the file behind, so commands verify the
+// listener's identity before they send a secret: see Access.Dial.
 package localaccess
 
 import (
@@ -14,20 +15,21 @@ import (
 	"runtime"
 )
 
-// fileName is in the data directory. Only its owner may read it.
+// fileName is the file's name in the data directory. Only the owner may read the file.
 const fileName = "local-access.json"
 
-// Access is how to manage a broker of this machine.
+// Access holds the address and credentials of a local broker.
 type Access struct {
 	Broker string `json:"broker"` // its name
-	PID    int    `json:"pid"`    // its process, 0 for release 0.2.0
-	API    string `json:"api"`    // its URL, "" if there is none without TLS
+	PID    int    `json:"pid"`    // its process id; 0 for release 0.2.0
+	API    string `json:"api"`    // its URL; "" if it serves no plain HTTP
 	Token  string `json:"token"`
-	// Key is the secret with which the broker proves itself. It is never sent. Release 0.2.0 has none.
+	// Key is the secret with which the broker proves its identity. It is never sent. Release 0.2.0
+	// has none.
 	Key string `json:"key"`
 }
 
-// New makes an access with a new token and key. http is where the broker listens, nil if it doesn't.
+// New returns an Access with a new token and key. http is the address of the HTTP listener, or nil.
 func New(broker string, http net.Addr) *Access {
 	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}
 	if tcp, is := http.(*net.TCPAddr); is {
@@ -40,7 +42,7 @@ func New(broker string, http net.Addr) *Access {
 	return a
 }
 
-// Write puts the access into a data directory, in place of an older one.
+// Write stores a in a data directory, replacing any older file.
 func (a *Access) Write(data string) error {
 	text, err := json.Marshal(a)
 	if err != nil {
@@ -58,12 +60,12 @@ func (a *Access) Write(data string) error {
 		err = os.Rename(file.Name(), filepath.Join(data, fileName))
 	}
 	if err != nil {
-		_ = os.Remove(file.Name()) // It is of no use, and harms nobody.
+		_ = os.Remove(file.Name()) // A leftover temporary file is harmless.
 	}
 	return err
 }
 
-// Remove deletes the access from a data directory, if there is one.
+// Remove deletes the file from a data directory, if it exists.
 func Remove(data string) error {
 	if err := os.Remove(filepath.Join(data, fileName)); !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -71,8 +73,8 @@ func Remove(data string) error {
 	return nil
 }
 
-// Read reads the access of the broker that has a data directory. It refuses a file that others may have written: they
-// would be told passwords.
+// Read loads the Access from a data directory. It refuses a file that other users can write,
+// because they could redirect passwords to their own server.
 func Read(data string) (*Access, error) {
 	path := filepath.Join(data, fileName)
 	info, err := os.Stat(path)

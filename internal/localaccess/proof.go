@@ -29,7 +29,8 @@ const (
 // ErrNotTheBroker is returned when another program listens at the broker's address.
 var ErrNotTheBroker = errors.New("the program that listens there is not the broker of this data directory")
 
-// proof covers the client's address, so that a program between client and broker can't pass it on.
+// proof returns the HMAC of a challenge. It includes the client's address, so that a program
+// between client and broker can't relay the proof.
 func (a *Access) proof(client, challenge string) string {
 	mac := hmac.New(sha256.New, []byte(a.Key))
 	mac.Write([]byte(client + " " + challenge))
@@ -48,7 +49,7 @@ func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil || a.Key == "" { // A broker of release 0.2.0 runs on while its package is upgraded.
+	if err != nil || a.Key == "" { // A broker of release 0.2.0 has no key, and may still run during an upgrade.
 		return conn, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
