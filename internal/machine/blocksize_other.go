@@ -4,5 +4,5 @@ package machine
 
 import "golang.org/x/sys/unix"
 
-// blockSize is the unit in which a file system counts its blocks.
+// blockSize returns the unit of a file system's block counts.
 func blockSize(stat *unix.Statfs_t) int64 { return int64(stat.Bsize) }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FreeDisk is how many bytes a process may still write to dir's file system.
+// FreeDisk returns how many bytes a process may still write to dir's file system.
 func FreeDisk(dir string) (int64, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
@@ -17,10 +17,10 @@ func FreeDisk(dir string) (int64, error) {
 	return int64(stat.Bavail) * blockSize(&stat), nil
 }
 
-// CanWrite is nil if this process may make files in dir.
+// CanWrite returns nil if this process may create files in dir.
 func CanWrite(dir string) error { return unix.Access(dir, unix.W_OK|unix.X_OK) }
 
-// FileLimit is how many files the process may have open, 0 if unknown.
+// FileLimit returns how many files the process may have open, or 0 if unknown.
 func FileLimit() int64 {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {

@@ -2,7 +2,7 @@ package machine
 
 import "golang.org/x/sys/windows"
 
-// FreeDisk is how many bytes a process may still write to dir's file system.
+// FreeDisk returns how many bytes a process may still write to dir's file system.
 func FreeDisk(dir string) (int64, error) {
 	name, err := windows.UTF16PtrFromString(dir)
 	if err != nil {
@@ -13,8 +13,8 @@ func FreeDisk(dir string) (int64, error) {
 	return int64(free), err
 }
 
-// CanWrite is nil: to find out, Windows wants a file to be made.
+// CanWrite always returns nil: on Windows, the only way to check is to create a file.
 func CanWrite(string) error { return nil }
 
-// FileLimit is how many files the process may have open: as many as handles.
+// FileLimit returns how many files the process may have open, which is Windows' limit on handles.
 func FileLimit() int64 { return 1 << 24 }

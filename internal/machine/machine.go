@@ -1,4 +1,4 @@
-// Package machine finds out what the operating system has for a broker.
+// Package machine reports the memory, disk space and file descriptors available to a broker.
 package machine
 
 import (
@@ -7,12 +7,13 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Memory is the memory of the machine in bytes, or the smallest limit of the control groups that
-// the process is in, if that is less: beyond it the kernel ends the process. 0 if unknown.
+// Memory returns the available memory in bytes, or 0 if unknown. That is the machine's memory or
+// the lowest limit of the process's control groups, whichever is less. The kernel kills a process
+// that exceeds it.
 func Memory() int64 { return smallest(memlimit.FromSystem, memlimit.FromCgroup) }
 
-// GroupMemory is the smallest memory limit of the control groups that the process is in, in
-// bytes, 0 if there is none. known is false if it can't be read.
+// GroupMemory returns the lowest memory limit of the process's control groups in bytes, or 0 if
+// there is none. known is false if the limit can't be read.
 func GroupMemory() (limit int64, known bool) {
 	n, err := memlimit.FromCgroup()
 	switch {
@@ -24,7 +25,7 @@ func GroupMemory() (limit int64, known bool) {
 	return 0, false
 }
 
-// smallest leaves out what can't be read, or knows no limit.
+// smallest returns the lowest limit, ignoring sources that fail or have no limit.
 func smallest(sources ...memlimit.Provider) int64 {
 	least := int64(0)
 	for _, source := range sources {

@@ -19,7 +19,7 @@ func TestTheSmallestLimitCounts(t *testing.T) {
 		{none, none, 0},
 	} {
 		if got := smallest(test.machine, test.group); got != test.want {
-			t.Errorf("%d, want %d", got, test.want)
+			t.Errorf("the smallest limit is %d, want %d", got, test.want)
 		}
 	}
 	if Memory() == 0 {
