@@ -3,36 +3,35 @@ package memory
 import "time"
 
 const (
-	// period is how often the program is looked at while it is busy, and calm for how many
-	// periods it is to have allocated little before memory is given back: until then a broker
-	// has dropped what it keeps for a while.
+	// period is the sampling interval while the program is busy. calm is the number of consecutive
+	// quiet periods before memory is released. By then a broker has dropped its short-lived caches.
 	period = time.Second
 	calm   = 5
-	// little is how many bytes a program that is calm allocates in a period.
+	// little is the most that a program allocates in a quiet period, in bytes.
 	little = 3 << 20
-	// worth is how much more than after the last time it has to hold, and a quarter: a
-	// collection costs as much as there is in memory.
+	// Memory is released only if it has grown by a quarter plus worth bytes since the last release.
+	// The threshold scales because the cost of a collection grows with the heap.
 	worth = 6 << 20
 )
 
-// action is what follows from a look.
+// action is the governor's decision after a sample.
 type action int
 
 const (
-	wait     action = iota // look again after a period
-	giveBack               // then sleep
-	sleep                  // until garbage was collected
+	wait     action = iota // sample again after a period
+	giveBack               // release memory, then sleep
+	sleep                  // wait for the next garbage collection
 )
 
-// governor decides. Its zero value is for a program that has just begun.
+// governor decides when to release memory. The zero value is ready to use.
 type governor struct {
-	allocated uint64 // at the last look
-	calms     int    // looks in a row at little
-	rest      uint64 // what the program held when it last gave memory back, or less
+	allocated uint64 // total bytes allocated at the last sample
+	calms     int    // consecutive quiet periods
+	rest      uint64 // fewest bytes held since the last release
 }
 
-// look decides after a period. A starved program allocates little too, but is not calm: a
-// collection would stop it for a large part of a second.
+// look processes one sample. A program that is starved of CPU also allocates little, but does not
+// count as quiet: a collection would stop it for a large part of a second.
 func (g *governor) look(u usage, starved bool) action {
 	lately := u.allocated - g.allocated
 	g.allocated, g.rest = u.allocated, min(g.rest, u.held)

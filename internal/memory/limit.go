@@ -10,12 +10,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/machine"
 )
 
-// leastRoom is what the control group has for what is not Go's in any case: the kernel's
-// buffers of sockets, the program itself.
+// leastRoom is the minimum part of the control group's limit that is reserved for memory outside
+// Go's control, such as socket buffers and the executable.
 const leastRoom = 16 << 20
 
-// limitWithin is Go's memory limit in a control group with a limit, 0 for none. Near it Go
-// collects more often; the kernel would end the program at the group's.
+// limitWithin returns Go's memory limit for a control group's limit; a group of 0 means no limit.
+// Go collects more often near its own limit, so the program stays below the group's, where the
+// kernel would kill it.
 func limitWithin(group int64) int64 {
 	if group <= 0 {
 		return math.MaxInt64
@@ -23,14 +24,13 @@ func limitWithin(group int64) int64 {
 	return max(group-max(group/10, leastRoom), group/2)
 }
 
-// limitPeriod is how often the control group's limit is read at most.
+// limitPeriod is the minimum interval between reads of the control group's limit.
 const limitPeriod = 10 * time.Second
 
-// limiter keeps Go's memory limit as the control group's says, unless the variable
-// GOMEMLIMIT does.
+// limiter keeps Go's memory limit in line with the control group's, unless GOMEMLIMIT is set.
 type limiter struct {
 	logger *slog.Logger
-	group  int64 // the last one seen
+	group  int64 // the control group's last known limit
 	seen   time.Time
 }
 

@@ -1,10 +1,10 @@
-// Package memory has a program give memory back to the system once it needs less, and keep
-// within the limit of its control group.
+// Package memory releases unused memory to the system, and keeps the program within the limit of
+// its control group.
 //
-// Go collects garbage when the heap has grown by half, twice or more since the last time. A
-// program that had much to do, and has nothing to do now, so keeps its garbage for minutes,
-// and most of what it took of the system for longer. Follow looks while the program is busy,
-// and collects once it is calm. While nothing happens it sleeps: Go's collector wakes it.
+// Go collects garbage when the heap has grown by some factor since the last collection. A program
+// that goes idle after a burst therefore keeps its garbage for minutes, and most of its system
+// memory even longer. Follow samples allocations while the program is busy, and forces a collection
+// once it is quiet. Follow then sleeps until Go's next collection.
 //
 //	governor.go  when memory is given back
 //	limit.go     Go's memory limit, from the control group's
@@ -21,8 +21,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// Follow gives memory back after a load, and sets Go's memory limit, until ctx ends. It sets
-// what is of the whole process, and so is for a program's main part alone.
+// Follow releases memory after bursts of load and maintains Go's memory limit, until ctx ends. It
+// affects the whole process, so libraries must not call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
 	limit := limiter{logger: logger}
 	var g governor
@@ -63,16 +63,16 @@ func collected() <-chan struct{} {
 	return done
 }
 
-// free collects twice, since pools keep what they have for one more collection.
+// free collects twice, because the contents of a sync.Pool survive one collection.
 func free() {
 	runtime.GC()
 	debug.FreeOSMemory()
 }
 
-// usage is what the program uses, in bytes.
+// usage is the program's memory use, in bytes.
 type usage struct {
-	allocated uint64 // since it began
-	held      uint64 // of the system, by Go
+	allocated uint64 // total since the program started
+	held      uint64 // obtained from the system and not yet released
 }
 
 func read() usage {

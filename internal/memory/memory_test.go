@@ -12,8 +12,8 @@ import (
 func TestTheGovernor(t *testing.T) {
 	const mib = 1 << 20
 	type look struct {
-		periods         int    // so many looks alike; each but the last says wait
-		allocated, held uint64 // MiB; allocated in each of them
+		periods         int    // number of identical samples; all but the last must return wait
+		allocated, held uint64 // in MiB; allocated is per sample
 		want            action
 	}
 	for name, looks := range map[string][]look{
@@ -35,10 +35,10 @@ func TestTheGovernor(t *testing.T) {
 						want = l.want
 					}
 					if got := g.look(u, false); got != want {
-						t.Fatalf("looks %d, %d of %d: %d, want %d", i, n+1, l.periods, got, want)
+						t.Fatalf("step %d, sample %d of %d: action %d, want %d", i, n+1, l.periods, got, want)
 					}
 				}
-				if l.want == giveBack { // Half of it was garbage, or of 19 and 50 MiB all but 10.
+				if l.want == giveBack { // A release halves the memory. From 50 MiB or less it leaves 10 MiB.
 					u.held = max(u.held/2, 10*mib)
 					if l.held <= 50 {
 						u.held = 10 * mib
@@ -50,7 +50,7 @@ func TestTheGovernor(t *testing.T) {
 	}
 }
 
-// What a burst took goes back to the system, that of pools too.
+// The memory of a burst is released to the system, including memory in pools.
 func TestFree(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	before := read()
@@ -64,7 +64,7 @@ func TestFree(t *testing.T) {
 	free()
 	after := read()
 	if full.held < before.held+60<<20 || full.allocated < before.allocated+64<<20 || after.held > before.held+8<<20 {
-		t.Errorf("%d MiB held before 64 were used, %d then and %d afterwards", before.held>>20, full.held>>20, after.held>>20)
+		t.Errorf("held %d MiB before, %d during and %d after a burst of 64 MiB; want it to rise and fall back", before.held>>20, full.held>>20, after.held>>20)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestGOMEMLIMITComesFirst(t *testing.T) {
 	l := limiter{logger: slog.New(slog.DiscardHandler), group: 1}
 	l.follow(time.Now())
 	if got := debug.SetMemoryLimit(-1); got != 123<<30 {
-		t.Errorf("the limit is %d though the user has set it", got)
+		t.Errorf("the limit is %d, want it unchanged because GOMEMLIMIT is set", got)
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	l.follow(time.Now())
