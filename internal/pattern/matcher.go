@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// Matcher matches names with an expression as people bring it from RabbitMQ, where the usual one for
-// "all but our own" is ^(?!amq\.).*
+// Matcher matches names against regular expressions written for RabbitMQ. These often use a
+// lookahead, such as ^(?!amq\.).* for all names except the broker's own.
 //
-// RE2 has no lookaheads, and matchers that have them take time without a bound: brokers would not
-// decide alike. So lookaheads are taken off where an alternative of the expression begins, and are
-// matched as expressions of their own at the same place. Elsewhere they are refused, as are
+// RE2 has no lookaheads. Engines that have them can take unbounded time, so brokers might reach
+// different results. Matcher therefore splits off the lookaheads at the start of each alternative,
+// and matches them as separate expressions at the same position. It rejects other lookaheads, and
 // backreferences.
 type Matcher struct{ alternatives []alternative }
 
-// alternative matches where none of not, all of and, and rest match.
+// alternative matches at a position if rest and all positive lookaheads match, and no negative
+// lookahead does.
 type alternative struct {
-	not, and []*regexp.Regexp // anchored where rest begins
+	not, and []*regexp.Regexp // negative and positive lookaheads, anchored where rest begins
 	rest     *regexp.Regexp   // anchored too, if there are lookaheads
-	anywhere bool             // they may begin at any place of the name
+	anywhere bool             // the match may begin at any position of the name
 }
 
-// NewMatcher compiles an expression of at most so many steps: see Compile.
+// NewMatcher compiles an expression. See Compile for maxSteps.
 func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	if !strings.Contains(text, "(?=") && !strings.Contains(text, "(?!") {
 		whole, err := Compile(text, maxSteps)
@@ -82,7 +83,7 @@ func (a *alternative) matchAt(rest string) bool {
 	return a.rest.MatchString(rest)
 }
 
-// newAlternative takes the lookaheads off the beginning.
+// newAlternative compiles one alternative, splitting off its leading lookaheads.
 func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 	var a alternative
 	anchored := false
@@ -125,15 +126,15 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 	return a, err
 }
 
-// compileAt compiles an expression that matches at the beginning alone.
+// compileAt compiles an expression anchored at the start of the input.
 func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
-	if _, err := compileOwn(flags+text, maxSteps); err != nil { // Its groups must not end that which is put around it.
+	if _, err := compileOwn(flags+text, maxSteps); err != nil { // An unbalanced ")" must not close the wrapping group.
 		return nil, err
 	}
 	return compileOwn(flags+`\A(?:`+text+")", maxSteps)
 }
 
-// compileOwn is Compile with a word about lookaheads.
+// compileOwn is like Compile, but returns a clear error for a misplaced lookahead.
 func compileOwn(text string, maxSteps int) (*regexp.Regexp, error) {
 	if at := nextLookahead(text); at >= 0 {
 		return nil, fmt.Errorf("a lookahead can only stand where the expression or an alternative of it begins: %q", text[at:])
@@ -148,7 +149,7 @@ func cutAnchor(text string) (rest string, found bool) {
 	return rest, found
 }
 
-// cutFlags takes flags off that are for all of the expression: (?i).
+// cutFlags splits off leading flags such as (?i), which apply to the whole expression.
 func cutFlags(text string) (flags, rest string) {
 	if end := strings.IndexByte(text, ')'); strings.HasPrefix(text, "(?") && end > 2 && strings.Trim(text[2:end], "imsU-") == "" {
 		return text[:end+1], text[end+1:]
@@ -156,7 +157,8 @@ func cutFlags(text string) (flags, rest string) {
 	return "", text
 }
 
-// laterFlags is where flags stand that hold from there on, "" if there are none.
+// laterFlags returns the rest of text from its first flag group, such as (?i), or "" if there is
+// none.
 func laterFlags(text string) (found string) {
 	scan(text, func(at, _ int) bool {
 		if flags, _ := cutFlags(text[at:]); flags != "" {
@@ -167,8 +169,8 @@ func laterFlags(text string) (found string) {
 	return found
 }
 
-// scan calls fn with the place of each character that is neither escaped nor within a class or a quotation,
-// and with how many groups are open there, until fn returns false.
+// scan calls fn with the index and group depth of each character, until fn returns false. It skips
+// escaped characters, character classes and \Q…\E quotations.
 func scan(text string, fn func(at, depth int) bool) {
 	depth := 0
 	for at := 0; at < len(text); at++ {
@@ -198,7 +200,7 @@ func scan(text string, fn func(at, depth int) bool) {
 	}
 }
 
-// classEnd is the place of the ] that ends the class at a place, or the text's end.
+// classEnd returns the index of the ] that closes the class at text[at], or the end of text.
 func classEnd(text string, at int) int {
 	at++
 	if at < len(text) && text[at] == '^' {
@@ -230,7 +232,7 @@ func split(text string) (parts []string) {
 	return append(parts, text[from:])
 }
 
-// groupEnd is the place of the ) that closes the group with which text begins, -1 if there is none.
+// groupEnd returns the index of the ) that closes the group at the start of text, or -1.
 func groupEnd(text string) int {
 	end := -1
 	scan(text, func(at, depth int) bool {
@@ -253,7 +255,7 @@ func nextLookahead(text string) int {
 	return found
 }
 
-// looksBack reports whether an expression asks for what comes before a place.
+// looksBack reports whether an expression uses ^, \A, \b or \B, which depend on the preceding text.
 func looksBack(text string) bool {
 	found := false
 	scan(text, func(at, _ int) bool {

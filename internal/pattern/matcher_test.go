@@ -14,7 +14,7 @@ func TestNamesMatchAsInRabbitMQ(t *testing.T) {
 		{`^(?!amq\.).*|^amq\.gen`, "orders amq.gen-1", "amq.topic"},
 		{`^(?!(amq|ha)\.).*\.in$`, "orders.in", "amq.in.in ha.in orders.out"},
 		{`(?i)^(?!amq\.).*`, "orders", "AMQ.x"},
-		{`(?!amq\.).*`, "amq.x orders", ""}, // It may begin behind the first character.
+		{`(?!amq\.).*`, "amq.x orders", ""}, // The match may begin after the first character.
 		{`(?!a)b`, "ab b", "a"},
 		{`^(?!a[|)]x).*`, "ab ax", "a|x a)x"},
 		{`\A(?!\Qa.b\E)\w`, "axb", "a.b"},
@@ -22,17 +22,17 @@ func TestNamesMatchAsInRabbitMQ(t *testing.T) {
 	} {
 		m, err := NewMatcher(c.text, 1000)
 		if err != nil {
-			t.Errorf("%s: %v", c.text, err)
+			t.Errorf("%s does not compile: %v", c.text, err)
 			continue
 		}
 		for name := range strings.FieldsSeq(c.yes) {
 			if !m.Match(name) {
-				t.Errorf("%s doesn't match %q", c.text, name)
+				t.Errorf("%s should match %q", c.text, name)
 			}
 		}
 		for name := range strings.FieldsSeq(c.no) {
 			if m.Match(name) {
-				t.Errorf("%s matches %q", c.text, name)
+				t.Errorf("%s should not match %q", c.text, name)
 			}
 		}
 	}

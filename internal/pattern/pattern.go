@@ -1,5 +1,5 @@
-// Package pattern compiles regular expressions that clients bring. A short one can take
-// hundreds of MiB and minutes of a processor: "a{1000}" is a thousand steps.
+// Package pattern compiles regular expressions from clients and limits their cost. Even a short
+// expression can take hundreds of MiB and minutes of CPU time: "a{1000}" is a thousand steps.
 package pattern
 
 import (
@@ -8,12 +8,12 @@ import (
 	"regexp/syntax"
 )
 
-// flags are those of regexp.Compile.
+// flags are the syntax flags that regexp.Compile uses.
 const flags = syntax.Perl
 
-// Compile compiles an expression (RE2's syntax) of at most so many steps, which are about the
-// characters that it has once its repetitions are written out. Matching a name takes time in
-// proportion to both.
+// Compile compiles an expression in RE2 syntax, unless it has more than maxSteps steps. The number
+// of steps is roughly the expression's length with its repetitions expanded. Matching takes O(steps
+// × length of the name).
 func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	if len(text) > maxSteps {
 		return nil, fmt.Errorf("regular expression of %d bytes: at most %d are allowed", len(text), maxSteps)
@@ -28,11 +28,11 @@ func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	return regexp.Compile(text)
 }
 
-// steps counts an expression's steps, up to a little above enough.
+// steps counts an expression's steps. The result is capped at enough+1.
 func steps(e *syntax.Regexp, enough int) int {
 	n := len(e.Rune)
 	if e.Op == syntax.OpCharClass {
-		n /= 8 // \pL has hundreds of ranges, which are searched by halves.
+		n /= 8 // \pL has hundreds of ranges, but binary search makes them cheap.
 	}
 	for _, part := range e.Sub {
 		n += steps(part, enough)

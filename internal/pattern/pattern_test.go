@@ -26,10 +26,10 @@ func TestExpressionsAreBoundedByWhatTheyBecome(t *testing.T) {
 	for _, c := range cases {
 		e, err := Compile(c.text, 1000)
 		if (err == nil) != c.ok || c.ok != (e != nil) {
-			t.Errorf("%.40q: %v", c.text, err)
+			t.Errorf("%.40q: error %v, want accepted = %t", c.text, err, c.ok)
 		}
 		if err != nil && len(err.Error()) > 200 && len(c.text) > 200 {
-			t.Errorf("%.40q: an answer of %d bytes", c.text, len(err.Error()))
+			t.Errorf("%.40q: the error has %d bytes, want at most 200", c.text, len(err.Error()))
 		}
 	}
 }
