@@ -1,9 +1,9 @@
 // Package pause notices that this process was paused: stopped by SIGSTOP or a hypervisor, or
 // starved of the processor.
 //
-// A broker that was paused goes on with what it had. Meanwhile the others may have elected
-// leaders and redelivered its clients' messages. So each pause begins a new epoch, and what
-// came in an earlier one is held back until the group's leader has said whose it is.
+// A paused broker resumes with stale state. Meanwhile the other brokers may have elected new
+// leaders and redelivered its clients' messages. So each pause begins a new epoch. Deliveries from
+// an earlier epoch are held back until the group's leader confirms which client owns them.
 package pause
 
 import (
@@ -12,19 +12,19 @@ import (
 	"time"
 )
 
-// Threshold is the shortest pause that counts: less than it takes the others to elect
-// another leader.
+// Threshold is the shortest pause that counts. It is shorter than the time that the other brokers
+// need to elect a new leader.
 const Threshold = 300 * time.Millisecond
 
-// Detector counts pauses. Its methods may be called on any goroutine. A nil Detector, of a
-// broker alone, notices none.
+// Detector counts pauses. It is safe for concurrent use. A nil Detector, for a standalone broker,
+// detects none.
 type Detector struct {
 	now    func() time.Time
 	began  time.Time
 	seen   atomic.Int64  // when the process was last seen to run, as time since began
-	epoch  atomic.Uint32 // how often it was paused
+	epoch  atomic.Uint32 // number of pauses
 	off    atomic.Bool   // see Suspend
-	paused chan struct{} // has a token after each pause
+	paused chan struct{} // signalled after each pause
 	mu     sync.Mutex    // held to count a pause
 }
 
@@ -32,8 +32,8 @@ func New(now func() time.Time) *Detector {
 	return &Detector{now: now, began: now(), paused: make(chan struct{}, 1)}
 }
 
-// Epoch is how often the process was paused until now. It costs two atomic loads and a look
-// at the clock, unless there was a pause just now.
+// Epoch returns the number of pauses so far. It costs a few atomic loads and one clock read, unless
+// a pause has just ended.
 func (d *Detector) Epoch() uint32 {
 	if d == nil {
 		return 0
@@ -47,8 +47,9 @@ func (d *Detector) Epoch() uint32 {
 	return d.epoch.Load()
 }
 
-// count counts a pause that ended now, once, though several goroutines notice it. Whoever
-// sees the new time sees the new epoch too.
+// count records a pause that has just ended. It counts the pause once, even if several goroutines
+// notice it. It updates epoch before seen, so a goroutine that sees the new time also sees the new
+// epoch.
 func (d *Detector) count(now int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -69,8 +70,8 @@ func (d *Detector) Assume() {
 	}
 }
 
-// Suspend has pauses count for nothing until Resume: while a broker is alone nobody takes anything from it.
-// Then there need be no Beat.
+// Suspend turns detection off until Resume. A standalone broker needs none, because no other broker
+// can take over its work. Beat need not be called meanwhile.
 func (d *Detector) Suspend() { d.off.Store(true) }
 
 func (d *Detector) Resume() {
@@ -78,8 +79,7 @@ func (d *Detector) Resume() {
 	d.off.Store(false)
 }
 
-// Beat says that the process runs. It has to be called much more often than every
-// Threshold.
+// Beat records that the process is running. Call it at intervals much shorter than Threshold.
 func (d *Detector) Beat() {
 	// The clock is read once: a pause between two readings would go unnoticed.
 	now := int64(d.now().Sub(d.began))
@@ -87,7 +87,7 @@ func (d *Detector) Beat() {
 	d.seen.Store(now)
 }
 
-// Paused has a token after each pause.
+// Paused returns a channel that is signalled after each pause.
 func (d *Detector) Paused() <-chan struct{} {
 	if d == nil {
 		return nil

@@ -23,12 +23,12 @@ func TestAPauseIsCountedOnceWhoeverNoticesIt(t *testing.T) {
 	expect(1)
 	expect(1)
 	now = now.Add(Threshold + 1)
-	d.Beat() // The first to notice need not be who asks.
+	d.Beat() // Beat may notice the pause before Epoch does.
 	expect(2)
 	if len(d.Paused()) != 1 {
-		t.Error("nobody is told")
+		t.Error("the Paused channel was not signalled")
 	}
 	if (*Detector)(nil).Epoch() != 0 {
-		t.Error("a broker alone was stopped")
+		t.Error("a nil Detector should stay at epoch 0")
 	}
 }
