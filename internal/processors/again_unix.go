@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// again does not return where it can begin the program again.
+// again re-executes the program. It returns only if that fails.
 func again() {
 	if path, err := os.Executable(); err == nil {
-		_ = syscall.Exec(path, os.Args, os.Environ()) // Else it goes on as it is.
+		_ = syscall.Exec(path, os.Args, os.Environ()) // On failure the program continues unchanged.
 	}
 }

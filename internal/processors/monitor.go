@@ -5,22 +5,21 @@ import (
 	"strings"
 )
 
-// monitor is Go's setting that has its monitor thread never sleep deeply, in ms: a
-// line that begins with SCHED goes to standard error as often, and once at the start of
-// a program on a machine that is up for longer. So it is the longest that Go takes, 24
+// monitor is the GODEBUG setting that keeps Go's monitor thread (sysmon) out of deep sleep. Its
+// value is an interval in ms. As a side effect, Go prints a SCHED line to standard error at that
+// interval, and at startup if the machine's uptime exceeds it. So the value is the maximum, 24
 // days.
 const monitor = "schedtrace=2147483647"
 
-// CalmMonitor begins this program again, as the same process with the same
-// arguments, in a way that leaves Go's monitor thread calm. Nothing may have been
-// done yet. It returns where the program runs so already, where GODEBUG says
-// schedtrace, or where the system can't.
+// CalmMonitor re-executes this program, with the same pid and arguments, so that Go's monitor
+// thread wakes less often. Call it before doing anything else. It returns if GODEBUG already sets
+// schedtrace, as it does after the exec, or if the system can't exec.
 //
-// The monitor sleeps while all processors are idle, is woken by the first call of the
-// kernel after that, and then looks every 20 µs whether one is stuck. To a program
-// that waits between the steps of each message that happens at each step: of a
-// broker's thread switches half were the monitor's, and a third of its CPU time. With
-// this setting, which is read when a process begins, it comes to look every 10 ms.
+// The monitor sleeps while all processors are idle. The next system call wakes it, and it then
+// checks every 20 µs for a stuck processor. A broker waits between the steps of each message, so
+// this happened at every step. The monitor caused half of a broker's thread switches and a third of
+// its CPU time. With the setting, which Go reads only at startup, the monitor settles at one check
+// every 10 ms.
 func CalmMonitor() {
 	settings := os.Getenv("GODEBUG")
 	if strings.Contains(settings, "schedtrace=") {
@@ -29,7 +28,7 @@ func CalmMonitor() {
 	if settings != "" {
 		settings += ","
 	}
-	if os.Setenv("GODEBUG", settings+monitor) == nil { // Else it would begin again for ever.
+	if os.Setenv("GODEBUG", settings+monitor) == nil { // Without the setting, the program would re-execute forever.
 		again()
 	}
 }

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// The test's own program begins again, once, as the same process, and keeps its
-// other settings.
+// The test binary re-executes itself once, and keeps its pid and its other GODEBUG settings.
 func TestCalmMonitor(t *testing.T) {
 	if os.Getenv("PROCESSORS_TEST") != "" {
 		was := os.Getenv("PROCESSORS_PID")
@@ -20,7 +19,7 @@ func TestCalmMonitor(t *testing.T) {
 		}
 		CalmMonitor()
 		if now := strconv.Itoa(os.Getpid()); was != now {
-			t.Errorf("process %q, then %s", was, now)
+			t.Errorf("the pid changed from %q to %s, want the same process", was, now)
 		}
 		t.Logf("settings %q", os.Getenv("GODEBUG"))
 		return
@@ -33,6 +32,6 @@ func TestCalmMonitor(t *testing.T) {
 	again.Env = append(os.Environ(), "PROCESSORS_TEST=1", "GODEBUG=panicnil=1")
 	out, err := again.CombinedOutput()
 	if want := `settings "panicnil=1,` + monitor + `"`; err != nil || !strings.Contains(string(out), want) {
-		t.Errorf("%v, want %s:\n%s", err, want, out)
+		t.Errorf("the child ended with %v, want success and %s in its output:\n%s", err, want, out)
 	}
 }

@@ -1,12 +1,10 @@
-// Package processors has a program that has little to do run on one processor.
+// Package processors limits a lightly loaded program to one processor.
 //
-// A message passes through many goroutines, each of which wakes the next one.
-// While there is an idle processor, Go's scheduler wakes a thread for each of
-// these, which looks for work, finds that the first processor has done it, and
-// sleeps again: a call of the kernel on either side, and a processor taken from
-// whoever else has use for it. On one processor the next goroutine follows the
-// last one on the same thread. Where messages come alone, that was a fifth of a
-// confirm's time.
+// A message passes through many goroutines, each of which wakes the next. While a processor is
+// idle, Go's scheduler wakes a thread at each handoff. That thread finds the work already done and
+// sleeps again. This costs a system call on each side, and takes CPU time from other programs. With
+// one processor, the goroutines run one after another on the same thread. For messages that arrive
+// one at a time, the wake-ups were a fifth of the confirm latency.
 //
 // A program on a busy machine uses little CPU time too, but must keep all processors: with one, all
 // its goroutines stand still whenever the kernel makes that one thread wait. The run-queue delay
@@ -25,28 +23,27 @@ import (
 )
 
 const (
-	// period is how often the load is looked at.
+	// period is the interval at which the load is sampled.
 	period = 50 * time.Millisecond
-	// much is the part of one processor that is taken for too much for it, and
-	// little what one can do as well.
+	// Load is measured as a fraction of one processor. At much or above, the program needs all
+	// processors. Below little, one is enough.
 	much, little = 0.75, 0.6
-	// calm is for how many periods the load is little before one is to do.
+	// calm is the number of consecutive periods of low load before switching to one processor.
 	calm = 10
-	// idle is the part of one processor below which nothing happens, and idlePeriod how often
-	// the load is looked at then.
+	// While the load is below idle, it is sampled only every idlePeriod.
 	idle       = 0.05
 	idlePeriod = 5 * period
 )
 
-// kept is how many processors there are while Follow has Go use one, else 0. It is
-// held while that changes.
+// kept holds the full number of processors while Follow limits Go to one, and 0 otherwise. Its
+// mutex is held while GOMAXPROCS changes.
 var kept struct {
 	sync.Mutex
 	processors int
 }
 
-// Count is how many processors Go uses when there is much to do: what is made for
-// a number of them goes by it, not by GOMAXPROCS, which may be one for a moment.
+// Count returns how many processors Go uses under load. Size per-processor resources by Count,
+// because GOMAXPROCS may temporarily be 1.
 func Count() int {
 	kept.Lock()
 	defer kept.Unlock()
@@ -56,7 +53,7 @@ func Count() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// use has Go use one processor, or all.
+// use switches Go to one processor or to all.
 func use(one bool) {
 	kept.Lock()
 	defer kept.Unlock()
@@ -68,11 +65,10 @@ func use(one bool) {
 	kept.processors = 0
 }
 
-// Follow lets Go use one processor while the load is little, and all that it
-// would use otherwise else, until ctx ends. It does nothing where GOMAXPROCS
-// says how many are to be used, where there is but one, or where the system
-// does not tell a process's CPU time and run-queue delay. It changes the whole
-// process, so only a program's main part may call it.
+// Follow limits Go to one processor while the load is low, and restores the default otherwise,
+// until ctx ends. It does nothing if GOMAXPROCS is set, if there is only one processor, or if the
+// system does not report CPU time and run-queue delay. It affects the whole process, so libraries
+// must not call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
 	used, ok := cpuTime()
 	starved := NewStarvation()
@@ -105,14 +101,13 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// governor decides. Its zero value is for a program that has just begun, on all
-// processors.
+// governor decides whether to use one processor. The zero value starts with all processors.
 type governor struct {
 	one   bool
-	calms int // looks in a row at little load
+	calms int // consecutive samples with low load
 }
 
-// look takes what CPU time was used since the last look, which was so long ago.
+// look processes one sample: the CPU time used and the wall time elapsed since the previous sample.
 func (g *governor) look(used, elapsed time.Duration, starved bool) {
 	load := float64(used) / float64(max(elapsed, 1))
 	switch {

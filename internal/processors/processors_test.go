@@ -13,7 +13,7 @@ func TestTheGovernor(t *testing.T) {
 	type looks struct {
 		n    int
 		load float64
-		one  bool // after the last of them
+		one  bool // expected after the last sample
 	}
 	for name, steps := range map[string][]looks{
 		"little, for long enough":   {{9, 0.1, false}, {1, 0.1, true}},
@@ -29,20 +29,20 @@ func TestTheGovernor(t *testing.T) {
 					g.look(time.Duration(s.load*float64(period)), period, false)
 				}
 				if g.one != s.one {
-					t.Fatalf("after %+v: one processor: %v", s, g.one)
+					t.Fatalf("after %+v: one processor is %v, want %v", s, g.one, s.one)
 				}
 			}
 		})
 	}
 }
 
-// An idle program comes to one processor, and has all of them back at its end.
+// An idle program drops to one processor, and gets all processors back when Follow returns.
 func TestFollow(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0)) // Which -cpu may have set.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0)) // The -cpu flag may have set GOMAXPROCS.
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
 	if _, ok := readSchedule(ownThreads); !ok || all == 1 {
-		t.Skip("one processor, or a system that does not tell what is used")
+		t.Skip("needs several processors and a system that reports the run-queue delay")
 	}
 	t.Setenv("GOMAXPROCS", "")
 	synctest.Test(t, func(t *testing.T) {
@@ -55,15 +55,15 @@ func TestFollow(t *testing.T) {
 		<-time.After((calm + 2) * period)
 		synctest.Wait()
 		if got := runtime.GOMAXPROCS(0); got != 1 {
-			t.Errorf("%d processors", got)
+			t.Errorf("the idle program uses %d processors, want 1", got)
 		}
 		if got := Count(); got != all {
-			t.Errorf("made for %d processors, of %d", got, all)
+			t.Errorf("Count() = %d, want %d", got, all)
 		}
 		end()
 		<-done
 		if got := runtime.GOMAXPROCS(0); got != all {
-			t.Errorf("%d processors afterwards, %d before", got, all)
+			t.Errorf("%d processors after Follow returned, want %d", got, all)
 		}
 	})
 }

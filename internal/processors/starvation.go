@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// sampleEvery is how often the run-queue delay is read. A reading opens a file for each thread,
-	// which is too much for every look. A look that comes lateLook late reads it at once.
+	// sampleEvery is how often the run-queue delay is read. A read opens one file per thread, which
+	// is too costly for every call of Look. A call that is at least lateLook overdue reads it at
+	// once.
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
 	// A process is starved when its threads together wait for a processor for starvedShare of the
@@ -44,7 +45,7 @@ func readSchedule(threads string) (sum schedule, ok bool) {
 	return sum, ok
 }
 
-// Starvation tells a process that gets little CPU time from one that needs little.
+// Starvation distinguishes a process that is starved of CPU time from an idle process.
 type Starvation struct {
 	threads   string // the directory for readSchedule
 	last      schedule
@@ -55,7 +56,7 @@ type Starvation struct {
 // NewStarvation watches this process. One goroutine owns the result.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. late is how long ago the look was due.
+// Look reports whether the process counts as starved. late is how long ago this call was due.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// writeSchedule describes four threads that have run and waited so long together.
+// writeSchedule writes schedstat files for four threads whose times add up to total.
 func writeSchedule(t *testing.T, threads string, total schedule) {
 	t.Helper()
 	for id := range 4 {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// cpuTime is what the process has used, in its own code and the kernel's.
+// cpuTime returns the process's user and system CPU time.
 func cpuTime() (used time.Duration, ok bool) {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
