@@ -1,12 +1,12 @@
-// Package pulse has timers that fire together, in this process and in others: at multiples of their
-// interval by the wall clock. A processor that sleeps in between is so woken once for all of them, and
-// what brokers tell one another comes while they are awake. Waking one costs more than most of what
-// it is woken for.
+// Package pulse provides timers that fire at multiples of their interval on the wall clock. Timers
+// in this and other processes thus fire together. A sleeping processor wakes once for all of them,
+// and messages between brokers arrive while the receiver is awake. A wake-up usually costs more
+// than the work that follows it.
 package pulse
 
 import "time"
 
-// Timer fires when the time is a multiple of an interval. Next sets when.
+// Timer fires when the time is a multiple of an interval. Call Next to rearm it.
 type Timer struct{ *time.Timer }
 
 // New returns a timer for the next multiple of an interval.
@@ -14,22 +14,23 @@ func New(interval time.Duration) Timer {
 	return Timer{time.NewTimer(until(time.Now(), interval))}
 }
 
-// Next has the timer fire at the next multiple of an interval from now on.
+// Next resets the timer to fire at the next multiple of interval.
 func (t Timer) Next(interval time.Duration) { t.Reset(until(time.Now(), interval)) }
 
-// Within is how long to wait for a time that is at most so much later, and that all share who ask for one
-// within a moment.
+// Within shortens wait so that it ends at a multiple of moment, which lets nearby deadlines share a
+// wake-up. It never returns less than half of wait.
 func Within(wait time.Duration) time.Duration { return within(time.Now(), wait) }
 
 func within(now time.Time, wait time.Duration) time.Duration {
 	return wait - min(time.Duration(now.Add(wait).UnixNano()%int64(moment)), wait/2)
 }
 
-// moment is short enough that what thousands of connections do at its end holds up nobody.
+// moment is the granularity of Within. It is short enough that even thousands of connections cause
+// no noticeable burst of work.
 const moment = 250 * time.Millisecond
 
-// until is how long after a time the next multiple of an interval is. One that is due at once is left
-// out: the timer has fired for it.
+// until returns the time from now to the next multiple of interval. It skips a multiple that is
+// almost due, assuming that the timer has just fired for it.
 func until(now time.Time, interval time.Duration) time.Duration {
 	wait := interval - time.Duration(now.UnixNano()%int64(interval))
 	if wait < interval/8 {

@@ -13,7 +13,7 @@ func TestTimersOfIntervalsThatDivideOneAnotherFireTogether(t *testing.T) {
 		{20 * ms, 50 * ms, 30 * ms},
 		{1020 * ms, 100 * ms, 80 * ms},
 		{1020 * ms, 1000 * ms, 980 * ms},
-		{1001 * ms, 50 * ms, 49 * ms}, // It fired a little late.
+		{1001 * ms, 50 * ms, 49 * ms}, // The timer fired a little late.
 		{1049 * ms, 50 * ms, 51 * ms}, // Too soon to be worth a wake-up.
 	} {
 		if got := until(time.Unix(1000, 0).Add(c.now), c.interval); got != c.want {
@@ -31,7 +31,7 @@ func TestTimesThatAreShared(t *testing.T) {
 		{200 * ms, 200 * ms, 100 * ms}, // Never less than half.
 	} {
 		if got := within(time.Unix(1000, 0).Add(c.now), c.wait); got != c.want {
-			t.Errorf("after %v within %v: %v, want %v", c.now, c.wait, got, c.want)
+			t.Errorf("within(%v, %v) = %v, want %v", c.now, c.wait, got, c.want)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func TestATimerFiresAgainAfterNext(t *testing.T) {
 	defer timer.Stop()
 	for range 3 {
 		if at := <-timer.C; at.Before(began) {
-			t.Fatalf("it fired at %v", at)
+			t.Fatalf("the timer fired at %v, want no earlier than %v", at, began)
 		}
 		timer.Next(ms)
 	}
