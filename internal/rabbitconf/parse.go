@@ -24,9 +24,9 @@ type Setting struct {
 func (s Setting) Place() string { return strings.TrimSpace(fmt.Sprintf("%s line %d", s.File, s.Line)) }
 
 const (
-	maxFiles    = 1000    // that are included
+	maxFiles    = 1000    // number of included files
 	maxFileSize = 1 << 20 // bytes of an included file, and of a value
-	maxDepth    = 16      // of includes, and of values that refer to others
+	maxDepth    = 16      // nesting of includes, and of references between values
 )
 
 var (
@@ -40,9 +40,9 @@ var (
 	reference   = regexp.MustCompile(`\$\(([^)]+)\)`)
 )
 
-// Parse reads the text of the file at path, the files that it includes and, if it is called rabbitmq.conf, the
-// directory conf.d beside it. The last value of a key counts. An include that finds no file is returned as a
-// setting with the key "include".
+// Parse parses text, the contents of the file at path, and the files that it includes. If the file
+// is named rabbitmq.conf, Parse also reads the directory conf.d beside it. The last value of a key
+// wins. An include that matches no file is returned as a setting with the key "include".
 func Parse(path, text string) ([]Setting, error) {
 	p, dir := &parser{index: make(map[string]int)}, filepath.Dir(path)
 	if err := p.parse("", dir, text, 0); err != nil {
@@ -125,7 +125,8 @@ func (p *parser) setting(s Setting, dir, text string) (rest string, err error) {
 	return rest, nil
 }
 
-// include reads the files that match a pattern, by name. filepath.Glob would silently skip an unreadable directory.
+// include reads the files that match a pattern, in name order. It avoids filepath.Glob, which would
+// silently skip an unreadable directory.
 func (p *parser) include(pattern string, depth int) (found bool, err error) {
 	dir := filepath.Dir(pattern)
 	entries, err := os.ReadDir(dir)

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// rule says what a key means here, or all that begin with it where it ends in ".*".
+// rule defines how a key is translated. A key that ends in ".*" matches all keys with that prefix.
 type rule struct {
 	key  string
 	flag string                                         // "" for none
-	into func(value string) (as string, problem string) // nil for the value as it is
-	why  string                                         // why there is none, or what is to be known of the flag
-	do   func(*translator, Setting)                     // in place of the others
+	into func(value string) (as string, problem string) // converts the value; nil keeps it
+	why  string                                         // why there is no flag, or a note about the flag
+	do   func(*translator, Setting)                     // if set, handles the setting instead
 	// risky reports whether leaving the setting out weakens security; nil if it never does.
 	risky func(*translator, Setting) bool
 }
@@ -41,16 +41,16 @@ func shortensSessions(_ *translator, s Setting) bool {
 	return minutes < 8*60
 }
 
-// Why there is no counterpart to several settings.
+// Reasons that several settings without a counterpart share.
 const (
-	tuned    = "it is tuned by itself"
-	always   = "it is so, always"
+	tuned    = "the broker tunes this automatically"
+	always   = "this is always enabled"
 	noPlugin = "there are no plugins"
 	perVhost = "it is a setting of a vhost, which the HTTP API and definitions change"
-	onStderr = "the log goes to standard error: who starts the broker keeps it"
+	onStderr = "the log goes to standard error, where the service manager can collect it"
 )
 
-// rules are in order: the first that fits counts.
+// rules are tried in order, and the first match wins.
 var rules = []rule{
 	{key: "listeners.tcp", do: listener("amqp")},
 	{key: "listeners.tcp.*", do: listener("amqp")},
@@ -69,13 +69,13 @@ var rules = []rule{
 	{key: "include", why: "no file matches, so its settings are missing", risky: func(_ *translator, s Setting) bool { return !strings.Contains(s.Value, "*") }},
 	{key: "default_user", do: func(t *translator, s Setting) { t.user = s }},
 	{key: "default_pass", do: func(t *translator, s Setting) { t.password = s }},
-	{key: "default_vhost", why: "/ is there from the beginning; definitions make others"},
+	{key: "default_vhost", why: "/ exists by default; create other vhosts with definitions"},
 	{key: "default_user_tags.administrator", why: "the first user is an administrator", risky: unless("true")},
 	{key: "default_user_tags.*", why: "the first user is an administrator"},
 	{key: "default_permissions.*", why: "the first user may do everything", risky: unless(".*")},
-	{key: "default_users.*", why: "definitions make users"},
+	{key: "default_users.*", why: "create users with definitions"},
 	{key: "default_limits.*", why: perVhost},
-	{key: "default_policies.*", why: "an operator's policy does it, once the vhost is there"},
+	{key: "default_policies.*", why: "set an operator policy after creating the vhost"},
 	{key: "default_queue_type", why: perVhost},
 	{key: "loopback_users", why: "guest is let in from loopback only: make another user"},
 	{key: "loopback_users.guest", why: "guest is let in from loopback only: make another user"},
@@ -100,8 +100,8 @@ var rules = []rule{
 	{key: "disk_free_limit.absolute", flag: "disk-free-limit", into: size},
 	{key: "disk_free_limit.relative", why: "write disk-free-limit as a size: this many times the machine's memory"},
 	{key: "cluster_formation.classic_config.nodes.*", do: func(t *translator, s Setting) { t.nodes = append(t.nodes, s) }},
-	{key: "cluster_formation.peer_discovery_backend", why: "cluster has the list of all brokers, or join some of those that run"},
-	{key: "cluster_formation.*", why: "cluster has the list of all brokers, or join some of those that run"},
+	{key: "cluster_formation.peer_discovery_backend", why: "list all brokers in --cluster, or some running brokers in --join"},
+	{key: "cluster_formation.*", why: "list all brokers in --cluster, or some running brokers in --join"},
 	{key: "cluster_partition_handling", why: "brokers without a majority wait: nothing that was confirmed is lost, and no side has to be given up"},
 	{key: "cluster_partition_handling.*", why: "brokers without a majority wait"},
 	{key: "cluster_keepalive_interval", why: tuned},
@@ -116,7 +116,7 @@ var rules = []rule{
 	{key: "log.file.formatter", flag: "log-format", into: format},
 	{key: "log.*", why: onStderr},
 	{key: "collect_statistics", why: always},
-	{key: "collect_statistics_interval", why: "what is shown is of the moment"},
+	{key: "collect_statistics_interval", why: "statistics are always current"},
 	{key: "management_agent.*", why: always},
 	{key: "management.rates_mode", why: always},
 	{key: "management.disable_basic_auth", why: "the HTTP API accepts passwords", risky: unless("false")},
@@ -127,16 +127,16 @@ var rules = []rule{
 	{key: "management.*", why: "there is no such setting of the HTTP API"},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
-	{key: "prometheus.return_per_object_metrics", why: "/metrics/per-object has those"},
+	{key: "prometheus.return_per_object_metrics", why: "use /metrics/per-object"},
 	{key: "prometheus.tcp.listener", do: listener("prometheus")},
 	{key: "prometheus.authentication.enabled", why: "the prometheus port asks for no password", risky: unless("false")},
 	{key: "prometheus.ssl.port", why: "the prometheus port has no TLS", risky: unless()},
 	{key: "prometheus.*", why: "metrics are served without TLS and at fixed paths"},
 	{key: "auth_backends.*", why: "only the cluster's own users, passwords and permissions decide", risky: bypassesOwnUsers},
 	{key: "auth_mechanisms.*", why: "clients log in with a password, by PLAIN or AMQPLAIN", risky: forbidsPasswords},
-	{key: "auth_ldap.*", why: "users are those of the cluster"},
-	{key: "auth_http.*", why: "users are those of the cluster"},
-	{key: "auth_oauth2.*", why: "users are those of the cluster"},
+	{key: "auth_ldap.*", why: "only the cluster's own users can log in"},
+	{key: "auth_http.*", why: "only the cluster's own users can log in"},
+	{key: "auth_oauth2.*", why: "only the cluster's own users can log in"},
 	{key: "ssl_cert_login_from", why: "a certificate lets a client connect, and says nothing of its user"},
 	{key: "credential_validator.*", why: "any password that is not empty will do", risky: unless("rabbit_credential_validator_accept_everything")},
 	{key: "password_hashing_module", why: "new passwords are hashed with SHA-256; hashes of SHA-512 and MD5 are taken over", risky: unless("rabbit_password_hashing_sha256", "rabbit_password_hashing_md5")},

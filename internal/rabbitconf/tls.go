@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// amqpTLS begins the keys of AMQP's TLS options.
+// amqpTLS is the key prefix of AMQP's TLS options.
 const amqpTLS = "ssl_options."
 
-// tlsPrefixes begin the keys of the TLS options of each listener. A broker has one certificate for all listeners: the
-// first of these that is in use gives it.
+// tlsPrefixes lists the key prefix of each listener's TLS options. A broker has one certificate for
+// all listeners, which comes from the first prefix in use.
 var tlsPrefixes = []string{amqpTLS, "management.ssl.", "management.listener.ssl_opts."}
 
 // deferTLS keeps a TLS option until the listeners are known.
@@ -32,7 +32,7 @@ func (t *translator) certificatePrefix() string {
 			return prefix
 		}
 	}
-	return amqpTLS // The management plugin falls back on it.
+	return amqpTLS // The management plugin falls back on AMQP's options.
 }
 
 // addTLS translates the TLS options of all listeners.

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// Translation is what a rabbitmq.conf means.
+// Translation holds the flags for a rabbitmq.conf, and the settings that were left out.
 type Translation struct {
 	Flags []Flag
 	Left  []Left
@@ -20,7 +20,7 @@ type Translation struct {
 // Flag is a flag of mirrormq serve that a setting stands for.
 type Flag struct {
 	Name, Value string
-	From        Setting // Line is 0 for a default of RabbitMQ that is another here
+	From        Setting // Line is 0 if the flag reproduces a default of RabbitMQ
 	Note        string
 }
 
@@ -40,13 +40,14 @@ const (
 	Risky         // it weakens security
 )
 
-// Translate says what settings mean.
+// Translate converts settings to flags of mirrormq serve.
 func Translate(settings []Setting) Translation {
 	t := &translator{values: make(map[string]string)}
 	settings = slices.Clone(settings)
 	for i := range settings {
 		s := &settings[i]
-		// Double quotes belong to a name or a password. Around any other value they are a mistake with a plain meaning.
+		// Double quotes are part of a user name or password. Around other values they are an obvious
+		// mistake, so strip them.
 		if s.Key != "default_user" && s.Key != "default_pass" {
 			s.Value = strings.Trim(s.Value, `"`)
 		}
@@ -77,10 +78,10 @@ func Translate(settings []Setting) Translation {
 
 type translator struct {
 	Translation
-	values map[string]string // of all settings, by key
+	values map[string]string // all settings, by key
 	tls    []Setting         // see deferTLS
-	nodes  []Setting         // of the cluster
-	// The first user, "" if there is none of his own.
+	nodes  []Setting         // the cluster's nodes
+	// The settings default_user and default_pass; zero if absent.
 	user, password Setting
 }
 
@@ -121,7 +122,7 @@ func comparePlaces(a, b Setting) int {
 	return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line))
 }
 
-// add finds the first rule for a setting.
+// add applies the first rule that matches a setting.
 func (t *translator) add(s Setting) {
 	for _, r := range rules {
 		if r.key != s.Key && (!strings.HasSuffix(r.key, ".*") || !strings.HasPrefix(s.Key, r.key[:len(r.key)-1])) {
@@ -148,12 +149,13 @@ func (t *translator) add(s Setting) {
 	t.leave(s, "there is no such setting here")
 }
 
-// listener returns what has an address for a flag: a port alone is for all interfaces.
+// listener returns a handler that sets flag to a listener's address. A bare port means all
+// interfaces.
 func listener(flag string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		switch {
 		case s.Value == "none":
-			t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool { return f.Name == flag }) // It overrides addresses.
+			t.Flags = slices.DeleteFunc(t.Flags, func(f Flag) bool { return f.Name == flag }) // "none" overrides any address.
 			t.set(flag, "-", s, "")
 			return
 		case strings.HasPrefix(s.Value, "unix:"), strings.HasPrefix(s.Value, "local:"):
@@ -168,7 +170,7 @@ func listener(flag string) func(*translator, Setting) {
 	}
 }
 
-// part returns what has the host ("ip") or the port of an address in lines of their own.
+// part returns a handler for an address whose host ("ip") and port are separate settings.
 func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })
@@ -214,12 +216,12 @@ func size(value string) (string, string) {
 
 func seconds(value string) (string, string) {
 	if value == "0" {
-		return "", "clients switch heartbeats off, brokers offer them"
+		return "", "the broker always offers heartbeats; only clients switch heartbeats off"
 	}
 	return value + "s", ""
 }
 
-// level is a level of the log.
+// level converts a RabbitMQ log level.
 func level(value string) (string, string) {
 	switch value {
 	case "debug", "info", "error":
@@ -241,15 +243,16 @@ func format(value string) (string, string) {
 	return "text", ""
 }
 
-// limit is a number of which 0 and infinity say that there is none.
+// limit converts a numeric limit. It rejects 0 and infinity, which mean "unlimited" in RabbitMQ.
 func limit(value string) (string, string) {
 	if value == "0" || value == "infinity" {
-		return "", "there is a limit, always: without this line the default counts"
+		return "", "there is a limit in any case, so the default applies"
 	}
 	return value, ""
 }
 
-// addUser makes an administrator of a name and a password, neither of which can be without the other.
+// addUser translates default_user and default_pass to the first administrator. It needs both
+// settings.
 func (t *translator) addUser() {
 	user, password := t.user, t.password
 	why := ""
@@ -278,7 +281,7 @@ func (t *translator) addUser() {
 	}
 }
 
-// addCluster makes one list of the nodes, which are called as their hosts.
+// addCluster builds the cluster flag from the nodes, naming each broker after its host.
 func (t *translator) addCluster() {
 	var brokers []string
 	for _, s := range t.nodes {
@@ -289,6 +292,6 @@ func (t *translator) addCluster() {
 		brokers = append(brokers, host+"="+host+":6222")
 	}
 	if len(brokers) > 0 {
-		t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "brokers are called as their hosts, unless name says otherwise; they need a cluster-secret-file, too")
+		t.set("cluster", strings.Join(brokers, ","), t.nodes[0], "brokers are named after their hosts, unless --name is set; they need a cluster-secret-file, too")
 	}
 }

@@ -58,7 +58,7 @@ func TestSettingsBecomeFlags(t *testing.T) {
 		"cluster_formation.classic_config.nodes.1 = rabbit@a\ncluster_formation.classic_config.nodes.2 = rabbit@b": {"cluster", "a=a:6222,b=b:6222"},
 	} {
 		if flags, _ := translate(t, text); flags[want[0]] != want[1] {
-			t.Errorf("%s: %v, want %s", text, flags, want)
+			t.Errorf("%s: the flags are %v, want %s", text, flags, want)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestWhatHasNoCounterpartIsNamed(t *testing.T) {
 		"default_user = u":                               "no password",
 		"default_user = u\ndefault_pass = encrypted:abc": "encrypted",
 		"vm_memory_high_watermark.absolute = much":       "no size",
-		"channel_max = 0":                                "a limit, always",
+		"channel_max = 0":                                "a limit in any case",
 		"something.else = 1":                             "no such setting",
 		"heartbeat = 0":                                  "heartbeats",
 	} {
@@ -83,7 +83,7 @@ func TestWhatHasNoCounterpartIsNamed(t *testing.T) {
 			found = found || strings.Contains(why, want)
 		}
 		if !found {
-			t.Errorf("%s: %v and %v, want %s", text, flags, left, want)
+			t.Errorf("%s: flags %v, left out %v; want %s", text, flags, left, want)
 		}
 	}
 }
