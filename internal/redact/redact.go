@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// The patterns don't parse URIs, because errors quote the malformed ones. They hide the user too: NATS has its token
-// there. RabbitMQ's URIs have the password of a key file in the query.
+// Patterns are used instead of a URI parser, because errors often quote malformed URIs. They also
+// hide the user name, where NATS puts its token, and the key file password in the query of
+// RabbitMQ's URIs.
 var (
 	userInfo      = regexp.MustCompile(`://\S*@`)
 	queryPassword = regexp.MustCompile(`([?&]password=)[^\s&"]+`)
 )
 
-// example is how messages explain the form of a URI.
+// example is the placeholder that messages use to show the form of a URI. It is not redacted.
 const example = "://user:password@"
 
 // URIs returns text with *** in place of the credentials of its URIs, whatever their scheme.
