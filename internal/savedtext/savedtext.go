@@ -1,8 +1,7 @@
-// Package savedtext reads text that people bring: configuration, passwords,
-// certificates, lines to publish. Editors, shells and spreadsheets save the same text
-// with a byte-order mark, in UTF-16 or with other line ends; whoever reads it here
-// gets the same UTF-8. Bodies of messages that are files are no text: they stay as
-// they are.
+// Package savedtext reads text that users supply: configuration, passwords, certificates and lines
+// to publish. Editors, shells and spreadsheets may save text with a byte-order mark, in UTF-16 or
+// with other line endings. This package converts all of these to plain UTF-8. Don't use it for
+// files that are message bodies, which must stay unchanged.
 package savedtext
 
 import (
@@ -18,18 +17,18 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// ErrTooLarge says that a text is longer than its reader takes.
+// ErrTooLarge is returned when a text exceeds the caller's limit.
 var ErrTooLarge = errors.New("too large")
 
-// ErrNotUTF8 says that a text is in an encoding that can't be told from its bytes.
+// ErrNotUTF8 is returned when a text has an unrecognized encoding.
 var ErrNotUTF8 = errors.New("not UTF-8 text")
 
-// Mark is U+FEFF, the byte-order mark, in UTF-8. In text that comes bit by bit it may
-// begin any line, where files were joined.
+// Mark is the byte-order mark U+FEFF in UTF-8. In a stream of concatenated files it may begin any
+// line.
 var Mark = []byte("\ufeff")
 
-// ReadFile returns the text of the file at path, as Read does. This is how to read
-// any file that a person may have saved, PEM files too.
+// ReadFile is like Read for the file at path. Use it for any file that a user may have saved,
+// including PEM files.
 func ReadFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -43,9 +42,9 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return text, err
 }
 
-// Read returns a text as UTF-8, without byte-order marks, its lines ending in "\n". What
-// is neither UTF-8 nor UTF-16 comes as it is: see Check. Of more than limit bytes it
-// returns ErrTooLarge.
+// Read returns a text as UTF-8, without byte-order marks and with "\n" line endings. Encodings
+// other than UTF-8 and UTF-16 are not converted; Check detects them. Read returns ErrTooLarge if
+// the text exceeds limit bytes.
 func Read(r io.Reader, limit int64) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(NewReader(r), limit+1))
 	if err != nil {
@@ -56,14 +55,14 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	if !bytes.Contains(text, []byte("\n")) {
-		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // as Macs once did
+		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n")) // classic Mac OS line endings
 	}
-	// Files that were joined have marks inside.
+	// Concatenated files have marks in the middle.
 	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")), nil
 }
 
-// Check returns an error that wraps ErrNotUTF8 and names the line if a text that Read
-// returned has bytes that are no UTF-8, or zeros.
+// Check verifies that text is valid UTF-8 without NUL bytes. Its error wraps ErrNotUTF8 and names
+// the line.
 func Check(text []byte) error {
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -75,15 +74,13 @@ func Check(text []byte) error {
 	return nil
 }
 
-// Marked reports whether what was read otherwise begins with a byte-order mark, of UTF-8
-// or UTF-16.
+// Marked reports whether b begins with a UTF-8 or UTF-16 byte-order mark.
 func Marked(b []byte) bool {
 	return bytes.HasPrefix(b, Mark) || bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff"))
 }
 
-// NewReader returns a reader of r's text as UTF-8, for what comes bit by bit. Line ends
-// stay as they are, and so do marks behind the first. Its first Read waits for no more
-// than a line.
+// NewReader returns a reader that converts a stream to UTF-8. It removes only the leading
+// byte-order mark, and keeps line endings. Its first Read waits for at most one line.
 func NewReader(r io.Reader) io.Reader { return &reader{from: bufio.NewReader(r)} }
 
 type reader struct {
@@ -98,18 +95,18 @@ func (r *reader) Read(b []byte) (int, error) {
 			r.text = transform.NewReader(r.from, unicode.UTF16(order, unicode.UseBOM).NewDecoder())
 		} else if head, _ := r.from.Peek(1); len(head) == 1 && head[0] == Mark[0] {
 			if head, _ = r.from.Peek(len(Mark)); bytes.Equal(head, Mark) {
-				_, _ = r.from.Discard(len(Mark)) // They are there.
+				_, _ = r.from.Discard(len(Mark)) // Can't fail after the Peek.
 			}
 		}
 	}
 	return r.text.Read(b)
 }
 
-// utf16Order tells UTF-16 by its mark, or by the zeros in its first two characters if
-// these are of Latin script: neither begins a text in UTF-8. It looks no further than it
-// must, since what comes next may take its time.
+// utf16Order detects UTF-16 by its byte-order mark, or by the zero bytes in two leading Latin
+// characters. UTF-8 text begins with neither. It peeks at as few bytes as possible, because further
+// input may be slow to arrive.
 func utf16Order(r *bufio.Reader) (order unicode.Endianness, is bool) {
-	// Errors come again with the next Read.
+	// Ignore errors: the next Read reports them.
 	head, _ := r.Peek(1)
 	if len(head) == 0 || head[0] == '\n' {
 		return order, false

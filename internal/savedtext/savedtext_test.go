@@ -40,7 +40,7 @@ func TestATextIsTheSameHoweverItWasSaved(t *testing.T) {
 		for _, r := range []io.Reader{strings.NewReader(saved), iotest.OneByteReader(strings.NewReader(saved))} {
 			text, err := Read(r, int64(len(saved)))
 			if err != nil || string(text) != want || Check(text) != nil {
-				t.Errorf("%s: %q, %v, %v", name, text, err, Check(text))
+				t.Errorf("%s: Read returned %q, %v and Check %v; want %q", name, text, err, Check(text), want)
 			}
 		}
 	}
@@ -49,7 +49,7 @@ func TestATextIsTheSameHoweverItWasSaved(t *testing.T) {
 func TestWhatIsNoUTF8ComesAsItIsAndIsNamed(t *testing.T) {
 	for saved, line := range map[string]string{
 		"a\nZo\xeb\n":       "line 2 ", // Windows-1252
-		"\x30\x82\x01\n":    "line 1 ", // a certificate without PEM
+		"\x30\x82\x01\n":    "line 1 ", // a DER certificate
 		"\n\n\x00":          "line 3 ",
 		"\xff":              "line 1 ",
 		"a\x00b\n":          "line 1 ",
@@ -59,10 +59,10 @@ func TestWhatIsNoUTF8ComesAsItIsAndIsNamed(t *testing.T) {
 	} {
 		text, err := Read(strings.NewReader(saved), 100)
 		if err != nil || string(text) != strings.TrimPrefix(saved, "\ufeff") {
-			t.Errorf("%q: %q, %v", saved, text, err)
+			t.Errorf("Read(%q) = %q, %v; want the same bytes without a mark", saved, text, err)
 		}
 		if err = Check(text); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), line) {
-			t.Errorf("%q: %v", saved, err)
+			t.Errorf("%q: Check returned %v, want ErrNotUTF8 with %q", saved, err, line)
 		}
 	}
 }
@@ -73,13 +73,13 @@ func TestAFileIsReadUpToItsLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := ReadFile(path, 3); err != nil || string(text) != "abc" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("ReadFile returned %q, %v; want abc", text, err)
 	}
 	if _, err := ReadFile(path, 2); !errors.Is(err, ErrTooLarge) || !strings.Contains(err.Error(), path) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadFile returned %v, want ErrTooLarge with the path", err)
 	}
 	if _, err := ReadFile(path+"s", 2); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%v", err)
+		t.Errorf("ReadFile returned %v, want os.ErrNotExist", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestALineIsThereBeforeTheNextOneComes(t *testing.T) {
 				written <- err
 			}()
 			if text, err := read.ReadString('\n'); err != nil || text != []string{"\n", "a\n", "b\n"}[i] {
-				t.Errorf("%s: %q, %v", name, text, err)
+				t.Errorf("%s: read %q, %v; want the line that was just written", name, text, err)
 			}
 			if err := <-written; err != nil {
 				t.Fatal(err)
