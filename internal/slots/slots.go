@@ -1,26 +1,25 @@
 // Package slots limits how many connections use a processor at a time.
 //
-// Go's scheduler runs what is ready in turn, whatever it is for. With a thousand
-// connections that have something to read, a heartbeat of a leader, a vote or a
-// group's loop would wait for hundreds of them at each of its steps, and living
-// brokers would look dead. A connection that waits for a slot costs the others
-// nothing, and what it is to read gathers meanwhile: that makes larger batches. Where
-// 2,000 clients offer three brokers on one core more than they can do, half as many
-// messages again pass, and leaders stay that would change every second. It can't help
-// where the operating system gives a broker no processor for a second: the others take it
-// for stopped, which it is.
+// Go's scheduler has no priorities. If a thousand connections have data to read, a heartbeat, a
+// vote or a group's loop waits behind hundreds of them at each step, and healthy brokers look dead.
+// A connection that waits for a slot uses no CPU. Its input accumulates meanwhile, which makes
+// batches larger.
 //
-// A goroutine that has a slot waits for nothing but the processor: it gives the slot
-// up before it waits for a socket, a lock that is held long, or another goroutine.
+// With 2,000 clients overloading three brokers on one core, slots raise throughput by half, and
+// leaders no longer change every second. Slots can't help if the operating system gives a broker no
+// CPU for a second. The other brokers then rightly treat it as stopped.
+//
+// A goroutine must not block while it holds a slot. It releases the slot before it waits for a
+// socket, a long-held lock, or another goroutine.
 package slots
 
 import "github.com/mirrormq/mirrormq/internal/processors"
 
-// Slots are what the goroutines of all connections share.
+// Slots is a semaphore shared by the goroutines of all connections.
 type Slots struct{ free chan struct{} }
 
-// slotsPerProcessor leaves another goroutine to work while the operating system runs
-// something else in place of one.
+// slotsPerProcessor is 2 so that one goroutine can work while the operating system has descheduled
+// another.
 const slotsPerProcessor = 2
 
 // New returns count slots, or slotsPerProcessor for each processor when count is 0.
@@ -55,7 +54,7 @@ func (s *Slot) End() {
 	}
 }
 
-// ReleaseDuring gives the slot up while f runs, which may wait.
+// ReleaseDuring releases the slot while f runs, so f may block.
 func (s *Slot) ReleaseDuring(f func()) {
 	held := s.held
 	s.End()

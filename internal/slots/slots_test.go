@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// A broker that starts while its process has little to do, as after a long wait
-// for the others, has slots for all processors.
+// A broker gets slots for all processors even if it starts while limited to one, for example after
+// a long wait for other brokers.
 func TestSlotsAreForAllProcessors(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
