@@ -1,9 +1,9 @@
 // Package sockets bounds how many sockets AMQP's clients have open, so that the
 // process has file descriptors left for its log and for other brokers.
 //
-// Who says nothing must not keep others out. A socket is a newcomer until its owner calls
-// Keep, and when there is no room the oldest newcomer is closed for the next one. If no newcomer
-// is old enough, the oldest socket whose client has left is closed.
+// Silent clients must not keep others out. A socket is a newcomer until its owner calls Keep. At
+// the limit, the oldest newcomer is closed to make room for a new socket. If no newcomer is old
+// enough, the oldest socket whose client has left is closed.
 package sockets
 
 import (
@@ -13,29 +13,28 @@ import (
 	"time"
 )
 
-// newcomerTime is how long a newcomer can't be closed for another one: longer than most need
-// to say who they are.
+// newcomerTime is how long a newcomer is safe from eviction. Most clients need less time to log in.
 const newcomerTime = time.Second
 
-// Limit counts sockets. A nil Limit has room for all. Safe from any goroutine.
+// Limit counts sockets. A nil Limit is unlimited. It is safe for concurrent use.
 type Limit struct {
 	most int
 	mu   struct {
 		sync.Mutex
-		open      map[net.Conn]*list.Element // in newcomers or abandoned; nil for those that are kept
-		newcomers list.List                  // of closable, the oldest first
-		abandoned list.List                  // the same
+		open      map[net.Conn]*list.Element // element of newcomers or abandoned; nil for kept sockets
+		newcomers list.List                  // closable values, oldest first
+		abandoned list.List                  // closable values, oldest first
 	}
 }
 
-// closable is a socket that may be closed for another one.
+// closable is a socket that may be evicted.
 type closable struct {
 	socket net.Conn
 	since  time.Time
 	close  func()
 }
 
-// New returns a Limit of so many sockets, nil for 0.
+// New returns a Limit with the given maximum, or nil if most is 0.
 func New(most int) *Limit {
 	if most == 0 {
 		return nil
@@ -45,8 +44,8 @@ func New(most int) *Limit {
 	return l
 }
 
-// Add counts a socket as a newcomer. It returns false if there is no room: then the caller is
-// to close it.
+// Add counts a socket as a newcomer. It returns false if there is no room, and the caller must then
+// close the socket.
 func (l *Limit) Add(socket net.Conn) bool {
 	if l == nil {
 		return true
@@ -74,7 +73,7 @@ func (l *Limit) Add(socket net.Conn) bool {
 	return true
 }
 
-// Keep says that a socket must not be closed for another one any more.
+// Keep protects a socket from eviction.
 func (l *Limit) Keep(socket net.Conn) {
 	if l == nil {
 		return
@@ -84,10 +83,10 @@ func (l *Limit) Keep(socket net.Conn) {
 	l.keep(socket)
 }
 
-// keep REQUIRES: mu held.
+// keep implements Keep. REQUIRES: mu held.
 func (l *Limit) keep(socket net.Conn) {
 	if e := l.mu.open[socket]; e != nil {
-		l.mu.newcomers.Remove(e) // A list ignores the elements of another.
+		l.mu.newcomers.Remove(e) // Remove ignores an element of another list.
 		l.mu.abandoned.Remove(e)
 		l.mu.open[socket] = nil
 	}
@@ -106,7 +105,7 @@ func (l *Limit) Abandon(socket net.Conn, evict func()) {
 	}
 }
 
-// Remove is called when a socket is closed. It does nothing for one that isn't counted.
+// Remove stops counting a closed socket. It ignores unknown sockets.
 func (l *Limit) Remove(socket net.Conn) {
 	if l == nil {
 		return

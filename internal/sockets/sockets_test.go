@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// newSocket is one end of a pipe. It is closed if reads at the other end end.
+// newSocket returns both ends of a pipe. A read on client reveals whether socket was closed.
 func newSocket() (socket, client net.Conn) { return net.Pipe() }
 
 func isClosed(client net.Conn) bool {
@@ -25,36 +25,36 @@ func TestNewcomersMakeRoom(t *testing.T) {
 		second, secondClient := newSocket()
 		for _, s := range []net.Conn{kept, first, second} {
 			if !l.Add(s) {
-				t.Fatal("no room for three")
+				t.Fatal("Add refused one of the first three sockets")
 			}
 		}
 		l.Keep(kept)
 		next, _ := newSocket()
 		if l.Add(next) {
-			t.Error("a newcomer is closed before it could say anything")
+			t.Error("a newcomer was evicted before newcomerTime had passed")
 		}
 		<-time.After(newcomerTime)
 		if !l.Add(next) {
-			t.Error("silent sockets keep another one out")
+			t.Error("Add refused a socket, want it to evict a silent newcomer")
 		}
 		if isClosed(keptClient) || !isClosed(firstClient) || isClosed(secondClient) {
-			t.Error("not the oldest newcomer was closed")
+			t.Error("want only the oldest newcomer to be closed")
 		}
-		l.Remove(first) // Its owner notices.
+		l.Remove(first) // The owner notices the eviction.
 		l.Keep(second)
 		l.Keep(next)
 		<-time.After(newcomerTime)
 		another, _ := newSocket()
 		if l.Add(another) {
-			t.Error("there is room for a fourth")
+			t.Error("Add accepted a fourth socket, want a limit of three")
 		}
 		l.Remove(kept)
 		l.Remove(kept)
 		if !l.Add(another) {
-			t.Error("no room in the place of a closed one")
+			t.Error("Add refused a socket after another was removed")
 		}
 		if last, _ := newSocket(); l.Add(last) {
-			t.Error("a socket was removed twice")
+			t.Error("Add exceeded the limit: one removed socket freed two places")
 		}
 	})
 }
