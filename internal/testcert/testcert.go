@@ -27,7 +27,7 @@ type Authority struct {
 	dir    string
 	cert   *x509.Certificate
 	key    *ecdsa.PrivateKey
-	serial int64 // the last one
+	serial int64 // the last serial number issued
 }
 
 // Certificate is a certificate and its key, as PEM files and for crypto/tls.
@@ -36,7 +36,7 @@ type Certificate struct {
 	TLS               tls.Certificate
 }
 
-// NewAuthority makes an authority that no other trusts.
+// NewAuthority creates a new self-signed authority.
 func NewAuthority(t testing.TB) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: t.TempDir()}
@@ -45,14 +45,14 @@ func NewAuthority(t testing.TB) *Authority {
 	return a
 }
 
-// Issue makes a certificate with the common name, for servers and for clients. It
-// fails the test where it can't.
+// Issue creates a server and client certificate with the given common name. It fails the test on
+// error.
 func (a *Authority) Issue(name string) Certificate {
 	a.t.Helper()
 	return a.IssueUntil(name, time.Now().Add(time.Hour))
 }
 
-// IssueUntil is Issue with the end of the certificate, which is valid for two hours.
+// IssueUntil is like Issue, but the certificate is valid for the two hours before end.
 func (a *Authority) IssueUntil(name string, end time.Time) Certificate {
 	a.t.Helper()
 	return a.issue(name, &x509.Certificate{
@@ -62,14 +62,14 @@ func (a *Authority) IssueUntil(name string, end time.Time) Certificate {
 	})
 }
 
-// Roots is a pool that trusts the authority alone.
+// Roots returns a pool that trusts only this authority.
 func (a *Authority) Roots() *x509.CertPool {
 	roots := x509.NewCertPool()
 	roots.AddCert(a.cert)
 	return roots
 }
 
-// issue completes a template and signs it; the first one signs itself.
+// issue completes a template and signs it. The first certificate is self-signed.
 func (a *Authority) issue(name string, template *x509.Certificate) Certificate {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
