@@ -1,4 +1,4 @@
-// Package testdns is a DNS server for tests, with names that appear, move and go away while
+// Package testdns is a DNS server for tests. A test can add, change and remove records while
 // programs look them up.
 package testdns
 
@@ -12,7 +12,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// Server answers questions for addresses (A). A name that it doesn't have is an NXDOMAIN.
+// Server answers queries for A records. It returns NXDOMAIN for unknown names.
 type Server struct {
 	socket net.PacketConn
 	done   chan struct{}
@@ -34,7 +34,7 @@ func Listen(address string) (*Server, error) {
 	return s, nil
 }
 
-// Set gives a name an address, or takes it away: "" for none.
+// Set sets the address of a name. An empty address removes the name.
 func (s *Server) Set(name, address string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +49,7 @@ func (s *Server) Set(name, address string) error {
 	return err
 }
 
-// Resolver asks this server, whatever the machine is configured to ask.
+// Resolver returns a resolver that queries this server instead of the system's.
 func (s *Server) Resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", s.socket.LocalAddr().String())
@@ -69,15 +69,15 @@ func (s *Server) run() {
 	for {
 		n, from, err := s.socket.ReadFrom(question)
 		if err != nil {
-			return // It is closed.
+			return // The socket is closed.
 		}
 		if answer := s.answer(question[:n]); answer != nil {
-			_, _ = s.socket.WriteTo(answer, from) // Who gets none asks again.
+			_, _ = s.socket.WriteTo(answer, from) // The client retries if the response is lost.
 		}
 	}
 }
 
-// answer is nil for what is no question.
+// answer returns the response to a query, or nil if text is not a valid query.
 func (s *Server) answer(text []byte) []byte {
 	var p dnsmessage.Parser
 	header, err := p.Start(text)
