@@ -6,5 +6,5 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allocate has a file take room without writing it.
+// allocate reserves disk space for a file without writing to it.
 func allocate(f *os.File, bytes int64) error { return unix.Fallocate(int(f.Fd()), 0, 0, bytes) }

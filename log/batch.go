@@ -7,17 +7,16 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// batch is a wal.Batch whose records are encoded in place. The library copies what it
-// is given, so a record that was encoded elsewhere would be copied twice, which took a
-// sixteenth of the time of a broker in a cluster of three. The library has no option
-// for this: batch writes to its fields, if they are those of the version that we know.
-// With other fields records are copied.
+// batch is a wal.Batch whose records are encoded in place. The library copies its input, so a
+// record encoded elsewhere would be copied twice. That took a sixteenth of a broker's time in a
+// cluster of three. The library has no option to avoid the copy, so batch writes directly to its
+// fields. If their layout is not the one we know, batch falls back to copying.
 type batch struct {
 	wal.Batch
-	scratch []byte // a record that the library is to copy
+	scratch []byte // holds a record for the library to copy
 }
 
-// batchFields is a wal.Batch as tidwall/wal v1.2.1 has it.
+// batchFields is the layout of wal.Batch in tidwall/wal v1.2.1.
 type batchFields struct {
 	entries []batchEntry
 	datas   []byte
@@ -52,8 +51,8 @@ func sameFields(a, b reflect.Type) bool {
 	return true
 }
 
-// add appends a record, with its payload, for the place that r and first name.
-// O(bytes).
+// add appends a record and its payload, checksummed for r.offset in the segment that begins at
+// sequence first. O(bytes).
 func (b *batch) add(sequence uint64, r record, payload []byte, first uint64) {
 	if !batchFieldsMatch {
 		b.scratch = append(appendHeader(b.scratch[:0], r), payload...)

@@ -8,11 +8,10 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// A batch of ours is what the library would have made, and what it writes is
-// what it would have written.
+// A batch encoded in place equals the library's own batch, and writes the same bytes.
 func TestABatchIsMadeInPlace(t *testing.T) {
 	if !batchFieldsMatch {
-		t.Fatal("tidwall/wal is not as it was: records are copied twice again")
+		t.Fatal("the fields of wal.Batch have changed: records are copied twice again")
 	}
 	var b batch
 	dir := t.TempDir()
@@ -47,7 +46,7 @@ func TestABatchIsMadeInPlace(t *testing.T) {
 	}
 }
 
-// Types that lie in memory otherwise, or are named otherwise, are told apart.
+// Types with a different memory layout or different field names don't match.
 func TestSameFields(t *testing.T) {
 	for name, other := range map[string]any{
 		"fewer": struct{ entries []batchEntry }{},
@@ -72,7 +71,7 @@ func TestSameFields(t *testing.T) {
 		}{},
 	} {
 		if sameFields(reflect.TypeFor[batchFields](), reflect.TypeOf(other)) {
-			t.Errorf("%s: taken for the same", name)
+			t.Errorf("%s: sameFields is true, want false", name)
 		}
 	}
 }

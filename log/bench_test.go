@@ -18,7 +18,7 @@ func benchLog(b *testing.B, o Options) *Log {
 	return l
 }
 
-// BenchmarkAppend is one group that keeps 64 appends under way.
+// BenchmarkAppend measures one group that keeps 64 appends in flight.
 func BenchmarkAppend(b *testing.B) {
 	for _, policy := range []Policy{Always, Never} {
 		for _, size := range []int{100, 1 << 10, 64 << 10, 1 << 20} {
@@ -52,7 +52,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkAppendAlone is one append at a time: the floor is the fsync.
+// BenchmarkAppendAlone measures one append at a time, so each takes at least one fsync.
 func BenchmarkAppendAlone(b *testing.B) {
 	for _, size := range []int{1 << 10, 1 << 20} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {

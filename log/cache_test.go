@@ -12,7 +12,7 @@ import (
 func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	t.Helper()
 	dir := t.TempDir()
-	d.mu.Lock() // An open log makes files by itself.
+	d.mu.Lock() // An open log creates files in the background.
 	d.losePower(t, dir, nil)
 	d.mu.Unlock()
 	l, err := open(dir, Options{SegmentBytes: small}, fastFiles{})
@@ -25,7 +25,7 @@ func wantOnDisk(t testing.TB, d *disk, first, last uint64) {
 	}
 }
 
-// failures are the fsyncs of a segment that can fail, each with the step that does.
+// failures lists the segment fsyncs that can fail. Each function matches the failing step.
 var failures = map[string]func(step, path string) bool{
 	"an fsync": func(step, path string) bool {
 		return step == "sync" && strings.Contains(path, segmentsName)
@@ -56,13 +56,13 @@ func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last 
 	}
 	d.hook(nil)
 	if err := l.Close(); !errors.Is(err, errInjected) {
-		t.Fatalf("stopped with %v after %d", err, last)
+		t.Fatalf("the log stopped with %v after entry %d, want the injected error", err, last)
 	}
 	return d, last
 }
 
-// The process that starts after a failed fsync finds in the cache what is not on the
-// disk. What it says it has, to a leader that asks, must be there.
+// After a failed fsync, the next process finds entries in the cache that are not on the disk. Every
+// entry that it would report to a leader must be on the disk.
 func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 			l := openOn(t, d, Options{})
 			_, last, _ := l.Bounds(1)
 			if last.Index < acked {
-				t.Fatalf("opens to %d of %d", last.Index, acked)
+				t.Fatalf("the reopened log ends at %d, want at least %d", last.Index, acked)
 			}
 			wantOnDisk(t, d, 1, last.Index)
 			fill(t, l, 1, 1, last.Index+1, 50, 300)
@@ -79,7 +79,7 @@ func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 	}
 }
 
-// The disk fails at any step of the next start too, or the power does.
+// The disk or the power fails again, at each step of the next start in turn.
 func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
 				wantOnDisk(t, d, 1, max(acked, last.Index)+1)
 				if steps <= failing {
 					if failing < 4 {
-						t.Fatalf("a start has %d steps", failing)
+						t.Fatalf("a start has %d steps, want at least 4", failing)
 					}
 					break
 				}
@@ -115,7 +115,7 @@ func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
 	}
 }
 
-// A front record that is not on the disk must not have the segments before it dropped.
+// Segments must not be dropped because of a front record that never reached the disk.
 func TestSegmentsAreNotDroppedForAFrontThatAnFsyncHasLost(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{SlackBytes: 4 * small})
@@ -138,7 +138,7 @@ func TestSegmentsAreNotDroppedForAFrontThatAnFsyncHasLost(t *testing.T) {
 		}
 		return nil
 	})
-	fill(t, l, 1, 1, 1, 1, 300) // It stays, and is moved.
+	fill(t, l, 1, 1, 1, 1, 300) // This entry stays live, so compaction copies it.
 	last := uint64(1)
 	for ; l.Err() == nil && last < 1000; last++ {
 		if await(l, Append{Group: 1, Entries: entries(1, 1, last+1, 1, 300)}) != nil {
@@ -151,25 +151,24 @@ func TestSegmentsAreNotDroppedForAFrontThatAnFsyncHasLost(t *testing.T) {
 	}
 	d.hook(nil)
 	if err := l.Close(); !errors.Is(err, errInjected) || fronts == 0 {
-		t.Fatalf("stopped with %v, %d front records", err, fronts)
+		t.Fatalf("the log stopped with %v after %d front records, want the injected error and at least one", err, fronts)
 	}
 	l = openOn(t, d, Options{SlackBytes: 4 * small})
 	wantEntry(t, l, 1, 1, 1, 300)
 	wantOnDisk(t, d, 1, 1)
 }
 
-// The fsync that fails is that of the record with which a log is closed, and the
-// record lies on two pages.
+// The fsync of the closing record fails, and the record spans two pages.
 func TestTheClosingRecordIsNotTakenForDurable(t *testing.T) {
 	d := newDisk(t, t.TempDir())
-	o := Options{SegmentBytes: 16 * small, Fsync: Never} // Nothing is preallocated behind the records.
+	o := Options{SegmentBytes: 16 * small, Fsync: Never} // Nothing is preallocated after the records.
 	l, err := open(d.dir, o, d)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 1, diskPage-syncedBytes/2-headerSize-2)})
 	if n := tailRecords(l); n != diskPage-syncedBytes/2 {
-		t.Fatalf("the record would lie at %d", n)
+		t.Fatalf("the closing record would begin at %d, want it to span two pages", n)
 	}
 	syncs := 0
 	d.hook(func(step, path string) error {
@@ -200,8 +199,8 @@ func TestTheClosingRecordIsNotTakenForDurable(t *testing.T) {
 	wantLast(t, again, 1, 1, 4)
 }
 
-// A process ends when it has begun a segment, whose name is not durable. The next one then
-// makes the side index of the segment before.
+// A process dies after it begins a segment, before the segment's name is durable. The next process
+// then writes the previous segment's side index.
 func TestASideIndexThatOpeningMakesComesAfterTheNextSegmentsName(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{})

@@ -2,18 +2,18 @@ package log
 
 import "time"
 
-// The writer's buffers come to a dozen MiB when much is written, and serve every batch. They
-// are given back to the system once less than calmBytes was written in calmTime.
+// The writer reuses its buffers for every batch, and under load they grow to about 12 MiB. It
+// releases them to the system once it has written less than calmBytes within calmTime.
 const (
 	calmTime  = 2 * time.Second
 	calmBytes = 1 << 20
 )
 
-// calm notices when the buffers are too large for what is written. Owned by the writer.
+// calm detects that the buffers are too large for the write rate. The writer owns it.
 type calm struct {
-	due      <-chan time.Time // when to look next; nil while the buffers have little
-	buffered int              // bytes that were written since the buffers were given back
-	lately   int              // since the last look
+	due      <-chan time.Time // fires at the next check; nil while the buffers are small
+	buffered int              // bytes written since the buffers were last released
+	lately   int              // bytes written since the last check
 }
 
 func (c *calm) wrote(bytes int) {
@@ -21,7 +21,7 @@ func (c *calm) wrote(bytes int) {
 	c.lately += bytes
 }
 
-// wait returns what to wait for before look is called, nil for nothing.
+// wait returns a channel that fires when look should be called, or nil if no check is needed.
 func (c *calm) wait() <-chan time.Time {
 	if c.due == nil && c.buffered > calmBytes {
 		c.due, c.lately = time.After(calmTime), 0
@@ -29,7 +29,7 @@ func (c *calm) wait() <-chan time.Time {
 	return c.due
 }
 
-// look reports whether the buffers are to be given back.
+// look reports whether the writer should release its buffers.
 func (c *calm) look() bool {
 	c.due = nil
 	if c.lately > calmBytes {
@@ -39,7 +39,7 @@ func (c *calm) look() bool {
 	return true
 }
 
-// giveBack gives the writer's buffers back. REQUIRES: nothing is staged.
+// giveBack releases the writer's buffers. REQUIRES: nothing is staged.
 func (w *writer) giveBack() {
 	w.wal.giveBack()
 	w.batch, w.staged, w.commitOnly = batch{}, nil, nil

@@ -16,23 +16,23 @@ func TestTheWriterCalmsDownAfterABurst(t *testing.T) {
 		}
 		c.wrote(calmBytes)
 		if c.wait() != nil {
-			t.Fatal("waits to give back next to nothing")
+			t.Fatal("a check is scheduled although the buffers are small")
 		}
 		c.wrote(10 * calmBytes)
 		if c.wait() == nil {
-			t.Fatal("does not wait to give back what a burst took")
+			t.Fatal("no check is scheduled after a burst")
 		}
 		c.wrote(2 * calmBytes)
 		if look() {
-			t.Error("gives back what is in use")
+			t.Error("the buffers are released while in heavy use")
 		}
 		c.wait()
 		c.wrote(100)
 		if !look() || time.Since(began) != 2*calmTime {
-			t.Errorf("does not give back what hardly anything uses, %v after the burst", time.Since(began))
+			t.Errorf("%v after the burst: want the idle buffers released after exactly 2*calmTime", time.Since(began))
 		}
 		if c.wait() != nil {
-			t.Error("goes on looking")
+			t.Error("a check is still scheduled after the buffers were released")
 		}
 	})
 }

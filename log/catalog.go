@@ -8,17 +8,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// catalog is the log's index in memory: the segments, and for each group where each
-// entry lies. It does no I/O and is not safe for concurrent use: once the log is open,
-// Log.mu guards it.
+// catalog is the log's index in memory: the segments, and the place of each group's entries. It
+// does no I/O and is not safe for concurrent use: once the log is open, Log.mu guards it.
 type catalog struct {
-	dir      string // of the segments
+	dir      string // holds the segments
 	groups   map[entry.GroupID]*group
 	segments []*segment // oldest first; ids are consecutive
 	disk     int64      // bytes of all segments
 	live     int64      // bytes of records that compaction keeps
 	entries  int64
-	front    uint64 // that of the newest front record
+	front    uint64 // the sequence that the newest front record names
 }
 
 func newCatalog(dir string) *catalog {
@@ -72,7 +71,7 @@ func (c *catalog) grow(r record) (sequence uint64) {
 	return s.first + s.count - 1
 }
 
-// apply adds a record to the end of the newest segment, and does what its kind means.
+// apply adds a record to the end of the newest segment and updates the catalog by its kind.
 func (c *catalog) apply(r record) {
 	sequence, s := c.grow(r), c.tail()
 	switch r.kind {
@@ -83,13 +82,13 @@ func (c *catalog) apply(r record) {
 		}
 		g.known = true
 		if r.kind == kindEntry {
-			// Below the floor a newer record only replaces the one with its index, and
-			// discards none: every index up to the floor has its own.
+			// Below the floor, a newer record replaces only the entry with the same index. It discards no
+			// others, because every index up to the floor has a record of its own.
 			c.discard(g, max(r.index, g.floor.Index+1))
 		}
 		c.place(g, r, s)
 	case kindRefill:
-		// It has a committed entry, which no replacement discards but a forgetting.
+		// The entry is committed, so only Forget discards it; other replacements don't.
 		g := c.group(r.group)
 		switch {
 		case sequence < forgottenBefore(g.replaced):
@@ -103,7 +102,7 @@ func (c *catalog) apply(r record) {
 		g.hasHard, g.hardSegment = true, s.id
 		g.hard = HardState{Term: r.term, Vote: r.vote, Commit: r.index}
 		forgotten := forgottenBefore(g.replaced)
-		g.known = g.known || forgotten == 0 // What a group has promised outlives its log.
+		g.known = g.known || forgotten == 0 // A forgotten group keeps its term and vote, but stays unknown.
 		if sequence < forgotten {
 			g.hard.Commit = 0
 		}
@@ -116,8 +115,8 @@ func (c *catalog) apply(r record) {
 // isAt reports whether entry i of a group lies at a place.
 func (c *catalog) isAt(id entry.GroupID, i uint64, at place) bool { return c.moveAs(id, i, at) != 0 }
 
-// moveAs returns the kind of the record that moves entry i of a group away from a
-// place, 0 if the entry does not lie there.
+// moveAs returns the record kind that compaction must use to copy entry i of a group from the given
+// place, or 0 if the entry is not there.
 func (c *catalog) moveAs(id entry.GroupID, i uint64, from place) kind {
 	g := c.groups[id]
 	if g == nil {

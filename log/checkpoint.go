@@ -39,16 +39,15 @@ func checkpointName(g entry.GroupID, at entry.Position) string {
 	return fmt.Sprintf("%010d-%020d-%020d%s", g, at.Index, at.Term, checkpointSuffix)
 }
 
-// Checkpoint writes a group's state at a position to a file (checksum, fsync, rename,
-// fsync of the directory) and then raises the group's floor to that position. The
-// previous checkpoint is removed afterwards. It blocks for as long as write and the
-// disk take, so it is for a background goroutine.
+// Checkpoint writes a group's state at a position to a file (checksum, fsync, rename, fsync of the
+// directory), raises the group's floor to that position, and removes the previous checkpoint. It
+// blocks on write and on the disk, so call it from a background goroutine.
 //
 // A checkpoint beyond the log's last entry, or with another term than the entry at its
 // index, replaces the group's log:
 //  1. The group's entries above its commit are discarded.
-//  2. The entries that Refill has written become the group's.
-//  3. ReleaseExcept is due afterwards.
+//  2. The entries that Refill has written join the group.
+//  3. The caller must call ReleaseExcept afterwards.
 //
 // REQUIRES: for a checkpoint that replaces the log, nothing is appended to the group
 // until Checkpoint returns.
@@ -97,9 +96,9 @@ func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	return nil
 }
 
-// replaceLog completes a checkpoint that replaces the group's log. Compaction has to
-// wait: if it moved an entry that is being replaced, the record would be newer than the
-// replacement covers, and the entry would come back at the next opening.
+// replaceLog completes a checkpoint that replaces the group's log. It blocks compaction: a copy of
+// a replaced entry would get a sequence that the replacement does not cover, and the entry would
+// reappear at the next Open.
 func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	l.compactor.compacting.Lock()
 	defer l.compactor.compacting.Unlock()
@@ -127,10 +126,10 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	}})
 }
 
-// replacementFor decides whether a checkpoint at a position continues the group's log.
-// If not, the last element of replaced is what it replaces. The elements before it are
-// earlier replacements, which are repeated in each checkpoint for as long as a record
-// that they concern may be on disk.
+// replacementFor decides whether a checkpoint at a position continues the group's log. If not, the
+// last element of replaced describes the records that this checkpoint replaces. The other elements
+// are earlier replacements, which each checkpoint repeats for as long as a record that they cover
+// may be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -181,7 +180,7 @@ func (c *checkpoint) finish(files files, out *checksumWriter) error {
 	return files.syncDir(filepath.Dir(c.path))
 }
 
-// rename is finish, but its effect is not durable yet. After an error it has none.
+// rename is like finish, but does not make the new name durable. On error it has no effect.
 func (c *checkpoint) rename(files files, out *checksumWriter) error {
 	err := c.encodeTail(out)
 	if err == nil {
@@ -238,7 +237,7 @@ type checksumWriter struct {
 	n     int64
 }
 
-// abandon removes the file. It returns why, joined with errors of its own.
+// abandon removes the file. It returns the error why, joined with any cleanup errors.
 func (w *checksumWriter) abandon(why error) error {
 	return errors.Join(why, w.file.Close(), w.files.remove(w.file.Name()))
 }
@@ -298,10 +297,10 @@ func openCheckpointFile(path string) (c checkpoint, f *os.File, err error) {
 		size:  size - more,
 	}
 	if filepath.Base(path) != checkpointName(c.group, c.at) {
-		return checkpoint{}, nil, damaged(0, "checkpoint of another name")
+		return checkpoint{}, nil, damaged(0, "checkpoint header does not match the file name")
 	}
 	if more < 0 || more > size || more%replacementSize != 0 {
-		return checkpoint{}, nil, damaged(0, "checkpoint of another size")
+		return checkpoint{}, nil, damaged(0, "checkpoint state size does not match the file size")
 	}
 	b := make([]byte, more)
 	if _, err := f.ReadAt(b, checkpointHeaderSize+c.size); err != nil {
@@ -350,9 +349,9 @@ func (l *Log) removeCheckpoints(id entry.GroupID, keep string) error {
 	return nil
 }
 
-// loadCheckpoints sets each group's floor from its newest valid checkpoint. A damaged
-// one is skipped: if the log can't replace it, loading the log finds a missing entry. It
-// would not if the group was forgotten.
+// loadCheckpoints sets each group's floor from its newest valid checkpoint. It skips a damaged
+// checkpoint: if the log can't do without it, loading the log reports a missing entry. That check
+// would not notice a lost checkpoint from Forget, so damage to one is an error.
 func (r *recovery) loadCheckpoints() error {
 	names, err := os.ReadDir(filepath.Join(r.dir, checkpointsName))
 	if err != nil {
@@ -372,7 +371,7 @@ func (r *recovery) loadCheckpoints() error {
 	for _, path := range paths {
 		c, f, err := openCheckpointFile(path)
 		if errors.Is(err, ErrDamaged) && !isForgetting(path) {
-			r.logger.Error("passed over a damaged checkpoint", "error", err)
+			r.logger.Error("skipped a damaged checkpoint", "error", err)
 			continue
 		} else if err != nil {
 			return err
@@ -382,13 +381,13 @@ func (r *recovery) loadCheckpoints() error {
 		}
 		r.catalog.restore(c)
 	}
-	// From now on entries that a checkpoint covers may be dropped, so its name has to be
-	// durable. The process that renamed the file may have ended before it was.
+	// From now on entries that a checkpoint covers may be dropped, so the checkpoint's name must be
+	// durable. The process that renamed the file may have died before it synced the directory.
 	return r.files.syncDir(filepath.Join(r.dir, checkpointsName))
 }
 
-// OpenCheckpoint opens the state of a group's newest checkpoint, after verifying the
-// whole file. ErrNoCheckpoint if there is none.
+// OpenCheckpoint opens the state of a group's newest checkpoint, after verifying the whole file. It
+// returns ErrNoCheckpoint if there is none.
 func (l *Log) OpenCheckpoint(id entry.GroupID) (at entry.Position, r io.ReadCloser, err error) {
 	floor := l.Floor(id)
 	if floor == (entry.Position{}) {

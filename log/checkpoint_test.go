@@ -18,14 +18,14 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 	mustCheckpoint(t, l, 1, 2, 12, "second")
 	for range 2 {
 		if l.Floor(1) != at(2, 12) {
-			t.Fatal(l.Floor(1))
+			t.Fatalf("the floor is %v, want 2/12", l.Floor(1))
 		}
 		first, last, ok := l.Bounds(1)
 		if first.Index != 13 || last != at(2, 12) || !ok {
-			t.Fatal(first, last, ok)
+			t.Fatalf("Bounds = %v, %v, %v, want index 13, 2/12, true", first, last, ok)
 		}
 		if term, err := l.Term(1, 12); err != nil || term != 2 {
-			t.Fatal(term, err)
+			t.Fatalf("Term = %d, %v, want 2", term, err)
 		}
 		if _, err := l.Term(1, 11); !errors.Is(err, ErrNotFound) {
 			t.Fatal(err)
@@ -39,11 +39,11 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 		t.Fatal("the floor was lowered")
 	}
 	if err := l.Checkpoint(1, at(3, 12), writeNothing); err == nil {
-		t.Fatal("another term at the floor")
+		t.Fatal("a checkpoint at the floor with a different term was accepted")
 	}
 	mustCheckpoint(t, l, 1, 2, 12, "again")
 	if paths, _ := listCheckpoints(dir); len(paths) != 1 {
-		t.Fatal(paths)
+		t.Fatalf("the checkpoint files are %v, want one", paths)
 	}
 }
 
@@ -66,19 +66,19 @@ func TestACheckpointThatFailsChangesNothing(t *testing.T) {
 			return nil
 		})
 		if err := l.Checkpoint(1, at(1, 8), writeNothing); !errors.Is(err, errInjected) {
-			t.Fatalf("%s: %v", fail, err)
+			t.Fatalf("%s: Checkpoint = %v, want the injected error", fail, err)
 		}
 	}
 	f.hook(nil)
 	if l.Floor(1) != at(1, 5) {
-		t.Fatal(l.Floor(1))
+		t.Fatalf("the floor is %v, want 1/5", l.Floor(1))
 	}
 	wantCheckpoint(t, l, 1, 1, 5, "kept")
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{})
 	wantCheckpoint(t, l, 1, 1, 5, "kept")
 	if names, _ := os.ReadDir(filepath.Join(dir, checkpointsName)); len(names) != 1 {
-		t.Fatal(names)
+		t.Fatalf("the checkpoint files are %v, want one", names)
 	}
 }
 
@@ -109,16 +109,16 @@ func TestADamagedCheckpointIsNeverHandedOut(t *testing.T) {
 			mustWrite(t, filepath.Join(dir, path), b)
 			report, err := Verify(dir)
 			if err != nil || len(report.Damaged) == 0 {
-				t.Fatalf("byte %d %s: %+v, %v", k, name, report, err)
+				t.Fatalf("byte %d %s: Verify = %+v, %v, want damage", k, name, report, err)
 			}
-			// The log behind it is whole here: it is replayed from the start.
+			// The log still has all entries, so it is replayed from the start.
 			l := mustOpen(t, dir, Options{})
 			if _, _, err := l.OpenCheckpoint(1); !errors.Is(err, ErrNoCheckpoint) {
-				t.Fatalf("byte %d %s: %v", k, name, err)
+				t.Fatalf("byte %d %s: OpenCheckpoint = %v, want ErrNoCheckpoint", k, name, err)
 			}
 			first, last, _ := l.Bounds(1)
 			if first != at(1, 1) || last != at(1, 3) {
-				t.Fatalf("byte %d %s: %v…%v", k, name, first, last)
+				t.Fatalf("byte %d %s: the bounds are %v…%v, want 1/1…1/3", k, name, first, last)
 			}
 			mustClose(t, l)
 		}
@@ -164,10 +164,10 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 				t.Helper()
 				wantLast(t, l, 1, to.term, to.index)
 				wantCheckpoint(t, l, 1, to.term, to.index, "installed")
-				wantEntry(t, l, 1, 1, 4, 200) // committed: it is what was installed
+				wantEntry(t, l, 1, 1, 4, 200) // committed, so it agrees with the installed checkpoint
 				for i := uint64(5); i <= 20; i++ {
 					if _, err := l.Read(1, i, nil); !errors.Is(err, ErrNotFound) {
-						t.Fatalf("entry %d: %v", i, err)
+						t.Fatalf("entry %d: %v, want ErrNotFound", i, err)
 					}
 				}
 			}
@@ -175,7 +175,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 			mustClose(t, l)
 			l = mustOpen(t, dir, Options{})
 			check(l)
-			// The log goes on, is checkpointed, and what was replaced stays so.
+			// The replaced entries stay gone after more appends and another checkpoint.
 			fill(t, l, 1, to.term, to.index+1, 3, 200)
 			mustCheckpoint(t, l, 1, to.term, to.index+1, "later")
 			mustClose(t, l)
@@ -185,7 +185,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			mustClose(t, l)
-			// Between any two steps it is the old log or the new one.
+			// A crash between any two steps leaves either the old log or the new one.
 			for k, dir := range crashed {
 				l := mustOpen(t, dir, Options{})
 				if l.Floor(1) == at(to.term, to.index) {
@@ -194,7 +194,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 					wantLast(t, l, 1, 1, 20)
 				}
 				if err := l.Close(); err != nil {
-					t.Fatal(k, err)
+					t.Fatalf("closing the log of crash %d: %v", k, err)
 				}
 			}
 		})
@@ -214,8 +214,8 @@ func TestAnInstalledCheckpointOfAnUnknownGroup(t *testing.T) {
 	}
 }
 
-// A moved record that followed, in one batch, the conflict that discards its
-// entry would bring that back at the next opening.
+// One batch both copies an entry and discards it by a conflict. If the copy came second, the entry
+// would reappear at the next Open.
 func TestAConflictInTheBatchOfAMoveIsNotUndone(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})

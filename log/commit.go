@@ -18,10 +18,10 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 		}
 	}
 	if rolled {
-		// The library never syncs the directory. Without this, a power failure could
-		// lose a new segment's name, and with it all its records. It has to come
-		// before the compactor can save the side index of the segment before: a side
-		// index without a later segment means that segments are missing.
+		// The library never syncs the directory. Without this sync, a power failure could lose a new
+		// segment's name, and with it all its records. The sync must finish before the compactor can
+		// save the previous segment's side index: Open takes a side index without a later segment as
+		// proof that segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -71,7 +71,7 @@ func (w *writer) write() error {
 	return w.preallocate()
 }
 
-// end is the offset at which the library writes next in the newest segment.
+// end returns the offset at which the library writes next in the newest segment.
 func (w *writer) end() (int64, error) {
 	if library := w.wal.tailFile(); library != nil {
 		return (*library).Seek(0, io.SeekCurrent)
@@ -83,8 +83,8 @@ func (w *writer) end() (int64, error) {
 	return info.Size(), nil
 }
 
-// openTail opens the writer's own descriptor of the newest segment. If the segment has
-// just begun it may first move to a spare file.
+// openTail opens the writer's own descriptor of the newest segment. If the segment has just begun,
+// openTail first tries to move it into a spare file.
 func (w *writer) openTail(begun bool) error {
 	if w.tail != nil {
 		_ = w.tail.Close() // its bytes are synced
@@ -108,7 +108,7 @@ func (w *writer) openTail(begun bool) error {
 	return nil
 }
 
-// publish makes what has been written visible to readers.
+// publish makes the written records visible to readers.
 func (w *writer) publish() {
 	mu := &w.log.mu
 	mu.Lock()
@@ -142,8 +142,8 @@ func (w *writer) publish() {
 	for _, g := range w.commitOnly {
 		g.hard.Commit = g.writeHard.Commit
 	}
-	// More side indexes than maxUnsaved wait only if the compactor is blocked by a slow
-	// disk. Opening the log builds those again that are dropped here.
+	// The backlog of side indexes exceeds maxUnsaved only if a slow disk blocks the compactor. The
+	// next Open rebuilds the indexes that are dropped here.
 	if n := len(mu.unsaved) - maxUnsaved; n > 0 {
 		mu.unsaved = append(mu.unsaved[:0], mu.unsaved[n:]...)
 	}
@@ -185,8 +185,8 @@ func (w *writer) reset() {
 	w.mustSync = false
 }
 
-// reopen opens the library anew, which makes it forget dropped segments. Only while the
-// newest segment is empty: otherwise the library would load it.
+// reopen closes and reopens the library, so that it forgets dropped segments. Call it only while
+// the newest segment is empty: otherwise the library would load that segment.
 func (w *writer) reopen() error {
 	if err := w.truncateTail(0); err != nil {
 		return err
@@ -202,8 +202,8 @@ func (w *writer) reopen() error {
 	return nil
 }
 
-// finish writes what was still to wait: commit indexes, and a synced record behind the
-// last batch. That record makes damage to the batch distinguishable from a torn tail.
+// finish writes the deferred commit indexes, and a synced record after the last batch. That record
+// lets Open distinguish damage to the batch from a torn tail.
 func (w *writer) finish() {
 	if w.log.failure.get() == nil {
 		w.mustSync = true

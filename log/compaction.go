@@ -14,8 +14,8 @@ import (
 const (
 	// maxUnsaved bounds the side indexes that wait to be written.
 	maxUnsaved = 64
-	// pieceBytes is how much compaction copies with one group commit. It is small, so
-	// that appends in the same commit wait little longer.
+	// pieceBytes is how much compaction copies with one group commit. It is small, so that it barely
+	// delays the appends in the same commit.
 	pieceBytes = 256 << 10
 	// nearBoundPieceBytes takes the place of pieceBytes while the disk is close to its
 	// bound. Batches of appends are then limited to nearBoundBatchBytes, so that
@@ -40,8 +40,8 @@ type compactor struct {
 	wake      chan struct{} // cap 1
 	quit      chan struct{}
 	done      chan struct{}
-	nearBound atomic.Bool   // the disk is close to its bound: batches are to be small
-	overBound atomic.Bool   // the disk is above its bound: batches are to wait a little
+	nearBound atomic.Bool   // disk usage is close to its bound: the writer keeps batches small
+	overBound atomic.Bool   // disk usage is above its bound: the writer delays batches briefly
 	relieved  chan struct{} // cap 1: overBound has become false
 
 	// compacting is held while a segment is compacted, and while a checkpoint replaces
@@ -53,7 +53,7 @@ func newCompactor(l *Log) *compactor {
 	return &compactor{log: l, wake: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{}), relieved: make(chan struct{}, 1)}
 }
 
-// trigger has the goroutine look for work.
+// trigger wakes the compactor.
 func (m *compactor) trigger() {
 	select {
 	case m.wake <- struct{}{}:
@@ -130,7 +130,7 @@ func (m *compactor) checkDue() bool {
 	return m.checkDueLocked()
 }
 
-// checkDueLocked is checkDue. REQUIRES: Log.mu is held.
+// checkDueLocked implements checkDue. REQUIRES: Log.mu is held.
 func (m *compactor) checkDueLocked() bool {
 	c, slack := m.log.mu.catalog, m.log.options.SlackBytes
 	due := c.due(slack)
@@ -145,9 +145,8 @@ func (m *compactor) checkDueLocked() bool {
 	return due
 }
 
-// compactOldest copies the live entries of the oldest segment to the end of the log,
-// writes a front record behind that segment and all dead ones that follow it, and drops
-// them.
+// compactOldest copies the live entries of the oldest segment to the end of the log. It then drops
+// that segment and the dead segments that follow it, after recording the drop in a front record.
 func (m *compactor) compactOldest() error {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
@@ -201,8 +200,7 @@ func (m *compactor) deadFront() (dead []*segment, next *segment) {
 	return append(dead, segments[:n]...), segments[n]
 }
 
-// moveLive copies the live entries of a segment, except for those that are released
-// meanwhile.
+// moveLive copies the live entries of a segment. It skips entries that are released meanwhile.
 func (m *compactor) moveLive(s *segment) error {
 	side, err := m.sideIndexOf(s)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 // noCopyOnWrite is FS_NOCOW_FL of linux/fs.h.
 const noCopyOnWrite = 0x00800000
 
-// avoidCopyOnWrite has btrfs write the files that are made in a directory from now on in
-// place. Otherwise records that are written over preallocated bytes take new space there, and
-// acks find none on a full disk. It costs btrfs' checksums, and records have their own.
+// avoidCopyOnWrite turns off btrfs' copy-on-write for new files in dir. Otherwise overwriting
+// preallocated bytes takes new space, and acks can't be written on a full disk. This also turns off
+// btrfs' checksums, but records have their own.
 func avoidCopyOnWrite(dir string) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil || stat.Type != unix.BTRFS_SUPER_MAGIC {

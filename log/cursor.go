@@ -1,17 +1,17 @@
 package log
 
-// cursor predicts where the next record will lie. It repeats what (*wal.Log).writeBatch
-// of tidwall/wal v1.2.1 does: a segment ends with the record that brings it to the
-// segment size. After each batch the writer compares the prediction with the file, so
-// that a library which behaves differently stops the log and cannot misplace records.
+// cursor predicts the place of the next record. It mirrors (*wal.Log).writeBatch of tidwall/wal
+// v1.2.1: a segment ends with the record that brings it to the segment size. After each batch the
+// writer compares the prediction with the file. If the library behaves differently, the log stops
+// instead of misplacing records.
 type cursor struct {
-	limit int64    // bytes of a segment
+	limit int64    // segment size in bytes
 	first uint64   // of the newest segment
 	id    uint32   // of the newest segment
 	size  int64    // of the newest segment
 	next  uint64   // sequence of the next record
 	rolls []uint64 // first sequences of the segments that this batch begins
-	// sealed is the final size of the segment before the first of rolls.
+	// sealed is the final size of the first segment that this batch fills.
 	sealed int64
 }
 

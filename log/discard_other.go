@@ -2,5 +2,5 @@
 
 package log
 
-// discard has no equal here: the memory is given back when b is garbage.
+// discard does nothing on this platform: the memory is released when b is garbage collected.
 func discard([]byte) {}

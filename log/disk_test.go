@@ -18,54 +18,54 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// disk is a disk behind Linux' page cache. The cache is a real directory, which every
-// process reads; what the disk has is in memory. It behaves as ext4 and XFS do:
-//   - A write goes to the cache. A sync, or the kernel by itself, writes the pages that
-//     have changed. A page that can't be written counts as written all the same: one sync
-//     fails, and the next succeeds without it.
-//   - A page that was new when it failed reads as zeros after the next boot, even if it
-//     was written again since, unless the file was cut off before it.
-//   - New, removed and renamed files are the disk's once their directory is synced, and
-//     may be before.
-//   - A power failure leaves of each changed page the old bytes, the new ones, or some
-//     sectors of either.
+// disk simulates a disk behind Linux' page cache. The cache is a real directory, which every
+// process reads; the disk's content is kept in memory. It behaves as ext4 and XFS do:
+//   - A write goes to the cache. A sync, or background writeback, writes the dirty pages. A page
+//     that can't be written is still marked clean: one sync fails, and the next succeeds without
+//     it.
+//   - If a new page fails, it reads as zeros after the next boot even if it is written again,
+//     unless the file is first truncated below it.
+//   - Creations, removals and renames are durable once their directory is synced, and possibly
+//     earlier.
+//   - After a power failure each dirty page has the old bytes, the new bytes, or some sectors of
+//     each.
 type disk struct {
 	osFiles
 	dir string
 
 	mu struct {
 		sync.Mutex
-		// before is called before each step with its name and path. An error is the step's;
-		// that of a sync comes after the pages were taken for written.
+		// before is called before each step with its name and path. If it returns an error, the step
+		// fails; a failing sync still marks the pages clean.
 		before func(step, path string) error
 		cached map[string]*inode // by path, relative to dir
-		named  map[string]*inode // likewise, as the disk certainly has the names
+		named  map[string]*inode // likewise, but only the durable names
 		names  []naming          // not synced yet
-		hidden map[string]bool   // segments that the library is yet to begin
+		hidden map[string]bool   // segments that the simulated write has not reached yet
 		room   room
-		random *rand.Rand // if set, the kernel writes by itself at times
-		killed bool       // the process is: no step of its does anything
+		random *rand.Rand // if set, triggers background writeback at random
+		killed bool       // the process is dead, so steps have no effect
 	}
 }
 
-// inode is a file, whatever its names.
+// inode is a file, independent of its names.
 type inode struct {
-	clean  []byte       // what the kernel takes for written
-	stored []byte       // what the disk has
-	kept   int          // of stored, what was not cut off since
-	places map[int]bool // pages that have a place on the disk
+	clean  []byte       // the content that the kernel regards as written
+	stored []byte       // the content on the disk
+	kept   int          // length of the prefix of stored that was not truncated since
+	places map[int]bool // pages that are allocated on the disk
 	pages  map[int]page
-	failed error  // of a write by the kernel itself, for the next sync
-	last   []byte // the cache's bytes when it was removed
+	failed error  // writeback error, reported by the next sync
+	last   []byte // the cached content when the file was removed
 }
 
-// page is how a file's page came to the disk.
+// page is the state of a file's page on the disk.
 type page uint8
 
 const (
 	unwritten page = iota
 	written
-	hole // it was unwritten when it failed
+	hole // the page's first write failed
 )
 
 func newInode(b []byte) *inode {
@@ -76,12 +76,12 @@ func newInode(b []byte) *inode {
 	return f
 }
 
-// room is what the disk has left for new pages.
+// room is the disk's free space for new pages.
 type room struct {
 	limited bool
 	pages   int
-	// thin: the file system does not know, since the device has less than it says. Writes
-	// succeed, and syncs fail.
+	// thin means that the device has less space than the file system believes. Writes succeed, and
+	// syncs fail.
 	thin bool
 }
 
@@ -105,7 +105,7 @@ func (n naming) dir() string {
 	return filepath.Dir(n.to)
 }
 
-// newDisk returns a disk that has what is in the directory.
+// newDisk returns a disk that holds the directory's current content.
 func newDisk(t testing.TB, dir string) *disk {
 	t.Helper()
 	d := &disk{dir: dir}
@@ -131,14 +131,14 @@ func (d *disk) hook(before func(step, path string) error) {
 	d.mu.before = before
 }
 
-// step locks mu and does a step, unless its hook has an error.
+// step locks mu and runs a step, unless the hook returns an error.
 func (d *disk) step(name, path string, do func(failed error) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.stepLocked(name, path, do)
 }
 
-// stepLocked is step. REQUIRES: mu held.
+// stepLocked implements step. REQUIRES: mu held.
 func (d *disk) stepLocked(name, path string, do func(failed error) error) error {
 	if d.mu.killed {
 		return errKilled
@@ -168,12 +168,12 @@ func (d *disk) relative(path string) string {
 	return r
 }
 
-// look finds the files that were made without a step of their own. REQUIRES: mu held.
+// look registers the files that were created outside any step. REQUIRES: mu held.
 func (d *disk) look(dir string) {
 	if !strings.HasPrefix(dir, d.dir) {
 		return
 	}
-	names, _ := os.ReadDir(dir) // A directory that is not there has none.
+	names, _ := os.ReadDir(dir) // A missing directory has no files.
 	for _, n := range names {
 		path := d.relative(filepath.Join(dir, n.Name()))
 		if !n.IsDir() && d.mu.cached[path] == nil && !d.mu.hidden[path] {
@@ -184,7 +184,7 @@ func (d *disk) look(dir string) {
 	}
 }
 
-// content is what the cache has of a file. REQUIRES: mu held.
+// content returns a file's cached bytes. REQUIRES: mu held.
 func (d *disk) content(f *inode) []byte {
 	for path, g := range d.mu.cached {
 		if f == g {
@@ -197,7 +197,7 @@ func (d *disk) content(f *inode) []byte {
 	return f.last
 }
 
-// dirty are the pages of a file that have changed. REQUIRES: mu held.
+// dirty returns the pages of a file that have changed. REQUIRES: mu held.
 func (f *inode) dirty(b []byte) (pages []int) {
 	for at := 0; at < len(b); at += diskPage {
 		end := min(at+diskPage, len(b))
@@ -232,7 +232,7 @@ func (d *disk) flush(f *inode, failed error) error {
 	return result
 }
 
-// take finds a place on the disk for a page. REQUIRES: mu held.
+// take allocates disk space for a page. REQUIRES: mu held.
 func (d *disk) take(f *inode, n int) bool {
 	if r := &d.mu.room; !f.places[n] && r.limited {
 		if r.pages == 0 {
@@ -244,7 +244,7 @@ func (d *disk) take(f *inode, n int) bool {
 	return true
 }
 
-// free gives back the pages of a file from one on. REQUIRES: mu held.
+// free deallocates a file's pages, starting at page from. REQUIRES: mu held.
 func (d *disk) free(f *inode, from int) {
 	for n := range f.places {
 		if n >= from {
@@ -255,7 +255,7 @@ func (d *disk) free(f *inode, from int) {
 	maps.DeleteFunc(f.pages, func(n int, _ page) bool { return n >= from })
 }
 
-// writeSomething is the kernel writing a file by itself. REQUIRES: mu held.
+// writeSomething simulates background writeback of a file. REQUIRES: mu held.
 func (d *disk) writeSomething(r *rand.Rand) {
 	paths := slices.Sorted(maps.Keys(d.mu.cached))
 	f := d.mu.cached[paths[r.IntN(len(paths))]]
@@ -268,13 +268,13 @@ func (d *disk) sync(file *os.File) error {
 	return d.step("sync", file.Name(), func(failed error) error { return d.write(file.Name(), failed) })
 }
 
-// write is a sync's. REQUIRES: mu held.
+// write flushes a file for a sync. REQUIRES: mu held.
 func (d *disk) write(path string, failed error) error {
 	f := d.mu.cached[d.relative(path)]
 	if failed == nil {
 		failed = f.failed
 	}
-	f.failed = nil // It is told once.
+	f.failed = nil // The error is reported only once.
 	return d.flush(f, failed)
 }
 
@@ -321,7 +321,7 @@ func (d *disk) remove(path string) error {
 	})
 }
 
-// replace takes a file out of the cache whose name goes. REQUIRES: mu held.
+// replace removes a file from the cache when it loses its name. REQUIRES: mu held.
 func (d *disk) replace(path string) {
 	if f := d.mu.cached[path]; f != nil {
 		f.last = d.content(f)
@@ -350,7 +350,7 @@ func (d *disk) reserve(path string, bytes int64) error {
 
 func (d *disk) writer(f *os.File) fileWriter { return &cachedWriter{f, d} }
 
-// cachedWriter writes as far as there is room.
+// cachedWriter writes until the disk is full.
 type cachedWriter struct {
 	file *os.File
 	disk *disk
@@ -377,8 +377,7 @@ func (w *cachedWriter) WriteAt(b []byte, at int64) (n int, err error) {
 	return n, err
 }
 
-// fits finds room for n bytes of a file, and returns for how many there is. REQUIRES:
-// mu held.
+// fits allocates space for n bytes of a file, and returns how many fit. REQUIRES: mu held.
 func (d *disk) fits(f *inode, at int64, n int) int {
 	if d.mu.room.thin {
 		return n
@@ -396,9 +395,9 @@ func (d *disk) openWAL(dir string, segmentBytes int) (appender, error) {
 	return &diskAppender{a, d, dir}, err
 }
 
-// diskAppender has what the library writes go through the disk: a step "write", and its
-// own fsync of a full segment as a step "seal". Where one fails the files are as if the
-// library had come no further.
+// diskAppender routes the library's writes through the disk. A write is the step "write", and the
+// library's fsync of a full segment is the step "seal". If a step fails, the files look as if the
+// library had stopped there.
 type diskAppender struct {
 	appender
 	disk *disk
@@ -443,7 +442,7 @@ func (a *diskAppender) WriteBatch(batch *wal.Batch) error {
 	})
 }
 
-// begunAfter hides the segments that a write has begun after another, and returns their
+// begunAfter hides the segments that a write has begun after the one at path, and returns their
 // paths. REQUIRES: disk.mu held.
 func (a *diskAppender) begunAfter(path string) (begun []string, err error) {
 	firsts, err := listSegments(a.dir)
@@ -457,7 +456,7 @@ func (a *diskAppender) begunAfter(path string) (begun []string, err error) {
 	return begun, err
 }
 
-// cutOff has a write end where the room did. REQUIRES: disk.mu held.
+// cutOff undoes the part of a write that did not fit on the disk. REQUIRES: disk.mu held.
 func (a *diskAppender) cutOff(path string, was []byte, at int64) error {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -475,7 +474,7 @@ func (a *diskAppender) cutOff(path string, was []byte, at int64) error {
 	return errors.Join(&fs.PathError{Op: "write", Path: path, Err: syscall.ENOSPC}, os.WriteFile(path, whole, filePerms))
 }
 
-// evict has the cache forget the pages that it takes for written, and read them from the disk.
+// evict drops the clean pages from the cache and reloads them from the disk.
 func (d *disk) evict(t testing.TB) {
 	t.Helper()
 	d.mu.Lock()
@@ -523,9 +522,9 @@ func put(dir, path string, b []byte) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(path), dirPerms), os.WriteFile(path, b, filePerms))
 }
 
-// losePower makes a directory of what the disk has after a power failure: what is
-// certain, and at random more of what was on its way. Without random it is nothing more.
-// REQUIRES: mu held, or the log stopped.
+// losePower writes the disk's content after a power failure to a directory. This is all durable
+// data and, if random is not nil, a random part of the unsynced data. REQUIRES: mu held, or the log
+// stopped.
 func (d *disk) losePower(t testing.TB, to string, random *rand.Rand) {
 	t.Helper()
 	if err := os.MkdirAll(to, dirPerms); err != nil {
@@ -542,8 +541,8 @@ func (d *disk) losePower(t testing.TB, to string, random *rand.Rand) {
 	}
 }
 
-// namesLeft are the disk's files after a power failure: in each directory the changes up to
-// one of them have been made. REQUIRES: mu held.
+// namesLeft returns the disk's files after a power failure. In each directory, a prefix of the
+// unsynced changes survives. REQUIRES: mu held.
 func (d *disk) namesLeft(random *rand.Rand) map[string]*inode {
 	for _, dir := range []string{"", segmentsName, indexesName, checkpointsName} {
 		d.look(filepath.Join(d.dir, dir))
@@ -570,7 +569,7 @@ func (f *inode) tear(b []byte, random *rand.Rand) []byte {
 		return left
 	}
 	if n := len(f.stored) + random.IntN(max(len(b)-len(f.stored), 0)+1); n > len(left) {
-		left = append(left, make([]byte, n-len(left))...) // The size may be there before the bytes.
+		left = append(left, make([]byte, n-len(left))...) // The size may reach the disk before the bytes.
 	}
 	for _, n := range dirty {
 		for at := n * diskPage; at < min((n+1)*diskPage, len(left), len(b)); at += sector {

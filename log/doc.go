@@ -1,7 +1,6 @@
-// Package log is the broker's write-ahead log. All groups share it, so that one fsync
-// commits what waits for all of them. It owns the data directory: the segments (written
-// by tidwall/wal, read by this package), their side indexes, the checkpoints, the
-// incarnation and the lock.
+// Package log is the broker's write-ahead log. All groups share it, so that one fsync commits the
+// pending appends of all of them. It owns the data directory: the segments (written by tidwall/wal,
+// read by this package), their side indexes, the checkpoints, the incarnation and the lock.
 //
 // Package raftgroup appends and reads entries for package replicate, and makes
 // checkpoints. Package bodies reads message bodies. Package snapshot copies live entries
@@ -14,11 +13,11 @@
 //	             these the log keeps only entries with live bodies
 //	live         an entry above the floor, or one that is not released: the state machine
 //	             still needs its body
-//	group commit one write and one fsync for all appends that wait
+//	group commit one write and one fsync for all pending appends
 //
 // # Life of an entry
 //
-//  1. Append queues it. The writer takes all that waits, writes it as one batch, and syncs.
+//  1. Append queues it. The writer writes all pending appends as one batch, and syncs.
 //     Then Done is called.
 //  2. Release marks its body as no longer needed.
 //  3. Checkpoint raises the floor past it. If it is released it is dead now.
@@ -31,7 +30,7 @@
 //	DIR/incarnation                               16 hexadecimal digits
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
 //	DIR/wal/spare-N                               files of dropped segments, for new ones to overwrite
-//	DIR/wal/spare-start, spare-release            room for a full disk (reserve.go)
+//	DIR/wal/spare-start, spare-release            space reserved for a full disk (reserve.go)
 //	DIR/index/%020d                               side index of the sealed segment of that name
 //	DIR/checkpoints/GROUP-INDEX-TERM.checkpoint   a group's state at a position
 //
@@ -46,23 +45,22 @@
 //	| 4      | 1    | 4     | 8     | 8     | the rest   |
 //	+--------+------+-------+-------+-------+------------+
 //
-// The low four bits of kinds are the record's kind. The high four are raft's kind of an
-// entry, 0 in records from before it was stored:
+// The low four bits of kinds are the record's kind. The high four are raft's entry type, which is 0
+// in records that predate the field:
 //
 //	kind 1 entry       a raft entry; discards the group's older entries from index on
 //	kind 2 moved       an entry that compaction copied; only changes its place
 //	kind 3 hard state  term, index = commit, payload = 8 bytes vote; the newest counts
 //	kind 4 synced      all records before it were synced before it was written
 //	kind 5 front       index = sequence; the segments before that one are dropped
-//	kind 6 refill      an entry from another broker, for a checkpoint to come; it is the
-//	                   group's once the floor has reached it
+//	kind 6 refill      an entry from another broker, for a future checkpoint; it belongs to
+//	                   the group once the floor has reached it
 //
-// The CRC covers everything after itself. It starts from a hash of the record's place (the
-// segment's name and the offset), which is not stored. So bytes that are a record
-// elsewhere are none here, such as those of a log file in a message body.
+// The CRC covers everything after itself. It is seeded with a hash of the record's place (the
+// segment's name and the offset), which is not stored. So a record is valid only where it was
+// written, and a log file inside a message body can't be mistaken for records.
 //
-// Where each entry lies is known in memory only, at 16 bytes an entry, and found out again
-// at opening.
+// The place of each entry is kept in memory only, at 16 bytes per entry. Open rebuilds this index.
 //
 // # Side index
 //
@@ -83,24 +81,24 @@
 //	"MQCKP" 0 0 1 | group 4 | term 8 | index 8 | state … |
 //	replaced from 8 | replaced before 8 | … | state bytes 8 | crc32c 4
 //
-// The CRC covers everything before it. A checkpoint that does not continue the group's log
-// replaces it: records with sequence < before and index >= from are no longer the group's,
-// except for refill records. These two numbers are in the file so that all of it takes
-// effect by one rename. Later checkpoints repeat them, perhaps with others, while such
-// records may be on disk. Zeros mean that nothing is replaced. refill.go says how the
-// bodies come to which such a checkpoint refers.
+// The CRC covers everything before it. A checkpoint that does not continue the group's log replaces
+// that log: records with sequence < before and index >= from no longer belong to the group, except
+// for refill records. The two numbers are stored in the file so that one rename applies both the
+// checkpoint and the replacement. Later checkpoints repeat the pair, and may add others, while such
+// records may be on disk. Zeros mean that nothing is replaced. refill.go explains how the log gets
+// the bodies that such a checkpoint refers to.
 //
-// A group is forgotten by a checkpoint at index 0, without a state, that replaces from index
-// 0 on: refill records too, and the commits of hard states. Later checkpoints of the group
-// repeat that for good (forget.go).
+// To forget a group, the log writes a checkpoint at index 0 without a state. It replaces everything
+// from index 0 on, including refill records and the commit index of hard states. All later
+// checkpoints of the group repeat this replacement (forget.go).
 //
-// # What opening repairs, and what it refuses
+// # Torn tails and damage
 //
 // A segment is synced before the next one begins, and after each fsync a synced record is
 // written before anything else. So an invalid record is one of these:
 //
 //	in the newest segment, no synced   a torn tail. It was never confirmed, and is cut off with
-//	record behind it                   any valid records behind it. Preallocated bytes look the
+//	record after it                    any valid records after it. Preallocated bytes look the
 //	                                   same (preallocate.go)
 //	anywhere else                      damage: it was durable once
 //
@@ -115,25 +113,25 @@
 // Opening does not read the payloads of sealed segments. Read, compaction and Verify find
 // damage there.
 //
-// Opening reads from the kernel's cache, and after a failed fsync the disk may lack what
-// the cache has. Unless the log was closed, the newest segment is therefore written to a
-// new file, synced and renamed before anything relies on it (tail.go).
+// Open reads from the page cache, which after a failed fsync may hold data that the disk lacks. So
+// unless the log was closed cleanly, Open copies the newest segment to a new file, syncs it and
+// renames it before anything relies on it (tail.go).
 //
 // # Compaction
 //
-// It keeps the disk below twice the live bytes plus a constant, and one old message never
-// prevents it. For the oldest segment:
+// Compaction keeps disk usage below twice the live bytes plus a constant. One old message never
+// blocks it. It works on the oldest segment:
 //
 //  1. The writer appends the live entries as moved records, in small pieces, and syncs them.
-//  2. It appends the hard states that lay there and a front record, and syncs them.
+//  2. It appends the segment's current hard states and a front record, and syncs them.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
 // After a crash between any two steps the log opens with the same entries.
 //
 // # Why tidwall/wal is wrapped
 //
-// Its known weaknesses each have a test here: it has no checksums, reads zeros as records,
-// fails to open a torn tail, panics on concurrent reads, and never syncs the directory. It
-// keeps the newest segment in memory, in a buffer of ours (tailbuffer.go) that goes back to the
-// system when little is written (calm.go).
+// Each known weakness of the library has a test here: it has no checksums, reads zeros as records,
+// fails to open a torn tail, panics on concurrent reads, and never syncs the directory. It also
+// keeps the newest segment in memory. We supply that buffer (tailbuffer.go) and release its memory
+// when the write rate is low (calm.go).
 package log

@@ -8,8 +8,8 @@ import (
 var (
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("log: closed")
-	// ErrLocked is returned by Open, Inspect and Verify if another process, or another
-	// Log of this one, has the data directory open.
+	// ErrLocked is returned by Open, Inspect and Verify if another process, or another Log in this
+	// process, has the data directory open.
 	ErrLocked = errors.New("log: data directory is in use by another process")
 	// ErrNotFound is returned for an entry that the log does not have: it was never
 	// appended, was discarded by a conflict, or was released and is covered by a
@@ -19,10 +19,9 @@ var (
 	ErrNoCheckpoint = errors.New("log: no checkpoint")
 	// ErrDamaged matches every *DamagedError with errors.Is.
 	ErrDamaged = errors.New("log: damaged")
-	// ErrInvalidAppend is wrapped by the error that stops a log after an append which
-	// would leave a gap, which begins below the floor, or which has an entry that fits
-	// no record. Refill returns it for such an entry without stopping the log, since
-	// the entry came from another broker.
+	// ErrInvalidAppend is wrapped by the error that stops the log when an append would leave a gap,
+	// begins below the floor, or has an entry that can't be encoded as a record. Refill reports it
+	// for such an entry without stopping the log, since the entry came from another broker.
 	ErrInvalidAppend = errors.New("log: invalid append")
 )
 

@@ -24,15 +24,15 @@ func wantStopped(t *testing.T, l *Log, want error) {
 	}
 	for range 2 {
 		if err := await(l, Append{Group: 1, Entries: entries(1, 1, 3, 1, 9)}); !errors.Is(err, want) {
-			t.Fatalf("a later append: %v", err)
+			t.Fatalf("a later append returned %v, want the error that stopped the log", err)
 		}
 	}
 	if err := l.Checkpoint(1, at(1, 1), writeNothing); !errors.Is(err, want) {
-		t.Fatalf("a later checkpoint: %v", err)
+		t.Fatalf("a later checkpoint returned %v, want the error that stopped the log", err)
 	}
-	wantEntry(t, l, 1, 1, 1, 9) // what was written is still served
+	wantEntry(t, l, 1, 1, 1, 9) // written entries can still be read
 	if err := l.Close(); !errors.Is(err, want) {
-		t.Fatalf("Close: %v", err)
+		t.Fatalf("Close returned %v, want the error that stopped the log", err)
 	}
 }
 
@@ -57,8 +57,7 @@ func TestAFailedWriteIsFinal(t *testing.T) {
 	wantLast(t, l, 1, 1, 1)
 }
 
-// The pages that a failed fsync was to write are marked clean: the next one
-// succeeds without having written them.
+// A failed fsync marks its pages clean, so the next fsync succeeds without writing them.
 func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
@@ -76,7 +75,7 @@ func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 	}
 	wantStopped(t, l, errInjected)
 	if syncs != 1 {
-		t.Fatalf("%d fsyncs after the failed one", syncs-1)
+		t.Fatalf("%d fsyncs after the failed one, want none", syncs-1)
 	}
 }
 
@@ -120,7 +119,7 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 				id.Group = 2
 			}
 			if err := await(l, id); !errors.Is(err, ErrInvalidAppend) {
-				t.Fatalf("%v: %v", g, err)
+				t.Fatalf("%v: the append returned %v, want ErrInvalidAppend", g, err)
 			}
 			if err := l.Close(); !errors.Is(err, ErrInvalidAppend) {
 				t.Fatal(err)
@@ -150,7 +149,7 @@ func TestReadsDoNotWaitForAnFsync(t *testing.T) {
 	wantLast(t, l, 1, 1, 2)
 	select {
 	case err := <-done:
-		t.Fatalf("done before its fsync: %v", err)
+		t.Fatalf("the append was done before its fsync: %v", err)
 	default:
 	}
 	close(release)
@@ -187,17 +186,17 @@ func TestManyAppendsShareOneFsync(t *testing.T) {
 		}}
 		l.Append(g)
 		if k == 0 {
-			<-syncing // the first one's fsync is under way
+			<-syncing // the first append's fsync is in progress
 		}
 	}
 	close(release)
 	wg.Wait()
 	if n := l.Stats().Fsyncs - before; n != 2 {
-		t.Fatalf("%d fsyncs for 1 and 99 appends", n)
+		t.Fatalf("%d fsyncs for 1 and 99 appends, want 2", n)
 	}
 	for k := range order {
 		if order[k] != k {
-			t.Fatalf("done in order %v", order)
+			t.Fatalf("the appends were done in the order %v, want ascending", order)
 		}
 	}
 }
@@ -228,7 +227,7 @@ func TestPendingTellsSinceWhenAHangingDiskHangs(t *testing.T) {
 		t.Fatalf("pending since %v (%v), appended between %v and %v", first, ok, before, after)
 	}
 	release <- struct{}{}
-	<-syncing // the second one's
+	<-syncing // the second append's fsync
 	if second, _, ok := l.Pending(); !ok || second.Before(after) {
 		t.Fatalf("pending since %v (%v), the first was done after %v", second, ok, after)
 	}
@@ -237,7 +236,7 @@ func TestPendingTellsSinceWhenAHangingDiskHangs(t *testing.T) {
 	f.hook(nil)
 	mustClose(t, l)
 	if since, _, ok := l.Pending(); ok {
-		t.Fatalf("nothing waits, and that since %v", since)
+		t.Fatalf("Pending reports work since %v, want none", since)
 	}
 }
 
@@ -263,7 +262,7 @@ func TestTheQueueTellsSinceWhenTheWriterFinishesNothing(t *testing.T) {
 		want(0, 0)
 		push() // at 2
 		q.finished(1, 0)
-		want(3, maxSlowest) // The second one waits since 1, and progress is made.
+		want(3, maxSlowest) // The second append has waited since 1, but the writer made progress.
 		<-time.After(100 * time.Millisecond)
 		q.finished(1, 0)
 		_, _ = q.take(items[:0])
@@ -273,7 +272,7 @@ func TestTheQueueTellsSinceWhenTheWriterFinishesNothing(t *testing.T) {
 	})
 }
 
-// A flood makes a disk slow, which it is allowed to be for a while.
+// Heavy load makes a disk slow, and the queue tolerates that for a while.
 func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1<<20, 100)
@@ -291,17 +290,17 @@ func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 		write(200 * time.Millisecond)
 		write(10 * time.Millisecond)
 		if got := slowest(); got < 190*time.Millisecond || got > 200*time.Millisecond {
-			t.Errorf("slowest is %v after 200 and 10 ms", got)
+			t.Errorf("slowest is %v after stalls of 200 and 10 ms, want 190 to 200 ms", got)
 		}
 		for range 2000 {
 			write(10 * time.Millisecond)
 		}
 		if got := slowest(); got > 50*time.Millisecond {
-			t.Errorf("slowest is %v after 20 s of 10 ms", got)
+			t.Errorf("slowest is %v after 20 s of 10 ms stalls, want at most 50 ms", got)
 		}
 		write(time.Minute)
 		if got := slowest(); got != maxSlowest {
-			t.Errorf("slowest is %v after a minute", got)
+			t.Errorf("slowest is %v after a stall of a minute, want maxSlowest", got)
 		}
 	})
 }
@@ -320,18 +319,18 @@ func TestAppendBlocksWhileTooMuchWaits(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := len(q.mu.waiting); n != 2 && n != 3 {
-			t.Fatalf("%d wait", n)
+			t.Fatalf("%d appends are queued, want 2 or 3", n)
 		}
 		items, _ := q.take(nil)
 		n := len(items)
 		synctest.Wait()
 		if len(q.mu.waiting) != 0 {
-			t.Fatal("what is taken does not count")
+			t.Fatal("appends that the writer has taken don't count against the bound")
 		}
 		q.finished(n, n*size)
 		synctest.Wait()
 		if len(q.mu.waiting) == 0 {
-			t.Fatal("still blocked")
+			t.Fatal("push is still blocked although there is space")
 		}
 		q.close()
 		synctest.Wait()
@@ -369,7 +368,7 @@ func TestPolicies(t *testing.T) {
 	for _, policy := range []Policy{Always, Interval, Never} {
 		t.Run(fmt.Sprint(policy), func(t *testing.T) {
 			if again, err := ParsePolicy(policy.String()); err != nil || again != policy {
-				t.Fatal(again, err)
+				t.Fatalf("ParsePolicy = %v, %v, want the same policy back", again, err)
 			}
 			dir := t.TempDir()
 			l, f := openFaulty(t, dir, Options{Fsync: policy, FsyncInterval: time.Millisecond})
@@ -384,13 +383,13 @@ func TestPolicies(t *testing.T) {
 			switch policy {
 			case Always:
 				if len(synced) != 1 {
-					t.Fatal("done before its fsync")
+					t.Fatal("the append was done before its fsync")
 				}
 			case Interval:
-				<-synced // in its time, without another append
+				<-synced // after the interval, without another append
 			case Never:
 				if len(synced) != 0 {
-					t.Fatal("synced")
+					t.Fatal("the policy Never synced an append")
 				}
 			}
 			for len(synced) > 0 {
@@ -407,7 +406,7 @@ func TestPolicies(t *testing.T) {
 		})
 	}
 	if _, err := ParsePolicy("sometimes"); err == nil {
-		t.Fatal("no error")
+		t.Fatal("ParsePolicy accepted an unknown policy")
 	}
 }
 
@@ -433,7 +432,7 @@ func TestCompactionStopsTheLogAtDamage(t *testing.T) {
 	<-l.Failed()
 	var damaged *DamagedError
 	if !errors.As(l.Err(), &damaged) || damaged.File != first {
-		t.Fatal(l.Err())
+		t.Fatalf("the log stopped with %v, want damage in the first segment", l.Err())
 	}
 	if err := l.Close(); !errors.Is(err, ErrDamaged) {
 		t.Fatal(err)

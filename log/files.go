@@ -18,8 +18,8 @@ const (
 	filePerms os.FileMode = 0o640
 )
 
-// files has every operation with which the log makes something durable or removes it. A
-// crash may come between any two of them, which tests simulate.
+// files abstracts every operation that makes data durable or removes it, so that tests can simulate
+// a crash between any two of them.
 type files interface {
 	openWAL(dir string, segmentBytes int) (appender, error)
 	sync(f *os.File) error
@@ -28,7 +28,7 @@ type files interface {
 	remove(path string) error
 	truncate(path string, size int64) error
 	writer(f *os.File) fileWriter
-	// reserve makes a file that does nothing but take room.
+	// reserve creates a file whose only purpose is to occupy disk space.
 	reserve(path string, bytes int64) error
 }
 
@@ -38,17 +38,17 @@ type fileWriter interface {
 	io.WriterAt
 }
 
-// appender is what the log uses of *wal.Log. It avoids three methods: Read panics when
-// two goroutines call it, since it changes the cache under a read lock; Truncate
-// rewrites a segment under the lock; Sync makes other calls wait for the lock.
+// appender is the part of *wal.Log that the log uses. It leaves out three methods: Read panics when
+// two goroutines call it, since it changes the cache under a read lock; Truncate rewrites a segment
+// under the lock; Sync makes other calls wait for the lock.
 type appender interface {
 	WriteBatch(b *wal.Batch) error
 	ClearCache() error
 	Close() error
-	// tailFile is where the library keeps its file of the newest segment, positioned at
-	// the end of the records; nil if we don't know that. See preallocate.go.
+	// tailFile returns the library's field for the newest segment's file, or nil if we don't know
+	// that field. The file is positioned at the end of the records. See preallocate.go.
 	tailFile() **os.File
-	// giveBack gives the system the memory of what has been written.
+	// giveBack releases the memory that holds the written records.
 	giveBack()
 }
 
@@ -90,7 +90,7 @@ func (osFiles) reserve(path string, bytes int64) error {
 		return err
 	}
 	if err = allocate(f, bytes); errors.Is(err, errors.ErrUnsupported) {
-		// What can be compressed takes no room everywhere.
+		// Write random bytes: compressible data takes no space on some file systems.
 		_, err = io.CopyN(f, mathrand.NewChaCha8([32]byte{}), bytes)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

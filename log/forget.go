@@ -9,24 +9,23 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// A group is forgotten by a checkpoint file without a state, at index 0, that replaces all
-// records from index 0 on: see replacement. Only it tells that the records of before are no
-// longer the group's, which may begin again at the same indexes and terms. So:
-//   - Later checkpoints repeat that replacement for good. Of two files the newer one is that
-//     of the later forgetting, whatever their positions are. An old checkpoint may be left
-//     beside it: its removal can fail, or be undone by a power failure.
-//   - The file stays until the group has another checkpoint. Until then a hard state alone
-//     does not make the group known: compaction copies the old one.
+// Forget writes a checkpoint file at index 0, without a state, that replaces all records from index
+// 0 on (see replacement). The group may later reuse the same indexes and terms, so this replacement
+// is the only sign that the earlier records no longer belong to it. Therefore:
+//   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
+//     one, because its removal can fail or be undone by a power failure. The file that records the
+//     later Forget is then the newer one, regardless of their positions.
+//   - The file stays until the group has another checkpoint. Until then a hard state alone does not
+//     make the group known, because compaction copies the old hard state.
 
-// Forget gives up a group's entries and checkpoints: the group's log is empty then, as if it
-// had never begun. What the group has promised stays: the term and the vote of its hard
-// state, with a commit of 0. Afterwards the group may begin again, with entries from index 1
-// on or with a checkpoint (and Refill) as any mirror gets it.
+// Forget deletes a group's entries and checkpoints, leaving its log empty. The hard state keeps its
+// term and vote; its commit becomes 0. Afterwards the group may begin again like any new mirror:
+// with entries from index 1 on, or with Refill and a checkpoint.
 //
-// A crash leaves all or nothing. So does an error, after which Forget may be called again,
-// unless the log has stopped. It blocks for as long as the disk takes. O(entries).
+// Forget is atomic, even after a crash or an error. The caller may retry after an error, unless the
+// log has stopped. Forget blocks on the disk. O(entries).
 //
-// Release 0.1.0 can't read it: the cluster's format level has to be 1.
+// Release 0.1.0 can't read the result, so the cluster's format level must be 1.
 //
 // REQUIRES: nothing is appended to the group, and no checkpoint of it written, until Forget
 // returns.
@@ -53,9 +52,9 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	l.mu.RLock()
 	oldest := l.mu.segments[0]
 	l.mu.RUnlock()
-	// After all earlier appends, a front record that drops nothing. With it goes the group's
-	// newest commit, which must not be written later, as that of an empty log. And no earlier
-	// file was made at this sequence.
+	// Write a front record that drops nothing, after all earlier appends. This flushes the group's
+	// deferred commit index, which must not be written once its log is empty. It also advances the
+	// sequence, so that no earlier checkpoint file has the same one.
 	there := false
 	err := l.writer.do(&task{front: oldest, run: func() error {
 		l.mu.RLock()
@@ -76,7 +75,7 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 		return err
 	}
 	if err := l.files.syncDir(filepath.Dir(c.path)); err != nil {
-		// Only the next opening can tell what the group has, so it must not go on.
+		// The rename may or may not be durable. Only the next Open can find out, so stop the log.
 		l.fail(fmt.Errorf("log: forget group %d: %w", c.group, err))
 		return err
 	}
@@ -88,8 +87,8 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	return nil
 }
 
-// freeEntries takes the entries of a forgotten group out of the figures, chunk by chunk, so
-// that others wait little. REQUIRES: nobody else has x, and compaction waits.
+// freeEntries subtracts a forgotten group's entries from the catalog's totals. It locks once per
+// chunk to keep waits short. REQUIRES: the caller owns x, and compaction is blocked.
 func (l *Log) freeEntries(x *index) {
 	for n := range x.chunks {
 		l.mu.Lock()
@@ -100,8 +99,8 @@ func (l *Log) freeEntries(x *index) {
 	}
 }
 
-// beginAgain replaces a group by an empty one that keeps its promises, and returns the old
-// one.
+// beginAgain replaces a group with an empty one that has the same term and vote. It returns the old
+// group.
 func (c *catalog) beginAgain(id entry.GroupID, replaced []replacement) (old *group) {
 	old = c.groups[id]
 	g := newGroup(id)
@@ -112,8 +111,8 @@ func (c *catalog) beginAgain(id entry.GroupID, replaced []replacement) (old *gro
 	return old
 }
 
-// restore begins a group with a checkpoint file, unless it has a newer one. REQUIRES: files
-// come as listCheckpoints lists them, and before all records.
+// restore initializes a group from a checkpoint file, unless it has a newer checkpoint. REQUIRES:
+// files are restored in the order of listCheckpoints, and before any record is applied.
 func (c *catalog) restore(k checkpoint) {
 	forgotten := forgottenBefore(k.replaced)
 	if g := c.groups[k.group]; g != nil && forgotten <= forgottenBefore(g.replaced) {
@@ -127,8 +126,8 @@ func (c *catalog) restore(k checkpoint) {
 	}
 }
 
-// forgottenBefore returns the sequence before which no record is the group's, 0 if it was
-// never forgotten.
+// forgottenBefore returns the sequence at which the group was last forgotten, or 0 if it never was.
+// Earlier records don't belong to the group.
 func forgottenBefore(replaced []replacement) uint64 {
 	if len(replaced) > 0 && replaced[0].from == 0 {
 		return replaced[0].before
@@ -136,7 +135,7 @@ func forgottenBefore(replaced []replacement) uint64 {
 	return 0
 }
 
-// isForgetting reports whether a checkpoint file is one that forgets its group.
+// isForgetting reports whether Forget wrote the checkpoint file.
 func isForgetting(path string) bool {
 	_, at, _ := strings.Cut(filepath.Base(path), "-")
 	_, zero, _ := strings.Cut(checkpointName(0, entry.Position{}), "-")

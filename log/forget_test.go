@@ -20,14 +20,14 @@ func mustForget(t testing.TB, l *Log, g entry.GroupID) {
 	}
 }
 
-// wantForgotten checks that a log has nothing of a group up to an index but its promises.
+// wantForgotten checks that a group has only its term and vote left, and no entry up to upto.
 func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, upto uint64) {
 	t.Helper()
 	if first, last, ok := l.Bounds(g); ok || first != at(0, 0) || last != at(0, 0) || l.Floor(g) != at(0, 0) {
-		t.Fatalf("group %d has %v…%v (%v), floor %v", g, first, last, ok, l.Floor(g))
+		t.Fatalf("group %d has %v…%v (%v), floor %v, want nothing", g, first, last, ok, l.Floor(g))
 	}
 	if slices.Contains(l.Groups(), g) {
-		t.Fatalf("groups are %v", l.Groups())
+		t.Fatalf("the groups %v include the forgotten one", l.Groups())
 	}
 	if _, _, err := l.OpenCheckpoint(g); !errors.Is(err, ErrNoCheckpoint) {
 		t.Fatal(err)
@@ -41,8 +41,8 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 	}
 }
 
-// old makes group 1 with all that there can be of one: a checkpoint at 6 of term 2, entries
-// below and above it, refilled ones below and above, a commit, and a conflict.
+// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, normal and
+// refilled entries both below and above it, a commit, and a conflict.
 func old(t testing.TB, l *Log) {
 	t.Helper()
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 4, 300), HardState: &HardState{Term: 2, Vote: 7, Commit: 2}})
@@ -62,19 +62,18 @@ func wantOld(t testing.TB, l *Log) {
 		wantEntry(t, l, 1, term, i, 300)
 	}
 	if h, _ := l.HardState(1); h.Term != 3 || h.Vote != 7 {
-		t.Fatalf("%+v", h)
+		t.Fatalf("the hard state is %+v, want term 3 and vote 7", h)
 	}
 }
 
-// again runs check, then opens the log anew and runs it, and does so with all old segments
-// gone by compaction.
+// again runs check now, after reopening the log, and after compaction has dropped all old segments.
 func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 	t.Helper()
 	for range 3 {
 		check(l)
 		mustClose(t, l)
 		if report, err := Verify(l.dir); err != nil || len(report.Damaged) > 0 {
-			t.Fatalf("%+v, %v", report, err)
+			t.Fatalf("Verify = %+v, %v, want no damage", report, err)
 		}
 		l = mustOpen(t, l.dir, o)
 		check(l)
@@ -100,7 +99,7 @@ func TestAForgottenGroupHasNothingButItsPromises(t *testing.T) {
 			mustForget(t, l, 1)
 			after := l.Stats()
 			if freed := 9 * framed(headerSize+300); before.LiveBytes-after.LiveBytes != freed || before.Entries-after.Entries != 9 {
-				t.Fatalf("before %+v, after %+v", before, after)
+				t.Fatalf("stats before %+v, after %+v, want 9 entries freed", before, after)
 			}
 			mustForget(t, l, 1)
 			again(t, l, o, func(l *Log) {
@@ -118,18 +117,18 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 	mustCheckpoint(t, l, 1, 1, 150, "state")
 	full := l.Stats()
 	mustForget(t, l, 1)
-	for l.Stats().DiskBytes > full.DiskBytes/4 { // Compaction does it, without an append.
+	for l.Stats().DiskBytes > full.DiskBytes/4 { // Compaction needs no append to run.
 		runtime.Gosched()
 		if err := l.Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 || !isForgetting(paths[0]) {
-		t.Fatal(paths)
+		t.Fatalf("the checkpoint files are %v, want only the one from Forget", paths)
 	}
 }
 
-// The old records have the same indexes and terms, or some of them would be above the new.
+// The old records have the same indexes and terms as the new ones, or higher indexes.
 func TestAForgottenGroupBeginsAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		begin func(*testing.T, *Log)
@@ -164,7 +163,7 @@ func TestAForgottenGroupBeginsAgain(t *testing.T) {
 			again(t, l, o, func(l *Log) {
 				t.Helper()
 				if !slices.Contains(l.Groups(), 1) {
-					t.Fatal("unknown")
+					t.Fatal("Groups does not list group 1")
 				}
 				wantLast(t, l, 1, 2, c.last)
 				l.ReleaseExcept(1, func(i uint64) bool { return slices.Contains(c.live, i) })
@@ -188,13 +187,13 @@ func TestAForgottenGroupBeginsAgain(t *testing.T) {
 	}
 }
 
-// Each forgetting has to win over all that was before it, in whatever state a crash left it.
+// Each Forget must override all earlier data, in any state that a crash leaves.
 func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{SlackBytes: small})
 	random := newRandom(t, 1)
 	type crash struct {
 		dir       string
-		forgotten bool // for certain
+		forgotten bool // Forget had returned before the crash
 	}
 	var crashed []crash
 	done := false
@@ -213,14 +212,14 @@ func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
 	older := checkpoint{group: 1, at: at(1, 1), path: filepath.Join(l.dir, checkpointsName, checkpointName(1, at(1, 1)))}
 	out, err := older.begin(l.files, writeNothing)
 	if err == nil {
-		err = older.finish(l.files, out) // It could not be removed.
+		err = older.finish(l.files, out) // Simulates a failed removal.
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.hook(look)
 	mustForget(t, l, 1)
-	f.mu.Lock() // The hook is called with it.
+	f.mu.Lock() // The hook runs under this lock.
 	done = true
 	f.mu.Unlock()
 	fill(t, l, 3, 1, 1, 2, 30)
@@ -242,11 +241,11 @@ func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
 		})
 	}
 	if whole == 0 || whole == len(crashed) {
-		t.Fatalf("%d of %d crashes left the whole group", whole, len(crashed))
+		t.Fatalf("%d of %d crashes left the whole group, want some but not all", whole, len(crashed))
 	}
 }
 
-// A power failure may undo the removal of checkpoints, whatever came after it.
+// A power failure may undo the removal of a checkpoint, even after later writes.
 func TestACheckpointOfBeforeThatComesBackIsNotTheNewest(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: small})
 	removed := map[string][]byte{}
@@ -264,7 +263,7 @@ func TestACheckpointOfBeforeThatComesBackIsNotTheNewest(t *testing.T) {
 	mustForget(t, l, 1)
 	keep()
 	mustCheckpoint(t, l, 1, 2, 3, "new")
-	churn(t, l, 2) // No record of before is left.
+	churn(t, l, 2) // No record from before Forget is left.
 	fill(t, l, 1, 2, 4, 1, 30)
 	mustCheckpoint(t, l, 1, 2, 4, "newer")
 	mustClose(t, l)
@@ -292,28 +291,28 @@ func TestACheckpointBetweenTwoForgettingsIsForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, ok := l.Bounds(1); ok {
-		t.Fatal("it is there")
+		t.Fatal("the forgotten group still exists")
 	}
 	f.hook(nil)
 	left := t.TempDir()
 	copyTree(t, l.dir, left)
 	if paths, _ := listCheckpoints(left); len(paths) != 2 {
-		t.Fatal(paths)
+		t.Fatalf("the checkpoint files are %v, want two", paths)
 	}
 	mustForget(t, l, 1)
 	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 {
-		t.Fatal(paths)
+		t.Fatalf("the checkpoint files are %v, want one", paths)
 	}
 	mustClose(t, l)
 	for _, dir := range []string{l.dir, left} {
 		l := mustOpen(t, dir, Options{})
 		if _, _, ok := l.Bounds(1); ok {
-			t.Fatal("it has come back")
+			t.Fatal("the forgotten group has come back")
 		}
 	}
 }
 
-// A commit waits for the next batch, which may be another group's.
+// A commit index is deferred to the next batch, which may belong to another group.
 func TestNoCommitOfAForgottenGroupIsWrittenLater(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 9, 30), HardState: &HardState{Term: 1, Vote: 2, Commit: 1}})
@@ -335,7 +334,7 @@ func TestNoCommitOfAForgottenGroupIsWrittenLater(t *testing.T) {
 		l = mustOpen(t, l.dir, Options{})
 	}
 	if meanwhile != 1 {
-		t.Fatal(meanwhile)
+		t.Fatalf("%d appends ran during Forget, want 1", meanwhile)
 	}
 }
 
@@ -359,11 +358,11 @@ func TestAGroupOfWhichThereIsLittleIsForgotten(t *testing.T) {
 			promised, _ := l.HardState(1)
 			mustForget(t, l, 1)
 			if paths, _ := listCheckpoints(l.dir); len(paths) != c.files {
-				t.Fatal(paths)
+				t.Fatalf("the checkpoint files are %v, want %d", paths, c.files)
 			}
 			for range 3 {
 				if h, _ := l.HardState(1); h != promised || len(l.Groups()) > 0 {
-					t.Fatalf("%+v, groups %v", h, l.Groups())
+					t.Fatalf("hard state %+v, groups %v, want only the term and vote, and no groups", h, l.Groups())
 				}
 				wantMissing(t, l, 1, 1, 5)
 				mustClose(t, l)
@@ -384,11 +383,11 @@ func TestAForgettingThatFailsChangesNothing(t *testing.T) {
 			return nil
 		})
 		if err := l.Forget(1); !errors.Is(err, errInjected) || l.Err() != nil {
-			t.Fatalf("%s: %v, %v", fail, err, l.Err())
+			t.Fatalf("%s: Forget = %v, Err = %v, want the injected error and nil", fail, err, l.Err())
 		}
 		wantOld(t, l)
 		if h, _ := l.HardState(1); h.Commit != 9 {
-			t.Fatalf("%+v", h)
+			t.Fatalf("the hard state is %+v, want commit 9", h)
 		}
 	}
 	f.hook(nil)
@@ -399,7 +398,7 @@ func TestAForgettingThatFailsChangesNothing(t *testing.T) {
 	wantForgotten(t, l, 1, promisedByOld, 30)
 }
 
-// Whether the group is forgotten shows at the next opening only.
+// Only the next Open can find out whether the group is forgotten.
 func TestAForgettingThatMayBeDurableStopsTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 9)
@@ -427,7 +426,7 @@ func TestAClosedLogForgetsNothing(t *testing.T) {
 	}
 }
 
-// The log can't replace it: the old records would come back.
+// Open can't skip this checkpoint: the old records would come back.
 func TestADamagedForgettingIsRefused(t *testing.T) {
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
@@ -445,7 +444,7 @@ func TestADamagedForgettingIsRefused(t *testing.T) {
 			copyTree(t, from, dir)
 			mustWrite(t, filepath.Join(dir, path), b)
 			if damaged := wantDamage(t, dir); damaged.File != filepath.Join(dir, path) {
-				t.Fatalf("byte %d %s: %v", k, name, damaged)
+				t.Fatalf("byte %d %s: %v, want damage in the checkpoint file", k, name, damaged)
 			}
 		}
 	}
@@ -515,11 +514,11 @@ func TestALookPassesOverAForgottenGroup(t *testing.T) {
 	mustForget(t, l, 7)
 	mustClose(t, l)
 	if g, err := Look(dir); err != nil || g.Group != 2 {
-		t.Fatalf("%+v, %v", g, err)
+		t.Fatalf("Look = %+v, %v, want group 2", g, err)
 	}
 }
 
-// forget forgets some group, all of whose writes are done.
+// forget forgets a random group once all its writes are done.
 func (p *player) forget() {
 	id := entry.GroupID(p.random.IntN(3))
 	p.transfers[id] = nil
@@ -531,11 +530,11 @@ func (p *player) forget() {
 		p.t.Fatal(err)
 	}
 	if p.log.Err() != nil {
-		return // The next opening tells.
+		return // The next Open shows the outcome.
 	}
 	_, _, there := p.log.Bounds(id)
 	p.locked(func() {
-		if !there { // The error was that of removing an old checkpoint.
+		if !there { // Any error came from removing an old checkpoint.
 			p.done.apply(p.pending[0])
 		} else if err == nil {
 			p.t.Errorf("group %d is still there", id)
@@ -543,7 +542,7 @@ func (p *player) forget() {
 		p.pending = nil
 	})
 	if d := p.done.differs(p.log); d != "" {
-		p.t.Fatal(d)
+		p.t.Fatalf("the log differs from the model: %s", d)
 	}
 	p.forgotten++
 }

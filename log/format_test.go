@@ -43,10 +43,10 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 				t.Fatalf("got %+v, want %+v", r, c.record)
 			}
 			if _, _, err := parseRecord(b, 5, 78); !errors.Is(err, errChecksum) {
-				t.Fatalf("at another offset: %v", err)
+				t.Fatalf("at another offset: %v, want a checksum error", err)
 			}
 			if _, _, err := parseRecord(b, 6, 77); !errors.Is(err, errChecksum) {
-				t.Fatalf("in another segment: %v", err)
+				t.Fatalf("in another segment: %v, want a checksum error", err)
 			}
 			for bit := range len(b) * 8 {
 				b[bit/8] ^= 1 << (bit % 8)
@@ -71,7 +71,7 @@ func TestMalformedRecordsAreRefused(t *testing.T) {
 		"synced with payload":   encodeRecord(record{kind: kindSynced}, make([]byte, 1), 1, 0),
 	} {
 		if _, _, err := parseRecord(b, 1, 0); err == nil {
-			t.Errorf("%s: accepted", name)
+			t.Errorf("%s: the malformed record was accepted", name)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func FuzzParseRecord(f *testing.F) {
 			seal(b, 1, 1)
 			_, _, headErr := parseHeader(b, int64(len(b)))
 			if _, _, err := parseRecord(b, 1, 1); (err == nil) != (headErr == nil) {
-				t.Fatal(err, headErr)
+				t.Fatalf("parseRecord: %v, parseHeader: %v, want both or neither to fail", err, headErr)
 			}
 		}
 	})
@@ -167,7 +167,7 @@ func FuzzSideIndex(f *testing.F) {
 		f.Add(x.body, x.count, x.end)
 	}
 	f.Fuzz(func(t *testing.T, body []byte, count uint64, end int64) {
-		// Given a right checksum, so that the records' decoder is reached.
+		// Use a valid checksum, so that the input reaches the record decoder.
 		x := sideIndex{first: 1, count: count, end: end, body: body}
 		y, err := decodeSideIndex(x.encode())
 		if err != nil {
@@ -179,7 +179,7 @@ func FuzzSideIndex(f *testing.F) {
 			return
 		}
 		if again.count != count || again.end != end {
-			t.Fatalf("%d records to %d, were %d to %d", again.count, again.end, count, end)
+			t.Fatalf("re-encoding gives %d records that end at %d, want %d and %d", again.count, again.end, count, end)
 		}
 	})
 }

@@ -31,10 +31,10 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 		}
 	}
 	if !errors.Is(err, syscall.ENOSPC) || last < 10 {
-		t.Fatalf("after %d entries: %v", last, err)
+		t.Fatalf("after %d entries: %v, want ENOSPC after at least 10", last, err)
 	}
 	if err := await(l, Append{Group: 1, Entries: entries(1, 1, last+1, 1, 24)}); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("a later, smaller append: %v", err)
+		t.Fatalf("a later, smaller append: %v, want ENOSPC", err)
 	}
 	if err := l.Close(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 	// The disk is still full: there is no space to write the newest segment to a new file.
 	for range 2 {
 		if l, err := open(dir, Options{SegmentBytes: 64 << 10}, fastFiles{}); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("opened %v: %v", l, err)
+			t.Fatalf("open = %v, %v, want ENOSPC", l, err)
 		}
 	}
 	if err := syscall.Mount("tmpfs", mount, "tmpfs", syscall.MS_REMOUNT, "size=256k"); err != nil {
@@ -51,7 +51,7 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 	l = mustOpen(t, dir, Options{SegmentBytes: 64 << 10})
 	_, got, _ := l.Bounds(1)
 	if got.Index < last {
-		t.Fatalf("opens to %d of %d", got.Index, last)
+		t.Fatalf("the reopened log ends at %d, want at least %d", got.Index, last)
 	}
 	for i := uint64(1); i <= last; i++ {
 		wantEntry(t, l, 1, 1, i, 3000)

@@ -13,27 +13,27 @@ import (
 // entries with live bodies remain.
 type group struct {
 	id     entry.GroupID
-	known  bool // the log has it: something of it was written, and since it was forgotten more than a hard state
+	known  bool // the log has data of the group; after Forget, a hard state alone does not count
 	floor  entry.Position
 	last   uint64 // index of the last entry; >= floor.Index
 	terms  []termRun
 	places index
 
-	// refilled are the entries that Refill wrote for a checkpoint to come. Invariant:
-	// all lie above the floor.
+	// refilled holds the entries that Refill wrote for a future checkpoint. Invariant: all lie above
+	// the floor.
 	refilled index
 
 	hard        HardState
 	hasHard     bool
 	hardSegment uint32 // id of the segment with the newest hard state record, 0 for none
 
-	// replaced says which records were replaced by checkpoints, oldest first, for as
-	// long as such a record may be on disk. That the group was forgotten is said for good.
-	// Invariant: both fields ascend.
+	// replaced lists the replacements made by checkpoints, oldest first. Each stays for as long as a
+	// record that it covers may be on disk; the replacement made by Forget stays forever. Invariant:
+	// both fields ascend.
 	replaced []replacement
 
-	// These belong to the writer. They are like the fields above, but include what it
-	// has staged and not yet published.
+	// The writer owns these fields. They mirror the fields above, but include records that are staged
+	// and not yet published.
 	writeLast   uint64
 	writeHard   HardState
 	writeHas    bool
@@ -44,10 +44,10 @@ type group struct {
 // run.
 type termRun struct{ first, term uint64 }
 
-// replacement says that records with sequence < before and index >= from are no longer
-// the group's. A checkpoint that replaces a group's log has one in its file, so that
-// both take effect by the same rename. From 0 on means that the group was forgotten: this
-// goes for refill records too, and for the commit of hard states.
+// replacement says that records with sequence < before and index >= from no longer belong to the
+// group. A checkpoint that replaces a group's log stores the replacement in its file, so that one
+// rename applies both. If from is 0 the group was forgotten, and the replacement also covers refill
+// records and the commit index of hard states.
 type replacement struct{ from, before uint64 }
 
 // isReplaced reports whether a replacement covers the record of entry i with this
@@ -65,7 +65,7 @@ func newGroup(id entry.GroupID) *group {
 	return &group{id: id, places: newIndex(), refilled: newIndex()}
 }
 
-// committed is an index up to which the group's entries are known to be final.
+// committed returns an index up to which the group's entries are known to be final.
 func (g *group) committed() uint64 { return max(g.hard.Commit, g.floor.Index) }
 
 // setTerm records an entry's term. Terms ascend with the index (Raft, section 5.3), but

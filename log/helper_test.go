@@ -38,7 +38,7 @@ func mustClose(t testing.TB, l *Log) {
 	}
 }
 
-// body is the payload of an entry, told by who it is.
+// body returns a payload derived from the entry's group, term and index.
 func body(g entry.GroupID, term, i uint64, size int) []byte {
 	b := make([]byte, 0, size+24)
 	b = binary.LittleEndian.AppendUint64(b, uint64(g))
@@ -89,7 +89,7 @@ func wantEntry(t testing.TB, l *Log, g entry.GroupID, term, i uint64, size int) 
 		t.Fatalf("entry %d/%d: %v", g, i, err)
 	}
 	if !bytes.Equal(b, body(g, term, i, size)) {
-		t.Fatalf("entry %d/%d: other bytes than were appended", g, i)
+		t.Fatalf("entry %d/%d differs from the bytes that were appended", g, i)
 	}
 }
 
@@ -126,7 +126,7 @@ func wantCheckpoint(t testing.TB, l *Log, g entry.GroupID, term, i uint64, state
 	}
 }
 
-// wantDamage opens a log that must be refused, and returns the refusal.
+// wantDamage checks that Open refuses a log as damaged, and returns the error.
 func wantDamage(t testing.TB, dir string) *DamagedError {
 	t.Helper()
 	l, err := Open(dir, Options{SegmentBytes: small})
@@ -178,7 +178,7 @@ func mustWrite(t testing.TB, path string, b []byte) {
 	}
 }
 
-// newRandom returns a source of randomness whose seed a failure names.
+// newRandom returns a random source, and logs its seed if the test fails.
 func newRandom(t testing.TB, seed uint64) *rand.Rand {
 	t.Helper()
 	t.Cleanup(func() {

@@ -31,8 +31,8 @@ func loadIncarnation(dir string) (uint64, error) {
 	return id, nil
 }
 
-// incarnationOfLog is loadIncarnation for who opens the log. If the incarnation is missing beside
-// one that is damage: the broker must not vote with an old log under a new raft id.
+// incarnationOfLog is like loadIncarnation, but reports damage if a log exists without an
+// incarnation: the broker must not vote with an old log under a new raft id.
 func incarnationOfLog(dir string) (uint64, error) {
 	id, err := loadIncarnation(dir)
 	if err != nil || id != 0 {
@@ -44,7 +44,7 @@ func incarnationOfLog(dir string) (uint64, error) {
 			return 0, err
 		}
 		if len(names) > 0 {
-			return 0, &DamagedError{File: filepath.Join(dir, incarnationName), Reason: "missing beside a log"}
+			return 0, &DamagedError{File: filepath.Join(dir, incarnationName), Reason: "missing, although the directory holds a log"}
 		}
 	}
 	return 0, nil

@@ -8,7 +8,7 @@ const (
 	sparseMin = 8
 )
 
-// place is where an entry's record lies. 16 bytes; segment 0 means nowhere.
+// place is the location of an entry's record. It takes 16 bytes; segment 0 means no record.
 type place struct {
 	segment  uint32 // segment.id
 	offset   uint32 // of the record; fits, since a segment ends with the record that fills it

@@ -22,14 +22,14 @@ type RecordInfo struct {
 	Size        int       // of the payload, in bytes
 }
 
-// Report is what Verify found.
+// Report is the result of Verify.
 type Report struct {
 	Incarnation uint64 // the incarnation; 0 for none
 	Segments    int
 	Records     int
 	Checkpoints int
 	Bytes       int64   // of the segments
-	LiveBytes   int64   // at most this much of it is live
+	LiveBytes   int64   // upper bound of the live part of Bytes
 	TornBytes   int64   // at the end of the newest segment; Open would cut them
 	Damaged     []error // a *DamagedError each
 }
@@ -81,7 +81,7 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 			return 0, err
 		}
 		if found {
-			return 0, &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, before what the record at %d says was synced", bad, at)}
+			return 0, &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, at)}
 		}
 		info, err := os.Stat(path)
 		if err != nil {
@@ -99,9 +99,8 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	return 0, nil
 }
 
-// gapError is a gap between segments. It is no damage if the newest front record lies
-// behind it: then a power failure has undone some removals of dropped segments and not
-// others.
+// gapError is a gap between segments. A gap before the log's front is not damage: it means that a
+// power failure undid the removal of some dropped segments but not of others.
 type gapError struct {
 	DamagedError
 	end uint64
@@ -137,8 +136,8 @@ func Inspect(dir string, fn func(RecordInfo) error) (err error) {
 	return nil
 }
 
-// Verify reads every byte of the stopped log in dir, checks all checksums, and changes
-// nothing. Damage is in the report; the error says what prevented reading.
+// Verify reads every byte of the stopped log in dir, checks all checksums, and changes nothing. It
+// lists damage in the report, and returns an error only if it can't read the log.
 func Verify(dir string) (report Report, err error) {
 	s, err := openStoppedLog(dir)
 	if err != nil {
@@ -220,7 +219,7 @@ func (v *verifier) segments() error {
 	}
 	v.report.Bytes, v.report.LiveBytes = v.catalog.disk, v.catalog.live
 	if len(v.firsts) > 0 && v.firsts[0] > v.catalog.front {
-		v.note(&DamagedError{File: filepath.Join(v.catalog.dir, segmentName(v.catalog.front)), Reason: "missing: it was never dropped"})
+		v.note(&DamagedError{File: filepath.Join(v.catalog.dir, segmentName(v.catalog.front)), Reason: "missing, although compaction never dropped it"})
 	}
 	if len(v.report.Damaged) == 0 {
 		if err := checkComplete(v.catalog); err != nil {

@@ -34,7 +34,7 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 		want(2, 70, 2)
 		if err := l.ReadRange(1, 1, 40, func(e Entry) error {
 			if e.Kind != uint8(e.Index%16) {
-				t.Fatalf("entry %d: kind %d", e.Index, e.Kind)
+				t.Fatalf("entry %d has kind %d, want its index modulo 16", e.Index, e.Kind)
 			}
 			return nil
 		}); err != nil {
@@ -54,12 +54,12 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 	}
 }
 
-// A record of before kinds were kept, byte by byte.
+// The bytes are a record from before entry kinds were stored.
 func TestAnOldRecordIsOfKindZero(t *testing.T) {
 	b := []byte{0, 0, 0, 0, 1, 7, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 'x'}
 	seal(b, 1, 1)
 	r, payload, err := parseRecord(b, 1, 1)
 	if err != nil || r.entryKind != 0 || r.kind != kindEntry || r.group != 7 || r.term != 3 || r.index != 9 || string(payload) != "x" {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("parseRecord = %+v, %v, want entry 3/9 of group 7 with entry kind 0", r, err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// errLockHeld is lockFile's error where another process has the lock.
+// errLockHeld is returned by lockFile if another process holds the lock.
 var errLockHeld error = syscall.EWOULDBLOCK
 
 func lockFile(f *os.File, shared bool) error {

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// errLockHeld is lockFile's error where another process has the lock.
+// errLockHeld is returned by lockFile if another process holds the lock.
 var errLockHeld error = windows.ERROR_LOCK_VIOLATION
 
 func lockFile(f *os.File, shared bool) error {

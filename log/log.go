@@ -53,10 +53,10 @@ type Log struct {
 	compactor *compactor
 	open      *fileCache
 	spares    *spares
-	reserves  reserves  // KeepReserve's
+	reserves  reserves  // owned by KeepReserve
 	buffers   sync.Pool // *[]byte for reading ahead
 
-	// mu guards what readers see. No I/O while it is held.
+	// mu guards the state that readers see. No I/O while it is held.
 	mu struct {
 		sync.RWMutex
 		*catalog
@@ -71,7 +71,7 @@ type Log struct {
 	closed  error // result of Close, valid once closing is done
 }
 
-// Stats are a log's figures at one moment.
+// Stats is a snapshot of a log's statistics.
 type Stats struct {
 	DiskBytes     int64  // records in segment files, and spare files
 	LiveBytes     int64  // records that compaction keeps
@@ -86,13 +86,13 @@ type Stats struct {
 	RepairedBytes int64  // cut off by Open after the last whole record: preallocated bytes, or a torn record
 }
 
-// counters are the figures of Stats that only grow.
+// counters holds the values of Stats that only grow.
 type counters struct {
 	appends, commits, fsyncs, written, moved, compactions atomic.Uint64
 }
 
-// failure is the error that has stopped the log. The first one is kept: a failed fsync
-// can't be repeated.
+// failure holds the error that stopped the log. The first error is sticky, because a failed fsync
+// can't be retried.
 type failure struct {
 	once sync.Once
 	ch   chan struct{}
@@ -119,20 +119,19 @@ func (f *failure) get() error {
 // The package comment says what it repairs and what it refuses with a *DamagedError.
 func Open(dir string, o Options) (*Log, error) { return open(dir, o, osFiles{}) }
 
-// Append hands a to the writer. The entries and their payloads must not change until
-// Done is called. Append blocks while more waits than Options.QueueBytes or
-// QueueAppends. After Close, Done is called with ErrClosed before Append returns.
+// Append hands a to the writer. The entries and their payloads must not change until Done is
+// called. Append blocks while the pending appends exceed Options.QueueBytes or QueueAppends. After
+// Close, Done is called with ErrClosed before Append returns.
 func (l *Log) Append(a Append) {
 	if !l.queue.push(a, false) && a.Done != nil {
 		a.Done(ErrClosed)
 	}
 }
 
-// Pending reports whether the writer has work, and since when it has not finished any:
-// this is how long a disk that hangs has been hanging. slowest is the longest such time
-// of the last seconds, at most 1 s; a disk that takes little longer than that is slow
-// and does not hang. An append that is blocked in Append does not count, but what it
-// waits for does. Pending never waits for I/O.
+// Pending lets the caller detect a hung disk. ok reports whether the writer has work, and since is
+// the time from which it has made no progress. slowest is the longest such stall of the last few
+// seconds, capped at 1 s; a disk that stalls only slightly longer is slow, not hung. Only queued
+// appends count, not calls that are blocked in Append. Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor: the
@@ -153,8 +152,8 @@ func (l *Log) Bounds(id entry.GroupID) (first, last entry.Position, ok bool) {
 	return first, g.lastPosition(), true
 }
 
-// Floor is the position of the group's checkpoint, zero for none. Entries up to it are
-// not replayed.
+// Floor returns the position of the group's checkpoint, or zero if it has none. Entries up to the
+// floor are not replayed.
 func (l *Log) Floor(id entry.GroupID) entry.Position {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -164,8 +163,8 @@ func (l *Log) Floor(id entry.GroupID) entry.Position {
 	return entry.Position{}
 }
 
-// Term returns the term of the entry at index, from the floor to the last entry;
-// otherwise ErrNotFound. Without a checkpoint, index 0 has term 0.
+// Term returns the term of the entry at index, or ErrNotFound if index is below the floor or beyond
+// the last entry. Without a checkpoint, index 0 has term 0.
 func (l *Log) Term(id entry.GroupID, index uint64) (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -240,11 +239,11 @@ func (l *Log) belowFloor(dst []uint64, id entry.GroupID, chunk uint64) []uint64 
 	if g := l.mu.known(id); g != nil {
 		return g.places.within(dst, chunk, 0, g.floor.Index)
 	}
-	return dst // It was forgotten meanwhile.
+	return dst // The group was forgotten meanwhile.
 }
 
-// Incarnation is a random number, never 0, that was drawn when the data directory was
-// made. It is also the broker's raft id.
+// Incarnation returns the random, nonzero number that was chosen when the data directory was
+// created. It is also the broker's raft id.
 func (l *Log) Incarnation() uint64 { return l.incarnation }
 
 // Groups lists the groups that the log knows, in ascending order.
@@ -260,7 +259,7 @@ func (l *Log) Groups() []entry.GroupID {
 	return ids
 }
 
-// Stats returns the log's figures. O(1).
+// Stats returns the log's statistics. O(1).
 func (l *Log) Stats() Stats {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -279,13 +278,13 @@ func (l *Log) Stats() Stats {
 	}
 }
 
-// Err is the error that has stopped the log, or nil.
+// Err returns the error that stopped the log, or nil.
 func (l *Log) Err() error { return l.failure.get() }
 
-// Failed is closed when an error has stopped the log.
+// Failed returns a channel that is closed when an error stops the log.
 func (l *Log) Failed() <-chan struct{} { return l.failure.ch }
 
-// usable returns why nothing can be written any more, or nil.
+// usable returns an error if the log has failed or is closed.
 func (l *Log) usable() error {
 	if err := l.failure.get(); err != nil {
 		return err
@@ -296,7 +295,7 @@ func (l *Log) usable() error {
 	return nil
 }
 
-// fail stops the log for good. What has been written can still be read.
+// fail stops the log permanently. Written entries can still be read.
 func (l *Log) fail(err error) {
 	if l.failure.get() == nil {
 		l.options.Logger.Error("the log has stopped", "dir", l.dir, "error", err)
@@ -304,8 +303,8 @@ func (l *Log) fail(err error) {
 	l.failure.set(err)
 }
 
-// Close writes and syncs what waits, stops the log's goroutines and unlocks the
-// directory. It returns the error that stopped the log before, if any. Idempotent.
+// Close writes and syncs the pending appends, stops the log's goroutines and unlocks the directory.
+// It returns the error that stopped the log, if any. Close is idempotent.
 func (l *Log) Close() error {
 	l.closing.Do(func() {
 		l.compactor.stop() // first: it hands work to the writer

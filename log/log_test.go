@@ -23,10 +23,10 @@ func writeNothing(io.Writer) error { return nil }
 func TestANewLogIsEmpty(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	if _, _, ok := l.Bounds(1); ok || len(l.Groups()) != 0 || l.Floor(1) != at(0, 0) {
-		t.Fatal("it knows a group")
+		t.Fatal("a new log knows a group")
 	}
 	if _, ok := l.HardState(1); ok {
-		t.Fatal("it has a hard state")
+		t.Fatal("a new log has a hard state")
 	}
 	if _, err := l.Read(1, 1, nil); !errors.Is(err, ErrNotFound) {
 		t.Fatal(err)
@@ -73,12 +73,12 @@ func TestTheIncarnationStaysWithTheDirectory(t *testing.T) {
 	l := mustOpen(t, dir, Options{})
 	id := l.Incarnation()
 	if id == 0 {
-		t.Fatal("it is 0")
+		t.Fatal("the incarnation is 0")
 	}
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{})
 	if l.Incarnation() != id {
-		t.Fatal("it has changed")
+		t.Fatal("the incarnation changed when the log was reopened")
 	}
 	mustClose(t, l)
 	path := filepath.Join(dir, incarnationName)
@@ -91,7 +91,7 @@ func TestTheIncarnationStaysWithTheDirectory(t *testing.T) {
 	}
 	wantDamage(t, dir)
 	if other := mustOpen(t, t.TempDir(), Options{}); other.Incarnation() == id {
-		t.Fatal("two directories have the same")
+		t.Fatal("two directories have the same incarnation")
 	}
 }
 
@@ -111,7 +111,7 @@ func TestAConflictDiscardsWhatFollows(t *testing.T) {
 		}
 		for i, want := range map[uint64]uint64{0: 0, 3: 1, 4: 3, 5: 3} {
 			if term, err := l.Term(1, i); err != nil || term != want {
-				t.Fatalf("term of %d: %d, %v", i, term, err)
+				t.Fatalf("term of %d: %d, %v, want %d", i, term, err, want)
 			}
 		}
 		if _, err := l.Term(1, 6); !errors.Is(err, ErrNotFound) {
@@ -131,16 +131,16 @@ func TestACommitAloneCostsNoWriteAndIsKeptAtClose(t *testing.T) {
 		h := HardState{Term: 2, Vote: 7, Commit: commit + 1}
 		mustAppend(t, l, Append{Group: 1, HardState: &h})
 		if got, ok := l.HardState(1); !ok || got != h {
-			t.Fatalf("%v, want %v", got, h)
+			t.Fatalf("the hard state is %v, want %v", got, h)
 		}
 	}
 	if s := l.Stats(); s.Fsyncs != before.Fsyncs || s.WrittenBytes != before.WrittenBytes {
-		t.Fatalf("%+v, was %+v", s, before)
+		t.Fatalf("the stats are %+v and were %+v, want no write and no fsync", s, before)
 	}
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{})
 	if h, _ := l.HardState(1); h != (HardState{Term: 2, Vote: 7, Commit: 3}) {
-		t.Fatal(h)
+		t.Fatalf("the hard state is %+v, want term 2, vote 7, commit 3", h)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 		// Entries above the floor are live, up to 1,100 of them here.
 		largest, live = max(largest, s.DiskBytes), max(live, s.LiveBytes)
 	}
-	// The compactor works beside us: it may be a batch and a segment late.
+	// The compactor runs concurrently, and may lag by a batch and a segment.
 	if limit := 2*live + limitOf(o); largest > limit {
 		t.Errorf("disk grew to %d bytes with at most %d live, want at most %d", largest, live, limit)
 	}
@@ -174,11 +174,11 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 		wantEntry(t, l, 2, 1, 3, 500)
 		wantLast(t, l, 2, 1, 3)
 		if got, _ := l.HardState(2); got != h {
-			t.Fatal(got)
+			t.Fatalf("the idle group's hard state is %+v, want %+v", got, h)
 		}
 		s := l.Stats()
 		if s.DiskBytes > 2*s.LiveBytes+limitOf(o) {
-			t.Fatalf("%+v", s)
+			t.Fatalf("disk usage is above its bound: %+v", s)
 		}
 		mustClose(t, l)
 		l = mustOpen(t, dir, o)
@@ -199,7 +199,7 @@ func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
 	for i := uint64(1); i <= 300; i++ {
 		_, err := l.Read(1, i, nil)
 		if gone := i <= 250 && i%10 != 0; gone != errors.Is(err, ErrNotFound) {
-			t.Fatalf("entry %d: %v", i, err)
+			t.Fatalf("entry %d: %v, want it gone: %v", i, err, gone)
 		}
 	}
 	l.Release(1, 260, 999)
@@ -209,11 +209,11 @@ func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := l.Stats().Entries; n != 300-250+25-1 {
-		t.Fatalf("%d entries", n)
+		t.Fatalf("the log has %d entries, want 74", n)
 	}
 }
 
-// tidwall/wal's Read, called by two at once, panics.
+// tidwall/wal's Read panics when two goroutines call it at once.
 func TestManyReadWhileOthersAppendAndCompact(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: 4 * small, Fsync: Never})
 	const n = 3000
@@ -243,7 +243,7 @@ func TestManyReadWhileOthersAppendAndCompact(t *testing.T) {
 				if err == nil {
 					buffer = b
 					if !bytes.Equal(b, body(g, 1, i, 100)) {
-						t.Errorf("other bytes")
+						t.Errorf("Read returned different bytes than were appended")
 					}
 				} else if now, _ := low.Load(g); !errors.Is(err, ErrNotFound) || i >= now.(uint64) {
 					t.Errorf("entry %d/%d: %v", g, i, err)
@@ -286,7 +286,7 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 	payload := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 	mustAppend(t, l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: 1, Payload: payload}}})
 	fill(t, l, 1, 1, 2, 3, 100)
-	// It is copied by compaction too.
+	// Compaction copies the large body too.
 	for i := uint64(5); l.Stats().MovedBytes < size && i < 100; i++ {
 		mustAppend(t, l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: i, Payload: payload}}})
 		l.Release(1, i)
@@ -295,7 +295,7 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 	for range 2 {
 		b, err := l.Read(1, 1, nil)
 		if err != nil || !bytes.Equal(b, payload) {
-			t.Fatal(len(b), err)
+			t.Fatalf("Read = %d bytes, %v, want the large body", len(b), err)
 		}
 		err = l.ReadRange(1, 1, 3, func(e Entry) error {
 			if e.Index == 1 && !bytes.Equal(e.Payload, payload) {
@@ -343,7 +343,7 @@ func TestMemoryDoesNotGrowWithWhatIsWritten(t *testing.T) {
 	before := heap()
 	write(600)
 	if after := heap(); after > before+1<<20 {
-		t.Fatalf("%d bytes, were %d", after, before)
+		t.Fatalf("the heap has %d bytes and had %d, want at most 1 MiB of growth", after, before)
 	}
 }
 
@@ -352,8 +352,8 @@ func TestTheLibraryIsOpenedAnewWithoutHarm(t *testing.T) {
 	l := mustOpen(t, dir, Options{})
 	for i := uint64(1); i <= 40; i++ {
 		l.Append(Append{Group: 1, Entries: entries(1, 1, i, 1, 500)})
-		// As if many had been dropped; done at the next roll that leaves the
-		// newest segment empty.
+		// Pretend that many segments were dropped. The writer reopens the library at the next roll that
+		// leaves the newest segment empty.
 		if err := l.writer.do(&task{run: func() error { l.writer.dropped = reopenSegments; return nil }}); err != nil {
 			t.Fatal(err)
 		}
@@ -372,7 +372,7 @@ func TestTheLibraryIsOpenedAnewWithoutHarm(t *testing.T) {
 		}
 	}
 	if reopened == 0 {
-		t.Fatal("never")
+		t.Fatal("the library was never reopened")
 	}
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{})
@@ -381,9 +381,8 @@ func TestTheLibraryIsOpenedAnewWithoutHarm(t *testing.T) {
 	}
 }
 
-// TruncateFront and TruncateBack rewrite a segment under the library's lock,
-// and forget about files that we have unlinked; Read and Sync hold or break
-// its lock.
+// TruncateFront and TruncateBack rewrite a segment under the library's lock, and don't know about
+// files that we have unlinked. Sync holds the lock, and Read misuses it.
 func TestTheLibraryIsUsedForWritingOnly(t *testing.T) {
 	paths, err := filepath.Glob("*.go")
 	if err != nil {
@@ -392,7 +391,7 @@ func TestTheLibraryIsUsedForWritingOnly(t *testing.T) {
 	banned := regexp.MustCompile(`wal\.(TruncateFront|TruncateBack|Read|Sync|Write)\(`)
 	for _, path := range paths {
 		if b := mustRead(t, path); !strings.HasSuffix(path, "_test.go") && banned.Match(b) {
-			t.Errorf("%s: %s", path, banned.Find(b))
+			t.Errorf("%s uses the banned call %s", path, banned.Find(b))
 		}
 	}
 }
@@ -406,22 +405,22 @@ func TestInspectListsEveryRecord(t *testing.T) {
 	err := Inspect(dir, func(r RecordInfo) error {
 		got = append(got, fmt.Sprintf("%d %s %d/%d/%d %d", r.Sequence, r.Kind, r.Group, r.Term, r.Index, r.Size))
 		if r.Kind == "hardstate" && r.HardState != (HardState{Term: 1, Vote: 9, Commit: 1}) {
-			t.Error(r.HardState)
+			t.Errorf("the hard state is %+v, want term 1, vote 9, commit 1", r.HardState)
 		}
 		return nil
 	})
 	want := []string{"1 entry 3/1/1 30", "2 entry 3/1/2 30", "3 hardstate 3/1/1 8", "4 synced 0/0/0 0"}
 	if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Fatalf("%q, %v, want %q", got, err, want)
+		t.Fatalf("Inspect lists %q, %v, want %q", got, err, want)
 	}
 	if err := Inspect(dir, func(RecordInfo) error { return io.ErrShortBuffer }); !errors.Is(err, io.ErrShortBuffer) {
 		t.Fatal(err)
 	}
 	report, err := Verify(dir)
 	if err != nil || report.Records != 4 || report.Incarnation != l.Incarnation() || len(report.Damaged) > 0 {
-		t.Fatalf("%+v, %v", report, err)
+		t.Fatalf("Verify = %+v, %v, want 4 records, the log's incarnation and no damage", report, err)
 	}
 	if err := Inspect(t.TempDir(), nil); err == nil {
-		t.Fatal("an empty directory holds a log")
+		t.Fatal("Inspect accepted an empty directory")
 	}
 }

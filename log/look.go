@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Glance is what Look finds.
+// Glance is the result of Look.
 type Glance struct {
 	// Incarnation is 0 if there is no log yet.
 	Incarnation uint64
 	// InUse says that a broker uses the log.
 	InUse bool
-	// Group is the highest that is known to be in the log, -1 for none. A clean stop leaves a
-	// checkpoint of each, by which they are known.
+	// Group is the highest group id that Look found, or -1. Look finds groups by their checkpoints; a
+	// clean stop leaves one for each group.
 	Group int
 	Bytes int64 // on disk
 }
@@ -24,8 +24,8 @@ type Glance struct {
 // errEnough ends an Inspect that has found what it looked for.
 var errEnough = errors.New("enough")
 
-// Look says what log dir has, if any, and changes nothing. It reads next to nothing of it: Verify
-// tells whether it is damaged.
+// Look describes the log in dir, if there is one, and changes nothing. It reads very little of the
+// log; use Verify to check for damage.
 func Look(dir string) (Glance, error) {
 	g := Glance{Group: -1}
 	var err error
@@ -66,7 +66,7 @@ func Look(dir string) (Glance, error) {
 	return g, nil
 }
 
-// sizeOf is how large the files below dir are. They may go away meanwhile.
+// sizeOf returns the total size of the files below dir. It ignores files that vanish meanwhile.
 func sizeOf(dir string) (size int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, f fs.DirEntry, err error) error {
 		if err != nil || f.IsDir() {

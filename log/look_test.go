@@ -10,7 +10,7 @@ import (
 func TestALookSaysWhatThereIs(t *testing.T) {
 	dir := t.TempDir()
 	if g, err := Look(filepath.Join(dir, "missing")); err != nil || g != (Glance{Group: -1}) {
-		t.Errorf("no log: %+v, %v", g, err)
+		t.Errorf("Look without a log = %+v, %v, want only group -1", g, err)
 	}
 	l := mustOpen(t, dir, Options{})
 	id := l.Incarnation()
@@ -18,10 +18,10 @@ func TestALookSaysWhatThereIs(t *testing.T) {
 		t.Helper()
 		g, err := Look(dir)
 		if g.Bytes == 0 {
-			t.Error("it takes no room")
+			t.Error("Look reports a size of 0 bytes")
 		}
 		if g.Bytes = 0; err != nil || g != want {
-			t.Errorf("%+v, %v; want %+v", g, err, want)
+			t.Errorf("Look = %+v, %v; want %+v", g, err, want)
 		}
 	}
 	look(Glance{Incarnation: id, InUse: true})
@@ -36,6 +36,6 @@ func TestALookSaysWhatThereIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Look(dir); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a log without its incarnation: %v", err)
+		t.Errorf("a log without its incarnation: %v, want ErrDamaged", err)
 	}
 }

@@ -16,25 +16,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// model is a dumb model of the log: a list of everything that was written, and
-// what it amounts to.
+// model is a simple reference for the log: a list of all writes, and the resulting state.
 type model struct {
 	groups map[entry.GroupID]*modelGroup
 }
 
 type modelGroup struct {
 	floor    entry.Position
-	tried    uint64                // index of a checkpoint that failed, and may be found
+	tried    uint64                // index of a failed checkpoint that may still have reached the disk
 	entries  map[uint64]modelEntry // above the floor, and below it while not released
 	last     uint64
 	hard     HardState
 	released map[uint64]bool
-	refilled map[uint64]modelEntry // above the floor, for a checkpoint to come
+	refilled map[uint64]modelEntry // above the floor, for a future checkpoint
 	life     *life
 }
 
-// life is all that was ever written of a group since it was last forgotten. The player's
-// goroutine changes it.
+// life records every entry written to a group since it was last forgotten. The player's goroutine
+// changes it.
 type life struct {
 	ordinal int // from 0
 	written map[uint64][]modelEntry
@@ -45,15 +44,15 @@ func newLife(ordinal int, top uint64) *life {
 	return &life{ordinal, map[uint64][]modelEntry{}, top}
 }
 
-// known says whether the log is to have the group.
+// known reports whether the log should know the group.
 func (g *modelGroup) known() bool {
 	return g.last > 0 || g.life.ordinal == 0 && g.hard != (HardState{})
 }
 
-// committed is up to where the group's own entries are final.
+// committed returns the index up to which the group's own entries are final.
 func (g *modelGroup) committed() uint64 { return max(g.hard.Commit, g.floor.Index, g.tried) }
 
-// live are the entries whose bodies are needed.
+// live returns the entries whose bodies are needed.
 func (g *modelGroup) live() (list []uint64) {
 	for i := range g.entries {
 		if !g.released[i] {
@@ -69,16 +68,16 @@ type modelEntry struct {
 	size int
 }
 
-// write is one record's worth of change, so that a crash falls between two.
+// write is the change that one record makes, so a crash always falls between two writes.
 type write struct {
 	group entry.GroupID
 	index uint64
 	entry modelEntry
 	hard  *HardState
 
-	refill  bool            // of the entry
+	refill  bool            // the entry comes from Refill
 	install *entry.Position // of a checkpoint that a leader has sent
-	forget  *life           // that begins with it
+	forget  *life           // the life that this Forget begins
 }
 
 func newModel() *model { return &model{groups: map[entry.GroupID]*modelGroup{}} }
@@ -137,7 +136,7 @@ func (g *modelGroup) refill(i uint64, e modelEntry) {
 	}
 }
 
-// raise moves the floor; what was refilled below it is not needed.
+// raise raises the floor and drops the refilled entries below it.
 func (g *modelGroup) raise(at entry.Position) {
 	g.floor = at
 	maps.DeleteFunc(g.refilled, func(i uint64, _ modelEntry) bool { return i <= at.Index })
@@ -173,8 +172,8 @@ func (w *model) clone() *model {
 	return c
 }
 
-// differs says where a log is not what the model is, "" if it is. Commits are
-// advisory: only term and vote count.
+// differs describes how a log differs from the model, or returns "". Commits are advisory: only
+// term and vote count.
 func (w *model) differs(l *Log) string {
 	for id, g := range w.groups {
 		_, last, ok := l.Bounds(id)
@@ -228,7 +227,7 @@ func (w *model) differs(l *Log) string {
 	return ""
 }
 
-// differs says what a log has of an earlier life, "" for nothing.
+// differs describes an entry that the log has kept from an earlier life, or returns "".
 func (f *life) differs(l *Log, id entry.GroupID) string {
 	for i := uint64(1); i <= f.top && f.ordinal > 0; i++ {
 		b, err := l.Read(id, i, nil)
@@ -250,8 +249,8 @@ type player struct {
 	files  *disk
 	o      Options
 
-	// Guarded by files.mu, since crashes look at it: the model as of the last
-	// append that is done, and the writes that are under way after it.
+	// done is the model as of the last finished append, and pending holds the writes in flight after
+	// it. files.mu guards them, since the crash hook reads them.
 	done    *model
 	pending []write
 	states  map[string]string // checkpoint state that may be found, by group/index
@@ -272,7 +271,7 @@ func (p *player) locked(fn func()) {
 	fn()
 }
 
-// current is the model with everything that was appended.
+// current returns the model with everything that was appended.
 func (p *player) current() *model {
 	var c *model
 	p.locked(func() {
@@ -323,7 +322,7 @@ func (p *player) append() {
 	}
 }
 
-// expect notes writes that are under way from here on, until done is called.
+// expect marks writes as in flight until done is called.
 func (p *player) expect(writes []write) (done func(error), ready <-chan struct{}) {
 	p.locked(func() {
 		p.pending = append(p.pending, writes...)
@@ -406,7 +405,7 @@ func (p *player) checkpoint() {
 func (p *player) reopen() {
 	mustClose(p.t, p.log)
 	p.moved += p.log.Stats().MovedBytes
-	closed := filepath.Join(p.t.TempDir(), "closed") // A copy: the disk has to know of all writes.
+	closed := filepath.Join(p.t.TempDir(), "closed") // Use a copy: writes must not bypass the simulated disk.
 	p.locked(func() { p.files.kill(p.t, closed) })
 	if d := p.differsAfterOpen(closed, p.done, nil); d != "" {
 		p.t.Fatalf("after closing: %s", d)
@@ -419,7 +418,7 @@ func (p *player) reopen() {
 	p.exact()
 }
 
-// releaseAgain says what was released before the log was opened.
+// releaseAgain repeats the releases from before the log was reopened.
 func (p *player) releaseAgain() {
 	for id, g := range p.done.groups {
 		p.log.ReleaseExcept(id, func(i uint64) bool { _, there := g.entries[i]; return there && !g.released[i] })
@@ -429,20 +428,20 @@ func (p *player) releaseAgain() {
 	}
 }
 
-// exact checks that the log holds live what the model does and no more.
+// exact checks that the log and the model have exactly the same live entries.
 func (p *player) exact() {
 	p.t.Helper()
 	for id, g := range p.done.groups {
 		var got []uint64
 		p.log.LiveEntries(id, 0, g.last, func(i uint64) bool { got = append(got, i); return true })
 		if want := g.live(); !slices.Equal(got, want) {
-			p.t.Fatalf("group %d: live are %v, want %v", id, got, want)
+			p.t.Fatalf("group %d: the live entries are %v, want %v", id, got, want)
 		}
 	}
 }
 
-// failPower checks, before a random step, that what a power failure leaves is
-// what was done, and a prefix of what was under way. It holds files.mu.
+// failPower returns a hook that simulates a power failure before random steps. All finished writes
+// and a prefix of the pending writes must survive. The hook runs under files.mu.
 func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 	return func(step, path string) error {
 		if random.IntN(12) > 0 || p.t.Failed() {
@@ -463,7 +462,7 @@ func (p *player) failPower(random *rand.Rand) func(step, path string) error {
 	}
 }
 
-// differsAfterOpen opens a directory and looks for the prefix that it is.
+// differsAfterOpen opens dir and compares its log with done plus some prefix of pending.
 func (p *player) differsAfterOpen(dir string, done *model, pending []write) string {
 	l, err := open(dir, p.o, fastFiles{})
 	if err != nil {
@@ -491,7 +490,7 @@ func (p *player) differsAfterOpen(dir string, done *model, pending []write) stri
 	return ""
 }
 
-// advance applies as many of the writes that were under way as a log has.
+// advance applies pending writes to the model until it matches the log.
 func (w *model) advance(l *Log, pending []write) string {
 	differs := w.differs(l)
 	for k := 0; differs != ""; k++ {
@@ -508,7 +507,7 @@ func (w *model) advance(l *Log, pending []write) string {
 	return ""
 }
 
-var twinSeeds = flag.Uint64("model.seeds", 6, "how many logs are played beside their models")
+var twinSeeds = flag.Uint64("model.seeds", 6, "number of seeds for the comparison with the model")
 
 func TestTheLogAgreesWithItsTwinThroughPowerFailures(t *testing.T) {
 	const steps = 300
@@ -547,13 +546,13 @@ func TestTheLogAgreesWithItsTwinThroughPowerFailures(t *testing.T) {
 			}
 			p.settle()
 			if d := p.done.differs(p.log); d != "" {
-				t.Fatal(d)
+				t.Fatalf("the log differs from the model: %s", d)
 			}
 			p.exact()
 			mustClose(t, p.log)
 			p.files.hook(nil)
 			if report, err := Verify(p.dir); err != nil || len(report.Damaged) > 0 || report.TornBytes > 0 {
-				t.Fatalf("%+v, %v", report, err)
+				t.Fatalf("Verify = %+v, %v, want no damage and no torn tail", report, err)
 			}
 			crashes += p.crashes
 			moved += p.moved + p.log.Stats().MovedBytes

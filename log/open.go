@@ -28,7 +28,7 @@ func open(dir string, o Options, files files) (_ *Log, err error) {
 		}
 	}
 	if err := avoidCopyOnWrite(filepath.Join(dir, segmentsName)); err != nil {
-		o.Logger.Warn("the file system copies what is written", "dir", dir, "error", err)
+		o.Logger.Warn("cannot turn off copy-on-write for the log", "dir", dir, "error", err)
 	}
 	lock, err := lockDirectory(dir, false)
 	if err != nil {
@@ -36,7 +36,7 @@ func open(dir string, o Options, files files) (_ *Log, err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = lock.Close() // the error that is returned tells more
+			_ = lock.Close() // the returned error matters more
 		}
 	}()
 	l := &Log{dir: dir, options: o, files: files, lock: lock, open: &fileCache{}}
@@ -54,7 +54,7 @@ func open(dir string, o Options, files files) (_ *Log, err error) {
 	return l, nil
 }
 
-// initIncarnation reads the incarnation, or makes that of a new data directory.
+// initIncarnation reads the incarnation, or creates one for a new data directory.
 func (l *Log) initIncarnation() (err error) {
 	if l.incarnation, err = incarnationOfLog(l.dir); err != nil {
 		return err

@@ -4,5 +4,5 @@ package log
 
 import "os"
 
-// openFile opens a file that exists. Meanwhile it can be renamed and removed.
+// openFile opens an existing file. The file can be renamed or removed while it is open.
 func openFile(path string, flag int) (*os.File, error) { return os.OpenFile(path, flag, 0) }

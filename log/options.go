@@ -10,20 +10,20 @@ import (
 type Policy uint8
 
 const (
-	// Always syncs every group commit before its appends are done: what was confirmed
-	// survives a power failure. The default.
+	// Always syncs every group commit before its appends are done, so confirmed appends survive a
+	// power failure. It is the default.
 	Always Policy = iota
-	// Interval syncs every FsyncInterval: a power failure loses what was confirmed in
-	// the last interval. A crash of the process alone loses nothing. Terms and votes
-	// are synced as with Always.
+	// Interval syncs every FsyncInterval: a power failure loses the appends confirmed in the last
+	// interval. A crash of the process alone loses nothing. Terms and votes are synced as with
+	// Always.
 	Interval
-	// Never leaves syncing to the operating system, and to the end of each segment: a
-	// power failure loses what was confirmed in the newest segment at most. Terms and
-	// votes are synced as with Always.
+	// Never syncs only at the end of each segment and leaves the rest to the operating system: a
+	// power failure loses at most the appends in the newest segment. Terms and votes are synced as
+	// with Always.
 	Never
 )
 
-// String is the policy's name on the command line.
+// String returns the policy's name on the command line.
 func (p Policy) String() string {
 	switch p {
 	case Always:
@@ -63,22 +63,22 @@ type Options struct {
 	// segment grows beyond it with its last record. It costs memory: tidwall/wal keeps
 	// the newest segment in memory. Default 8 MiB.
 	SegmentBytes int
-	// Fsync is when appends become durable. Default Always.
+	// Fsync decides when appends become durable. Default Always.
 	Fsync Policy
 	// FsyncInterval is the interval of the policy Interval. Default 100 ms.
 	FsyncInterval time.Duration
 	// SlackBytes is the constant in "disk <= 2 × live + constant". Up to two files of
 	// dropped segments are kept besides, for new segments. Default 64 MiB.
 	SlackBytes int64
-	// QueueBytes and QueueAppends bound what waits for the writer. Append blocks above
-	// either of them. Defaults 64 MiB and 4096.
+	// QueueBytes and QueueAppends bound the pending appends. Append blocks above either limit.
+	// Defaults 64 MiB and 4096.
 	QueueBytes   int
 	QueueAppends int
-	// Logger gets what was repaired and why the log has stopped. Default: none.
+	// Logger receives reports of repairs and the error that stops the log. Default: none.
 	Logger *slog.Logger
-	// Observe, if set, is called on the writer's goroutine after each group commit and
-	// each fsync, with the time that the fsync took (0 for none) and the bytes that were
-	// written (0 if these were synced later). It must not block.
+	// Observe, if set, is called on the writer's goroutine after each group commit and each fsync. It
+	// gets the duration of the fsync (0 if there was none) and the bytes written (0 for an fsync of
+	// earlier writes). It must not block.
 	Observe func(fsync time.Duration, bytes int)
 }
 

@@ -8,25 +8,25 @@ import (
 	"os"
 )
 
-// Preallocation. If an fsync follows a write that made the file grow, it also waits for
-// the file system's journal, which all who write to that disk share; that takes up to
-// twice as long. So records are written over bytes that the file already has:
-//   - A new segment takes over the file of a dropped one (spares.go).
-//   - Behind a small batch the writer writes zeros, for the next batches. Zeros for a whole
-//     segment at once, or written ahead in the background, were no quicker.
+// Preallocation. An fsync after a write that grew the file also waits for the file system's
+// journal, which all writers on the disk share. That takes up to twice as long. So records
+// overwrite bytes that the file already has:
+//   - A new segment reuses the file of a dropped one (spares.go).
+//   - After a small batch the writer appends zeros for the next batches. Zeroing a whole segment at
+//     once, or ahead of time in the background, was no faster.
 //
-// Neither can be mistaken for a record (see placeSeed). The rest is cut off when the
-// segment ends or the log is closed. After a crash it looks like a torn tail, which
-// opening cuts off.
+// Neither old bytes nor zeros can be mistaken for a record (see placeSeed). The unused bytes are
+// cut off when the segment ends or the log is closed. After a crash they look like a torn tail,
+// which Open cuts off.
 
 const (
-	// preallocateBytes is how many zeros are written behind a batch of up to
+	// preallocateBytes is how many zeros are written after a batch of up to
 	// maxPreallocateBatch bytes. For a larger batch the journal costs less than writing
 	// everything twice.
 	preallocateBytes    = 512 << 10
 	maxPreallocateBatch = 64 << 10
-	// zeroPage is how many zeros one call writes. The kernel may keep what one call
-	// wrote as one piece, and later write all of it again however little has changed.
+	// zeroPage is how many zeros one call writes. The kernel may cache the bytes of one call as a
+	// unit, and later rewrite the whole unit even if little has changed.
 	zeroPage = 4 << 10
 )
 
@@ -53,14 +53,14 @@ func (w *writer) moveToSpare(path string) error {
 	}
 	fresh := *library
 	*library = f // positioned at the end of the copy
-	// Windows replaces no file that the library has open.
+	// Windows can't replace a file that the library has open.
 	if err := fresh.Close(); err != nil {
 		return err
 	}
 	return w.log.files.rename(spare, path)
 }
 
-// preallocate writes zeros behind a small batch that has made the newest segment grow.
+// preallocate writes zeros after a small batch that has made the newest segment grow.
 func (w *writer) preallocate() error {
 	grown := w.cursor.size > w.allocated
 	w.allocated = max(w.allocated, w.cursor.size)
@@ -72,7 +72,7 @@ func (w *writer) preallocate() error {
 	for end := w.cursor.size + n; w.allocated < end; {
 		page := min(end, w.allocated/zeroPage*zeroPage+zeroPage) - w.allocated
 		if _, err := out.WriteAt(zeros[:page], w.allocated); err != nil {
-			// The disk may be full for the zeros and still have space for records.
+			// The disk may have no space for the zeros but still enough for records.
 			w.allocated += page
 			return w.truncateTail(w.cursor.size)
 		}

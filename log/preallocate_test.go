@@ -46,19 +46,19 @@ func TestNewSegmentsTakeThePlaceOfDroppedOnes(t *testing.T) {
 	})
 	passThrough(t, l, 1, 1000)
 	if n := len(spareFiles(t, dir)); n > maxSpares {
-		t.Errorf("%d spare files", n)
+		t.Errorf("%d spare files, want at most maxSpares", n)
 	}
 	mustClose(t, l)
 	if n := l.Stats().Compactions; n < uint64(reused) {
-		t.Errorf("%d segments are said to be dropped, and %d were used again", n, reused)
+		t.Errorf("Stats counts %d dropped segments, fewer than the %d that were reused", n, reused)
 	}
-	// What the compactor was late with is dropped in a burst, and not kept.
+	// A compactor that lags drops many segments at once, and can't keep them all as spares.
 	if segments := 1000 * 330 / small; reused < segments/2 {
-		t.Errorf("%d of %d segments lie in files that were there; %d were removed", reused, segments, dropped)
+		t.Errorf("%d of %d segments reuse a file, want at least half; %d were removed", reused, segments, dropped)
 	}
 	for _, path := range segmentFiles(t, dir) {
 		if bad, err := scanSegment(path, sequenceOf(t, path), func(record) error { return nil }); bad != nil || err != nil {
-			t.Errorf("%s after a clean close: %v, %v", path, bad, err)
+			t.Errorf("%s after a clean close: %v, %v, want only valid records", path, bad, err)
 		}
 	}
 	l = mustOpen(t, dir, Options{SlackBytes: 4 * small})
@@ -78,12 +78,12 @@ func sequenceOf(t testing.TB, path string) uint64 {
 			return first
 		}
 	}
-	t.Fatal(path)
+	t.Fatalf("%s is not a segment", path)
 	return 0
 }
 
-// Power fails at every step of a log whose segments lie in files of older ones.
-// All that was acknowledged is there, and nothing of an older segment.
+// The power fails at every step of a log that reuses segment files. All acknowledged entries
+// survive, and no record of an older segment reappears.
 func TestAPowerFailureInAReusedFile(t *testing.T) {
 	random := newRandom(t, 7)
 	dir := t.TempDir()
@@ -114,24 +114,24 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 	}
 	f.hook(nil)
 	if len(copies) < 50 {
-		t.Fatalf("%d crashes", len(copies))
+		t.Fatalf("%d crashes, want at least 50", len(copies))
 	}
 	for _, c := range copies {
 		again, err := open(c.dir, Options{SegmentBytes: small, SlackBytes: 4 * small}, fastFiles{})
 		if err != nil {
-			t.Fatalf("after %d: %v", c.acked, err)
+			t.Fatalf("opening after %d acknowledged entries: %v", c.acked, err)
 		}
 		_, last, _ := again.Bounds(1)
 		if last.Index < c.acked || last.Index > c.acked+1 {
-			t.Fatalf("opens to %v, acknowledged %d", last, c.acked)
+			t.Fatalf("the reopened log ends at %v, want the acknowledged index %d or the next", last, c.acked)
 		}
 		fill(t, again, 1, 1, last.Index+1, 30, 300)
 		mustClose(t, again)
 	}
 }
 
-// The power fails when a segment has begun in a spare file, and before its name is
-// durable: the spare is there again, with records of the segment that then begins anew.
+// The power fails after a segment has begun in a spare file, but before the rename is durable. The
+// spare reappears, and holds records of the segment that the next process begins again.
 func TestASpareOfAnEarlierProcessBringsNothingBack(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))
@@ -156,17 +156,17 @@ func TestASpareOfAnEarlierProcessBringsNothingBack(t *testing.T) {
 		}
 		return nil
 	})
-	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 11, 8, 300)}) // Not acknowledged when it fails.
+	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 11, 8, 300)}) // Not yet acknowledged when the power fails.
 	f.hook(nil)
 	if !done {
 		t.Fatal("no segment was begun")
 	}
 	l = mustOpen(t, lost, Options{})
 	if left := spareFiles(t, lost); len(left) > 0 {
-		t.Errorf("%v", left)
+		t.Errorf("the spare files %v remain after Open, want none", left)
 	}
 	_, last, _ := l.Bounds(1)
-	fill(t, l, 1, 2, last.Index+1, 1, 300) // Another leader's, acknowledged.
+	fill(t, l, 1, 2, last.Index+1, 1, 300) // An acknowledged entry from another leader.
 	killed := t.TempDir()
 	copyTree(t, lost, killed)
 	l = mustOpen(t, killed, Options{})
@@ -185,11 +185,11 @@ func TestARangeIsReadWhileItsEndIsWritten(t *testing.T) {
 		return nil
 	})
 	if err != nil || read != 10 {
-		t.Fatalf("%d entries, %v", read, err)
+		t.Fatalf("ReadRange read %d entries, %v, want 10", read, err)
 	}
 }
 
-// dirSyncs are files that tell of a directory's sync before it is done.
+// dirSyncs is a files that calls a hook before each directory sync.
 type dirSyncs struct {
 	fastFiles
 	before atomic.Pointer[func(dir string)]

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// queue has what waits for the writer, bounded in bytes and in appends. What the writer
-// has taken counts until it is finished.
+// queue holds the pending appends, bounded in bytes and in count. An append counts against the
+// bounds until the writer has finished it.
 type queue struct {
 	maxBytes, maxAppends int
 	wake                 chan struct{} // cap 1: there is something to take, or closed
@@ -16,19 +16,19 @@ type queue struct {
 		sync.Mutex
 		space   sync.Cond
 		waiting []item
-		taken   []item // what the writer has taken and not finished, oldest first
+		taken   []item // appends that the writer has taken and not finished, oldest first
 		bytes   int    // of waiting and taken
 		count   int
 		closed  bool
-		// progress is when the writer last finished something, relative to created.
-		// slowest is the longest time that this took lately, counted from the progress
-		// before it or from when the oldest item came.
+		// progress is when the writer last finished a batch, relative to created. slowest is the
+		// longest recent wait for progress, measured from the previous progress or from the arrival of
+		// the oldest item, whichever is later.
 		progress, slowest time.Duration
 	}
 }
 
 const (
-	// maxSlowest bounds queue.slowest: a disk that takes longer hangs.
+	// maxSlowest bounds queue.slowest: a disk that takes longer counts as hung.
 	maxSlowest = time.Second
 	// slowestMemory is roughly how long slowest is remembered.
 	slowestMemory = 10 * time.Second
@@ -37,7 +37,7 @@ const (
 type item struct {
 	Append
 	size   int           // bytes of its records
-	since  time.Duration // when it came, relative to queue.created
+	since  time.Duration // arrival time, relative to queue.created
 	refill bool          // from Log.Refill
 }
 
@@ -58,8 +58,8 @@ func appendSize(a Append) int {
 	return n
 }
 
-// push adds an append, after waiting for space. One that is larger than the bound is
-// added once nothing else waits. It returns false if the queue is closed.
+// push waits for space and adds an append. An append larger than the bound is added once the queue
+// is empty. push returns false if the queue is closed.
 func (q *queue) push(a Append, refill bool) bool {
 	it := item{Append: a, size: appendSize(a), refill: refill}
 	q.mu.Lock()
@@ -86,8 +86,8 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns all that waits, and takes an empty slice to fill next. closed means that
-// nothing more will come.
+// take returns all waiting appends, and keeps the slice empty to collect the next ones. closed
+// means that no more will come.
 func (q *queue) take(empty []item) (items []item, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -96,7 +96,7 @@ func (q *queue) take(empty []item) (items []item, closed bool) {
 	return items, q.mu.closed
 }
 
-// finished frees the space of what the writer has finished.
+// finished frees the space of the appends that the writer has finished.
 func (q *queue) finished(count, bytes int) {
 	q.mu.Lock()
 	if since, ok := q.stalledSince(); ok {
@@ -109,8 +109,8 @@ func (q *queue) finished(count, bytes int) {
 	q.mu.space.Broadcast()
 }
 
-// stalledSince is since when the writer has not finished anything; ok is false if
-// nothing waits. REQUIRES: mu held.
+// stalledSince returns the time from which the writer has made no progress; ok is false if no
+// append is pending. REQUIRES: mu held.
 func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	for _, items := range [][]item{q.mu.taken, q.mu.waiting} {
 		if len(items) > 0 {
@@ -120,8 +120,8 @@ func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	return 0, false
 }
 
-// noteProgress records that the writer has just finished something that it began at
-// since. REQUIRES: mu held.
+// noteProgress records that the writer has just finished work that was pending from the time since.
+// REQUIRES: mu held.
 func (q *queue) noteProgress(now, since time.Duration) {
 	forgotten := min(1, float64(now-q.mu.progress)/float64(slowestMemory))
 	q.mu.slowest = max(now-since, q.mu.slowest-time.Duration(forgotten*float64(q.mu.slowest)))
@@ -129,8 +129,7 @@ func (q *queue) noteProgress(now, since time.Duration) {
 	q.mu.progress = now
 }
 
-// pending returns since when the writer has not finished anything, how long that took
-// at most lately, and whether something waits.
+// pending implements Log.Pending.
 func (q *queue) pending() (since time.Time, slowest time.Duration, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

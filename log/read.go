@@ -21,7 +21,7 @@ const (
 type located struct {
 	place
 	file *segment
-	end  int64 // of the records in file when it was looked up: what follows may be preallocated
+	end  int64 // end of the file's records at lookup time; later bytes may be preallocated
 }
 
 // locate returns an entry's place.
@@ -53,8 +53,8 @@ func (l *Log) Read(id entry.GroupID, index uint64, dst []byte) ([]byte, error) {
 	return e.Payload, err
 }
 
-// ReadEntry is Read for the whole entry, with its Kind and its Term, which Log.Term
-// does not know below the floor.
+// ReadEntry is like Read, but also returns the entry's Kind and Term. Unlike Log.Term, it works
+// below the floor.
 func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, error) {
 	for {
 		at, err := l.locate(id, index)
@@ -81,7 +81,7 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 	}
 }
 
-// readAt reads bytes that a segment must have.
+// readAt fills b from a segment. A short read is damage.
 func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	err := l.open.readAt(s, b, offset)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -90,8 +90,8 @@ func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	return err
 }
 
-// movedAway reports whether an entry no longer lies where it was. That excuses a read
-// error: compaction drops a segment once its entries have moved.
+// movedAway reports whether an entry has left the given place. If so, a read error there is
+// harmless: compaction drops a segment once it has copied the entries.
 func (l *Log) movedAway(id entry.GroupID, index uint64, from located) bool {
 	at, err := l.locate(id, index)
 	return err != nil || !at.same(from.place)
@@ -157,7 +157,7 @@ func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) err
 type window struct {
 	file   *segment
 	offset int64
-	bytes  []byte // what has been read
+	bytes  []byte // the filled part of buffer
 	buffer []byte
 	large  []byte // for a record that is larger than buffer
 }

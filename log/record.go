@@ -17,8 +17,8 @@ const (
 	kindMoved     kind = 2 // an entry that compaction copied; only changes its place
 	kindHardState kind = 3 // term and vote, commit as index; payload: 8 bytes vote
 	kindSynced    kind = 4 // all records before it were synced before it was written
-	kindFront     kind = 5 // the segments before that of sequence index are dropped
-	kindRefill    kind = 6 // an entry for a checkpoint to come; the group's once the floor reaches it
+	kindFront     kind = 5 // the segments before the sequence in index are dropped
+	kindRefill    kind = 6 // an entry for a future checkpoint; joins the group once the floor reaches it
 )
 
 func (k kind) String() string {
@@ -70,11 +70,11 @@ func (r record) isEntry() bool {
 	return r.kind == kindEntry || r.kind == kindMoved || r.kind == kindRefill
 }
 
-// framed is how many bytes a record of this size takes in a segment, including
+// framed returns how many bytes a record of this size takes in a segment, including
 // tidwall/wal's length prefix.
 func framed(size int64) int64 { return size + int64(prefixLen(size)) }
 
-// prefixLen is the length of the uvarint before a record of this size.
+// prefixLen returns the length of the uvarint before a record of this size.
 func prefixLen(size int64) int {
 	n := 1
 	for ; size >= 0x80; size >>= 7 {
@@ -83,10 +83,10 @@ func prefixLen(size int64) int {
 	return n
 }
 
-// placeSeed is the initial value of a record's CRC. With it the checksum covers the
-// record's place, which is not stored. So bytes that are a valid record elsewhere are
-// invalid here: those of another segment in a reused file, or those of a log file
-// inside a message body. The mixing is that of splitmix64.
+// placeSeed returns the initial value of a record's CRC. It makes the checksum cover the record's
+// place, which is not stored. So a record is valid only where it was written: old records in a
+// reused file are invalid, and so is a log file inside a message body. The mixing function comes
+// from splitmix64.
 func placeSeed(segment uint64, offset int64) uint32 {
 	x := segment*0x9e3779b97f4a7c15 + uint64(offset)
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

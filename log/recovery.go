@@ -16,14 +16,14 @@ type recovery struct {
 	dir             string
 	files           files
 	logger          *slog.Logger
-	limit           int64 // bytes of a segment
+	limit           int64 // segment size in bytes
 	catalog         *catalog
 	side            sideIndex // of the newest segment
 	syncedRecordDue bool      // the newest record is not a synced record, so one has to follow
 	repaired        int64
 	tailRewritten   bool // rewriteTail was called
 
-	// The last gap between two segments, and the first sequence behind it.
+	// The last gap between two segments, and the first sequence after it.
 	gap    error
 	gapEnd uint64
 }
@@ -57,8 +57,8 @@ func (r *recovery) run() error {
 
 // loadSegments adds every record to the catalog, oldest segment first.
 func (r *recovery) loadSegments() error {
-	// The process that began the newest segment may have ended before its name was durable,
-	// and the side index of the one before it may be written below. See writeAndSync.
+	// The previous process may have died before the newest segment's name was durable. Sync it now,
+	// since the code below may write the preceding segment's side index. See writeAndSync.
 	if err := r.files.syncDir(r.catalog.dir); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *recovery) loadSegments() error {
 	}
 	if len(firsts) == 0 {
 		if len(indexes) > 0 || len(r.catalog.groups) > 0 {
-			return &DamagedError{File: r.catalog.dir, Reason: "no segment beside side indexes or checkpoints"}
+			return &DamagedError{File: r.catalog.dir, Reason: "no segment, although side indexes or checkpoints exist"}
 		}
 		return r.begin(1)
 	}
@@ -169,7 +169,7 @@ func (r *recovery) begin(first uint64) error {
 func (r *recovery) dropLeftovers() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {
-		return false, &DamagedError{File: filepath.Join(c.dir, segmentName(c.front)), Reason: "missing: it was never dropped"}
+		return false, &DamagedError{File: filepath.Join(c.dir, segmentName(c.front)), Reason: "missing, although compaction never dropped it"}
 	}
 	n := 0
 	for n < len(c.segments) && c.segments[n].first < c.front {

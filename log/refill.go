@@ -7,33 +7,32 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Refill is how a broker gets the bodies that a snapshot refers to: the live entries at
-// or below its position, for a mirror that is new or was away for long.
+// A mirror that is new or far behind uses Refill to store the bodies that a snapshot refers to: the
+// live entries at or below the snapshot's position.
 //
 //	broker that has them           broker that lacks them
 //	LiveEntries names them,
 //	ReadEntry reads them  ───────▶ Refill writes them, in any number of calls
-//	                               Checkpoint makes state and entries the group's at once
+//	                               Checkpoint installs state and entries atomically
 //
-// Until that Checkpoint a refilled entry is not the group's. Its record has a kind of
-// its own, for two reasons. Bounds and opening must not see a log with gaps. And the
-// entries that the group has at the same indexes must stay: it may have confirmed them
-// to a leader.
+// Until that Checkpoint, a refilled entry does not belong to the group. Its record has a separate
+// kind, for two reasons. First, Bounds and Open must not see a log with gaps. Second, the group's
+// own entries at the same indexes must stay, since the mirror may have acknowledged them to a
+// leader.
 //
-// A transfer that ends early, by a crash or the loss of the leader, leaves the refilled
-// entries where they are. They survive reopening and compaction, and the next transfer
-// skips them: a committed entry is the same whoever sends it. If the group's own log
-// reaches them first, the floor that passes them removes them.
+// If a crash or the loss of the leader interrupts a transfer, the refilled entries stay. They
+// survive reopening and compaction. The next transfer skips them, because a committed entry is the
+// same on every broker. If the group's own log reaches their indexes first, they are removed when
+// the floor passes them.
 
-// Refill writes live entries at or below the position of a checkpoint to come, in any
-// order. They must be committed. It skips entries that the group will have anyway:
-// refilled ones, and its own up to its commit. It does write an entry above the group's
-// commit, since Checkpoint discards the group's own there. Entries at or below the
-// present floor are the group's at once.
+// Refill writes live entries at or below the position of a future checkpoint, in any order. They
+// must be committed. Refill skips entries that are already refilled, or that the group has at or
+// below its commit. It does write entries above the group's commit, since Checkpoint discards the
+// group's own entries there. Entries at or below the current floor join the group immediately.
 //
-// Like Append it goes through the writer: it shares the group commit and the bounds,
-// payloads must not change until done, and done gets the error that has stopped the
-// log. If an entry fits no record, done gets ErrInvalidAppend before Refill returns.
+// Like Append, Refill goes through the writer and shares its group commit and bounds. Payloads must
+// not change until done is called. If the log has stopped, done gets that error. If an entry can't
+// be encoded, done gets ErrInvalidAppend before Refill returns.
 //
 // Read finds refilled entries, unless the group has one of its own at the index. Once a
 // Checkpoint has passed them they are live until Release or ReleaseExcept.
@@ -82,7 +81,7 @@ func (l *Log) liveWithin(dst []uint64, id entry.GroupID, chunk, after, upto uint
 	defer l.mu.RUnlock()
 	g := l.mu.known(id)
 	if g == nil {
-		return dst // It was forgotten meanwhile.
+		return dst // The group was forgotten meanwhile.
 	}
 	held := g.places.within(dst, chunk, after, upto)
 	return slices.DeleteFunc(held, func(i uint64) bool { return g.places.find(i).released })
@@ -128,8 +127,8 @@ func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replaceme
 	}
 }
 
-// replaceLog replaces the group's log by a checkpoint, and makes the refilled entries
-// below it the group's. The last element of replaced is this checkpoint's.
+// replaceLog replaces the group's log with a checkpoint, and adds the refilled entries below it to
+// the group. The last element of replaced belongs to this checkpoint.
 func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement) {
 	from := replaced[len(replaced)-1].from
 	for i := from; i <= g.last; i++ {
@@ -139,7 +138,7 @@ func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement
 	g.replaced = replaced
 	c.raiseFloor(g, at)
 	for n, refilled := range g.refilled.chunks {
-		// Most chunks are moved as a whole, so that readers wait little.
+		// Most chunks are adopted whole, so that readers are blocked only briefly.
 		if g.places.chunks[n] == nil && n < at.Index/chunkEntries {
 			g.places.chunks[n] = refilled
 			delete(g.refilled.chunks, n)

@@ -25,7 +25,7 @@ func mustRefill(t testing.TB, l *Log, g entry.GroupID, list ...Entry) {
 	}
 }
 
-// some are the entries of a group at these indexes.
+// some returns the entries of a group at these indexes.
 func some(g entry.GroupID, term uint64, size int, indexes ...uint64) []Entry {
 	var list []Entry
 	for _, i := range indexes {
@@ -47,7 +47,7 @@ func wantMissing(t testing.TB, l *Log, g entry.GroupID, indexes ...uint64) {
 	t.Helper()
 	for _, i := range indexes {
 		if _, err := l.Read(g, i, nil); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("entry %d/%d: %v", g, i, err)
+			t.Fatalf("entry %d/%d: %v, want ErrNotFound", g, i, err)
 		}
 	}
 }
@@ -66,10 +66,9 @@ func records(t testing.TB, dir, kind string) int {
 	return n
 }
 
-// A mirror has entries 1 to 20 of term 1, of which 4 are committed, and gets a
-// checkpoint at 50 of term 5. Its leader wrote 7 in term 1 and later ones in
-// term 5. In between, a crash leaves the old log, to which the transfer can
-// come again, or all that the checkpoint brings.
+// A mirror has entries 1 to 20 of term 1, of which 4 are committed, and gets a checkpoint at 50 of
+// term 5. Its leader wrote entry 7 in term 1 and later ones in term 5. A crash during the transfer
+// leaves either the complete checkpoint or the old log, which accepts a retry.
 func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
 	const size = 600
 	brought := slices.Concat(some(1, 1, size, 3, 7), some(1, 5, size, 9, 15, 30, 31, 50))
@@ -126,11 +125,11 @@ func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
 	f.hook(nil)
 	mustClose(t, l)
 	if n := records(t, dir, "refill"); n != len(brought)-1 {
-		t.Fatalf("%d refill records: 3 was there already", n)
+		t.Fatalf("%d refill records, want one per entry except for entry 3, which the log had", n)
 	}
 	l = mustOpen(t, dir, Options{})
 	installed(t, l)
-	// Compaction takes what was refilled along like any other.
+	// Compaction copies refilled entries like any others.
 	mustClose(t, l)
 	l = mustOpen(t, dir, Options{SlackBytes: small})
 	installed(t, l)
@@ -138,7 +137,7 @@ func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
 	installed(t, l)
 	mustClose(t, l)
 	if l.Stats().MovedBytes == 0 {
-		t.Fatal("nothing was moved")
+		t.Fatal("compaction copied no entry")
 	}
 	for k, dir := range crashed {
 		t.Run(fmt.Sprint("crash ", k), func(t *testing.T) {
@@ -148,21 +147,20 @@ func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
 				transfer(t, l)
 				mustClose(t, l)
 				if n := records(t, dir, "refill"); n != len(brought)-1 {
-					t.Fatalf("%d refill records: those of before are good", n)
+					t.Fatalf("%d refill records, want no duplicates from the retry", n)
 				}
 				l = mustOpen(t, dir, Options{})
 			}
 			installed(t, l)
 			mustClose(t, l)
 			if report, err := Verify(dir); err != nil || len(report.Damaged) > 0 {
-				t.Fatalf("%+v, %v", report, err)
+				t.Fatalf("Verify = %+v, %v, want no damage", report, err)
 			}
 		})
 	}
 }
 
-// churn writes and releases entries of a group until compaction has passed all
-// that was there before.
+// churn writes and releases entries of a group until compaction has dropped all earlier segments.
 func churn(t testing.TB, l *Log, g entry.GroupID) {
 	t.Helper()
 	_, last, _ := l.Bounds(g)
@@ -193,7 +191,7 @@ func TestAnUnfinishedRefillSurvivesCompactionAndIsNothingToTheGroup(t *testing.T
 	mustRefill(t, l, 1, some(1, 3, 500, 2, 20)...)
 	for range 3 {
 		if _, _, ok := l.Bounds(7); ok || slices.Contains(l.Groups(), 7) {
-			t.Fatal("what was refilled is taken for a log")
+			t.Fatal("a group with only refilled entries counts as known")
 		}
 		wantLast(t, l, 1, 1, 3)
 		wantEntry(t, l, 1, 1, 2, 30) // the group's own
@@ -231,16 +229,16 @@ func TestARefillThatTheLogOvertakesIsDropped(t *testing.T) {
 	mustCheckpoint(t, l, 1, 1, 5, "state")
 	mustCheckpoint(t, l, 1, 1, 10, "state")
 	if s := l.Stats(); both.Entries != 12 || s.Entries != 10 || s.LiveBytes >= both.LiveBytes {
-		t.Fatalf("%+v, before: %+v", s, both)
+		t.Fatalf("stats %+v, before: %+v, want 10 entries instead of 12, and fewer live bytes", s, both)
 	}
 	wantLive(t, l, 1, 0, 10, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
-	mustRefill(t, l, 1, some(1, 1, 300, 4, 9)...) // they are there
+	mustRefill(t, l, 1, some(1, 1, 300, 4, 9)...) // the log has these already
 	if s := l.Stats(); s.Entries != 10 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("stats %+v, want 10 entries", s)
 	}
 	l.Release(1, 4)
 	wantMissing(t, l, 1, 4)
-	mustRefill(t, l, 1, some(1, 1, 300, 4)...) // below the floor: the group's at once
+	mustRefill(t, l, 1, some(1, 1, 300, 4)...) // below the floor, so it joins the group at once
 	wantLive(t, l, 1, 2, 5, 3, 4, 5)
 }
 
@@ -262,8 +260,8 @@ func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
 	}
 }
 
-// What the first one replaced lies before the second one's, and was written
-// after what the first one brought.
+// The entries that the first checkpoint replaced have lower indexes than the second one replaces.
+// They were written after the first checkpoint's refilled entries.
 func TestAnInstalledCheckpointKeepsAwayWhatAnEarlierOneReplaced(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
@@ -282,13 +280,13 @@ func TestAnInstalledCheckpointKeepsAwayWhatAnEarlierOneReplaced(t *testing.T) {
 		wantCheckpoint(t, l, 1, 7, 22, "third")
 		mustClose(t, l)
 		if report, err := Verify(dir); err != nil || len(report.Damaged) > 0 || report.Checkpoints != 1 {
-			t.Fatalf("%+v, %v", report, err)
+			t.Fatalf("Verify = %+v, %v, want one checkpoint and no damage", report, err)
 		}
 		l = mustOpen(t, dir, Options{})
 	}
 }
 
-// Many chunks of the index, taken over whole or in part.
+// The group adopts many index chunks, some whole and some in part.
 func TestManyRefilledEntriesAreTakenOver(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SegmentBytes: 64 << 10})
@@ -322,11 +320,11 @@ func TestEntriesThatNoRecordCanHoldAreRefusedAlone(t *testing.T) {
 	l := mustOpen(t, dir, Options{})
 	for _, e := range []Entry{{Term: 1}, {Term: 1, Index: 1, Kind: maxEntryKind + 1}} {
 		if err := refill(l, 1, []Entry{{Term: 1, Index: 5}, e}); !errors.Is(err, ErrInvalidAppend) {
-			t.Fatalf("%+v: %v", e, err)
+			t.Fatalf("refilling %+v: %v, want ErrInvalidAppend", e, err)
 		}
 	}
 	wantMissing(t, l, 1, 5)
-	fill(t, l, 1, 1, 1, 1, 30) // it goes on
+	fill(t, l, 1, 1, 1, 1, 30) // the log still works
 	mustClose(t, l)
 	if err := refill(l, 1, some(1, 1, 30, 5)); !errors.Is(err, ErrClosed) {
 		t.Fatal(err)
@@ -354,12 +352,12 @@ func TestLiveEntriesAreThoseNotReleased(t *testing.T) {
 		return i < 200
 	})
 	if n != 2 {
-		t.Fatalf("called %d times", n)
+		t.Fatalf("fn was called %d times, want 2", n)
 	}
 }
 
-// A conflict that compaction moved while a checkpoint replaced it would be
-// newer than the replacement says.
+// If compaction copied a conflicting entry while a checkpoint replaced it, the copy would be too
+// new for the replacement to cover.
 func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)
@@ -373,7 +371,7 @@ func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	mustCheckpoint(t, l, 1, 2, 2, "installed")
 	mustForget(t, l, 1)
 	if held != 2 {
-		t.Fatal("compaction may run in between")
+		t.Fatal("compaction is not blocked while the log is replaced")
 	}
 }
 
@@ -385,7 +383,7 @@ func TestACheckpointIsNotDurableBeforeTheBodiesBelowIt(t *testing.T) {
 		f.hook(func(step, _ string) error {
 			tail, err := os.ReadFile(l.writer.tail.Name())
 			if step == "rename" && !bytes.Equal(f.mu.cached[f.relative(l.writer.tail.Name())].stored, tail) {
-				t.Error("not all is synced")
+				t.Error("the checkpoint is renamed before the newest segment is synced")
 			}
 			return err
 		})

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// tailed makes a log of synced entries 1…3, followed by one batch of two, and
-// returns the directory with the bytes and the offset at which that batch
-// begins. It is copied while open: nothing vouches for the last batch.
+// tailed makes a log of synced entries 1…3, followed by one batch of two. It returns the directory,
+// the newest segment's bytes, and the offset of that batch. The log is copied while open, so no
+// synced record follows the last batch.
 func tailed(t *testing.T) (dir string, tail []byte, batch int) {
 	t.Helper()
 	from := t.TempDir()
@@ -25,14 +25,14 @@ func tailed(t *testing.T) (dir string, tail []byte, batch int) {
 	return dir, mustRead(t, tailFile(t, dir))[:tailRecords(l)], batch
 }
 
-// tailRecords is how many bytes of the newest segment are records, and not preallocated.
+// tailRecords returns how many bytes of the newest segment are records, and not preallocated.
 func tailRecords(l *Log) int {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return int(l.mu.tail().size)
 }
 
-// wantRepaired opens a log with a torn tail, and checks that it goes on.
+// wantRepaired opens a log with a torn tail, and checks that it accepts new appends.
 func wantRepaired(t *testing.T, dir string, last uint64) {
 	t.Helper()
 	l := mustOpen(t, dir, Options{})
@@ -96,7 +96,7 @@ func TestWhatACrashLeavesAfterTheLastRecordIsCut(t *testing.T) {
 	t.Run("room", func(t *testing.T) {
 		dir, tail, _ := tailed(t)
 		if n := len(mustRead(t, tailFile(t, dir))); n <= len(tail) {
-			t.Fatalf("%d bytes, of records %d", n, len(tail))
+			t.Fatalf("the file has %d bytes, want more than the %d bytes of records", n, len(tail))
 		}
 		wantRepaired(t, dir, 5)
 	})
@@ -107,8 +107,8 @@ func TestWhatACrashLeavesAfterTheLastRecordIsCut(t *testing.T) {
 		wantRepaired(t, dir, 5)
 	})
 	t.Run("a hole with valid records behind it", func(t *testing.T) {
-		// The pages of one batch may reach the disk in any order: nothing of
-		// it was promised, so it is torn and not damaged.
+		// The pages of one batch may reach the disk in any order. The batch was never acknowledged, so
+		// it is torn and not damaged.
 		dir, tail, batch := tailed(t)
 		at := batch + int(framed(headerSize)) // after the synced record
 		clear(tail[at : at+10])
@@ -116,12 +116,12 @@ func TestWhatACrashLeavesAfterTheLastRecordIsCut(t *testing.T) {
 		wantRepaired(t, dir, 3)
 	})
 	t.Run("a synced record without its length", func(t *testing.T) {
-		// Its first byte may be the last of a sector that never reached the disk.
+		// The batch's first byte may be the last byte of a sector that never reached the disk.
 		dir, tail, batch := tailed(t)
 		tail[batch] = 0
 		mustWrite(t, tailFile(t, dir), tail)
 		if report, err := Verify(dir); err != nil || len(report.Damaged) > 0 {
-			t.Fatalf("Verify: %+v, %v", report, err)
+			t.Fatalf("Verify = %+v, %v, want no damage", report, err)
 		}
 		wantRepaired(t, dir, 3)
 	})
@@ -143,11 +143,11 @@ func TestAFlippedByteBeforeASyncedPointIsRefused(t *testing.T) {
 				t.Fatalf("refused %s at %d, want %s at %d", damaged.File, damaged.Offset, tailFile(t, dir), first)
 			}
 			if err := Inspect(dir, func(RecordInfo) error { return nil }); err == nil {
-				t.Fatal("Inspect passed over it")
+				t.Fatal("Inspect did not report the damage")
 			}
 			report, err := Verify(dir)
 			if err != nil || len(report.Damaged) != 1 {
-				t.Fatalf("Verify: %+v, %v", report, err)
+				t.Fatalf("Verify = %+v, %v, want one damaged file", report, err)
 			}
 			if !bytes.Equal(mustRead(t, tailFile(t, dir)), b) {
 				t.Fatal("a refused log was changed")
@@ -162,7 +162,7 @@ func TestAfterACleanCloseEveryFlippedByteIsRefused(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 2, 40), HardState: &HardState{Term: 1, Vote: 2}})
 	mustClose(t, l)
 	tail := mustRead(t, tailFile(t, dir))
-	for k := range len(tail) - int(framed(headerSize)) { // but for the closing record
+	for k := range len(tail) - int(framed(headerSize)) { // except for the closing record
 		b := bytes.Clone(tail)
 		b[k] ^= 0x15
 		mustWrite(t, tailFile(t, dir), b)
@@ -180,7 +180,7 @@ func sealed(t *testing.T) string {
 	}
 	mustClose(t, l)
 	if n := len(segmentFiles(t, dir)); n < 4 {
-		t.Fatalf("%d segments", n)
+		t.Fatalf("%d segments, want at least 4", n)
 	}
 	return dir
 }
@@ -202,7 +202,7 @@ func TestAMissingSegmentIsRefused(t *testing.T) {
 						t.Fatal(err)
 					}
 					if k == len(paths)-1 {
-						t.Skip("nothing is left that tells of the newest segment")
+						t.Skip("no remaining file reveals that the newest segment is missing")
 					}
 				}
 				damaged := wantDamage(t, again)
@@ -221,13 +221,13 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 	t.Run("cut off", func(t *testing.T) {
 		mustWrite(t, path, whole[:len(whole)-1])
 		if damaged := wantDamage(t, dir); damaged.File != path {
-			t.Fatal(damaged)
+			t.Fatalf("got %v, want damage in the changed segment", damaged)
 		}
 	})
 	t.Run("grown", func(t *testing.T) {
 		mustWrite(t, path, append(bytes.Clone(whole), 0))
 		if damaged := wantDamage(t, dir); damaged.File != path || damaged.Offset != int64(len(whole)) {
-			t.Fatal(damaged)
+			t.Fatalf("got %v, want damage at the end of the changed segment", damaged)
 		}
 	})
 	flipped := bytes.Clone(whole)
@@ -240,11 +240,11 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if damaged := wantDamage(t, again); filepath.Base(damaged.File) != filepath.Base(path) {
-			t.Fatal(damaged)
+			t.Fatalf("got %v, want damage in the changed segment", damaged)
 		}
 	})
 	t.Run("flipped, with side index", func(t *testing.T) {
-		// Opening does not read it; reading does, and never serves it.
+		// Open does not read the damaged payload. Read does, and returns an error.
 		l := mustOpen(t, dir, Options{})
 		bad := 0
 		for i := uint64(1); i <= 60; i++ {
@@ -256,11 +256,11 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 		}
 		err := l.ReadRange(1, 1, 60, func(Entry) error { return nil })
 		if bad != 1 || err == nil || !strings.Contains(err.Error(), path) {
-			t.Fatalf("%d entries refused, ReadRange: %v", bad, err)
+			t.Fatalf("%d entries refused, ReadRange: %v; want 1, and an error that names the file", bad, err)
 		}
 		mustClose(t, l)
 		if report, err := Verify(dir); err != nil || len(report.Damaged) == 0 {
-			t.Fatalf("%+v, %v", report, err)
+			t.Fatalf("Verify = %+v, %v, want damage", report, err)
 		}
 	})
 }
@@ -269,7 +269,7 @@ func TestSideIndexesAreBuiltAgain(t *testing.T) {
 	dir := sealed(t)
 	indexes, err := filepath.Glob(filepath.Join(dir, indexesName, "*"))
 	if err != nil || len(indexes) != len(segmentFiles(t, dir))-1 {
-		t.Fatalf("%d side indexes: %v", len(indexes), err)
+		t.Fatalf("%d side indexes, %v, want one per sealed segment", len(indexes), err)
 	}
 	want := mustRead(t, indexes[1])
 	for name, damage := range map[string]func() error{
@@ -290,7 +290,7 @@ func TestSideIndexesAreBuiltAgain(t *testing.T) {
 			}
 			mustClose(t, l)
 			if !bytes.Equal(mustRead(t, indexes[1]), want) {
-				t.Fatal("not built again")
+				t.Fatal("the side index was not rebuilt")
 			}
 		})
 	}
@@ -311,7 +311,7 @@ func TestTheNewestSegmentMayBeEmptyOrFull(t *testing.T) {
 	mustClose(t, l)
 	paths := segmentFiles(t, dir)
 	if len(paths) != 2 {
-		t.Fatalf("%d segments", len(paths))
+		t.Fatalf("%d segments, want 2", len(paths))
 	}
 	// A crash before the library has begun the next segment.
 	full := t.TempDir()

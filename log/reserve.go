@@ -6,33 +6,33 @@ import (
 	"path/filepath"
 )
 
-// Room for a full disk. Two files beside the segments take as much room as a segment each, and
-// are given up when it is needed:
-//   - "start" by the next start, which writes the newest segment anew (tail.go);
-//   - "release" as soon as the disk is full, for what makes room: acks, and the checkpoints
-//     after which compaction drops segments.
+// The log reserves space for a full disk in two files beside the segments. Each is as large as a
+// segment and is removed when its space is needed:
+//   - "start" is removed by the next Open, which rewrites the newest segment (tail.go).
+//   - "release" is removed as soon as the disk is full. This allows the writes that free space:
+//     acks, and the checkpoints that let compaction drop segments.
 //
-// They are named like spare files, so that every start removes them.
+// They are named like spare files, so that every Open removes them.
 
 const (
 	startReserve   = sparePrefix + "start"
 	releaseReserve = sparePrefix + "release"
 )
 
-// reserves says which of the two files are there.
+// reserves records which of the two files exist.
 type reserves struct{ start, release bool }
 
-// KeepReserve is to be told several times a second how many bytes the file system has free.
-// It keeps room for a full disk, or gives it up. One goroutine may call it, until Close.
+// KeepReserve creates or removes the reserve files, given the file system's free bytes. Call it
+// several times a second, from one goroutine, until Close.
 func (l *Log) KeepReserve(free int64) {
 	size, has := int64(l.options.SegmentBytes), &l.reserves
 	var err error
 	switch {
-	case has.release && free < size/8: // Sooner, who fills the disk would get it too.
+	case has.release && free < size/8: // If freed sooner, the process filling the disk would take it.
 		has.release = false
-		l.options.Logger.Warn("the disk is full: the log gives up the room that it kept for acks", "bytes", size)
+		l.options.Logger.Warn("the disk is full: the log frees the space that it reserved for acks", "bytes", size)
 		err = l.files.remove(filepath.Join(l.mu.dir, releaseReserve))
-	case !has.start && free >= 2*size: // The log needs room itself, after a start on a full disk too.
+	case !has.start && free >= 2*size: // Leave space for the log itself, even after a start on a full disk.
 		has.start = true
 		err = l.files.reserve(filepath.Join(l.mu.dir, startReserve), size)
 	case !has.release && free >= 4*size:
@@ -40,6 +40,6 @@ func (l *Log) KeepReserve(free int64) {
 		err = l.files.reserve(filepath.Join(l.mu.dir, releaseReserve), size)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.options.Logger.Warn("no room is kept for a full disk", "error", err)
+		l.options.Logger.Warn("cannot create or remove the reserve for a full disk", "error", err)
 	}
 }

@@ -20,7 +20,7 @@ func TestALogStartsOnAFullDisk(t *testing.T) {
 			fill(t, l, 1, 1, 1, 8, 300)
 			d.mu.room = room{limited: true}
 			l.KeepReserve(0)
-			for range 2 { // Others take what was given up.
+			for range 2 { // Other processes take the freed space.
 				d.mu.room.pages = 0
 				l.KeepReserve(0)
 			}
@@ -30,7 +30,7 @@ func TestALogStartsOnAFullDisk(t *testing.T) {
 			l, err := open(d.dir, Options{SegmentBytes: small}, d)
 			if !reserved {
 				if !errors.Is(err, syscall.ENOSPC) {
-					t.Fatalf("opened %v: %v", l, err)
+					t.Fatalf("open = %v, %v, want ENOSPC", l, err)
 				}
 				return
 			} else if err != nil {

@@ -13,7 +13,7 @@ import (
 
 const scanBuffer = 256 << 10
 
-// damage is where and why a segment's valid records end before its bytes do.
+// damage describes the first invalid record of a segment.
 type damage struct {
 	offset int64 // of the length prefix of the first bad record
 	reason error
@@ -141,12 +141,13 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 	return &damage{offset: s.offset, reason: fmt.Errorf(format, arguments...)}
 }
 
-// findSynced looks for a valid synced record at any byte behind the invalid record at bad.
+// findSynced looks for a valid synced record at any byte after the invalid record at bad.
 // If there is one, everything before it was durable. O(bytes), since the record is small.
 // Its checksum covers its place, so no message body can contain a valid one.
 func findSynced(path string, first uint64, bad int64) (at int64, found bool, err error) {
-	// A synced record that lost its length prefix, in the sector before, vouches for nothing
-	// but what is valid. No record is shorter than that one.
+	// The invalid record may itself be a synced record whose length prefix was lost with the previous
+	// sector. It vouches only for the valid records before it, so skip it. This can't skip another
+	// record, because none is shorter.
 	from := bad + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {

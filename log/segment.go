@@ -12,7 +12,7 @@ import (
 
 // segment is one file of tidwall/wal. Log.mu guards size, count and live.
 type segment struct {
-	id    uint32 // ordinal in this process, from 1, which places refer to
+	id    uint32 // ordinal in this process, from 1; places refer to it
 	first uint64 // sequence of its first record, from 1, which names its file
 	path  string
 	size  int64
@@ -31,17 +31,17 @@ func newSegment(dir string, id uint32, first uint64) *segment {
 // maxOpenSegments bounds the file descriptors for reading.
 const maxOpenSegments = 128
 
-// fileCache keeps up to maxOpenSegments segments open for reading. It closes the one
-// that was opened first.
+// fileCache keeps up to maxOpenSegments segments open for reading. When it is full, it closes the
+// segment that was opened first.
 type fileCache struct {
 	mu   sync.Mutex
-	ring []*segment // open or dropped segments, from next on in order of opening
+	ring []*segment // open or dropped segments in order of opening, starting at next
 	next int
 	done bool
 }
 
-// readAt reads len(b) bytes of s at offset. If another goroutine closes the file before
-// the read it is opened again. A segment that was dropped is os.ErrNotExist.
+// readAt reads len(b) bytes of s at offset. It reopens the file if another goroutine closes it
+// before the read. It returns os.ErrNotExist for a dropped segment.
 func (c *fileCache) readAt(s *segment, b []byte, offset int64) error {
 	for {
 		f, err := c.get(s)

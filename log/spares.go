@@ -19,7 +19,7 @@ const (
 // spares are files of dropped segments, for new segments to overwrite.
 type spares struct {
 	dir   string
-	limit int64 // of a file's size: one that has grown by a huge message is not kept
+	limit int64 // maximum file size; a file enlarged by a huge message is not kept
 
 	mu struct {
 		sync.Mutex
@@ -36,9 +36,9 @@ func newSpares(files files, dir string, segmentBytes int) (*spares, error) {
 	return &spares{dir: dir, limit: int64(segmentBytes) * 2}, removeSpares(files, dir)
 }
 
-// removeSpares removes the spare files of an earlier process. Such a file may have had
-// records of the segment that is to begin now, which were never confirmed. If it were
-// reused, a crash could bring back those that were not overwritten.
+// removeSpares removes the spare files of an earlier process. Such a file may hold unconfirmed
+// records of the very segment that begins next. If the file were reused, a crash could bring back
+// the records that were not yet overwritten.
 func removeSpares(files files, dir string) error {
 	found, err := os.ReadDir(dir)
 	for _, f := range found {
@@ -76,7 +76,7 @@ func (s *spares) bytes() (sum int64) {
 // bring the name back for a file whose bytes are no longer that segment.
 func (s *spares) drop(files files, segments []*segment) error {
 	s.mu.Lock()
-	free := maxSpares - len(s.mu.free) // Only the compactor adds any.
+	free := maxSpares - len(s.mu.free) // Only the compactor adds spares.
 	s.mu.Unlock()
 	var kept []spare
 	for _, old := range segments {

@@ -13,19 +13,19 @@ import (
 )
 
 var (
-	diskSeed  = flag.Uint64("disk.seed", 0, "play this seed alone")
-	diskSeeds = flag.Uint64("disk.seeds", 12, "how many logs are played on disks that fail")
+	diskSeed  = flag.Uint64("disk.seed", 0, "run only this seed")
+	diskSeeds = flag.Uint64("disk.seeds", 12, "number of seeds for the test with failing disks")
 )
 
-// faulty plays a log on a disk that fails, over many processes.
+// faulty runs a log on a failing disk, across many restarts.
 type faulty struct {
 	player
-	faults map[string]int // that stopped the log, by name
+	faults map[string]int // counts the faults that stopped the log, by name
 }
 
-// What a log has after a restart, its broker tells to others as durable. So after a
-// failed write or fsync, when there is room again, all that it then has is on the disk, and
-// so is all that it acknowledged before.
+// After a restart, a broker reports its whole log to other brokers as durable. So when a log
+// reopens after a failed write or fsync, all its entries must be on the disk, including every entry
+// that it acknowledged before.
 func TestWhatALogHasAfterARestartIsOnTheDisk(t *testing.T) {
 	faults := map[string]int{}
 	first, last := uint64(1), *diskSeeds
@@ -48,20 +48,20 @@ func TestWhatALogHasAfterARestartIsOnTheDisk(t *testing.T) {
 			mustClose(t, p.log)
 		})
 	}
-	t.Logf("seeds %d to %d; what ended processes: %v", first, last, faults)
+	t.Logf("seeds %d to %d; faults that stopped the log: %v", first, last, faults)
 	if len(faults) < 5 && last-first > 10 && !t.Failed() {
-		t.Error("not every fault was played")
+		t.Error("not every kind of fault occurred")
 	}
 }
 
-// boot starts a machine whose disk has what is in a directory, and the log on it.
+// boot simulates a machine whose disk holds the content of dir, and starts the log on it.
 func (p *faulty) boot(dir string) {
 	p.dir, p.files = dir, newDisk(p.t, dir)
 	p.files.mu.random = rand.New(rand.NewPCG(p.random.Uint64(), 1))
 	p.start()
 }
 
-// start opens the log, as a process does that starts, and compares it with the disk.
+// start opens the log as a new process would, and compares it with the disk.
 func (p *faulty) start() {
 	var err error
 	if p.o.Fsync == Always {
@@ -72,7 +72,7 @@ func (p *faulty) start() {
 	}
 	p.files.hook(nil)
 	if d := p.done.advance(p.log, p.pending); d != "" {
-		p.t.Fatalf("acknowledged, and gone: %s, pending %+v", d, p.pending)
+		p.t.Fatalf("acknowledged data is lost: %s, pending %+v", d, p.pending)
 	}
 	p.pending = nil
 	for k := range 3 {
@@ -82,13 +82,13 @@ func (p *faulty) start() {
 		}
 		p.locked(func() { p.files.losePower(p.t, lost, random) })
 		if d := p.differsAfterOpen(lost, p.done.clone(), nil); d != "" {
-			p.t.Fatal("the log has what the disk has not: ", d)
+			p.t.Fatal("the log has data that is not on the disk: ", d)
 		}
 	}
 	p.releaseAgain()
 }
 
-// live plays one process until its disk fails, or for a while.
+// live runs one process for a while, or until its disk fails.
 func (p *faulty) live() {
 	fault := p.fault()
 	for range 80 {
@@ -118,7 +118,7 @@ func (p *faulty) live() {
 	}
 }
 
-// fault has the disk fail in some time, and names how.
+// fault schedules a random disk fault and returns its name.
 func (p *faulty) fault() string {
 	after, kind := p.random.IntN(60), []string{"", "sync", "seal", "syncdir", "write", "store", "rename", "remove", "truncate", "full", "thin", "kill", "kill"}[p.random.IntN(13)]
 	switch kind {
@@ -149,12 +149,12 @@ func (p *faulty) fault() string {
 // end ends the process, perhaps with the machine, and starts the next one.
 func (p *faulty) end() {
 	var lost string
-	always := p.o.Fsync == Always // Or what was acknowledged may go with the cache.
+	always := p.o.Fsync == Always // Otherwise acknowledged data may be lost with the cache.
 	if always && p.random.IntN(3) == 0 {
 		lost = filepath.Join(p.t.TempDir(), "left")
 		p.locked(func() { p.files.losePower(p.t, lost, p.random) })
 	}
-	_ = p.log.Close() // Its error is what stopped it.
+	_ = p.log.Close() // Close returns the error that stopped the log.
 	if lost != "" {
 		p.boot(lost)
 		return
@@ -162,7 +162,7 @@ func (p *faulty) end() {
 	if always && p.random.IntN(3) == 0 {
 		p.files.evict(p.t)
 	}
-	for range p.random.IntN(3) { // It starts on a disk that still fails.
+	for range p.random.IntN(3) { // Start on a disk that still fails.
 		p.locked(func() { p.files.mu.killed = false })
 		l, err := open(p.dir, p.o, p.files)
 		if err == nil {

@@ -9,16 +9,14 @@ import (
 	"unsafe"
 )
 
-// syncData syncs f's data, and of its metadata only what is needed to read the data. It
-// leaves out the time of the last write, for which alone a file system would write its
-// journal.
+// syncData syncs f's data, and only the metadata needed to read it. It skips the modification time,
+// which would force the file system to write its journal.
 //
-// It uses Linux' asynchronous I/O (io_submit(2) with IOCB_CMD_FDSYNC), so that the
-// goroutine waits as it would for a socket. A thread that is blocked in fdatasync keeps
-// its processor from other goroutines until Go's monitor thread notices, and makes the
-// monitor look every 20 µs. In a broker that confirms one message at a time this took
-// more time than the messages. If the kernel has no such call, or forbids it, a thread
-// waits in fdatasync.
+// It uses Linux' asynchronous I/O (io_submit(2) with IOCB_CMD_FDSYNC), so that the goroutine waits
+// as it would for a socket. A thread that blocks in fdatasync holds its processor until Go's
+// monitor thread notices, and makes the monitor poll every 20 µs. In a broker that confirms one
+// message at a time, this cost more than handling the messages. If the kernel lacks or forbids the
+// call, syncData falls back to fdatasync.
 func syncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -58,7 +56,7 @@ type aioContext struct {
 	request control
 	list    [1]*control
 	event   event
-	lost    bool // a completion may still come for which nobody waits
+	lost    bool // an abandoned request may still complete
 }
 
 // control is struct iocb and event is struct io_event of linux/aio_abi.h.
@@ -85,7 +83,7 @@ const (
 	nonBlocking     = 0x800
 )
 
-// idleContexts are the contexts that are not in use: as many as ever synced at once.
+// idleContexts pools unused contexts. It grows to the peak number of concurrent syncs.
 var idleContexts struct {
 	sync.Mutex
 	idle []*aioContext
@@ -142,9 +140,9 @@ func newContext() (*aioContext, error) {
 	return a, nil
 }
 
-// probe returns an error if the kernel, or a sandbox, forbids to submit or to collect. It
-// has to be known before the first sync: one that was submitted and not collected may have
-// taken an error with it, which no fdatasync reports again.
+// probe returns an error if the kernel or a sandbox forbids io_submit or io_getevents. It must run
+// before the first sync: a sync whose result can't be collected may consume an error that no later
+// fdatasync reports.
 func (a *aioContext) probe() error {
 	if _, _, e := syscall.RawSyscall(syscall.SYS_IO_SUBMIT, a.context, 0, uintptr(unsafe.Pointer(&a.list))); e != 0 {
 		return e
@@ -162,8 +160,7 @@ func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false
 	err := a.ended.Read(func(uintptr) bool {
 		if !begun {
-			// Submit within Read, so that no completion is missed: one that comes before
-			// the wait begins would not wake it.
+			// Submit within Read: a completion that arrived before Read began would not wake it.
 			a.request = control{opcode: commandDataSync, file: uint32(fd), flags: flagNotify, notified: a.number}
 			a.list[0] = &a.request
 			n, _, e := syscall.RawSyscall(syscall.SYS_IO_SUBMIT, a.context, 1, uintptr(unsafe.Pointer(&a.list)))

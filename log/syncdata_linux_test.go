@@ -36,7 +36,7 @@ func TestSyncDataEndsWithWhatTheKernelSays(t *testing.T) {
 	if a := takeContext(); a == nil {
 		t.Log("this kernel syncs nothing asynchronously")
 	} else if a.put(); a.event.result != 0 {
-		t.Errorf("result %d", a.event.result)
+		t.Errorf("the completion's result is %d, want 0", a.event.result)
 	}
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestSyncDataEndsWithWhatTheKernelSays(t *testing.T) {
 	}
 	defer func() { _ = errors.Join(r.Close(), w.Close()) }()
 	if err := syncData(w); !errors.Is(err, syscall.EINVAL) {
-		t.Errorf("a pipe: %v", err)
+		t.Errorf("syncing a pipe: %v, want EINVAL", err)
 	}
 }
 
@@ -82,14 +82,14 @@ func TestSyncDataWorksInASandbox(t *testing.T) {
 				again := exec.Command(os.Args[0], "-test.run=^TestSyncDataWorksInASandbox$")
 				again.Env = append(os.Environ(), fmt.Sprintf("%s=%d %d", forbidden, call, code))
 				if out, err := again.CombinedOutput(); err != nil {
-					t.Errorf("%v\n%s", err, out)
+					t.Errorf("the sandboxed test process failed: %v\n%s", err, out)
 				}
 			})
 		}
 	}
 }
 
-// forbid has a system call fail from now on, in this whole process.
+// forbid makes a system call fail from now on, in the whole process.
 func forbid(t *testing.T, call, code uint32) {
 	t.Helper()
 	runtime.LockOSThread()

@@ -8,11 +8,10 @@ import (
 	"path/filepath"
 )
 
-// After a crash or a failed fsync, the newest segment may have records that are in the
-// kernel's cache and not on the disk. After a failed fsync another one reports success
-// and writes nothing, since the kernel regards the failed pages as written. So before
-// anything relies on these records, opening writes them to a new file, syncs it, and
-// renames it to the segment's name.
+// After a crash or a failed fsync, the newest segment may have records that are in the page cache
+// but not on the disk. Retrying a failed fsync reports success and writes nothing, since the kernel
+// regards the failed pages as written. So before anything relies on these records, Open writes them
+// to a new file, syncs it, and renames it to the segment's name.
 //
 // Two cheaper ways do not work:
 //   - Syncing, and then reading from the disk. There may be another cache below the
@@ -55,7 +54,7 @@ func (r *recovery) loadTail(s *segment) error {
 		return err
 	}
 	if bad != nil {
-		return &DamagedError{File: s.path, Offset: bad.offset, Reason: bad.Error() + ", before what was synced"}
+		return &DamagedError{File: s.path, Offset: bad.offset, Reason: bad.Error() + ", in data that was synced"}
 	}
 	if mark != nil {
 		if err := r.rewriteClosingRecord(s, mark); err != nil {
@@ -63,8 +62,8 @@ func (r *recovery) loadTail(s *segment) error {
 		}
 	}
 	if s.size >= r.limit {
-		// The crash came before the next segment began. If it begins here, the
-		// library does not have to load a segment that may have a huge body.
+		// The crash came before the next segment began. Begin it here, so that the library does not
+		// have to load a segment that may hold a huge body.
 		old := r.side
 		r.side = sideIndex{}
 		if err := r.begin(s.first + s.count); err != nil {
@@ -75,9 +74,8 @@ func (r *recovery) loadTail(s *segment) error {
 	return nil
 }
 
-// closingRecord returns the synced record at the end of a segment's file, with its
-// length prefix. It is there if the log was closed: everything before it is durable.
-// Otherwise nil.
+// closingRecord returns the synced record at the end of a segment's file, with its length prefix,
+// or nil if there is none. A clean Close writes this record, and everything before it is durable.
 func closingRecord(s *segment) ([]byte, error) {
 	f, err := openFile(s.path, os.O_RDONLY)
 	if err != nil {
@@ -143,8 +141,8 @@ func (r *recovery) rewriteTail(s *segment) error {
 	if err == nil {
 		err = r.files.sync(f)
 	}
-	if err = errors.Join(err, f.Close(), old.Close()); err != nil { // Windows replaces no open file.
-		return errors.Join(fmt.Errorf("writing the newest segment anew: %w", err), r.files.remove(path))
+	if err = errors.Join(err, f.Close(), old.Close()); err != nil { // Windows can't replace an open file.
+		return errors.Join(fmt.Errorf("rewriting the newest segment: %w", err), r.files.remove(path))
 	}
 	if err := r.files.rename(path, s.path); err != nil {
 		return err
@@ -152,9 +150,8 @@ func (r *recovery) rewriteTail(s *segment) error {
 	return r.files.syncDir(r.catalog.dir)
 }
 
-// copyRecords copies the valid records at the start of a segment. It does not use
-// io.Copy, which may have the kernel copy: some file systems then let both files share
-// the same blocks.
+// copyRecords copies the valid records at the start of a segment. It avoids io.Copy, which may copy
+// inside the kernel: some file systems then let both files share the same blocks.
 func (r *recovery) copyRecords(to *os.File, from io.Reader, s *segment, size int64) error {
 	bad, err := scanRecords(io.TeeReader(from, r.files.writer(to)), s.first, size, func(record) error { return nil })
 	if err != nil || bad == nil {
@@ -166,9 +163,9 @@ func (r *recovery) copyRecords(to *os.File, from io.Reader, s *segment, size int
 		return err
 	}
 	if found {
-		return &DamagedError{File: s.path, Offset: bad.offset, Reason: fmt.Sprintf("%v, before what the record at %d says was synced", bad, at)}
+		return &DamagedError{File: s.path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, at)}
 	}
-	r.logger.Info("cut what follows the last whole record: room for others, or a torn one", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)
+	r.logger.Info("cut off preallocated space or a torn record after the last whole record", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)
 	r.repaired += size - bad.offset
 	return r.files.truncate(to.Name(), bad.offset) // The reader was ahead of the last valid record.
 }

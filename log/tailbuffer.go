@@ -8,31 +8,29 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// tailSlack is the space in a tail buffer beyond five quarters of a segment's size, for
-// the record that brings the segment over its size. For a larger record the library
-// allocates a buffer of its own.
+// A tail buffer holds 1.25 segments plus tailSlack, to leave space for the record that overflows
+// the segment. For a larger record the library allocates its own buffer.
 const tailSlack = 256 << 10
 
 // buffered is a *wal.Log whose newest segment is kept in a buffer that we provide and
 // reuse.
 //
-// tidwall/wal v1.2.1 keeps the whole newest segment in memory, in a buffer that grows
-// from nothing for each segment. For each byte that is written it copied and allocated
-// five, which took a quarter of a broker's CPU time. It has no option for this, so we
-// put our buffer into the field where the library keeps its own, found by name and
-// type. With a version that has other fields the library works as usual, and a test
-// reports it.
+// tidwall/wal v1.2.1 keeps the whole newest segment in memory, in a buffer that starts empty for
+// each segment. Growing it allocated and copied five bytes per byte written, which took a quarter
+// of a broker's CPU time. The library has no option to avoid this, so we find its buffer field by
+// name and type and put our buffer there. If a version has different fields, the library uses its
+// own buffer, and a test fails.
 type buffered struct {
 	*wal.Log
-	limit    int // bytes of a segment
+	limit    int // segment size in bytes
 	segments *[]unsafe.Pointer
-	offset   uintptr // of a segment's buffer
+	offset   uintptr // of the buffer field in the library's segment struct
 	file     **os.File
-	buffer   []byte // that of tail, or unused if tail is nil
+	buffer   []byte // tail's buffer; unused if tail is nil
 	tail     unsafe.Pointer
 }
 
-// unbuffered is a *wal.Log with other fields than we know.
+// unbuffered is a *wal.Log whose fields we don't recognize.
 type unbuffered struct{ *wal.Log }
 
 func (unbuffered) tailFile() **os.File { return nil }
@@ -60,8 +58,8 @@ func bufferTail(l *wal.Log, segmentBytes int) appender {
 
 func (b *buffered) tailFile() **os.File { return b.file }
 
-// giveBack leaves the buffer its addresses, since the library counts a segment's bytes by its
-// length. The library reads what it has written only in methods that we don't call.
+// giveBack releases the buffer's pages but keeps the slice, whose length the library uses as the
+// segment's size. The library reads the content only in methods that we don't call.
 func (b *buffered) giveBack() { discard(b.buffer[:cap(b.buffer)]) }
 
 // WriteBatch implements appender. Only the log's writer uses the library, so that its
@@ -71,8 +69,8 @@ func (b *buffered) WriteBatch(batch *wal.Batch) error {
 	return b.Log.WriteBatch(batch)
 }
 
-// provide gives the buffer to the newest segment if that has just begun. The segment
-// before no longer needs it.
+// provide hands the buffer to a segment that has just begun. The previous segment no longer needs
+// it.
 func (b *buffered) provide() {
 	segments := *b.segments
 	tail := segments[len(segments)-1]

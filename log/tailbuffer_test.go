@@ -10,9 +10,8 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// The library's fields are where we look for them: one buffer serves all
-// segments, a record that is larger than it too, and what is on disk is what was
-// written.
+// The library has the fields that we expect. All segments share one buffer, a record larger than
+// the buffer works too, and the disk holds exactly the written records.
 func TestTailBuffer(t *testing.T) {
 	dir := t.TempDir()
 	a, err := osFiles{}.openWAL(dir, small)
@@ -21,7 +20,7 @@ func TestTailBuffer(t *testing.T) {
 	}
 	b, ok := a.(*buffered)
 	if !ok {
-		t.Fatal("tidwall/wal is not as it was: its tail segment grows by append again")
+		t.Fatal("the fields of tidwall/wal have changed: its tail segment grows by append again")
 	}
 	var want [][]byte
 	write := func(sizes ...int) {
@@ -50,11 +49,11 @@ func TestTailBuffer(t *testing.T) {
 	before := bytes.Count(b.buffer[:cap(b.buffer)], []byte{0})
 	b.giveBack()
 	if after := bytes.Count(b.buffer[:cap(b.buffer)], []byte{0}); runtime.GOOS == "linux" && (before == cap(b.buffer) || after < cap(b.buffer)-2*os.Getpagesize()) {
-		t.Errorf("of a buffer of %d bytes %d are zero, %d before it was given back", cap(b.buffer), after, before)
+		t.Errorf("the released buffer of %d bytes has %d zeros (%d before), want nearly all zeros only afterwards", cap(b.buffer), after, before)
 	}
 	write(10, 2000)
 	if !inBuffer() || unsafe.SliceData(b.buffer) != first {
-		t.Error("a segment lies elsewhere than in the one buffer")
+		t.Error("a segment does not use the shared buffer")
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)

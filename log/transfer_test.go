@@ -7,16 +7,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// transfer is a checkpoint with its live entries on its way to the player's
-// log. While there is one, the group's own log may go on, in terms that the
-// leader's has left behind, and commits nothing.
+// transfer is a checkpoint with its live entries in flight to the player's log. During a transfer
+// the group's own log may grow, but only in terms older than the leader's, and it commits nothing.
 type transfer struct {
 	at      entry.Position
-	entries map[uint64]modelEntry // the leader's, after what was committed here
+	entries map[uint64]modelEntry // the leader's entries above the local commit
 	live    []uint64
 }
 
-// transfer does a step of some group's.
+// transfer runs one step of a random group's transfer.
 func (p *player) transfer() {
 	id := entry.GroupID(p.random.IntN(3))
 	t := p.transfers[id]
@@ -25,7 +24,7 @@ func (p *player) transfer() {
 		p.settle()
 		p.transfers[id] = &transfer{entries: map[uint64]modelEntry{}}
 		p.extend(id)
-	case p.random.IntN(12) == 0: // cut short; another comes
+	case p.random.IntN(12) == 0: // interrupted; a new transfer follows
 		p.extend(id)
 	case p.random.IntN(16) == 0:
 		p.overtake(id)
@@ -35,13 +34,13 @@ func (p *player) transfer() {
 	}
 }
 
-// extend has the transfer be of a later checkpoint.
+// extend advances the transfer to a later checkpoint.
 func (p *player) extend(id entry.GroupID) {
 	g, t := p.current().group(id), p.transfers[id]
 	next := max(t.at.Index, g.committed()) + 1
 	term := t.at.Term + 1
 	if t.at.Index == 0 {
-		// Here the leader's log may go on as our own, up to some point.
+		// The leader's log may match ours for a few more entries.
 		for n := p.random.Uint64N(6); n > 0 && next <= g.last; n-- {
 			t.entries[next] = g.entries[next]
 			t.at = entry.Position{Term: g.entries[next].term, Index: next}
@@ -65,7 +64,7 @@ func (p *player) extend(id entry.GroupID) {
 	}
 }
 
-// refill brings some of what is missing; false when nothing is.
+// refill writes some of the missing entries. It returns false if none are missing.
 func (p *player) refill(id entry.GroupID) bool {
 	g, t := p.current().group(id), p.transfers[id]
 	var list []Entry
@@ -74,7 +73,7 @@ func (p *player) refill(id entry.GroupID) bool {
 		i := t.live[k]
 		e, theirs := t.entries[i]
 		if !theirs {
-			e = g.entries[i] // is skipped
+			e = g.entries[i] // Refill skips it
 		} else if _, there := g.refilled[i]; there && p.random.IntN(4) > 0 {
 			continue
 		}
@@ -97,7 +96,7 @@ func (p *player) refill(id entry.GroupID) bool {
 	return missing
 }
 
-// install has the transfer end as it should.
+// install completes the transfer.
 func (p *player) install(id entry.GroupID) {
 	g, t := p.done.group(id), p.transfers[id]
 	state := fmt.Sprintf("sent to %d at %v in life %d", id, t.at, g.life.ordinal)
@@ -112,7 +111,7 @@ func (p *player) install(id entry.GroupID) {
 		p.pending = nil
 	})
 	if d := p.done.differs(p.log); d != "" {
-		p.t.Fatal(d)
+		p.t.Fatalf("the log differs from the model: %s", d)
 	}
 	p.locked(func() {
 		for i := range g.entries {
@@ -127,7 +126,7 @@ func (p *player) install(id entry.GroupID) {
 	p.exact()
 }
 
-// overtake has the leader send its log after all.
+// overtake abandons the transfer: the leader sends its log entries instead.
 func (p *player) overtake(id entry.GroupID) {
 	g, t := p.current().group(id), p.transfers[id]
 	var list []Entry

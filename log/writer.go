@@ -13,12 +13,12 @@ import (
 const (
 	// batchBytes bounds one group commit. A larger append is written alone.
 	batchBytes = 4 << 20
-	// nearBoundBatchBytes takes its place while the disk is close to its bound.
+	// nearBoundBatchBytes replaces batchBytes while disk usage is close to its bound.
 	nearBoundBatchBytes = 512 << 10
 	// keepBytes is the largest batch whose buffer is kept for the next one.
 	keepBytes = 8 << 20
-	// reopenSegments is after how many dropped segments tidwall/wal is opened anew. It
-	// does not know that they were dropped, and keeps memory for each.
+	// reopenSegments is the number of dropped segments after which tidwall/wal is reopened. The
+	// library does not know that they were dropped, and keeps memory for each.
 	reopenSegments = 1024
 )
 
@@ -26,7 +26,7 @@ const (
 type writer struct {
 	log       *Log
 	wal       appender
-	tail      *os.File // our descriptor of the newest segment, which is synced
+	tail      *os.File // our descriptor of the newest segment, used for fsync
 	allocated int64    // size of that file: its records and preallocated bytes
 	tasks     chan *task
 	done      chan struct{}
@@ -38,14 +38,14 @@ type writer struct {
 	batch        batch
 	staged       []staged
 	bytes        int      // in batch
-	dirtyCommits []*group // those with commitDirty
-	commitOnly   []*group // those of whose hard state only the commit changed in this batch
+	dirtyCommits []*group // groups with commitDirty set
+	commitOnly   []*group // groups whose hard state changed only its commit in this batch
 
 	synced          bool // everything that was written is synced
-	syncedRecordDue bool // the newest segment has records that were synced, and no synced record behind them yet
+	syncedRecordDue bool // the newest segment was synced, and no synced record says so yet
 	mustSync        bool // the batch has something that must be synced at once
 	lastSync        time.Time
-	dropped         int // segments since the library was opened
+	dropped         int // segments dropped since the library was opened
 	calm            calm
 }
 
@@ -64,7 +64,7 @@ type task struct {
 	done  chan<- error // capacity 1
 }
 
-// movedRecord is a live entry that is to be copied to the end of the log.
+// movedRecord is a live entry that compaction copies to the end of the log.
 type movedRecord struct {
 	record
 	from    place
@@ -174,7 +174,7 @@ func (w *writer) stall() *task {
 			return nil
 		}
 	}
-	select { // a signal from before overBound became true
+	select { // discard a signal from before overBound became true
 	case <-m.relieved:
 	default:
 	}
@@ -235,9 +235,8 @@ func (w *writer) commit(items []item, t *task) {
 	}
 }
 
-// stage encodes a batch. What compaction moves has to come before the appends. One of
-// these may discard an entry by a conflict; a record behind it that moves the entry
-// would bring it back.
+// stage encodes a batch. Compaction's copies must come before the appends: an append may discard a
+// conflicting entry, and a later copy of that entry would bring it back.
 func (w *writer) stage(items []item, t *task) error {
 	if t != nil {
 		w.stageTask(t)
@@ -302,7 +301,7 @@ func (w *writer) stageAppend(a *Append) error {
 	return nil
 }
 
-// checkEntry returns an error if e fits no record.
+// checkEntry returns an error if e can't be encoded as a record.
 func checkEntry(id entry.GroupID, e *Entry) error {
 	if e.Index == 0 || int64(len(e.Payload)) > maxRecord-headerSize || e.Kind > maxEntryKind {
 		return fmt.Errorf("%w: group %d: index %d: kind %d, payload of %d bytes", ErrInvalidAppend, id, e.Index, e.Kind, len(e.Payload))
