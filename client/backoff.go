@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// backoff are pauses that double from least to most. A pause is drawn from the
-// upper half of its length, so that many clients don't come back at once.
+// backoff yields pauses that double from least to most. Each pause is jittered between half and all
+// of its length, so that clients don't all retry at once.
 type backoff struct {
 	least, most time.Duration
 	next        time.Duration
@@ -21,7 +21,7 @@ func (b *backoff) pause() time.Duration {
 
 func (b *backoff) reset() { b.next = 0 }
 
-// sleep waits for d, or returns why ctx has ended.
+// sleep waits for d. If ctx ends first, it returns ctx's cause.
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -23,12 +23,11 @@ const (
 	benchSize   = 1024
 )
 
-// BenchmarkPublish compares the SDK's producer with amqp091-go itself, one
-// goroutine and a window, against a broker that only confirms. "bare" publishes a
-// body and nothing else; "bare with headers" also what the SDK's messages carry
-// to be idempotent: an id, and two headers. What the SDK adds itself is seen by
-// setting "not idempotent" beside "bare with id", and "idempotent" beside "bare
-// with headers".
+// BenchmarkPublish compares the SDK's producer with plain amqp091-go, using one goroutine and a
+// window, against a broker that only confirms. "bare" publishes only a body. "bare with headers"
+// adds the id and the two headers that make the SDK's messages idempotent. To see the SDK's own
+// overhead, compare "not idempotent" with "bare with id", and "idempotent" with "bare with
+// headers".
 func BenchmarkPublish(b *testing.B) {
 	body := make([]byte, benchSize)
 	id := "p-ABTJVXGG4JHXAHGWYN3EOXDQ56-1000000"
@@ -94,10 +93,10 @@ func benchSync(b *testing.B, m client.Message) {
 // its turn.
 const overheadRound = 20_000
 
-// BenchmarkOverhead has amqp091-go and the SDK publish the same messages in turn,
-// a round each, so that whatever else the machine does meets both alike. It
-// reports the SDK's time and processor time over those of amqp091-go (the median
-// of all rounds, the broker's share in both) and its allocations more a message.
+// BenchmarkOverhead publishes the same messages with amqp091-go and with the SDK in alternating
+// rounds, so that background load affects both alike. It reports the SDK's wall and CPU time
+// relative to amqp091-go (medians of all rounds, including the broker's share), and its extra
+// allocations per message.
 func BenchmarkOverhead(b *testing.B) {
 	body := make([]byte, benchSize)
 	id := "p-ABTJVXGG4JHXAHGWYN3EOXDQ56-1000000"
@@ -143,7 +142,7 @@ func BenchmarkOverhead(b *testing.B) {
 			}
 			slices.Sort(times)
 			slices.Sort(cpus)
-			b.ReportMetric(0, "ns/op") // That of a round says nothing.
+			b.ReportMetric(0, "ns/op") // The time per round is meaningless.
 			b.ReportMetric(times[len(times)/2], "x-time")
 			b.ReportMetric(cpus[len(cpus)/2], "x-cpu")
 			b.ReportMetric(float64(more)/float64(len(times)*overheadRound), "allocs-more/msg")
@@ -151,13 +150,13 @@ func BenchmarkOverhead(b *testing.B) {
 	}
 }
 
-// spent is what a round took.
+// spent is the cost of one round.
 type spent struct {
 	took, cpu   time.Duration
 	allocations int64
 }
 
-// measured runs a round, after the garbage of the one before is gone.
+// measured collects garbage, then runs a round and returns its cost.
 func measured(round func(int)) (s spent) {
 	runtime.GC()
 	var before, after runtime.MemStats
@@ -170,7 +169,7 @@ func measured(round func(int)) (s spent) {
 	return s
 }
 
-// processorTime is what the process has used so far.
+// processorTime returns the CPU time that the process has used so far.
 func processorTime() time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -208,7 +207,7 @@ func bareRounds(b *testing.B, publishing func(int64) amqp091.Publishing) (round 
 	}, func() { conn.Close() }
 }
 
-// inOrder waits for confirms in their order, with a window before it.
+// inOrder waits for confirms in order. The returned channel's capacity acts as the window.
 func inOrder(b *testing.B) (pending chan<- *amqp091.DeferredConfirmation, wait func()) {
 	window := make(chan *amqp091.DeferredConfirmation, benchWindow)
 	done := make(chan struct{})
@@ -216,7 +215,7 @@ func inOrder(b *testing.B) (pending chan<- *amqp091.DeferredConfirmation, wait f
 		defer close(done)
 		for confirmation := range window {
 			if !confirmation.Wait() {
-				b.Error("nacked")
+				b.Error("a publish was nacked, want a confirm")
 			}
 		}
 	}()
@@ -243,16 +242,15 @@ func sdkRounds(b *testing.B, config client.ProducerConfig, m client.Message) (ro
 	}
 }
 
-// startNull starts a broker that confirms publishes, many at once, and does
-// nothing else: it takes as little as possible of the machine's cores.
+// startNull starts a broker that only confirms publishes, in batches, so that it uses as little CPU
+// as possible.
 func startNull(b *testing.B) (url string) {
 	f := startFake(b, nil)
 	f.serve = func(c *fakeConn) error { return c.serveNull() }
 	return f.url()
 }
 
-// serveNull answers as play does, until the first publish: from then on it only
-// counts them.
+// serveNull behaves like play until the first publish. From then on it only counts publishes.
 func (c *fakeConn) serveNull() error {
 	reader := amqp.NewReader(c.socket, 131072)
 	if err := reader.ProtocolHeader(); err != nil {

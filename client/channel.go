@@ -12,7 +12,7 @@ const (
 	sequenceHeader = "x-producer-sequence"
 )
 
-// returnsBuffer is how many returned messages may wait to be looked at.
+// returnsBuffer is how many returned messages a channel buffers.
 const returnsBuffer = 256
 
 // channel is a producer's AMQP channel over one connection. Only the producer's
@@ -20,11 +20,11 @@ const returnsBuffer = 256
 type channel struct {
 	*amqp.Channel
 	session *session
-	closed  chan *amqp.Error // gets why it was closed, and is closed
-	why     *amqp.Error      // what send has taken from closed
-	// returns get what no queue took. The library's reader puts a message in here
-	// before it settles its confirmation: who sees that has only to look here to
-	// know.
+	closed  chan *amqp.Error // receives the reason when the channel closes, and is then closed
+	why     *amqp.Error      // the reason, once send has received it from closed
+	// returns receives unroutable messages. The library's reader sends a return before it completes
+	// the message's confirmation. So once a confirmation is done, any return for it has already
+	// arrived.
 	returns chan amqp.Return
 }
 
@@ -40,17 +40,17 @@ func openChannel(s *session) (*channel, error) {
 		returns: ch.NotifyReturn(make(chan amqp.Return, returnsBuffer)),
 	}
 	if err := ch.Confirm(false); err != nil {
-		_ = ch.Close() // The first error tells more.
+		_ = ch.Close() // The first error matters more.
 		return nil, err
 	}
 	return c, nil
 }
 
-// encoder makes publishings of messages. Its headers are reused: a publishing is
-// good until the next.
+// encoder converts messages to publishings. It reuses its header table, so a publishing is valid
+// only until the next one.
 type encoder struct {
 	name     string
-	producer any // the name, boxed once; nil where it is not idempotent
+	producer any // the name, boxed once; nil if the producer is not idempotent
 	headers  Headers
 	ids      ids
 }
@@ -73,25 +73,24 @@ func (e *encoder) publish(ch *channel, m *Message, sequence int64) (*amqp.Deferr
 	return ch.PublishWithDeferredConfirm(m.Exchange, m.RoutingKey, !m.DropUnroutable, false, publishing)
 }
 
-// messageID is the id of a message that was given none: the same each time that
-// it is sent.
+// messageID returns the default id of a message. The id stays the same across retries.
 func messageID(producer string, sequence int64) string {
 	buffer := make([]byte, 0, maxShort)
 	return string(strconv.AppendInt(append(append(buffer, producer...), '-'), sequence, 10))
 }
 
-// idsAhead is how many ids are made at once.
+// idsAhead is how many ids are generated at once.
 const idsAhead = 64
 
-// ids are the message ids of consecutive sequences, cut from one string.
+// ids caches the message ids of consecutive sequences as slices of one string.
 type ids struct {
-	first  int64 // the sequence of the first; 0 before there are any
+	first  int64 // the sequence of the first id; 0 while the cache is empty
 	ends   [idsAhead + 1]int
 	text   string
 	buffer []byte
 }
 
-// of is the id of a sequence, made with those that follow it.
+// of returns the id of a sequence. On a miss it generates the next idsAhead ids.
 func (i *ids) of(producer string, sequence int64) string {
 	if i.first == 0 || sequence < i.first || sequence >= i.first+idsAhead {
 		i.first, i.buffer = sequence, i.buffer[:0]
@@ -115,8 +114,8 @@ func (e *encoder) headersOf(m *Message, sequence int64) Headers {
 	for name, value := range m.Headers {
 		e.headers[name] = value
 	}
-	// A message that was consumed and goes on has those of its first publisher:
-	// with them it would be taken for a copy, and dropped.
+	// A consumed message that is forwarded still has its first producer's headers. The broker would
+	// drop it as a duplicate.
 	delete(e.headers, producerHeader)
 	delete(e.headers, sequenceHeader)
 	if e.producer != nil {
@@ -129,8 +128,7 @@ func (e *encoder) headersOf(m *Message, sequence int64) Headers {
 	return e.headers
 }
 
-// open opens a channel over the current connection, once there is one. It
-// returns nil when the producer ends.
+// open waits for a connection and opens a channel on it. It returns nil if the producer stops.
 func (p *Producer) open() *channel {
 	pauses := backoff{least: p.client.config.MinBackoff, most: p.client.config.MaxBackoff}
 	for {
@@ -142,7 +140,7 @@ func (p *Producer) open() *channel {
 		if err == nil {
 			return ch
 		}
-		// Mostly the connection has broken meanwhile; else it has no channel left.
+		// Usually the connection has just broken; otherwise it has no free channel.
 		p.client.config.Logger.Debug("no channel to publish on", "broker", s.from.address, "reason", err)
 		if s.pause(p.running, pauses.pause()) != nil {
 			return nil

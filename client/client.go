@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Client is a producer's and consumer's way to a cluster, or to one broker. It
-// is made by Dial and may be used from many goroutines.
+// Client connects producers and consumers to a cluster or a single broker. Create one with Dial. It
+// is safe for concurrent use.
 type Client struct {
 	config    Config
 	endpoints *endpoints
@@ -16,13 +16,13 @@ type Client struct {
 	counts    counters
 	consuming *link
 
-	// running ends when the client is closed; users joins its consumers.
+	// running ends when the client is closed; users counts its running consumers.
 	running context.Context
 	cancel  context.CancelFunc
 	users   sync.WaitGroup
 
-	rooms   sync.Map      // opened by waitingRoom: of delayed messages
-	opening chan struct{} // has one while a room is declared
+	rooms   sync.Map      // waitingRoom → opened, for delayed messages
+	opening chan struct{} // semaphore, held while a room is being declared
 
 	mu struct {
 		sync.Mutex
@@ -30,16 +30,15 @@ type Client struct {
 		producers  map[*Producer]struct{}
 		closed     bool
 	}
-	ended chan struct{} // closed when Close has
+	ended chan struct{} // closed when Close has finished
 }
 
-// Dial connects to the first broker of a comma list of AMQP URLs that takes the
-// connection, and returns when it is ready. Each is tried once within ctx; the
-// error holds a *ConnectError for each. A login or a vhost that one refuses is
-// not tried at another. From then on the client reconnects by itself, until
-// Close.
+// Dial takes a comma-separated list of AMQP URLs, connects to the first broker that accepts, and
+// returns when the connection is ready. It tries each broker once within ctx; the error holds a
+// *ConnectError for each attempt. If a broker refuses the login or the vhost, Dial does not try the
+// rest. After Dial succeeds, the client reconnects automatically until Close.
 //
-// A URL has a broker's user and password; a comma in it is written %2C.
+// Each URL includes the user and password for its broker. Write a comma inside a URL as %2C.
 func Dial(ctx context.Context, urls string, config Config) (*Client, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -69,7 +68,7 @@ func (c *Client) openLink(ctx context.Context, role Role) (*link, error) {
 	return l, l.open(ctx)
 }
 
-// publishing returns the connection of producers, and makes it for the first.
+// publishing returns the producers' connection, and opens it on first use.
 func (c *Client) publishing(ctx context.Context) (*link, error) {
 	c.mu.Lock()
 	l, closed := c.mu.publishing, c.mu.closed
@@ -101,20 +100,17 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 	return fresh, nil
 }
 
-// Watch returns a channel that is told of every change of the client's
-// connections from now on, and closed with the client. A reader that falls
-// behind misses the oldest.
+// Watch returns a channel that receives every later change of the client's connections. It is
+// closed when the client closes. A reader that falls behind misses the oldest changes.
 func (c *Client) Watch() <-chan Status { return c.watchers.watch() }
 
-// Stats returns what the client has counted so far.
+// Stats returns the client's counters.
 func (c *Client) Stats() Stats { return c.counts.snapshot() }
 
-// Close ends the client in good order: consumers take nothing more and end when
-// their handlers have, producers wait for what is unconfirmed; then the
-// connections are closed. When ctx ends before that, the rest is cut short:
-// ctx's error is returned, unconfirmed messages fail with ErrClosed and what was
-// not acknowledged goes back to its queue. A second call waits for the first, as
-// long as its own ctx lets it.
+// Close shuts the client down gracefully. Consumers stop taking deliveries and wait for their
+// handlers, producers wait for pending confirms, and then the connections close. If ctx ends first,
+// Close returns its error: unconfirmed messages fail with ErrClosed, and unacknowledged deliveries
+// are requeued. A second call waits until the first has finished or its own ctx ends.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	first := !c.mu.closed
@@ -162,7 +158,7 @@ func (c *Client) shutdown(ctx context.Context) error {
 	return err
 }
 
-// wait waits for all of a group, or returns why ctx has ended.
+// wait waits for group. If ctx ends first, it returns ctx's cause.
 func wait(ctx context.Context, group *sync.WaitGroup) error {
 	done := make(chan struct{})
 	go func() {

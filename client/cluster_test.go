@@ -9,11 +9,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
 
-// startCluster starts three brokers, each with more of a command line.
+// startCluster starts three brokers with extra command-line arguments.
 func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 	t.Helper()
 	if testing.Short() || *onRabbitMQ {
-		t.Skip("-short, or -rabbitmq")
+		t.Skip("skipped with -short or -rabbitmq")
 	}
 	dir := t.TempDir()
 	binary, err := testcluster.Build(t.Context(), "..", dir)
@@ -30,8 +30,8 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 	return cluster
 }
 
-// A message is nacked, for want of a majority, and is there all the same once
-// there is one: only once, though it was published again.
+// A message is nacked because the cluster has no majority, and is republished. When the majority is
+// back, the queue holds the message exactly once.
 func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
 	cluster := startCluster(t, "--publish-timeout", "1500ms")
 	c := dial(t, cluster.Brokers[0].URL(), logged(t))
@@ -46,9 +46,9 @@ func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
 	for patient := deadline(t); c.Stats().Republished == 0; {
 		select {
 		case <-confirmation.Done():
-			t.Fatalf("ended without a majority: %v", confirmation.Err())
+			t.Fatalf("the publish ended without a majority: %v, want it still pending", confirmation.Err())
 		case <-patient.Done():
-			t.Fatal("not published again")
+			t.Fatal("the message was not republished")
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -61,12 +61,12 @@ func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
 		t.Error(err)
 	}
 	if got := bodies(take(t, c, "q")); got != "[x]" {
-		t.Errorf("got %s", got)
+		t.Errorf("the queue holds %s, want [x]", got)
 	}
 }
 
-// A client that knows one broker of three hears of the others, and outlives them
-// all, one at a time.
+// A client that is given one of three brokers learns of the others, and survives the loss of each
+// in turn.
 func TestAClientOfOneBrokerGoesOnWithTheClustersOthers(t *testing.T) {
 	cluster := startCluster(t)
 	config := logged(t)
@@ -92,9 +92,9 @@ func TestAClientOfOneBrokerGoesOnWithTheClustersOthers(t *testing.T) {
 		}
 	}
 	if got := len(take(t, c, "q")); got < 1+len(cluster.Brokers) {
-		t.Errorf("%d messages of %d", got, 1+len(cluster.Brokers))
+		t.Errorf("the queue holds %d messages, want at least %d", got, 1+len(cluster.Brokers))
 	}
 	if problems := cluster.Problems(); len(problems) > 0 {
-		t.Error(problems)
+		t.Errorf("the cluster reports problems: %v", problems)
 	}
 }

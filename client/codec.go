@@ -6,16 +6,16 @@ import (
 	"fmt"
 )
 
-// Codec turns values into bodies and back. It is used by many goroutines.
+// Codec converts values to bodies and back. It must be safe for concurrent use.
 type Codec interface {
-	// ContentType is that of the bodies.
+	// ContentType returns the content type of the encoded bodies.
 	ContentType() string
 	Marshal(value any) ([]byte, error)
 	// Unmarshal decodes into value, a pointer.
 	Unmarshal(body []byte, value any) error
 }
 
-// JSON is a Codec for whatever encoding/json takes.
+// JSON is a Codec for any value that encoding/json supports.
 var JSON Codec = jsonCodec{}
 
 type jsonCodec struct{}
@@ -24,7 +24,7 @@ func (jsonCodec) ContentType() string                    { return "application/j
 func (jsonCodec) Marshal(value any) ([]byte, error)      { return json.Marshal(value) }
 func (jsonCodec) Unmarshal(body []byte, value any) error { return json.Unmarshal(body, value) }
 
-// Raw is a Codec for []byte and string, which are the body.
+// Raw is a Codec that uses a []byte or string as the body, unchanged.
 var Raw Codec = rawCodec{}
 
 type rawCodec struct{}
@@ -60,8 +60,8 @@ type Sender[T any] struct {
 	template Message
 }
 
-// NewSender makes a Sender. The template says where messages go and what they
-// have besides a body and a content type.
+// NewSender returns a Sender. The template supplies each message's destination and properties. The
+// codec supplies the body and the default content type.
 func NewSender[T any](p *Producer, codec Codec, template Message) *Sender[T] {
 	if template.ContentType == "" {
 		template.ContentType = codec.ContentType()
@@ -69,7 +69,7 @@ func NewSender[T any](p *Producer, codec Codec, template Message) *Sender[T] {
 	return &Sender[T]{p, codec, template}
 }
 
-// Message is the message that a value makes, for changes before it is published.
+// Message encodes a value as a message, which the caller can change before publishing it.
 func (s *Sender[T]) Message(value T) (Message, error) {
 	m := s.template
 	body, err := s.codec.Marshal(value)
@@ -98,8 +98,8 @@ func (s *Sender[T]) SendAsync(ctx context.Context, value T) (Confirmation, error
 	return s.producer.PublishAsync(ctx, m)
 }
 
-// Decode makes a Handler of a function for values of one type. A body that can't
-// be decoded is rejected: trying again would not help.
+// Decode returns a Handler that decodes each body as a T and calls handle. It rejects a body that
+// can't be decoded, since a retry would not help.
 func Decode[T any](codec Codec, handle func(ctx context.Context, value T, d *Delivery) error) Handler {
 	return func(ctx context.Context, d *Delivery) error {
 		var value T

@@ -32,40 +32,40 @@ func TestTypedMessages(t *testing.T) {
 	stop := consume(t, c, "orders", client.ConsumerConfig{},
 		client.Decode(client.JSON, func(_ context.Context, o order, d *client.Delivery) error {
 			if d.ContentType != "application/json" || d.Type != "order" {
-				t.Errorf("got %+v", d.Message)
+				t.Errorf("the message is %+v, want JSON of type order", d.Message)
 			}
 			got <- o
 			return nil
 		}))
 	if o := await(t, got, "an order"); o != (order{1, 2.5}) {
-		t.Errorf("got %+v", o)
+		t.Errorf("the decoded order is %+v, want {1 2.5}", o)
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
 	if dead := take(t, c, "dead"); len(dead) != 1 || string(dead[0].Body) != "no order" {
-		t.Errorf("dead letters: %s", bodies(dead))
+		t.Errorf("dead letters: %s, want [no order]", bodies(dead))
 	}
 }
 
 func TestTheRawCodecTakesBytesAndText(t *testing.T) {
 	for _, value := range []any{[]byte("x"), "x"} {
 		if body, err := client.Raw.Marshal(value); err != nil || string(body) != "x" {
-			t.Errorf("%T: %q, %v", value, body, err)
+			t.Errorf("Marshal(%T) = %q, %v, want x", value, body, err)
 		}
 	}
 	if _, err := client.Raw.Marshal(1); err == nil {
-		t.Error("a number is encoded")
+		t.Error("Marshal accepted a number")
 	}
 	var asBytes []byte
 	var asText string
 	if client.Raw.Unmarshal([]byte("x"), &asBytes) != nil || client.Raw.Unmarshal([]byte("x"), &asText) != nil {
-		t.Error("not decoded")
+		t.Error("Unmarshal into *[]byte or *string failed")
 	}
 	if string(asBytes) != "x" || asText != "x" {
-		t.Errorf("got %q, %q", asBytes, asText)
+		t.Errorf("decoded %q and %q, want x twice", asBytes, asText)
 	}
 	if err := client.Raw.Unmarshal([]byte("x"), new(int)); err == nil {
-		t.Error("decoded into a number")
+		t.Error("Unmarshal accepted an *int")
 	}
 }

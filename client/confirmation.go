@@ -5,15 +5,14 @@ import (
 	"sync/atomic"
 )
 
-// Confirmation is the promise of what becomes of a message that was published
-// asynchronously.
+// Confirmation is the future result of an asynchronous publish.
 type Confirmation struct{ record *pending }
 
-// Done is closed when it is known what became of the message.
+// Done returns a channel that is closed when the result is known.
 func (c Confirmation) Done() <-chan struct{} { return c.record.promise.done() }
 
-// Err is nil for a confirmed message, else why it was not: what Publish would
-// return. It is nil before Done is closed.
+// Err returns the error that Publish would have returned, or nil for a confirmed message. It also
+// returns nil before Done is closed.
 func (c Confirmation) Err() error {
 	if c.record.promise.kept() {
 		return c.record.err
@@ -21,8 +20,8 @@ func (c Confirmation) Err() error {
 	return nil
 }
 
-// Wait waits for the end of the message, or of ctx: that gives up only the
-// waiting. It returns what Err does, or why ctx has ended.
+// Wait waits for the result and returns Err. If ctx ends first, Wait returns ctx's cause; the
+// publish itself continues.
 func (c Confirmation) Wait(ctx context.Context) error {
 	if c.record.promise.kept() {
 		return c.record.err
@@ -35,18 +34,18 @@ func (c Confirmation) Wait(ctx context.Context) error {
 	}
 }
 
-// promise is kept when a message has ended. Its channel is made for the first who
-// waits: a stream of messages mostly looks when they have ended.
+// promise signals that a message has its result; it is then "kept". The channel is allocated only
+// when a caller waits, since streaming publishers mostly check after the result is in.
 type promise struct{ channel atomic.Pointer[chan struct{}] }
 
-// keptChannel is the channel of all that were kept before anybody waited.
+// keptChannel is a closed channel that all kept promises share.
 var keptChannel = func() *chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return &c
 }()
 
-// done is closed when it is kept.
+// done returns a channel that is closed when the promise is kept.
 func (p *promise) done() <-chan struct{} {
 	if c := p.channel.Load(); c != nil {
 		return *c
@@ -58,7 +57,8 @@ func (p *promise) done() <-chan struct{} {
 	return *p.channel.Load()
 }
 
-// keep keeps it, once. What was written before is seen by who finds it kept.
+// keep marks the promise as kept; call it once. A goroutine that finds the promise kept also sees
+// all earlier writes.
 func (p *promise) keep() {
 	if c := p.channel.Swap(keptChannel); c != nil {
 		close(*c)
@@ -67,14 +67,14 @@ func (p *promise) keep() {
 
 func (p *promise) kept() bool { return p.channel.Load() == keptChannel }
 
-// recordsAhead is how many records are made at once. Who keeps a Confirmation
-// keeps those that were made with it, but not their messages.
+// recordsAhead is how many records are allocated at once. Holding a Confirmation retains all
+// records of its block, but not their messages.
 const recordsAhead = 32
 
-// block is what is left of records that were made at once.
+// block holds the unused records of one allocation.
 type block struct{ records []pending }
 
-// newRecord is a record of a message with a promise.
+// newRecord returns a record for m that reports its result through a promise.
 func (p *Producer) newRecord(m *Message) *pending {
 	b := p.blocks.Get().(*block)
 	if len(b.records) == 0 {

@@ -14,66 +14,64 @@ import (
 )
 
 const (
-	// idleTime is how long nothing must come until an UntilEmpty consumer asks
-	// whether its queue is empty.
+	// idleTime is how long an UntilEmpty consumer waits without a delivery before it asks whether its
+	// queue is empty.
 	idleTime = 50 * time.Millisecond
-	// refusedFor is how long a consumer that had its queue tries to get it back
-	// while the broker says no: another connection of ours may not have ended yet.
+	// refusedFor is how long a consumer retries when the broker refuses to resubscribe it. The broker
+	// may not have noticed yet that our previous connection is gone.
 	refusedFor = 30 * time.Second
 )
 
 // ConsumerConfig says how a consumer takes and settles deliveries. The zero
 // value of a field means its default.
 type ConsumerConfig struct {
-	// Name begins the consumer's tag, which brokers show. Default: "c".
+	// Name is the prefix of the consumer tag, which brokers display. Default: "c".
 	Name string
-	// Concurrency is how many deliveries are handled at once. Default 1: in the
-	// order of the queue. It is for Consume.
+	// Concurrency is how many deliveries Consume handles at once. Default 1, which preserves the
+	// queue's order.
 	Concurrency int
-	// Prefetch is how many deliveries may be here unsettled. Default: twice the
-	// concurrency, at least 64. Below 0 it has no bound.
+	// Prefetch is how many unsettled deliveries the consumer may hold. Default: twice the
+	// concurrency, at least 64. A negative value means no limit.
 	Prefetch int
-	// Retry is how a handler is called again after an error.
+	// Retry controls how a handler is retried after an error.
 	Retry Retry
-	// OnFailure is what becomes of a delivery whose last attempt failed.
+	// OnFailure decides how a delivery is settled when its last attempt fails.
 	OnFailure OnFailure
-	// Drain is how long running handlers may take after the consumer's end; then
-	// their contexts end too. Default 30 s.
+	// Drain is how long running handlers may continue after the consumer stops; then their contexts
+	// are cancelled. Default 30 s.
 	Drain time.Duration
-	// Exclusive is for the queue's only consumer.
+	// Exclusive makes this the queue's only consumer.
 	Exclusive bool
-	// Priority has consumers with a higher one served first.
+	// Priority ranks the consumer: the broker serves higher priorities first.
 	Priority int
-	// UntilEmpty ends the consumer once the queue is empty and all that came was
+	// UntilEmpty stops the consumer once the queue is empty and all received deliveries have been
 	// handed over.
 	UntilEmpty bool
-	// NoAck has the broker forget messages as it sends them: fast, and lost if
-	// anything goes wrong. Settling does nothing then.
+	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
+	// messages. Settling a delivery then does nothing.
 	NoAck bool
-	// Arguments are further ones for the broker.
+	// Arguments holds additional consumer arguments for the broker.
 	Arguments Headers
 }
 
-// OnFailure is what becomes of a delivery that a handler could not handle.
+// OnFailure says how to settle a delivery whose handler has failed.
 type OnFailure int
 
 const (
-	// ThenRequeue puts it back to its place in the queue: it will be delivered
-	// again.
+	// ThenRequeue requeues the message at its original position, so that it is delivered again.
 	ThenRequeue OnFailure = iota
-	// ThenDeadLetter rejects it: it goes where the queue's dead letters go, and is
-	// dropped where there is no such place.
+	// ThenDeadLetter rejects the message. It is dead-lettered, or dropped if the queue has no
+	// dead-letter exchange.
 	ThenDeadLetter
 )
 
-// Retry says how a handler is called again for a delivery after an error. It is
-// called by the same goroutine, so that with a concurrency of 1 the order is
-// kept: meanwhile that goroutine handles nothing else.
+// Retry controls how a handler is retried after an error. The same goroutine runs all attempts and
+// handles nothing else meanwhile, so a concurrency of 1 preserves the order.
 type Retry struct {
-	// Attempts is how often the handler is called at most. Default 3.
+	// Attempts is the maximum number of handler calls per delivery. Default 3.
 	Attempts int
-	// Min and Max bound the pauses between; they double and are jittered. Default
-	// 100 ms and 10 s.
+	// Min and Max bound the pause between attempts, which doubles, with jitter. Default 100 ms and 10
+	// s.
 	Min, Max time.Duration
 }
 
@@ -103,13 +101,12 @@ func (c ConsumerConfig) validate() error {
 		errs = append(errs, fmt.Errorf("client: Retry %+v: at least 1 attempt, and Min at most Max", c.Retry))
 	}
 	if c.Drain < 0 {
-		errs = append(errs, fmt.Errorf("client: Drain %v: not below 0", c.Drain))
+		errs = append(errs, fmt.Errorf("client: Drain %v: must not be negative", c.Drain))
 	}
 	return errors.Join(errs...)
 }
 
-// consumer takes a queue's deliveries over one connection after another, in the
-// goroutine of its user.
+// consumer receives a queue's deliveries across reconnects. It runs on the caller's goroutine.
 type consumer struct {
 	client *Client
 	config ConsumerConfig
@@ -148,8 +145,8 @@ func (k *consumer) arguments() amqp.Table {
 	return arguments
 }
 
-// enter counts a consumer in, for Close to wait for, and has it end with the
-// client.
+// enter registers a consumer, so that Close waits for it. The returned context ends when the client
+// closes.
 func (c *Client) enter(ctx context.Context) (_ context.Context, leave func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -166,8 +163,8 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, leave func(), er
 	}, nil
 }
 
-// whyEnded is ErrClosed where a consumer's context has ended with its client, nil
-// where its user has ended it.
+// whyEnded returns ErrClosed if closing the client ended a consumer's context, and nil if the
+// caller ended it.
 func whyEnded(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, ErrClosed) {
 		return ErrClosed
@@ -175,9 +172,8 @@ func whyEnded(ctx context.Context) error {
 	return nil
 }
 
-// Deliveries returns a queue's deliveries, over any number of connections, until
-// ctx ends or the loop does. The loop's body settles each delivery, or has it
-// settled before the loop ends: what is not goes back to the queue then.
+// Deliveries yields a queue's deliveries, across reconnects, until ctx ends or the loop exits.
+// Settle each delivery before the loop exits; unsettled deliveries are then requeued.
 //
 //	for d, err := range c.Deliveries(ctx, "orders", client.ConsumerConfig{}) {
 //		if err != nil {
@@ -187,8 +183,8 @@ func whyEnded(ctx context.Context) error {
 //		err = d.Ack()
 //	}
 //
-// The only error is the last one: the queue is gone, the broker refuses the
-// consumer, or the client is closed. A Concurrency has no effect here.
+// An error always ends the sequence. It means that the queue is gone, the broker refuses the
+// consumer, or the client is closed. Concurrency has no effect here.
 func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerConfig) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		k, err := c.newConsumer(queue, config)
@@ -214,10 +210,9 @@ func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerCo
 	}
 }
 
-// each calls yield with each delivery until ctx ends or yield returns false
-// (nil), the queue is empty where that is the end (nil), the client is closed
-// (ErrClosed), or it can't be consumed any more. Deliveries can be settled until
-// close.
+// each calls yield with each delivery. It returns nil when ctx ends, yield returns false, or an
+// UntilEmpty consumer finds the queue empty. It returns ErrClosed when the client closes, and
+// another error if the queue can't be consumed. Deliveries can be settled until close.
 func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 	for {
 		s, err := k.attach(ctx)
@@ -237,15 +232,15 @@ func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 	}
 }
 
-// close ends the current subscription: what was not settled goes back.
+// close ends the current subscription, which requeues its unsettled deliveries.
 func (k *consumer) close() {
 	if k.current != nil {
 		k.current.close()
 	}
 }
 
-// pump hands over the deliveries of one subscription. It reports whether that
-// was the consumer's end, and not only the subscription's.
+// pump yields the deliveries of one subscription. It returns true if the consumer has finished, and
+// false if only the subscription has ended.
 func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delivery) bool) (ended bool) {
 	var idle <-chan time.Time
 	if k.config.UntilEmpty {
@@ -277,7 +272,7 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 			if empty, err := s.empty(); err != nil || !empty {
 				continue // An error has closed the channel, and deliveries with it.
 			}
-			// What is on its way comes before the answer.
+			// Deliveries in flight arrive before the reply to the cancel.
 			s.cancel()
 			for d := range s.deliveries {
 				if !yield(s.delivery(&d)) {
@@ -289,7 +284,7 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 	}
 }
 
-// why is why the channel was closed; nil where the broker cancelled the consumer.
+// why returns the error that closed the channel, or nil if the broker cancelled the consumer.
 func (s *subscription) why() error {
 	select {
 	case err := <-s.closed:
@@ -301,7 +296,7 @@ func (s *subscription) why() error {
 	return nil
 }
 
-// attach subscribes over the current connection, as often as it takes.
+// attach subscribes on the current connection, with retries.
 func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 	pauses := backoff{least: k.client.config.MinBackoff, most: k.client.config.MaxBackoff}
 	var refused time.Time
@@ -322,7 +317,7 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 			if k.current == nil || time.Since(refused) > refusedFor || replyCode(err) == amqp.NotFound && len(mine) == 0 {
 				return nil, err
 			}
-			// A queue that went with its connection is made again.
+			// Redeclare the queue, which may have been deleted with the old connection.
 			if err := restore(ctx, conn, mine, k.client.config.DialTimeout, k.logger); err != nil {
 				k.logger.Debug("declare again", "reason", err)
 			}

@@ -44,7 +44,7 @@ func TestHandledDeliveriesAreAcknowledged(t *testing.T) {
 		t.Error(err)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("left: %s", bodies(left))
+		t.Errorf("the queue holds %s, want nothing", bodies(left))
 	}
 }
 
@@ -64,7 +64,7 @@ func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
 			body := string(d.Body)
 			calls[body]++
 			if calls[body] != d.Attempt {
-				t.Errorf("%s: attempt %d of %d", body, d.Attempt, calls[body])
+				t.Errorf("%s: Attempt is %d, want %d", body, d.Attempt, calls[body])
 			}
 			last := d.Attempt == 3
 			switch body {
@@ -111,13 +111,13 @@ func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
 		}
 	}
 	if !dead["fails"] || !dead["panics"] || !dead["rejected"] {
-		t.Errorf("dead letters: %v", dead)
+		t.Errorf("dead letters: %v, want fails, panics and rejected", dead)
 	}
 	if left := take(t, c, "work"); len(left) != 0 {
-		t.Errorf("left: %s", bodies(left))
+		t.Errorf("the queue holds %s, want nothing", bodies(left))
 	}
 	if s := c.Stats(); s.Retried != 6 || s.Rejected != 3 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want 6 retried and 3 rejected", s)
 	}
 }
 
@@ -138,12 +138,12 @@ func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
 		t.Error(err)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("left: %s", bodies(left))
+		t.Errorf("the queue holds %s, want nothing", bodies(left))
 	}
 }
 
-// At its end a consumer waits for its handlers, whose contexts live on, and puts
-// back what was not begun.
+// A stopping consumer waits for its handlers without cancelling their contexts, and requeues the
+// deliveries that no handler has started.
 func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3", "4", "5")
@@ -162,7 +162,7 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 	cancel()
 	select {
 	case err := <-ended:
-		t.Fatalf("ended with handlers running: %v", err)
+		t.Fatalf("Consume returned while handlers were running: %v", err)
 	default:
 	}
 	close(finish)
@@ -171,13 +171,13 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 	}
 	left := take(t, c, "q")
 	if got := bodies(left); got != "[3 4 5]" {
-		t.Errorf("left: %s", got)
+		t.Errorf("the queue holds %s, want [3 4 5]", got)
 	}
 }
 
-// A handler that blocks holds up one of the consumer's goroutines. When it
-// outlives the consumer its context ends after Drain; if it does not care, it is
-// left alone and its message goes back.
+// A blocked handler occupies one of the consumer's goroutines. When the consumer stops, the
+// handler's context ends after Drain. A handler that ignores this is abandoned, and its message is
+// requeued.
 func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
 	c := setup(t)
 	publish(t, c, "q", "heeds", "deaf", "other")
@@ -201,18 +201,18 @@ func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
 		})
 	}()
 	for range 3 {
-		await(t, begun, "a call of the handler") // Blocked ones don't hold up the others.
+		await(t, begun, "a call of the handler") // Blocked handlers don't hold up the others.
 	}
 	cancel()
 	if err := await(t, ended, "the end"); !errors.Is(err, client.ErrAbandoned) {
-		t.Errorf("got %v", err)
+		t.Errorf("Consume = %v, want ErrAbandoned", err)
 	}
 	if !heeded.Load() {
-		t.Error("the context has not ended")
+		t.Error("the handler's context was not cancelled")
 	}
 	close(release)
 	if got := bodies(take(t, c, "q")); got != "[heeds deaf]" {
-		t.Errorf("left: %s", got)
+		t.Errorf("the queue holds %s, want [heeds deaf]", got)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestALoopOverDeliveries(t *testing.T) {
 		case 1:
 			err = d.Ack()
 			if again := d.Ack(); !errors.Is(again, client.ErrSettled) {
-				t.Errorf("a second ack: %v", again)
+				t.Errorf("a second ack: %v, want ErrSettled", again)
 			}
 		case 2:
 			err = d.Reject()
@@ -244,7 +244,7 @@ func TestALoopOverDeliveries(t *testing.T) {
 		}
 	}
 	if left := bodies(take(t, c, "q")); left != "[4 6]" || fmt.Sprint(got) != "[1 2 3 4 5]" {
-		t.Errorf("got %v, left %s", got, left)
+		t.Errorf("received %v and left %s, want [1 2 3 4 5] and [4 6]", got, left)
 	}
 }
 
@@ -263,7 +263,7 @@ func TestALoopEndsWithItsContext(t *testing.T) {
 		cancel()
 	}
 	if left := take(t, c, "q"); len(left) != 1 || !left[0].Redelivered {
-		t.Errorf("left: %+v", left)
+		t.Errorf("the queue holds %+v, want one redelivered message", left)
 	}
 }
 
@@ -278,15 +278,14 @@ func TestWhatCantBeConsumedIsAnError(t *testing.T) {
 	}
 	nothing := func(context.Context, *client.Delivery) error { return nil }
 	if err := c.Consume(deadline(t), "missing", client.ConsumerConfig{}, nothing); code(err) != 404 {
-		t.Errorf("missing: %v", err)
+		t.Errorf("Consume on a missing queue: %v, want 404", err)
 	}
 	for _, err := range c.Deliveries(deadline(t), "missing", client.ConsumerConfig{}) {
 		if code(err) != 404 {
-			t.Errorf("missing: %v", err)
+			t.Errorf("Deliveries on a missing queue: %v, want 404", err)
 		}
 	}
-	// A queue that is deleted takes its consumers along, and they don't bring it
-	// back.
+	// Deleting a queue ends its consumers, and they don't redeclare it.
 	handled := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	publish(t, c, "q", "x")
@@ -301,11 +300,11 @@ func TestWhatCantBeConsumedIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := await(t, ended, "the consumer's end"); code(err) != 404 {
-		t.Errorf("deleted: %v", err)
+		t.Errorf("Consume on a deleted queue: %v, want 404", err)
 	}
 	for _, config := range []client.ConsumerConfig{{Concurrency: -1}, {Prefetch: 70000}, {Retry: client.Retry{Attempts: -1}}, {Drain: -1}} {
 		if err := c.Consume(deadline(t), "q", config, nothing); err == nil {
-			t.Errorf("%+v is accepted", config)
+			t.Errorf("the invalid config %+v was accepted", config)
 		}
 	}
 }
@@ -335,15 +334,14 @@ func TestConcurrentHandlersAckOutOfOrder(t *testing.T) {
 	slices.Sort(sent)
 	slices.Sort(got)
 	if !slices.Equal(got, sent) {
-		t.Errorf("got %v", got)
+		t.Errorf("handled %v, want %v", got, sent)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("left: %s", bodies(left))
+		t.Errorf("the queue holds %s, want nothing", bodies(left))
 	}
 }
 
-// Of two consumers the one that came first gets all, and the other what comes after
-// it has gone.
+// The first of two consumers gets all messages. The second takes over when the first leaves.
 func TestASingleActiveConsumer(t *testing.T) {
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "single", SingleActive: true})
@@ -377,6 +375,6 @@ func TestASingleActiveConsumer(t *testing.T) {
 	var refused *client.BrokerError
 	err := c.Consume(deadline(t), "single", client.ConsumerConfig{Exclusive: true}, func(context.Context, *client.Delivery) error { return nil })
 	if !errors.As(err, &refused) || refused.Code != 403 {
-		t.Errorf("an exclusive consumer: %v", err)
+		t.Errorf("an exclusive consumer: %v, want 403", err)
 	}
 }

@@ -12,8 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// declared are the declarations of a client, in their order, to be made again on
-// each new connection.
+// declared holds a client's declarations in order, to repeat them on each new connection.
 type declared struct {
 	mu struct {
 		sync.Mutex
@@ -31,8 +30,7 @@ func (d *declared) remember(item Declaration) {
 	d.mu.list = append(d.mu.list, item)
 }
 
-// forget drops a declaration, and the bindings that go with a queue or an
-// exchange.
+// forget drops a declaration. For a queue or an exchange it also drops the bindings.
 func (d *declared) forget(item Declaration) {
 	id := item.id()
 	d.mu.Lock()
@@ -45,7 +43,7 @@ func (d *declared) forget(item Declaration) {
 	})
 }
 
-// index is where a declaration is, or -1. REQUIRES: mu held.
+// index returns the position of a declaration, or -1. REQUIRES: mu held.
 func (d *declared) index(id declarationID) int {
 	return slices.IndexFunc(d.mu.list, func(other Declaration) bool { return other.id() == id })
 }
@@ -95,14 +93,12 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor is for how long a queue is waited for that the broker takes for
-// another connection's: that of a connection of ours whose end it has not
-// noticed yet.
+// lockedFor is how long restore retries a queue that is locked by another connection. That may be
+// our own previous connection, whose end the broker has not noticed yet.
 const lockedFor = 3 * time.Second
 
-// restore makes declarations on a new connection. What the broker refuses, it
-// logs and leaves out: whoever uses it will be told.
-// patience is how long it waits for a single answer.
+// restore repeats declarations on a new connection. It logs and skips a declaration that the broker
+// refuses; a later use of that object gets the error. patience is the timeout for each reply.
 func restore(ctx context.Context, s *session, list []Declaration, patience time.Duration, logger *slog.Logger) error {
 	pauses := backoff{least: 5 * time.Millisecond, most: 100 * time.Millisecond}
 	from, begun := 0, time.Now()
@@ -118,7 +114,7 @@ func restore(ctx context.Context, s *session, list []Declaration, patience time.
 			if err := sleep(ctx, pauses.pause()); err != nil {
 				return err
 			}
-			from = 0 // What the other connection takes along is made again.
+			from = 0 // Start over: the old connection's end may delete objects that were just declared.
 			continue
 		}
 		id := list[from+n].id()
@@ -128,18 +124,18 @@ func restore(ctx context.Context, s *session, list []Declaration, patience time.
 	return nil
 }
 
-// errNoAnswer says that a broker does not answer a declaration, though its
-// connection is well: it may have lost its majority.
+// errNoAnswer means that a broker does not answer a declaration although the connection is healthy.
+// The broker may have lost its majority.
 var errNoAnswer = errors.New("client: no answer to a declaration in time")
 
-// declareAll makes declarations until one fails or is not answered for as long as
-// patience, and returns how many it made.
+// declareAll makes declarations until one fails or gets no reply within patience. It returns how
+// many succeeded.
 func declareAll(ctx context.Context, s *session, list []Declaration, patience time.Duration) (int, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(patience, func() { cancel(errNoAnswer) })
 	defer late.Stop()
-	var made atomic.Int64 // The goroutine that counts may be left behind.
+	var made atomic.Int64 // Atomic, since the counting goroutine may outlive this call.
 	err := onChannel(ctx, s, func(ch *amqp.Channel) error {
 		for _, item := range list {
 			if err := item.declare(ch); err != nil {
@@ -153,8 +149,8 @@ func declareAll(ctx context.Context, s *session, list []Declaration, patience ti
 	return int(made.Load()), err
 }
 
-// onChannel runs fn with a channel of its own. It returns early when ctx ends;
-// fn ends with its call or with the connection then.
+// onChannel runs fn with a new channel. If ctx ends, onChannel returns early, and fn runs on until
+// its request completes or the connection closes.
 func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) error {
 	_, err := within(ctx, func() (struct{}, error) {
 		ch, err := s.conn.Channel()
@@ -167,8 +163,8 @@ func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) er
 	return err
 }
 
-// call runs fn with a channel of the consuming connection, again if the
-// connection breaks meanwhile: fn has to bear that.
+// call runs fn with a channel of the consuming connection. It retries if the connection breaks, so
+// fn must be safe to repeat.
 func (c *Client) call(ctx context.Context, fn func(*amqp.Channel) error) error {
 	for {
 		s, err := c.consuming.session(ctx)
@@ -184,15 +180,14 @@ func (c *Client) call(ctx context.Context, fn func(*amqp.Channel) error) error {
 		case <-s.done:
 			patience.Stop()
 		case <-patience.C:
-			return err // The connection is well: trying again would not help.
+			return err // The connection is healthy, so a retry would not help.
 		}
 	}
 }
 
-// Declare makes queues, exchanges and bindings, in their order, where they are
-// not there yet, and makes them again after each reconnect. It fails with a
-// *BrokerError where one is there with other properties (406) or not allowed
-// (403).
+// Declare creates the given queues, exchanges and bindings in order, unless they exist, and
+// declares them again after each reconnect. It returns a *BrokerError if an item exists with
+// different properties (406) or access is refused (403).
 func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		if err := item.validate(); err != nil {
@@ -217,8 +212,8 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	return nil
 }
 
-// warnOf logs which fields of a queue its broker takes and does not act on: who
-// relies on a limit should hear that there is none.
+// warnOf logs the fields of a queue that the broker accepts but ignores, so that the user does not
+// rely on them.
 func (c *Client) warnOf(item Declaration) {
 	q, is := item.(Queue)
 	if !is {
@@ -233,9 +228,8 @@ func (c *Client) warnOf(item Declaration) {
 	}
 }
 
-// Delete deletes queues, with what they hold, exchanges and bindings, and no
-// longer declares them after a reconnect. It is no error if one is not there.
-// Of a Queue and an Exchange only the name counts.
+// Delete deletes queues (with their messages), exchanges and bindings, and stops declaring them
+// after reconnects. A missing item is not an error. A Queue or an Exchange needs only its Name.
 func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		id := item.id()
@@ -262,7 +256,7 @@ func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 					return err
 				}
 				if missing {
-					return nil // That has closed the channel; the rest goes over another.
+					return nil // The error closed the channel; delete the rest on a new one.
 				}
 			}
 			return nil
@@ -287,15 +281,14 @@ func (c *Client) Purge(ctx context.Context, queue string) (dropped int, err erro
 	return dropped, err
 }
 
-// QueueInfo is how a queue is.
+// QueueInfo describes the state of a queue.
 type QueueInfo struct {
 	Name      string
-	Messages  int // that wait for a consumer
+	Messages  int // ready for delivery
 	Consumers int
 }
 
-// Inspect returns how a queue is. A *BrokerError with code 404 says that there
-// is none.
+// Inspect returns the state of a queue, or a *BrokerError with code 404 if it does not exist.
 func (c *Client) Inspect(ctx context.Context, queue string) (QueueInfo, error) {
 	if err := checkShort(shortString{"the queue's name", queue}); err != nil {
 		return QueueInfo{}, err

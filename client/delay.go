@@ -14,30 +14,30 @@ import (
 )
 
 const (
-	// maxDelay keeps the waiting rooms' Expires below what RabbitMQ takes, 2^32 ms.
+	// maxDelay keeps a waiting room's Expires below RabbitMQ's limit of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
-	// A waiting room that nobody has declared for its delay and roomSpare is
-	// deleted, with what is in it. Who sends to it declares it again after roomFresh;
-	// a message may be on its way to it for the rest of roomSpare.
+	// The broker deletes a waiting room and its messages if the room was not declared for its delay
+	// plus roomSpare. A producer redeclares the room after roomFresh, which leaves a message the rest
+	// of roomSpare to arrive there.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
 	// roomPrefix begins the names of waiting rooms.
 	roomPrefix = "mirrormq.delayed."
-	// delayBits are the leading bits of a delay that count: else there could be as
-	// many rooms as there are milliseconds.
+	// delayBits is the number of significant bits in a delay. Without rounding there could be one
+	// room per millisecond.
 	delayBits = 7
 )
 
-// waitingRoom is where the messages with one delay to one exchange wait: a fanout
-// exchange, which keeps their routing keys, and a queue behind it with the delay as
-// its TTL, whose dead letters go to the exchange. Brokers expire messages from the
-// head of a queue only, hence the room for each delay.
+// waitingRoom holds the delayed messages for one exchange and one delay. It consists of a fanout
+// exchange, which preserves routing keys, and a queue bound to it. The queue has the delay as its
+// TTL and dead-letters to the target exchange. Each delay needs its own room, because brokers
+// expire messages only at the head of a queue.
 type waitingRoom struct {
 	exchange string
 	delay    time.Duration // whole milliseconds, rounded up
 }
 
-// roomOf is the waiting room for a delay, which is rounded up by less than 1/64.
+// roomOf returns the waiting room for a delay, which is rounded up by less than 1/64.
 func roomOf(exchange string, delay time.Duration) waitingRoom {
 	ms := uint64((delay + time.Millisecond - 1) / time.Millisecond)
 	if drop := bits.Len64(ms) - delayBits; drop > 0 {
@@ -47,7 +47,7 @@ func roomOf(exchange string, delay time.Duration) waitingRoom {
 	return waitingRoom{exchange, time.Duration(ms) * time.Millisecond}
 }
 
-// name is that of both the room's exchange and its queue.
+// name returns the name that the room's exchange and queue share.
 func (r waitingRoom) name() string {
 	name := roomPrefix + strconv.FormatInt(r.delay.Milliseconds(), 10)
 	if r.exchange != "" {
@@ -56,8 +56,8 @@ func (r waitingRoom) name() string {
 	return name
 }
 
-// declare makes the room. The exchange that it is for has to be there: messages
-// would wait for nothing.
+// declare creates the room. It fails if the target exchange is missing, since messages would wait
+// only to be dropped.
 func (r waitingRoom) declare(ch *amqp.Channel) error {
 	if r.exchange != "" {
 		if err := ch.ExchangeDeclarePassive(r.exchange, "", true, false, false, false, nil); err != nil {
@@ -65,7 +65,7 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 		}
 	}
 	for _, item := range []Declaration{
-		// First, so that it does not expire meanwhile: the exchange goes with it.
+		// The queue comes first, so that it can't expire meanwhile and auto-delete the exchange.
 		Queue{Name: r.name(), TTL: r.delay, Expires: r.delay + roomSpare, DeadLetter: &DeadLetter{Exchange: r.exchange}},
 		Exchange{Name: r.name(), Kind: amqp.ExchangeFanout, AutoDelete: true},
 		Binding{Exchange: r.name(), Queue: r.name()},
@@ -77,20 +77,20 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 	return nil
 }
 
-// opened is when and over which connection a room was declared.
+// opened records when and on which connection a room was declared.
 type opened struct {
 	over *session
 	at   time.Time
 }
 
-// delay sends a message with a Delay to its waiting room instead.
+// delay redirects a message with a Delay to its waiting room.
 func (p *Producer) delay(ctx context.Context, m *Message) error {
 	if m.Delay == 0 {
 		return nil
 	}
 	room := roomOf(m.Exchange, m.Delay)
 	if len(room.name()) > maxShort {
-		return invalid("Exchange %q: its name is too long for one with a Delay", m.Exchange)
+		return invalid("Exchange %q: its name is too long for a message with a Delay", m.Exchange)
 	}
 	if err := p.openRoom(ctx, room); err != nil {
 		return err
@@ -99,8 +99,8 @@ func (p *Producer) delay(ctx context.Context, m *Message) error {
 	return nil
 }
 
-// withoutDeaths are the headers without those of earlier dead letterings, as of a
-// message that was consumed: a broker drops the dead letters that seem to go round.
+// withoutDeaths returns the headers without the dead-letter history that a consumed message may
+// carry. A broker drops dead letters that appear to be in a cycle.
 func withoutDeaths(headers Headers) Headers {
 	if _, dead := headers["x-death"]; !dead {
 		return headers
@@ -112,7 +112,7 @@ func withoutDeaths(headers Headers) Headers {
 	return headers
 }
 
-// openRoom has the room declared within ctx and the producer's Timeout.
+// openRoom declares the room if needed, within ctx and the producer's Timeout.
 func (p *Producer) openRoom(ctx context.Context, room waitingRoom) error {
 	if p.client.isOpen(room) {
 		return nil
@@ -145,14 +145,14 @@ func (p *Producer) openRoom(ctx context.Context, room waitingRoom) error {
 	return fmt.Errorf("%w: no queue for delayed messages: %w", ErrNotSent, err)
 }
 
-// isOpen reports whether a room was declared lately.
+// isOpen reports whether a room was declared recently, on the current connection.
 func (c *Client) isOpen(room waitingRoom) bool {
 	was, is := c.rooms.Load(room)
 	over := c.consuming.now()
 	return is && over != nil && was.(opened).over == over && time.Since(was.(opened).at) < roomFresh
 }
 
-// openRoom declares a room, unless it was declared lately: one at a time.
+// openRoom declares a room unless it is open. It declares only one room at a time.
 func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 	select {
 	case c.opening <- struct{}{}:
@@ -168,7 +168,7 @@ func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 		return err
 	}
 	c.rooms.Store(room, opened{over, now})
-	c.rooms.Range(func(key, value any) bool { // Those that are not used any more.
+	c.rooms.Range(func(key, value any) bool { // Forget rooms that are no longer used.
 		if now.Sub(value.(opened).at) > roomFresh {
 			c.rooms.CompareAndDelete(key, value)
 		}
@@ -177,7 +177,7 @@ func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 	return nil
 }
 
-// missed has the rooms declared again where a message came to one that is gone.
+// missed forces all rooms to be redeclared if a publish failed because its room is gone.
 func (c *Client) missed(r *pending, err error) {
 	if replyCode(err) == amqp.NotFound && strings.HasPrefix(r.message.Exchange, roomPrefix) {
 		c.rooms.Clear()

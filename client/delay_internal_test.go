@@ -18,7 +18,7 @@ func TestDelaysAreRoundedUp(t *testing.T) {
 		{1023 * time.Millisecond, 1024 * time.Millisecond},
 	} {
 		if got := roomOf("", c.delay).delay; got != c.want {
-			t.Errorf("%v: %v, want %v", c.delay, got, c.want)
+			t.Errorf("the delay %v is rounded to %v, want %v", c.delay, got, c.want)
 		}
 	}
 	rooms := make(map[waitingRoom]bool)
@@ -26,13 +26,13 @@ func TestDelaysAreRoundedUp(t *testing.T) {
 		room := roomOf("x", delay)
 		rooms[room] = true
 		if late := room.delay - delay; late < 0 || late > max(delay/64, time.Millisecond) {
-			t.Fatalf("%v: %v", delay, room.delay)
+			t.Fatalf("the delay %v is rounded to %v, want it rounded up by at most 1/64 or 1 ms", delay, room.delay)
 		}
 	}
 	if len(rooms) > 64*33 || roomOf("x", maxDelay).delay+roomSpare > (1<<32-1)*time.Millisecond {
-		t.Errorf("%d rooms", len(rooms))
+		t.Errorf("%d rooms; want at most 64*33, and the longest to expire within 2^32 ms", len(rooms))
 	}
 	if name := roomOf("", time.Minute).name() + " " + roomOf("x", time.Second).name(); name != "mirrormq.delayed.60416 mirrormq.delayed.1000.x" {
-		t.Error(name)
+		t.Errorf("the rooms are named %s, want mirrormq.delayed.60416 mirrormq.delayed.1000.x", name)
 	}
 }

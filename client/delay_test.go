@@ -10,8 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Delayed messages come when their time is over, the shortest first, as if they
-// had been published then.
+// Delayed messages arrive when their delay expires, shortest first, as if published at that time.
 func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 	c := setup(t)
 	declare(t, c, client.Exchange{Name: "later", Kind: "topic"}, client.Binding{Exchange: "later", Queue: "q", RoutingKey: "a.*"})
@@ -45,10 +44,10 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 			t.Errorf("got %q by %q with TTL %v, want %q by %q", d.RoutingKey, d.Exchange, d.TTL, want.key, want.exchange)
 		}
 		if took := time.Since(begun); took < want.after {
-			t.Errorf("%s came after %v", want.key, took)
+			t.Errorf("%s arrived after %v, before its delay expired", want.key, took)
 		}
 		if want.key == "a.fast" && (d.MessageID != "mine" || d.Priority != 3) {
-			t.Errorf("properties: %+v", d.Message)
+			t.Errorf("the message is %+v, want its id and priority unchanged", d.Message)
 		}
 		if err := d.Ack(); err != nil {
 			t.Error(err)
@@ -62,19 +61,19 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 func TestADelayThatCannotBe(t *testing.T) {
 	p := producer(t, setup(t), client.ProducerConfig{})
 	if err := p.Publish(deadline(t), client.Message{RoutingKey: "q", Delay: time.Second, TTL: time.Second}); !errors.Is(err, client.ErrInvalid) {
-		t.Errorf("with a TTL: %v", err)
+		t.Errorf("Delay with a TTL: %v, want ErrInvalid", err)
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(deadline(t), client.Message{Exchange: "nowhere", Delay: time.Second}); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("to an exchange that isn't there: %v", err)
+		t.Errorf("Delay with a missing exchange: %v, want 404", err)
 	}
 }
 
-// A room that somebody deletes costs one message an error, not those after it.
+// If a waiting room is deleted, one publish fails and later ones succeed.
 func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
-	// For no queue: the last one's delay ends when another test may have the broker.
+	// Route to no queue: another test may be using the broker when the last delay expires.
 	later := client.Message{RoutingKey: "nowhere", Delay: 20 * time.Millisecond}
 	if err := p.Publish(deadline(t), later); err != nil {
 		t.Fatal(err)
@@ -84,14 +83,14 @@ func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(deadline(t), later); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish to a deleted room = %v, want 404", err)
 	}
 	if err := p.Publish(deadline(t), later); err != nil {
 		t.Error(err)
 	}
 }
 
-// A message that was a dead letter of the queue that it goes to does not go round.
+// A dead letter that is delayed back to its original queue is not dropped as a cycle.
 func TestADeadLetterCanBeDelayed(t *testing.T) {
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -105,7 +104,7 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d.Headers["kept"] != "yes" || d.Headers["x-first-death-queue"] == "q" || headers["x-first-death-queue"] != "q" {
-			t.Errorf("headers %v of %v", d.Headers, headers)
+			t.Errorf("delivered headers %v, caller's headers %v; want the old deaths removed only from the delivered ones", d.Headers, headers)
 		}
 		if err := d.Ack(); err != nil {
 			t.Error(err)
@@ -114,7 +113,7 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 	}
 }
 
-// Who waits for a room is not kept longer than told.
+// Declaring a waiting room respects the timeout, the context and Close.
 func TestADelayEndsWithItsTime(t *testing.T) {
 	f := startFake(t, confirmAll)
 	f.ignored = amqp.IDQueueDeclare
@@ -122,16 +121,16 @@ func TestADelayEndsWithItsTime(t *testing.T) {
 	p := producer(t, c, client.ProducerConfig{Timeout: 50 * time.Millisecond})
 	later := client.Message{RoutingKey: "q", Delay: time.Second}
 	if err := p.Publish(deadline(t), later); !errors.Is(err, client.ErrNotSent) || !errors.Is(err, client.ErrTimeout) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNotSent and ErrTimeout", err)
 	}
 	ended, cancel := context.WithCancel(deadline(t))
 	p = producer(t, c, client.ProducerConfig{})
 	time.AfterFunc(10*time.Millisecond, cancel)
 	if err := p.Publish(ended, later); !errors.Is(err, client.ErrNotSent) || !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNotSent and context.Canceled", err)
 	}
 	time.AfterFunc(10*time.Millisecond, func() { _ = p.Close(deadline(t)) })
 	if err := p.Publish(deadline(t), later); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrClosed", err)
 	}
 }

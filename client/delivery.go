@@ -1,15 +1,13 @@
 package client
 
-// Delivery is a message that was delivered from a queue. It is settled once: by
-// the handler's result, or by Ack, Reject or Requeue. Settling tells the broker
-// soon, not at once; when the connection breaks before that, the message is
-// delivered again.
+// Delivery is a message that was delivered from a queue. It is settled once: by the handler's
+// result, or by Ack, Reject or Requeue. The settlement is sent asynchronously; if the connection
+// breaks first, the message is delivered again.
 type Delivery struct {
 	Message
-	// Queue is where it came from.
+	// Queue is the queue that delivered the message.
 	Queue string
-	// Redelivered says that it, or another delivery of the same message, may have
-	// been handled before.
+	// Redelivered means that the message may have been handled before.
 	Redelivered bool
 	// Attempt counts the handler's calls for this delivery, from 1.
 	Attempt int
@@ -19,12 +17,12 @@ type Delivery struct {
 	settled      bool
 }
 
-// Ack takes the message out of its queue. The error is ErrSettled, or ErrStale
-// if the message is to be delivered again.
+// Ack removes the message from its queue. It returns ErrSettled if the delivery is already settled,
+// or ErrStale if the connection is gone and the message will be delivered again.
 func (d *Delivery) Ack() error { return d.settle(ack) }
 
-// Reject takes the message out of its queue, to where the queue's dead letters
-// go. Without a dead-letter exchange it is dropped.
+// Reject removes the message from its queue and dead-letters it. Without a dead-letter exchange the
+// message is dropped.
 func (d *Delivery) Reject() error { return d.settle(reject) }
 
 // Requeue puts the message back to its place in the queue, for any consumer.
@@ -54,5 +52,5 @@ func (d *Delivery) settle(how settlement) error {
 	return nil
 }
 
-// stale says that the delivery's connection is gone.
+// stale reports whether the delivery's connection is gone.
 func (d *Delivery) stale() bool { return d.subscription.channel.IsClosed() }

@@ -23,7 +23,7 @@ type endpoint struct {
 	vhost   string
 }
 
-// parseEndpoints reads a comma list of AMQP URLs. A comma in a password is
+// parseEndpoints reads a comma-separated list of AMQP URLs. A comma in a password is
 // written %2C.
 func parseEndpoints(urls string) ([]endpoint, error) {
 	var list []endpoint
@@ -42,7 +42,7 @@ var errUnreadableURL = errors.New("it can't be read; in a password, / is written
 func parseEndpoint(text string) (endpoint, error) {
 	uri, err := amqp.ParseURI(text)
 	if err != nil {
-		// What net/url says repeats the URL, or the part that it stumbled over: the password.
+		// Errors from net/url quote the URL or the offending part, which may be the password.
 		var inURL *url.Error
 		if errors.As(err, &inURL) {
 			err = errUnreadableURL
@@ -55,8 +55,8 @@ func parseEndpoint(text string) (endpoint, error) {
 	return endpoint{text, net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), uri.Username, uri.Vhost}, nil
 }
 
-// endpoints are the brokers that a client knows of: those it was given, and
-// those that brokers have told it of.
+// endpoints holds the brokers that a client knows, from Dial's URLs and from the lists that brokers
+// advertise.
 type endpoints struct {
 	given []endpoint
 
@@ -87,10 +87,9 @@ func (e *endpoints) round(lost string) []endpoint {
 	return list
 }
 
-// learn takes the URLs at which a broker says that clients reach its cluster. Those
-// with the scheme of that broker's URL count, so that who began with TLS keeps it;
-// they are reached with what that URL has beside the address. What a later broker
-// says replaces it, unless that says nothing.
+// learn records the client URLs that a broker advertises for its cluster. It keeps only URLs with
+// the same scheme as from, so that a TLS client stays on TLS. Everything but the address is copied
+// from that endpoint's URL. Each non-empty list replaces the previous one.
 func (e *endpoints) learn(from endpoint, nodes []string) {
 	way, err := url.Parse(from.url)
 	if err != nil || len(nodes) == 0 {

@@ -10,42 +10,41 @@ import (
 var (
 	// ErrClosed is returned by calls on a client or a producer that was closed.
 	ErrClosed = errors.New("client: closed")
-	// ErrNacked is returned for a message that the broker has nacked promptly (in
-	// a second) each of three times: its queue is full (x-overflow reject-publish),
-	// and a MirrorMQ queue has not got it. Any other nack may come
-	// from a broker that could not reach its copies in time, and the message may
-	// be in its queue: it is sent again, with its sequence, until it ends another
-	// way, and then an ErrUnconfirmed wraps ErrNacked. A producer that is
-	// NotIdempotent tries nothing again: its ErrNacked leaves open whether the
-	// message is there.
+	// ErrNacked is returned when the broker has nacked a message three times, each within a second.
+	// The queue is then full (x-overflow reject-publish), and on MirrorMQ the message is not in it.
+	//
+	// Any other nack may mean that the broker could not reach its copies in time, so the message may
+	// be in its queue. The producer keeps retrying it with the same sequence. If it has to give up,
+	// the error wraps both ErrUnconfirmed and ErrNacked.
+	//
+	// A NotIdempotent producer never retries after a nack. After its ErrNacked, the message may or
+	// may not be in the queue.
 	ErrNacked = errors.New("client: nacked by the broker")
-	// ErrInvalid is wrapped by errors of what can't be sent as it is: a name or a
-	// property is too long, or a header has a type that AMQP does not know.
+	// ErrInvalid is wrapped by errors for input that can't be sent: a name or a property is too long,
+	// or a header has a type that AMQP does not support.
 	ErrInvalid = errors.New("client: this can't be sent")
 	// ErrTimeout is returned for a message that was not confirmed within
 	// [ProducerConfig].Timeout, the wait for the window included. It is wrapped
 	// together with ErrNotSent or ErrUnconfirmed.
 	ErrTimeout = errors.New("client: not confirmed in time")
-	// ErrNotSent says that a message was not sent before its context or its time
-	// ended: it is in no queue.
+	// ErrNotSent means that the context ended or the timeout expired before the message was sent. The
+	// message is in no queue.
 	ErrNotSent = errors.New("client: not sent")
-	// ErrUnconfirmed says that a message was sent and its context or its time
-	// ended before the confirm: it may be in its queue or not.
+	// ErrUnconfirmed means that the message was sent, but the context ended or the timeout expired
+	// before the confirm. The message may or may not be in its queue.
 	ErrUnconfirmed = errors.New("client: sent, but not confirmed")
 	// ErrStale is returned for settling a delivery whose connection is gone: the
 	// broker delivers the message again.
 	ErrStale = errors.New("client: the delivery's connection is gone")
 	// ErrSettled is returned for settling a delivery twice.
 	ErrSettled = errors.New("client: delivery is settled already")
-	// ErrAbandoned is returned by Consume when a handler did not return within
-	// [ConsumerConfig].Drain after the consumer's end. Its message goes back to
-	// the queue.
+	// ErrAbandoned is returned by Consume when a handler did not return within [ConsumerConfig].Drain
+	// after the consumer stopped. The handler's message is requeued.
 	ErrAbandoned = errors.New("client: handler outlived its consumer")
 )
 
-// BrokerError is an error that a broker answered with: its reply code and text
-// as AMQP has them, 404 NOT_FOUND for one. errors.As finds a *BrokerError in
-// what this package returns.
+// BrokerError is a broker's error reply, with its AMQP code and text, such as 404 NOT_FOUND. Use
+// errors.As to find a *BrokerError in this package's errors.
 type BrokerError = amqp.Error
 
 // UnroutableError is returned for a message that no queue took.
@@ -81,7 +80,7 @@ func (e *BatchError) Unwrap() []error {
 	return failed
 }
 
-// PanicError is what a handler's panic is turned into.
+// PanicError is the error for a handler that panicked.
 type PanicError struct {
 	Value any
 	Stack []byte
@@ -89,15 +88,15 @@ type PanicError struct {
 
 func (e *PanicError) Error() string { return fmt.Sprintf("client: handler panicked: %v", e.Value) }
 
-// rejection is an error after which a delivery is not tried again.
+// rejection is an error after which a delivery is not retried.
 type rejection struct{ err error }
 
 func (r *rejection) Error() string { return r.err.Error() }
 func (r *rejection) Unwrap() error { return r.err }
 
-// Reject wraps a handler's error so that its delivery is not tried again but
-// rejected at once: dead-lettered where its queue has a dead-letter exchange,
-// else dropped. It returns nil for nil.
+// Reject wraps a handler's error so that the delivery is rejected at once instead of retried. The
+// message is dead-lettered, or dropped if its queue has no dead-letter exchange. Reject(nil)
+// returns nil.
 func Reject(err error) error {
 	if err == nil {
 		return nil
@@ -105,14 +104,14 @@ func Reject(err error) error {
 	return &rejection{err}
 }
 
-// isRefusal reports whether a broker closed a channel or a connection because
-// of what it was sent, not because it stops (320, 541).
+// isRefusal reports whether a broker closed a channel or a connection because of a request, and not
+// because the broker is stopping (320, 541).
 func isRefusal(err error) bool {
 	var reply *BrokerError
 	return errors.As(err, &reply) && reply.Server && reply.Code != amqp.ConnectionForced && reply.Code != amqp.InternalError
 }
 
-// replyCode is the AMQP reply code of an error of the broker's, or 0.
+// replyCode returns the AMQP reply code of a broker's error, or 0.
 func replyCode(err error) int {
 	var reply *BrokerError
 	if errors.As(err, &reply) && reply.Server {
@@ -121,8 +120,8 @@ func replyCode(err error) int {
 	return 0
 }
 
-// ConnectError is why one broker could not be connected to. Dial's error holds
-// one for each broker that was tried.
+// ConnectError reports a failed attempt to connect to one broker. Dial's error holds one for each
+// broker that was tried.
 type ConnectError struct {
 	Broker, User, Vhost string
 	Err                 error

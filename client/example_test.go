@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 )
 
-// connect is a client of an embedded broker, which stands for a cluster here.
+// connect returns a client of an embedded broker, which stands in for a cluster.
 func connect() (c *client.Client, done func()) {
 	server, err := mirrormqtest.New()
 	if err != nil {
@@ -41,7 +41,7 @@ func Example() {
 		log.Panic(err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "greetings", Body: []byte("hello")}); err != nil {
-		log.Panic(err) // Not confirmed: errors.Is and errors.As tell why.
+		log.Panic(err) // Not confirmed: use errors.Is and errors.As to find out why.
 	}
 	err = c.Consume(ctx, "greetings", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) error {
 		fmt.Printf("%s\n", d.Body)
@@ -93,7 +93,7 @@ func ExampleProducer_PublishAsync() {
 	}
 	var confirmations []client.Confirmation
 	for i := range 1000 {
-		// Waits while 200 are unconfirmed.
+		// Blocks while 200 messages are unconfirmed.
 		confirmation, err := p.PublishAsync(ctx, client.Message{RoutingKey: "events", Body: fmt.Append(nil, i)})
 		if err != nil {
 			log.Panic(err)
@@ -163,7 +163,7 @@ func ExampleClient_Deliveries() {
 		}
 		fmt.Printf("%s\n", d.Body)
 		if err := d.Ack(); err != nil {
-			log.Print(err) // It is delivered again.
+			log.Print(err) // The message will be delivered again.
 		}
 	}
 	// Output:
@@ -183,8 +183,7 @@ func ExampleClient_Declare() {
 	// Output: <nil>
 }
 
-// A message that is to come later waits in a queue that nobody consumes, until its
-// time there is over.
+// A delayed message waits in a queue without consumers until its TTL expires.
 func ExampleQueue_delay() {
 	c, done := connect()
 	defer done()

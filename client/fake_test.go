@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// fakeBroker plays an AMQP broker that does with publishes what a test says.
+// fakeBroker is an AMQP broker that lets the test decide how to answer each publish.
 type fakeBroker struct {
 	t         testing.TB
 	listener  net.Listener
@@ -29,7 +29,7 @@ type fakeBroker struct {
 	ends       atomic.Uint32 // the method that ends its connection, once
 }
 
-// published is a publish as it came.
+// published is a publish as the broker received it.
 type published struct {
 	tag           uint64 // on its channel
 	exchange, key string
@@ -55,10 +55,10 @@ type fakeConn struct {
 	broker   *fakeBroker
 	socket   net.Conn
 	channels map[uint16]*fakeChannel
-	mu       sync.Mutex // writes
+	mu       sync.Mutex // serializes writes
 }
 
-// startFake starts one; onPublish is called by one goroutine a connection.
+// startFake starts a fakeBroker. Each connection calls onPublish from its own goroutine.
 func startFake(t testing.TB, onPublish func(*fakeChannel, published)) *fakeBroker {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -74,7 +74,7 @@ func startFake(t testing.TB, onPublish func(*fakeChannel, published)) *fakeBroke
 
 func (f *fakeBroker) url() string { return "amqp://guest:guest@" + f.listener.Addr().String() + "/" }
 
-// stop ends it and all its connections.
+// stop closes the listener and all connections.
 func (f *fakeBroker) stop() {
 	f.listener.Close()
 	f.drop()
@@ -122,7 +122,7 @@ func (c *fakeConn) tell(channel uint16, m amqp.Method) { c.write(amqp.AppendMeth
 func (c *fakeConn) write(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, _ = c.socket.Write(frame) // What fails here fails where it is read.
+	_, _ = c.socket.Write(frame) // The reader sees the same failure.
 }
 
 func (c *fakeConn) start() {
@@ -158,7 +158,7 @@ func (c *fakeConn) play() error {
 	}
 }
 
-// answers are what methods get whose arguments don't matter here.
+// answers holds fixed replies to the methods whose arguments don't matter here.
 var answers = map[amqp.MethodID]amqp.Method{
 	amqp.IDConnectionStartOk: &amqp.ConnectionTune{ChannelMax: 100, FrameMax: 131072},
 	amqp.IDConnectionTuneOk:  nil,
@@ -188,7 +188,7 @@ func (c *fakeConn) method(frame amqp.Frame) error {
 	case amqp.IDBasicPublish:
 		ch := c.channels[frame.Channel]
 		if ch == nil {
-			return nil // Closed while this was on its way.
+			return nil // The channel closed while this frame was in flight.
 		}
 		var m amqp.PublishView
 		if err := m.Parse(arguments); err != nil {
@@ -253,5 +253,5 @@ func (ch *fakeChannel) giveBack(p published) {
 	ch.conn.write(amqp.AppendContent(frames, ch.id, 131072, p.properties, []byte(p.body)))
 }
 
-// drop closes the connection's socket without a word.
+// drop closes the socket without an AMQP close.
 func (ch *fakeChannel) drop() { ch.conn.socket.Close() }

@@ -8,13 +8,13 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// A queue that refuses what is too much is no failure of the broker: the error says
-// so, and the message is not there.
+// A full queue's refusal is distinguishable from a broker failure: the error says that the message
+// is not in the queue.
 func TestAFullQueueRefusesAMessage(t *testing.T) {
 	c := setup(t)
 	q := client.Queue{Name: "full", Type: client.QuorumQueue, MaxLength: 1, Overflow: client.RejectPublish}
 	if *onRabbitMQ {
-		q.Type = client.ClassicQueue // Its quorum queues take some more at first.
+		q.Type = client.ClassicQueue // RabbitMQ's quorum queues overshoot their limit at first.
 	}
 	declare(t, c, q)
 	p := producer(t, c, client.ProducerConfig{})
@@ -25,10 +25,10 @@ func TestAFullQueueRefusesAMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := publish("too much"); !errors.Is(err, client.ErrNacked) || errors.Is(err, client.ErrUnconfirmed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNacked without ErrUnconfirmed", err)
 	}
 	if s, err := c.Inspect(deadline(t), "full"); err != nil || s.Messages != 1 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("Inspect = %+v, %v, want 1 message", s, err)
 	}
 	got := make(chan string, 3)
 	stop := consume(t, c, "full", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) error {
@@ -40,7 +40,7 @@ func TestAFullQueueRefusesAMessage(t *testing.T) {
 			t.Errorf("got %q, want %q", body, want)
 		}
 		if want == "first" {
-			if err := publish("second"); err != nil { // What a consumer has does not count.
+			if err := publish("second"); err != nil { // A message that a consumer holds does not count.
 				t.Error(err)
 			}
 		}

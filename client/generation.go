@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// generation is what a producer has accepted between two calls of Flush.
+// generation counts the messages that a producer accepted between two calls of Flush.
 type generation struct {
-	live  int           // messages that have not ended
+	live  int           // messages without a result
 	ended chan struct{} // closed when live is 0; nil while messages are added
 }
 
-// Flush waits until everything that was published before has ended.
+// Flush waits until every message published before the call is confirmed or has failed.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	if current := p.mu.generation; current.live > 0 {
@@ -31,7 +31,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return nil
 }
 
-// leave counts a message out of its generation. REQUIRES: mu held.
+// leave removes a message from its generation's count. REQUIRES: mu held.
 func (p *Producer) leave(g *generation) {
 	g.live--
 	if g.live == 0 && g.ended != nil {

@@ -12,22 +12,21 @@ import (
 // ended.
 const abandonAfter = time.Second
 
-// Handler handles a delivery. Nil acknowledges it; after an error it is tried
-// again and then settled as the consumer's configuration says, after Reject it is
-// rejected. A panic counts as an error. A delivery that the handler has settled
-// itself is left alone.
+// Handler handles a delivery. Returning nil acknowledges the delivery. After an error or a panic,
+// the consumer retries and finally settles it as configured. An error wrapped by Reject rejects it
+// at once. The consumer leaves a delivery alone if the handler has settled it.
 //
-// ctx lives on after the consumer's end, so that a handler can finish, and ends
-// after ConsumerConfig.Drain. When the delivery's connection breaks the handler
-// runs on, and the message is delivered again.
+// ctx outlives the consumer by ConsumerConfig.Drain, so that the handler can finish. If the
+// delivery's connection breaks, the handler keeps running and the message is delivered again.
 type Handler func(ctx context.Context, d *Delivery) error
 
-// Consume has handler handle a queue's deliveries, over any number of
-// connections, until ctx ends. Then it takes nothing more, waits for running
-// handlers (ConsumerConfig.Drain), settles what they did, and puts back what was
-// not begun. It returns nil then; ErrClosed if it was the client's Close that
-// ended it; ErrAbandoned if a handler still runs; else why the queue can't be
-// consumed: a *BrokerError if there is none (404) or it may not be (403, 405).
+// Consume calls handler for each of a queue's deliveries, across reconnects, until ctx ends. It
+// then stops taking deliveries, waits for running handlers (ConsumerConfig.Drain), settles their
+// deliveries, and requeues the rest. It returns:
+//   - nil if ctx ended;
+//   - ErrClosed if the client was closed;
+//   - ErrAbandoned if a handler is still running;
+//   - a *BrokerError if the queue does not exist (404) or access is refused (403, 405).
 func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfig, handler Handler) error {
 	k, err := c.newConsumer(queue, config)
 	if err != nil {
@@ -46,7 +45,7 @@ func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfi
 	for range k.config.Concurrency {
 		workers.Go(func() {
 			for d := range work {
-				if ctx.Err() == nil { // Else it was handed over as ctx ended, and goes back.
+				if ctx.Err() == nil { // A delivery handed over as ctx ended is requeued.
 					k.handle(ctx, handling, d, handler)
 				}
 			}
@@ -66,7 +65,7 @@ func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfi
 	return err
 }
 
-// drain waits for the handlers: first as they are, then with their context ended.
+// drain waits up to Drain for the handlers, then cancels their context and waits briefly again.
 func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) error {
 	soon, stop := context.WithTimeout(context.Background(), k.config.Drain)
 	defer stop()
@@ -82,21 +81,21 @@ func (k *consumer) drain(workers *sync.WaitGroup, cancel context.CancelFunc) err
 	return nil
 }
 
-// handle handles a delivery and settles it. ctx is the consumer's, handling the
-// handlers'.
+// handle runs the handler for a delivery and settles it. ctx is the consumer's context; handling is
+// the context passed to handlers.
 func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Handler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {
 		if d.stale() && !k.config.NoAck {
 			k.client.counts.stale.Add(1)
-			return // It is delivered again: handling it here would only double it.
+			return // The broker will redeliver it, so don't handle it twice.
 		}
 		err := k.call(handling, d, handler)
 		if d.settled {
 			return
 		}
 		if err == nil {
-			_ = d.Ack() // Where it is stale, it is delivered again.
+			_ = d.Ack() // A stale delivery is redelivered.
 			return
 		}
 		var final *rejection
@@ -115,10 +114,10 @@ func (k *consumer) handle(ctx, handling context.Context, d *Delivery, handler Ha
 	}
 }
 
-// fail settles a delivery that was not handled.
+// fail settles a delivery whose handler has failed.
 func (k *consumer) fail(d *Delivery, rejected bool) {
 	if rejected || k.config.OnFailure == ThenDeadLetter {
-		_ = d.Reject() // Where it is stale, it is delivered again.
+		_ = d.Reject() // A stale delivery is redelivered.
 	} else {
 		_ = d.Requeue()
 	}

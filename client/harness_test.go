@@ -18,8 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// onRabbitMQ has the tests that need a broker use one RabbitMQ of this machine,
-// where they would start a MirrorMQ each.
+// onRabbitMQ makes the tests share one local RabbitMQ instead of starting a MirrorMQ each.
 var onRabbitMQ = flag.Bool("rabbitmq", false, "test against RabbitMQ, where idempotence is not promised")
 
 // rabbit is that RabbitMQ's URL.
@@ -30,7 +29,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(program{m})
 }
 
-// program is the tests, with the broker that they share.
+// program runs the tests with their shared broker.
 type program struct{ tests *testing.M }
 
 func (p program) Run() int {
@@ -60,18 +59,18 @@ func startRabbitMQ() (stop func(), err error) {
 	rabbit = broker.URL()
 	return func() {
 		broker.Kill()
-		_ = os.RemoveAll(dir) // What is left of a temporary directory harms nobody.
+		_ = os.RemoveAll(dir) // A leftover temporary directory is harmless.
 	}, nil
 }
 
-// start is the URL of a broker that has nothing declared.
+// start returns the URL of a broker that has nothing declared.
 func start(t testing.TB) string {
 	t.Helper()
 	if !*onRabbitMQ {
 		return mirrormqtest.Start(t).URL()
 	}
 	t.Cleanup(func() {
-		// What tests declare on it.
+		// Delete everything that tests declare on the shared broker.
 		c, err := client.Dial(context.Background(), rabbit, quick())
 		if err != nil {
 			t.Error(err)
@@ -87,22 +86,22 @@ func start(t testing.TB) string {
 	return rabbit
 }
 
-// patience is how long a test waits for what has to come.
+// patience is the timeout for an expected event.
 const patience = 30 * time.Second
 
-// deadline is a context that ends with the test's patience.
+// deadline returns a context that times out after patience.
 func deadline(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// quick is a configuration that reconnects at once.
+// quick returns a configuration that reconnects at once.
 func quick() client.Config {
 	return client.Config{MinBackoff: time.Millisecond, MaxBackoff: 20 * time.Millisecond, InOrder: true}
 }
 
-// logged is quick with a log that shows in the test's output.
+// logged is like quick, but logs to the test's output.
 func logged(t testing.TB) client.Config {
 	c := quick()
 	c.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -136,7 +135,7 @@ func producer(t testing.TB, c *client.Client, config client.ProducerConfig) *cli
 	return p
 }
 
-// setup is a client of a broker of its own with a queue "q".
+// setup returns a client of a fresh broker that has the queue "q".
 func setup(t testing.TB) *client.Client {
 	t.Helper()
 	c := dial(t, start(t), logged(t))
@@ -165,7 +164,7 @@ func publish(t testing.TB, c *client.Client, queue string, bodies ...string) {
 	}
 }
 
-// take acks and returns what waits in a queue.
+// take consumes, acks and returns all ready messages of a queue.
 func take(t testing.TB, c *client.Client, queue string) []client.Delivery {
 	t.Helper()
 	var all []client.Delivery
@@ -181,7 +180,7 @@ func take(t testing.TB, c *client.Client, queue string) []client.Delivery {
 	return all
 }
 
-// bodies are those of deliveries, as a text.
+// bodies formats the bodies of deliveries.
 func bodies(all []client.Delivery) string {
 	var list []string
 	for _, d := range all {
@@ -190,7 +189,7 @@ func bodies(all []client.Delivery) string {
 	return fmt.Sprint(list)
 }
 
-// once is what came, each body once where the broker promises no more than that.
+// once removes duplicate bodies when testing against RabbitMQ, which does not deduplicate.
 func once(all []client.Delivery) []client.Delivery {
 	if !*onRabbitMQ {
 		return all
@@ -210,7 +209,7 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	case v := <-c:
 		return v
 	case <-time.After(patience):
-		t.Fatalf("%s does not come", what)
+		t.Fatalf("timed out waiting for %s", what)
 		panic("unreachable after Fatalf")
 	}
 }

@@ -2,12 +2,12 @@ package client
 
 import "fmt"
 
-// frameOverhead is more than a frame with a message's properties takes beside
-// the headers and the strings that its publisher gave.
+// frameOverhead is an upper bound for the size of a content header frame, not counting the
+// publisher's headers and strings.
 const frameOverhead = 1024
 
-// checkTable refuses headers and arguments that amqp091-go can't encode, or would encode
-// as another value. name is what errors call them.
+// checkTable refuses headers and arguments that amqp091-go can't encode, or would encode as a
+// different value. Errors refer to the table by name.
 func checkTable(name string, table Headers) error {
 	if len(table) == 0 {
 		return nil
@@ -45,8 +45,8 @@ func validateValue(value any) error {
 	return nil
 }
 
-// fits refuses headers that are larger than a frame of that many bytes (0 is any)
-// can carry: the broker would close the connection.
+// fits returns an error if the headers don't fit in a frame of the given size (0 means no limit).
+// The broker would close the connection for such a frame.
 func (m *Message) fits(frame int) error {
 	if len(m.Headers) == 0 || frame == 0 {
 		return nil
@@ -56,12 +56,12 @@ func (m *Message) fits(frame int) error {
 		size += len(short.value)
 	}
 	if size > frame {
-		return invalid("headers and properties of some %d bytes: this broker takes %d", size, frame)
+		return invalid("headers and properties take about %d bytes: this broker accepts at most %d", size, frame)
 	}
 	return nil
 }
 
-// valueSize is the most that a value of a header takes on its way.
+// valueSize returns an upper bound for the encoded size of a header value.
 func valueSize(value any) int {
 	const fixed = 9 // a type and 8 bytes
 	switch value := value.(type) {

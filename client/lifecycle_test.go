@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A service has to tell that its consumers were ended from that it ended them.
+// A service must be able to distinguish a closed client from its own cancellation of a consumer.
 func TestAClosedClientEndsItsConsumers(t *testing.T) {
 	c := setup(t)
 	publish(t, c, "q", "1", "2")
@@ -43,7 +43,7 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 	await(t, begun, "the other delivery")
 	closed := make(chan error, 1)
 	go func() { closed <- c.Close(deadline(t)) }()
-	for { // Until it has begun.
+	for { // Wait until Close has begun.
 		p, err := c.NewProducer(deadline(t), client.ProducerConfig{})
 		if errors.Is(err, client.ErrClosed) {
 			break
@@ -55,24 +55,24 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := c.Close(ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("a second Close that can't wait: %v", err)
+		t.Errorf("a second Close with an ended context: %v, want context.Canceled", err)
 	}
 	close(release)
 	if err := await(t, consumed, "the end of Consume"); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("Consume: %v", err)
+		t.Errorf("Consume: %v, want ErrClosed", err)
 	}
 	if err := await(t, looped, "the end of the loop"); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("Deliveries: %v", err)
+		t.Errorf("Deliveries: %v, want ErrClosed", err)
 	}
 	if err := await(t, closed, "the end of Close"); err != nil {
 		t.Error(err)
 	}
 	if err := c.Close(deadline(t)); err != nil {
-		t.Errorf("a Close after the end: %v", err)
+		t.Errorf("Close on a closed client: %v, want nil", err)
 	}
 }
 
-// A broker that does not answer a declaration is passed over.
+// The client skips a broker that does not answer a declaration.
 func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
 	a, mute, b := startFake(t, confirmAll), startFake(t, confirmAll), startFake(t, confirmAll)
 	mute.ignored = amqp.IDQueueDeclare
@@ -90,7 +90,7 @@ func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
 	}
 }
 
-// A broker that takes connections and ends them is not stormed.
+// The client backs off from a broker that accepts connections and then drops them.
 func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
 	f := startFake(t, func(ch *fakeChannel, _ published) { ch.drop() })
 	config := logged(t)
@@ -98,15 +98,15 @@ func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
 	c := dial(t, f.url(), config)
 	p := producer(t, c, client.ProducerConfig{Timeout: 200 * time.Millisecond})
 	if err := p.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrTimeout", err)
 	}
 	if s := c.Stats(); s.Reconnects != 2 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want 2 reconnects", s)
 	}
 }
 
-// A connection that ends while a channel is opened on it costs no pause: there
-// is another to try on.
+// If a connection breaks while a channel is being opened, the producer retries on the next
+// connection without a backoff.
 func TestAConnectionThatEndsWithNoChannelYet(t *testing.T) {
 	for _, method := range []amqp.MethodID{amqp.IDChannelOpen, amqp.IDConfirmSelect} {
 		f := startFake(t, confirmAll)
@@ -115,12 +115,12 @@ func TestAConnectionThatEndsWithNoChannelYet(t *testing.T) {
 		c := dial(t, f.url(), config)
 		f.ends.Store(uint32(method))
 		if err := producer(t, c, client.ProducerConfig{}).Publish(deadline(t), client.Message{}); err != nil {
-			t.Errorf("%d: %v", method, err)
+			t.Errorf("connection dropped at method %d: Publish = %v, want nil", method, err)
 		}
 	}
 }
 
-// A broker that dies while somebody logs in has not refused the password: another one is tried.
+// A broker that dies during a login has not refused the password, so the client tries another.
 func TestABrokerThatDiesAtTheLogin(t *testing.T) {
 	for _, method := range []amqp.MethodID{amqp.IDConnectionStartOk, amqp.IDConnectionOpen} {
 		dying := startFake(t, confirmAll)
@@ -129,7 +129,7 @@ func TestABrokerThatDiesAtTheLogin(t *testing.T) {
 	}
 }
 
-// What the fields of a queue stand for is taken, of either type, twice.
+// The broker accepts the arguments for all Queue fields, for both queue types, and on a redeclare.
 func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	var log strings.Builder
 	config := quick()
@@ -146,18 +146,18 @@ func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	for range 2 {
 		declare(t, c, classic, quorum)
 	}
-	// MirrorMQ says what it does not act on.
+	// With MirrorMQ, the client logs the fields that the broker ignores.
 	if strings.Contains(log.String(), "[Copies]") == *onRabbitMQ {
-		t.Errorf("log: %s", log.String())
+		t.Errorf("want a warning about Copies only with MirrorMQ; log: %s", log.String())
 	}
 	quorum.TTL = time.Minute
 	var refused *client.BrokerError
 	if err := c.Declare(deadline(t), quorum); !errors.As(err, &refused) || refused.Code != 406 {
-		t.Errorf("got %v", err)
+		t.Errorf("Declare with different properties = %v, want 406", err)
 	}
 }
 
-// Of several things to delete one may be gone: the others are deleted.
+// Delete continues with the other items if one is missing.
 func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
 	c := setup(t)
 	err := c.Delete(deadline(t),
@@ -168,7 +168,7 @@ func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
 	}
 	var missing *client.BrokerError
 	if _, err := c.Inspect(deadline(t), "q"); !errors.As(err, &missing) || missing.Code != 404 {
-		t.Errorf("got %v", err)
+		t.Errorf("Inspect of the deleted queue = %v, want 404", err)
 	}
 }
 
@@ -181,10 +181,10 @@ func TestPurgingDropsWhatWaits(t *testing.T) {
 		}
 	}
 	if s, err := c.Inspect(deadline(t), "q"); err != nil || s.Messages != 0 {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf("Inspect = %+v, %v, want 0 messages", s, err)
 	}
 	var refused *client.BrokerError
 	if _, err := c.Purge(deadline(t), "nowhere"); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("a queue that is not there: %v", err)
+		t.Errorf("Purge of a missing queue: %v, want 404", err)
 	}
 }

@@ -11,17 +11,16 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// link keeps one connection of a client's: when it breaks, to another broker.
+// link maintains one of a client's connections, and reconnects to another broker when it breaks.
 //
-// One goroutine, run, makes and watches connections; users take the current one
-// from session and see by its done when it is gone.
+// One goroutine, run, opens and watches connections. Callers get the current connection from
+// session, and watch its done channel to learn when it is gone.
 type link struct {
 	role      Role
 	config    *Config
 	logger    *slog.Logger
 	endpoints *endpoints
-	// prepare makes a new connection ready for use: it declares again what the
-	// client had declared.
+	// prepare makes a new connection ready for use by repeating the client's declarations.
 	prepare func(context.Context, *session) error
 	tell    func(Status)
 	counts  *counters
@@ -37,8 +36,8 @@ type link struct {
 	}
 }
 
-// open makes the first connection, from one round over the brokers, and has the
-// link keep it until close.
+// open makes the first connection, trying each broker once. The link then reconnects as needed
+// until close.
 func (l *link) open(ctx context.Context) error {
 	l.mu.changed = make(chan struct{})
 	first, err := l.round(ctx, "")
@@ -58,7 +57,7 @@ func (l *link) close() {
 	<-l.stopped
 }
 
-// session returns the current connection, once there is one.
+// session waits for a connection and returns it.
 func (l *link) session(ctx context.Context) (*session, error) {
 	for {
 		l.mu.Lock()
@@ -93,8 +92,7 @@ func (l *link) set(s *session) {
 	l.mu.changed = make(chan struct{})
 }
 
-// steady is for how long a connection has to last so that the next one is made
-// at once, however many were lost before.
+// steady is how long a connection must last to reset the reconnect backoff.
 const steady = 5 * time.Second
 
 // run watches the current connection and replaces it until ctx ends.
@@ -118,7 +116,7 @@ func (l *link) run(ctx context.Context, s *session) {
 			shortLived = 0
 			pauses.reset()
 		} else if shortLived++; shortLived > 1 {
-			// A broker that takes connections and ends them must not be stormed.
+			// Don't hammer a broker that accepts connections and then drops them.
 			if sleep(ctx, pauses.pause()) != nil {
 				return
 			}
@@ -131,7 +129,7 @@ func (l *link) run(ctx context.Context, s *session) {
 	}
 }
 
-// end tells all who wait that there will be no further connection.
+// end marks the link as closed and wakes the callers that wait in session.
 func (l *link) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,8 +138,8 @@ func (l *link) end() {
 	l.mu.changed = make(chan struct{})
 }
 
-// reconnect goes round over the brokers until one takes the connection. It
-// returns an error only when ctx has ended.
+// reconnect tries the brokers in rounds until one accepts the connection. It returns an error only
+// when ctx has ended.
 func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
 	for {
@@ -161,8 +159,9 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 	}
 }
 
-// round tries each broker once. A login or vhost that one refuses would be refused by all.
-// But a login is refused by closing the socket, which a broker that dies does too: that takes two.
+// round tries each broker once. It stops at a refused login or vhost, which all brokers would
+// refuse. A broker may refuse a login by just closing the socket, as a dying broker does too, so
+// round stops only at the second such close.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0
@@ -204,8 +203,8 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 	return s, nil
 }
 
-// clusterNodes are the URLs for clients of the brokers of a cluster, as MirrorMQ
-// puts them into its server properties. RabbitMQ tells none.
+// clusterNodes returns the client URLs of a cluster's brokers, which MirrorMQ advertises in its
+// server properties. RabbitMQ advertises none.
 func clusterNodes(properties amqp.Table) []string {
 	list, _ := properties["cluster_nodes"].([]any)
 	var nodes []string

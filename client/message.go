@@ -12,37 +12,38 @@ import (
 // properties.
 const maxShort = 255
 
-// Message is what a producer publishes and a consumer gets. Only a routing key,
-// or an exchange, is needed.
+// Message is a message to publish, or the content of a delivery. Only a routing key or an exchange
+// is required.
 type Message struct {
-	// Exchange routes the message by RoutingKey; the default exchange "" to the
-	// queue of that name.
+	// Exchange routes the message by RoutingKey. The default exchange "" routes it to the queue named
+	// RoutingKey.
 	Exchange, RoutingKey string
 	Body                 []byte
 	Headers              Headers
 
-	// Properties that the broker hands on as they are.
+	// The broker passes these properties on unchanged.
 	ContentType, ContentEncoding string
 	CorrelationID, ReplyTo       string
 	Type, AppID                  string
 	Timestamp                    time.Time // kept to the second
-	// MessageID is made up from the producer's name and the sequence where it is
-	// "", so that a message that was published again can be recognized.
+	// MessageID defaults to the producer's name and the sequence, so that consumers can recognize a
+	// republished message.
 	MessageID string
 	// UserID, unless "", must be the user that is logged in.
 	UserID string
 
-	// Priority counts in queues with a MaxPriority.
+	// Priority takes effect in queues with a MaxPriority.
 	Priority uint8
-	// TTL is how long the message may wait in a queue; 0 is as long as the queue
-	// says. It counts in whole milliseconds.
+	// TTL is how long the message may wait in a queue, in whole milliseconds. With 0, only the
+	// queue's TTL applies.
 	TTL time.Duration
-	// Delay is how long the message waits before it is routed, 47 days at most; it
-	// is rounded up by less than 1/64, and has no TTL besides. It waits in a durable
-	// queue, mirrormq.delayed.MILLISECONDS.EXCHANGE, which the client declares for
-	// that delay and the broker deletes a day after it was last used, and comes as a
-	// dead letter of that (header x-death). Publish returns when it is there: if
-	// nobody wants it when it goes on it is dropped.
+	// Delay is how long the message waits before it is routed, at most 47 days. It is rounded up by
+	// less than 1/64 and can't be combined with TTL.
+	//
+	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, and arrives as a
+	// dead letter from that queue (header x-death). The client declares the queue, and the broker
+	// deletes it a day after its last use. Publish returns once the message is in that queue. If the
+	// message is unroutable after the delay, it is dropped.
 	Delay time.Duration
 	// AckQuorum raises the queue's ack quorum for this message: "majority", "all"
 	// or a number of copies on disk (header x-ack-quorum). MirrorMQ only.
@@ -50,15 +51,15 @@ type Message struct {
 	// Transient says that the message need not survive a restart. MirrorMQ's
 	// durable queues keep it all the same.
 	Transient bool
-	// DropUnroutable has a message that no queue takes confirmed and forgotten,
-	// where Publish would return an *UnroutableError.
+	// DropUnroutable makes the broker confirm and drop a message that no queue takes. Without it,
+	// Publish returns an *UnroutableError.
 	DropUnroutable bool
 }
 
-// size is what a message counts in a window of bytes.
+// size returns how many bytes the message takes in the producer's window.
 func (m *Message) size() int64 { return int64(len(m.Body)) }
 
-// shortString is a property that AMQP keeps in 255 bytes.
+// shortString is a property that AMQP limits to 255 bytes.
 type shortString struct{ name, value string }
 
 func (m *Message) shortStrings() [11]shortString {
@@ -70,20 +71,20 @@ func (m *Message) shortStrings() [11]shortString {
 	}
 }
 
-// maxTTL is what RabbitMQ takes: ten years.
+// maxTTL is RabbitMQ's limit: ten years.
 const maxTTL = 315_360_000_000 * time.Millisecond
 
-// validate refuses what can't be encoded: amqp091-go would close the connection.
+// validate refuses a message that can't be encoded: amqp091-go would close the connection.
 func (m *Message) validate() error {
 	short := m.shortStrings()
 	if err := checkShort(short[:]...); err != nil {
 		return err
 	}
 	if m.TTL < 0 || m.TTL > maxTTL {
-		return invalid("TTL %v: from 0 to %v", m.TTL, maxTTL)
+		return invalid("TTL %v: must be from 0 to %v", m.TTL, maxTTL)
 	}
 	if m.Delay < 0 || m.Delay > maxDelay {
-		return invalid("Delay %v: from 0 to %v", m.Delay, maxDelay)
+		return invalid("Delay %v: must be from 0 to %v", m.Delay, maxDelay)
 	}
 	if m.Delay > 0 && m.TTL > 0 {
 		return invalid("Delay and TTL: a delayed message has no TTL of its own")
@@ -91,8 +92,8 @@ func (m *Message) validate() error {
 	return checkTable("headers", m.Headers)
 }
 
-// checkShort refuses strings that are too long for AMQP: amqp091-go would close the
-// connection, and the client try again for ever.
+// checkShort refuses strings that are too long for AMQP: amqp091-go would close the connection, and
+// the client would retry forever.
 func checkShort(strings ...shortString) error {
 	for _, short := range strings {
 		if len(short.value) > maxShort {
@@ -102,12 +103,12 @@ func checkShort(strings ...shortString) error {
 	return nil
 }
 
-// invalid is an error of what can't be sent.
+// invalid returns an error that wraps ErrInvalid.
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrInvalid, fmt.Errorf(format, args...))
 }
 
-// publishing is the message as amqp091-go has it, with other headers and id.
+// publishing converts the message for amqp091-go, using the given headers and id.
 func (m *Message) publishing(headers Headers, id string) amqp.Publishing {
 	p := amqp.Publishing{
 		Headers: headers, ContentType: m.ContentType, ContentEncoding: m.ContentEncoding,
@@ -123,7 +124,7 @@ func (m *Message) publishing(headers Headers, id string) amqp.Publishing {
 	return p
 }
 
-// newMessage is a delivery's message.
+// newMessage extracts the message from a delivery.
 func newMessage(d *amqp.Delivery) Message {
 	m := Message{
 		Exchange: d.Exchange, RoutingKey: d.RoutingKey, Body: d.Body, Headers: d.Headers,

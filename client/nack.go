@@ -3,20 +3,19 @@ package client
 import "time"
 
 const (
-	// promptNack is how soon after a message was sent a nack comes from a queue
-	// that is full, rather than from a broker that waited for other copies.
+	// A nack within promptNack of sending is "prompt". It suggests a full queue, rather than a broker
+	// that timed out waiting for other copies.
 	promptNack = time.Second
-	// maxNacks is the prompt nack of a message that is believed. A broker that is
-	// about to stop, or whose log has failed, nacks what it has not confirmed: the
-	// next try may be with another.
+	// maxNacks is the number of prompt nacks after which a message fails. One is not enough: a broker
+	// that is stopping, or whose log has failed, nacks all unconfirmed messages, and a retry may
+	// reach another broker.
 	maxNacks = 3
 )
 
-// nacked takes a message out of flight that the broker has nacked. It may be in
-// its queue all the same, as when the broker could not reach the other copies in
-// time. So it is sent again, with its sequence: that of an idempotent producer
-// is there once then. Only prompt nacks, again and again, are final. REQUIRES: mu
-// held.
+// nacked handles a nack for a message in flight. The message may still be in its queue, for example
+// if the broker could not reach the other copies in time. So an idempotent producer retries with
+// the same sequence, and the broker stores the message only once. Only repeated prompt nacks are
+// final. REQUIRES: mu held.
 func (p *Producer) nacked(r *pending, now time.Time) {
 	sent := r.since
 	if !r.again.IsZero() {
@@ -43,8 +42,7 @@ func (p *Producer) nacked(r *pending, now time.Time) {
 	}
 }
 
-// rouse sends again what has rested for long enough after a nack. REQUIRES: mu
-// held.
+// rouse schedules a retry of the nacked messages whose backoff has expired. REQUIRES: mu held.
 func (p *Producer) rouse(now time.Time) {
 	for range p.mu.resting.len {
 		r := p.mu.resting.pop()

@@ -6,34 +6,34 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// pending is a message between Publish and its end.
+// pending tracks a message from Publish until it ends, that is, until it has a result.
 type pending struct {
 	message  Message
 	sequence int64
-	since    time.Time // when its publisher called
-	// observed is the observer's, to be called with the end.
+	since    time.Time // when the publish call began
+	// observed is the observer's callback for the result.
 	observed func(error)
-	// done gets one value where one Publish waits for it, who gives the record
-	// back. It is nil where promise is kept instead.
+	// done signals the result to Publish, which then puts the record back in the pool. It is nil for
+	// asynchronous publishes, which use promise.
 	done    chan struct{}
 	promise promise
 
-	// Guarded by the producer's mu until it has ended.
+	// Guarded by the producer's mu until the message has ended.
 	confirmation *amqp.DeferredConfirmation // nil before it is sent
-	sent         bool                       // it was, maybe over another connection
+	sent         bool                       // sent at least once, perhaps on an earlier connection
 	ended        bool
 	err          error            // set when ended
-	returned     *UnroutableError // it came back
-	gone         bool             // nobody but its publisher holds it any more
+	returned     *UnroutableError // set if the broker returned the message
+	gone         bool             // only the publisher still refers to the record
 	generation   *generation
-	// nacks counts those that came promptly, resting is when it may be sent
-	// again after one, again when it was sent again last.
+	// nacks counts prompt nacks. resting is the earliest time for the next retry after a nack, and
+	// again is the time of the last such retry.
 	nacks          int
 	resting, again time.Time
 }
 
-// settled says whether the broker has confirmed or nacked it, or its connection
-// is gone.
+// settled reports whether the broker has confirmed or nacked the message, or the connection is
+// gone.
 func (r *pending) settled() bool {
 	select {
 	case <-r.confirmation.Done():
@@ -43,7 +43,7 @@ func (r *pending) settled() bool {
 	}
 }
 
-// deque is a queue of messages, in a ring. Places may be emptied in the middle.
+// deque is a ring buffer of messages. Slots in the middle may be nil.
 type deque struct {
 	ring  []*pending // its length is a power of two
 	first int
@@ -72,8 +72,7 @@ func (d *deque) pushFront(r *pending) {
 	d.len++
 }
 
-// insert puts a message between those with lower and those with higher
-// sequences. O(1) where all are lower, else O(those before it).
+// insert adds a message in order of sequence. O(1) at the back, else O(messages before it).
 func (d *deque) insert(r *pending) {
 	for d.len > 0 && d.at(d.len-1) == nil {
 		d.len--
@@ -93,7 +92,7 @@ func (d *deque) insert(r *pending) {
 	}
 }
 
-// oldest is the lowest sequence of those that have not ended, 0 for none. O(n).
+// oldest returns the lowest sequence among messages that have not ended, or 0. O(n).
 func (d *deque) oldest() int64 {
 	for i := range d.len {
 		if r := d.at(i); r != nil && !r.ended {
@@ -111,7 +110,7 @@ func (d *deque) grow() {
 	d.ring, d.first = ring, 0
 }
 
-// compact drops the empty places. O(n).
+// compact removes the nil slots. O(n).
 func (d *deque) compact() {
 	for range d.len {
 		if r := d.pop(); r != nil {

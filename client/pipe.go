@@ -5,13 +5,12 @@ import (
 	"sync"
 )
 
-// pipeSize is how many bytes a pipe keeps at most.
+// pipeSize is the most bytes that a pipe buffers.
 const pipeSize = 32 << 10
 
-// pipe is the socket of a publishing connection. amqp091-go writes to it once a
-// message at least, each time a call of the kernel that costs more than all else
-// about a small message. While somebody who is about to write more holds it, it
-// keeps what is written, up to pipeSize, and passes it on at once.
+// pipe buffers writes to the socket of a publishing connection. amqp091-go writes at least once per
+// message, and that system call is the main cost of a small message. While a sender with more to
+// write holds the pipe, it collects up to pipeSize bytes for a single write.
 type pipe struct {
 	net.Conn
 
@@ -22,8 +21,8 @@ type pipe struct {
 	}
 }
 
-// Write passes b on, or keeps it while the pipe is held. A socket that does not
-// take what was kept is closed: whoever reads from it notices.
+// Write writes b to the socket, or buffers it while the pipe is held. If a flush fails, the pipe
+// closes the socket so that the reader notices.
 func (p *pipe) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,22 +41,22 @@ func (p *pipe) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// hold says that more will be written, until release.
+// hold starts buffering writes, until release.
 func (p *pipe) hold() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.holders++
 }
 
-// release passes on what was kept, also for the others that hold it.
+// release ends a hold and flushes the buffer, including the writes of other holders.
 func (p *pipe) release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.holders--
-	_ = p.flush() // It has closed the socket.
+	_ = p.flush() // On error, flush has closed the socket.
 }
 
-// flush passes on what was kept. REQUIRES: mu held.
+// flush writes the buffer to the socket. REQUIRES: mu held.
 func (p *pipe) flush() error {
 	if len(p.mu.kept) == 0 {
 		return nil
@@ -65,7 +64,7 @@ func (p *pipe) flush() error {
 	_, err := p.Conn.Write(p.mu.kept)
 	p.mu.kept = p.mu.kept[:0]
 	if err != nil {
-		_ = p.Conn.Close() // The error tells more.
+		_ = p.Conn.Close() // The write error matters more.
 	}
 	return err
 }

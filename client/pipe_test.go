@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// recorder is a socket that keeps what is written to it.
+// recorder is a socket that records its writes.
 type recorder struct {
 	net.Conn
 	writes [][]byte
@@ -37,7 +37,7 @@ func TestAPipeKeepsWhatIsWrittenWhileItIsHeld(t *testing.T) {
 	write := func(b string, writes int) {
 		t.Helper()
 		if n, err := p.Write([]byte(b)); n != len(b) || err != nil {
-			t.Errorf("wrote %d, %v", n, err)
+			t.Errorf("Write = %d, %v, want all bytes written", n, err)
 		}
 		if len(socket.writes) != writes {
 			t.Errorf("%d writes, want %d", len(socket.writes), writes)
@@ -48,19 +48,19 @@ func TestAPipeKeepsWhatIsWrittenWhileItIsHeld(t *testing.T) {
 	write("2", 1)
 	p.hold()
 	write("3", 1)
-	p.release() // Also what the other has written.
+	p.release() // Also flushes the other holder's bytes.
 	if len(socket.writes) != 2 {
-		t.Errorf("%q", socket.writes)
+		t.Errorf("the socket got the writes %q, want two", socket.writes)
 	}
 	write("4", 2)
 	p.release()
 	write("5", 4)
 	if got := bytes.Join(socket.writes, []byte("|")); string(got) != "1|23|4|5" {
-		t.Errorf("%s", got)
+		t.Errorf("the socket got the writes %s, want 1|23|4|5", got)
 	}
 	p.hold()
 	write("6", 4)
-	write(string(make([]byte, pipeSize)), 5) // Fits when 6 is gone.
+	write(string(make([]byte, pipeSize)), 5) // Fits once "6" is flushed.
 	write("7", 6)
 	write(string(make([]byte, pipeSize+1)), 8)
 	write("8", 8)
@@ -71,8 +71,8 @@ func TestAPipeKeepsWhatIsWrittenWhileItIsHeld(t *testing.T) {
 	}
 }
 
-// Many write and hold as they please: nothing is lost, or out of its order, and
-// nothing stays behind.
+// Many goroutines write and hold the pipe at random. No write is lost, reordered or left in the
+// buffer.
 func TestAPipeOfMany(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -98,13 +98,13 @@ func TestAPipeOfMany(t *testing.T) {
 	var last [4]byte
 	for b := bytes.Join(socket.writes, nil); len(b) > 0; b = b[2:] {
 		if next := b[1]; next != last[b[0]] && next != last[b[0]]+1 {
-			t.Fatalf("writer %d: %d after %d", b[0], next, last[b[0]])
+			t.Fatalf("writer %d: %d follows %d, want no gap or reordering", b[0], next, last[b[0]])
 		}
 		last[b[0]] = b[1]
 	}
 	for writer, n := range last {
 		if n < 199 {
-			t.Errorf("writer %d: the last is %d", writer, n)
+			t.Errorf("writer %d: the last write is %d, want 199", writer, n)
 		}
 	}
 }

@@ -12,30 +12,29 @@ import (
 )
 
 const (
-	// maxWindow is the largest window in messages: MirrorMQ recognizes what is
-	// published again within 8192 sequences of a producer's newest.
+	// maxWindow is the largest window in messages. MirrorMQ detects duplicates only within a
+	// producer's newest 8192 sequences.
 	maxWindow     = 4000
 	defaultWindow = 1000
-	// maxProducerName leaves room for what makes a name unique.
+	// maxProducerName leaves room for the random suffix.
 	maxProducerName = 200
 )
 
 // ProducerConfig says how a producer publishes. The zero value of a field means
 // its default.
 type ProducerConfig struct {
-	// Name begins the producer's name, which brokers remember its sequences by; a
-	// random part follows, so each producer has its own. Default: "p".
+	// Name is the prefix of the producer's name; a random suffix makes it unique. Brokers track
+	// sequences by that name. Default: "p".
 	Name string
-	// NotIdempotent leaves the producer's name and the sequence out of the
-	// headers: a message that is published again may be there twice.
+	// NotIdempotent leaves the producer's name and the sequence out of the headers, so a retry may
+	// duplicate a message.
 	NotIdempotent bool
-	// Window and WindowBytes bound what is published and unconfirmed at a time, in
-	// messages (default 1000, at most 4000) and in bytes of bodies (default
-	// 16 MiB). Publish waits for room.
+	// Window and WindowBytes bound the unconfirmed messages, in count (default 1000, at most 4000)
+	// and in body bytes (default 16 MiB). Publish blocks while the window is full.
 	Window      int
 	WindowBytes int64
-	// Timeout is how long a message may take from the call of Publish to its
-	// confirm. Default one minute; below 0 only the context counts.
+	// Timeout is how long a message may take from the call of Publish to its confirm. Default one
+	// minute. If it is negative, only the context limits the wait.
 	Timeout time.Duration
 }
 
@@ -53,7 +52,7 @@ func (c ProducerConfig) validate() error {
 		errs = append(errs, fmt.Errorf("client: the producer's name has %d bytes: at most %d", len(c.Name), maxProducerName))
 	}
 	if c.Window < 1 || c.Window > maxWindow {
-		errs = append(errs, fmt.Errorf("client: Window %d: from 1 to %d", c.Window, maxWindow))
+		errs = append(errs, fmt.Errorf("client: Window %d: must be from 1 to %d", c.Window, maxWindow))
 	}
 	if c.WindowBytes < 1 {
 		errs = append(errs, fmt.Errorf("client: WindowBytes %d: at least 1", c.WindowBytes))
@@ -61,12 +60,12 @@ func (c ProducerConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// Producer publishes messages, in their order, and publishes again what was
-// unconfirmed when its connection broke. It may be used from many goroutines.
+// Producer publishes messages in order, and republishes the unconfirmed ones after a reconnect. It
+// is safe for concurrent use.
 //
-// Its publishers hand messages to one goroutine, send, which owns the AMQP
-// channel; another, settle, ends them as confirms come. A message is in waiting
-// until it is sent, then in flight until it has ended.
+// Callers hand messages to the send goroutine, which owns the AMQP channel. The settle goroutine
+// processes the confirms. A message is in the waiting list until it is sent, and then in flight. It
+// "ends" when it gets its result: a confirm or an error.
 type Producer struct {
 	client  *Client
 	link    *link
@@ -76,44 +75,44 @@ type Producer struct {
 	records sync.Pool // of *pending, for Publish
 	blocks  sync.Pool // of *block, for PublishAsync
 
-	wake   chan struct{} // something is to be sent
-	sent   chan struct{} // settle has something new to look at
-	parted chan struct{} // unbuffered: settle holds nothing of a channel that is gone
+	wake   chan struct{} // wakes send
+	sent   chan struct{} // wakes settle
+	parted chan struct{} // unbuffered: a send completes once settle is done with the closed channel
 
 	running  context.Context // ends with the producer
 	cancel   context.CancelFunc
-	stopping chan struct{} // closed when no more is accepted
+	stopping chan struct{} // closed when the producer stops accepting messages
 	stop     sync.Once
 	stopped  sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
 		sequence int64
-		// waiting, resting and flight are by sequence; what has left flight out of
-		// its turn is nil there.
+		// waiting, resting and flight are ordered by sequence. A message that leaves flight out of
+		// order leaves a nil slot.
 		waiting deque
 		resting deque // nacked, to be sent again a little later
 		flight  deque // sent
 		live    int   // messages that have not ended
-		// generation counts what is accepted now, flushed are earlier ones with
-		// messages that have not ended.
+		// generation counts the messages accepted since the last Flush. flushed holds earlier
+		// generations with messages that have not ended.
 		generation *generation
 		flushed    []*generation
 		channel    *channel // the one in use, nil while there is none
-		// probing is how many messages are to be sent one at a time: a broker has
-		// closed the channel because of one of them.
+		// probing is how many messages must be sent one at a time, to find the one that made the broker
+		// close the channel.
 		probing int
 		closed  bool
-		// strays came back before they were in flight.
+		// strays holds returns that arrived before their message was added to flight.
 		strays []amqp.Return
-		// told are observers to be called without the lock; settled is sweep's.
+		// told holds observer callbacks to run after unlocking. settled is scratch space for sweep.
 		told    []func()
 		settled []int
 	}
 }
 
-// NewProducer makes a producer. The client's first one opens the connection for
-// publishing, within ctx.
+// NewProducer creates a producer. The first call on a client opens the publishing connection,
+// within ctx.
 func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Producer, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -143,15 +142,17 @@ func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Produ
 	return p, nil
 }
 
-// Name is the producer's name, as it is in the header x-producer.
+// Name returns the producer's name, as sent in the header x-producer.
 func (p *Producer) Name() string { return p.name }
 
-// Publish publishes a message and returns nil once the broker has confirmed it:
-// it is at its queues' ack quorum. It returns an *UnroutableError if no queue
-// takes it, ErrNacked if its queue is full, a *BrokerError if it may not be
-// published (no such exchange, for one), and ErrNotSent or ErrUnconfirmed,
-// wrapped together with ctx's error or with ErrTimeout, if that takes too long, or
-// ErrInvalid if it can't be sent as it is.
+// Publish publishes a message and returns nil once the broker has confirmed it, which means that it
+// has reached the ack quorum of its queues. Otherwise Publish returns:
+//   - an *UnroutableError if no queue takes the message;
+//   - ErrNacked if its queue is full;
+//   - a *BrokerError if the broker refuses it, for example because the exchange is missing;
+//   - ErrNotSent or ErrUnconfirmed, wrapped with ctx's error or ErrTimeout, if time runs out;
+//   - ErrInvalid if the message can't be encoded.
+//
 // The message must not be changed before Publish returns, nor after ErrUnconfirmed.
 func (p *Producer) Publish(ctx context.Context, m Message) error {
 	record := p.records.Get().(*pending)
@@ -176,9 +177,9 @@ func (p *Producer) Publish(ctx context.Context, m Message) error {
 	return err
 }
 
-// PublishAsync publishes a message and returns when there is room for it in the
-// window: the Confirmation tells what becomes of it. ctx bounds the waiting for
-// room only, and the producer's Timeout all of it. The message must not be changed before the Confirmation is done.
+// PublishAsync publishes a message and returns as soon as the window has room for it. The
+// Confirmation reports the result. ctx bounds only the wait for the window; the producer's Timeout
+// bounds the whole publish. The message must not be changed before the Confirmation is done.
 func (p *Producer) PublishAsync(ctx context.Context, m Message) (Confirmation, error) {
 	record := p.newRecord(&m)
 	if err := p.accept(ctx, record); err != nil {
@@ -188,8 +189,8 @@ func (p *Producer) PublishAsync(ctx context.Context, m Message) (Confirmation, e
 	return Confirmation{record}, nil
 }
 
-// PublishBatch publishes messages in their order and waits for all. The error is
-// a *BatchError if some were not confirmed.
+// PublishBatch publishes messages in order and waits for all results. It returns a *BatchError if
+// some were not confirmed.
 func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 	records := make([]*pending, 0, len(messages))
 	failed := &BatchError{Errors: make([]error, len(messages))}
@@ -218,9 +219,9 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 	return nil
 }
 
-// Close takes no more messages, waits until what was published has ended, and
-// ends the producer. When ctx ends before that its error is returned, and the
-// rest ends with ErrClosed.
+// Close stops accepting messages, waits for the results of pending messages, and stops the
+// producer. If ctx ends first, Close returns its error and the remaining messages fail with
+// ErrClosed.
 func (p *Producer) Close(ctx context.Context) error {
 	p.stop.Do(func() { close(p.stopping) })
 	p.mu.Lock()
@@ -240,7 +241,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	return err
 }
 
-// giveUp ends what has not ended with ErrClosed, and takes no more.
+// giveUp fails all pending messages with ErrClosed, and stops accepting new ones.
 func (p *Producer) giveUp() {
 	p.stop.Do(func() { close(p.stopping) })
 	p.mu.Lock()
@@ -255,7 +256,7 @@ func (p *Producer) giveUp() {
 	}
 }
 
-// accept takes a message, which is in the record: from here on it ends by end.
+// accept queues the record's message for sending. If it succeeds, end later delivers the result.
 func (p *Producer) accept(ctx context.Context, record *pending) error {
 	m := &record.message
 	if err := m.validate(); err != nil {
@@ -268,7 +269,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	var err error
 	if observer := p.client.config.Observer; observer != nil {
 		record.observed = observer.Publish(ctx, m)
-		err = checkTable("headers", m.Headers) // It may have added some.
+		err = checkTable("headers", m.Headers) // The observer may have added headers.
 	}
 	if err == nil {
 		err = p.delay(ctx, m)
@@ -291,7 +292,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 			p.mu.live++
 			record.generation.live++
 			if p.mu.channel == nil || p.mu.live == 1 && p.mu.flight.len > 0 {
-				signal(p.sent) // It may run out of time, or be confirmed before those that have ended.
+				signal(p.sent) // The message may time out, or be confirmed before abandoned ones in flight.
 			}
 		}
 		p.mu.Unlock()
@@ -306,8 +307,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	return nil
 }
 
-// whyNot is why a message was not sent, with what the broker says if it blocks
-// publishers.
+// whyNot wraps err in ErrNotSent, and adds the broker's reason if it blocks publishers.
 func (p *Producer) whyNot(err error) error {
 	p.mu.Lock()
 	channel := p.mu.channel
@@ -321,8 +321,8 @@ func (p *Producer) whyNot(err error) error {
 	return fmt.Errorf("%w: %w", ErrNotSent, err)
 }
 
-// abandon ends a message that its publisher no longer waits for, unless it has
-// ended. It may yet be confirmed.
+// abandon fails a message whose caller has stopped waiting, unless it has already ended. The broker
+// may still confirm it.
 func (p *Producer) abandon(record *pending, cause error) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -338,8 +338,7 @@ func (p *Producer) abandon(record *pending, cause error) {
 	}
 }
 
-// notConfirmed says that a message was not confirmed for a cause, and whether it
-// may be in its queue.
+// notConfirmed wraps cause in ErrUnconfirmed if the message was sent, and otherwise in ErrNotSent.
 func notConfirmed(r *pending, cause error) error {
 	if r.nacks > 0 || !r.again.IsZero() {
 		cause = fmt.Errorf("%w: %w", ErrNacked, cause)
@@ -350,7 +349,7 @@ func notConfirmed(r *pending, cause error) error {
 	return fmt.Errorf("%w: %w", ErrNotSent, cause)
 }
 
-// end ends a message that has not ended. REQUIRES: mu held.
+// end sets the result of a message that has none yet, and wakes its caller. REQUIRES: mu held.
 func (p *Producer) end(r *pending, err error) {
 	r.ended, r.err = true, err
 	if err != nil {
@@ -368,7 +367,7 @@ func (p *Producer) end(r *pending, err error) {
 	r.promise.keep()
 }
 
-// unlock gives the lock back and calls the observers of what ended under it.
+// unlock releases mu and calls the observers of the messages that ended while it was held.
 func (p *Producer) unlock() {
 	told := p.mu.told
 	p.mu.told = nil
@@ -378,12 +377,12 @@ func (p *Producer) unlock() {
 	}
 }
 
-// finish ends a message, unless it has, that is neither waiting nor in flight any
-// more. Its record is the publisher's then. REQUIRES: mu held.
+// finish frees the window slot of a message that is no longer waiting or in flight, and ends the
+// message if needed. The publisher then owns the record. REQUIRES: mu held.
 func (p *Producer) finish(r *pending, err error) {
 	p.window.leave(r.message.size())
 	if r.done == nil {
-		r.message = Message{} // Records beside it in its block may live on.
+		r.message = Message{} // Other records in the block may keep this one alive.
 	}
 	if !r.ended {
 		r.gone = true
@@ -391,7 +390,7 @@ func (p *Producer) finish(r *pending, err error) {
 	}
 }
 
-// signal makes sure that whoever waits on c looks again.
+// signal wakes the goroutine that waits on c, without blocking.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -27,14 +27,14 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 	}
 	all := take(t, c, "q")
 	if len(all) != 1 {
-		t.Fatalf("%d messages", len(all))
+		t.Fatalf("the queue holds %d messages, want 1", len(all))
 	}
 	got := all[0]
 	if got.Queue != "q" || got.Redelivered || got.Attempt != 1 {
-		t.Errorf("got %+v", got)
+		t.Errorf("the delivery is %+v, want a first delivery from q", got)
 	}
 	if got.Headers["x-producer"] != p.Name() || got.Headers["x-producer-sequence"] != int64(1) || !strings.HasPrefix(p.Name(), "shop-") {
-		t.Errorf("producer %q: headers %v", p.Name(), got.Headers)
+		t.Errorf("producer %q: headers %v, want its name (shop-…) and sequence 1", p.Name(), got.Headers)
 	}
 	want := sent
 	want.Headers = client.Headers{"a": "x", "n": int64(5), "x-producer": p.Name(), "x-producer-sequence": int64(1), "x-ack-quorum": "all"}
@@ -53,44 +53,44 @@ func TestPublishTellsWhatBecameOfAMessage(t *testing.T) {
 	var unroutable *client.UnroutableError
 	err := p.Publish(ctx, client.Message{Exchange: "amq.topic", RoutingKey: "nowhere"})
 	if !errors.As(err, &unroutable) || *unroutable != (client.UnroutableError{312, "NO_ROUTE", "amq.topic", "nowhere"}) {
-		t.Errorf("unroutable: %v", err)
+		t.Errorf("unroutable: %v, want an UnroutableError with 312 NO_ROUTE", err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "nowhere", DropUnroutable: true}); err != nil {
-		t.Errorf("dropped: %v", err)
+		t.Errorf("with DropUnroutable: %v, want nil", err)
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(ctx, client.Message{Exchange: "missing"}); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("no exchange: %v", err)
+		t.Errorf("missing exchange: %v, want 404", err)
 	}
 	large := client.Message{RoutingKey: "q", Body: make([]byte, 17<<20)}
 	if err := p.Publish(ctx, large); !*onRabbitMQ && (!errors.As(err, &refused) || refused.Code != 406) {
-		t.Errorf("too large: %v", err)
+		t.Errorf("too large: %v, want 406", err)
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := p.Publish(ended, client.Message{RoutingKey: "q"}); !errors.Is(err, client.ErrNotSent) || !errors.Is(err, context.Canceled) {
-		t.Errorf("ended context: %v", err)
+		t.Errorf("ended context: %v, want ErrNotSent and context.Canceled", err)
 	}
 	for _, m := range []client.Message{
 		{RoutingKey: strings.Repeat("k", 256)}, {TTL: -1}, {Headers: client.Headers{"x": struct{}{}}},
 		{Headers: client.Headers{"x": []any{client.Headers{strings.Repeat("k", 256): 1}}}},
 	} {
 		if err := p.Publish(ctx, m); err == nil || errors.Is(err, client.ErrNotSent) {
-			t.Errorf("%+v: %v", m, err)
+			t.Errorf("Publish(%+v) = %v, want a validation error", m, err)
 		}
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "q"}); err != nil {
-		t.Errorf("after all that: %v", err)
+		t.Errorf("a valid publish after the failures: %v, want nil", err)
 	}
 	if err := p.Close(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "q"}); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("after Close: %v, want ErrClosed", err)
 	}
 }
 
-// Whoever publishes beside a message that closes the channel notices nothing.
+// A message that makes the broker close the channel does not affect other publishes.
 func TestARefusedMessageFailsAlone(t *testing.T) {
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -111,13 +111,13 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 		err := confirmation.Wait(deadline(t))
 		var refused *client.BrokerError
 		if i%50 == 25 && !errors.As(err, &refused) || i%50 != 25 && err != nil {
-			t.Errorf("message %d: %v", i, err)
+			t.Errorf("message %d: %v, want a BrokerError for the bad messages and nil for the others", i, err)
 		}
 	}
-	// Each of the others is there once, though most were sent several times.
+	// The queue holds each other message once, although most were sent several times.
 	got := once(take(t, c, "q"))
 	if len(got) != n-n/50 {
-		t.Errorf("%d messages", len(got))
+		t.Errorf("the queue holds %d messages, want %d", len(got), n-n/50)
 	}
 	for i, d := range got {
 		if want := i + (i+24)/49; string(d.Body) != fmt.Sprint(want) {
@@ -141,10 +141,10 @@ func TestManyGoroutinesPublish(t *testing.T) {
 	}
 	all.Wait()
 	if got := len(take(t, c, "q")); got != 400 {
-		t.Errorf("%d messages", got)
+		t.Errorf("the queue holds %d messages, want 400", got)
 	}
 	if s := c.Stats(); s.Published != 400 || s.Confirmed != 400 || s.Delivered != 400 || s.Acked != 400 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want 400 published, confirmed, delivered and acked", s)
 	}
 }
 
@@ -156,16 +156,16 @@ func TestABatchTellsOfEachMessage(t *testing.T) {
 	var failed *client.BatchError
 	var unroutable *client.UnroutableError
 	if !errors.As(err, &failed) || !errors.As(err, &unroutable) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("PublishBatch = %v, want a BatchError with an UnroutableError", err)
 	}
 	if failed.Errors[0] != nil || failed.Errors[1] == nil || failed.Errors[2] != nil {
-		t.Errorf("got %v", failed.Errors)
+		t.Errorf("the batch's errors are %v, want only the second message to fail", failed.Errors)
 	}
 	if err := p.PublishBatch(deadline(t), []client.Message{batch[0], batch[2]}); err != nil {
 		t.Error(err)
 	}
 	if got := bodies(take(t, c, "q")); got != "[1 2 1 2]" {
-		t.Errorf("got %s", got)
+		t.Errorf("the queue holds %s, want [1 2 1 2]", got)
 	}
 }
 
@@ -189,19 +189,19 @@ func TestNacksAndConfirmsOutOfTurn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// These are not held up by the one before them.
+	// The unconfirmed message does not delay the later ones.
 	if err := p.Publish(deadline(t), client.Message{Body: []byte("no")}); !errors.Is(err, client.ErrNacked) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNacked", err)
 	}
 	if err := p.Publish(deadline(t), client.Message{Body: []byte("yes")}); err != nil {
 		t.Error(err)
 	}
 	if err := late.Err(); err != nil {
-		t.Errorf("an error before the end: %v", err)
+		t.Errorf("Err = %v before the confirm, want nil", err)
 	}
 	select {
 	case <-late.Done():
-		t.Error("done before its confirm")
+		t.Error("the Confirmation is done before its confirm")
 	default:
 	}
 	mu.Lock()
@@ -212,7 +212,7 @@ func TestNacksAndConfirmsOutOfTurn(t *testing.T) {
 	}
 }
 
-// A return is told of before its confirm, and is not lost among many.
+// Each return is matched to its message before the confirm, even among many.
 func TestManyUnroutableMessages(t *testing.T) {
 	for _, config := range []client.ProducerConfig{{}, {NotIdempotent: true}} {
 		f := startFake(t, func(ch *fakeChannel, p published) {
@@ -237,14 +237,14 @@ func TestManyUnroutableMessages(t *testing.T) {
 		for i, confirmation := range all {
 			var unroutable *client.UnroutableError
 			if err := confirmation.Wait(deadline(t)); errors.As(err, &unroutable) != (i%3 > 0) {
-				t.Fatalf("%+v: message %d: %v", config, i, err)
+				t.Fatalf("%+v: message %d: %v, want an UnroutableError for all but every third", config, i, err)
 			}
 		}
 	}
 }
 
-// What a broken connection left unconfirmed is published again: all of it, in
-// order, with the same ids and sequences, before anything else.
+// After a reconnect, the producer first republishes all unconfirmed messages, in order and with the
+// same ids and sequences.
 func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 	const n = 100
 	var mu sync.Mutex
@@ -283,17 +283,17 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 	for i, again := range second {
 		want := int64(n-len(second)) + int64(i) + 1
 		if again.sequence != want || again.body != fmt.Sprint(want) || again.producer != p.Name() || again.id != fmt.Sprintf("%s-%d", p.Name(), want) {
-			t.Fatalf("the %d. of the second connection: %+v, want sequence %d", i, again, want)
+			t.Fatalf("publish %d on the second connection is %+v, want sequence %d", i, again, want)
 		}
 		if i := int(want) - 1; i < len(first) && first[i].id != again.id {
-			t.Fatalf("sequence %d had the id %q and has %q", want, first[i].id, again.id)
+			t.Fatalf("the id of sequence %d changed from %q to %q", want, first[i].id, again.id)
 		}
 	}
 	if len(second) < n-5 {
-		t.Errorf("%d messages over the second connection", len(second))
+		t.Errorf("%d messages over the second connection, want at least %d", len(second), n-5)
 	}
 	if s := c.Stats(); s.Confirmed != n || s.Republished < n/2-5 {
-		t.Errorf("%+v; %d came over the second connection", s, len(second))
+		t.Errorf("stats %+v, %d messages on the second connection; want all confirmed and about half or more republished", s, len(second))
 	}
 }
 
@@ -303,25 +303,25 @@ func TestTimeAndContextEndWaiting(t *testing.T) {
 	p := producer(t, c, client.ProducerConfig{Timeout: 50 * time.Millisecond, Window: 2})
 	err := p.Publish(deadline(t), client.Message{})
 	if !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrUnconfirmed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrTimeout and ErrUnconfirmed", err)
 	}
 	ctx, cancel := context.WithTimeoutCause(deadline(t), 10*time.Millisecond, errors.New("had enough"))
 	defer cancel()
 	if err := p.Publish(ctx, client.Message{}); !errors.Is(err, client.ErrUnconfirmed) || !strings.Contains(err.Error(), "had enough") {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrUnconfirmed with the context's cause", err)
 	}
 	// Both are in flight still: the window is full.
 	if _, err := p.PublishAsync(ctx, client.Message{}); !errors.Is(err, client.ErrNotSent) {
-		t.Errorf("got %v", err)
+		t.Errorf("PublishAsync = %v, want ErrNotSent", err)
 	}
 	silent.stop()
-	// There they were lost, and are not published again: there is room.
+	// Both were lost with the connection and are not republished, so the window has room.
 	q := producer(t, c, client.ProducerConfig{Timeout: 50 * time.Millisecond})
 	if err := q.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrNotSent) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrTimeout and ErrNotSent", err)
 	}
 	if err := p.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrNotSent) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrTimeout and ErrNotSent", err)
 	}
 }
 
@@ -331,7 +331,7 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 	declare(t, c, client.Queue{Name: "q"})
 	states := c.Watch()
 	p := producer(t, c, client.ProducerConfig{})
-	// As RabbitMQ does, the broker blocks whoever publishes.
+	// Like RabbitMQ, the broker blocks a connection once it publishes.
 	first, err := p.PublishAsync(deadline(t), client.Message{RoutingKey: "q"})
 	if err != nil {
 		t.Fatal(err)
@@ -345,19 +345,19 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 	defer cancel()
 	err = p.Publish(ctx, client.Message{RoutingKey: "q"})
 	if !errors.Is(err, client.ErrNotSent) || !strings.Contains(err.Error(), "blocks publishers") || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNotSent, DeadlineExceeded and the reason for the block", err)
 	}
-	// Its connection reads on, and so learns of the first one's end if there is one.
+	// The client keeps reading the connection, so it would see a result for the first message.
 	if err := first.Err(); err != nil {
-		t.Errorf("the first: %v", err)
+		t.Errorf("the first message failed: %v", err)
 	}
-	// Declaring and consuming go on.
+	// Declaring and consuming still work.
 	declare(t, c, client.Queue{Name: "other"})
 	take(t, c, "q")
 	ended, cancel := context.WithCancel(deadline(t))
 	cancel()
 	if err := p.Close(ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("close: %v", err)
+		t.Errorf("Close = %v, want context.Canceled", err)
 	}
 }
 
@@ -375,20 +375,20 @@ func TestAClosedClientEndsItsProducers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(deadline(t), 20*time.Millisecond)
 	defer cancel()
 	if err := c.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("close: %v", err)
+		t.Errorf("Close = %v, want context.DeadlineExceeded", err)
 	}
 	if err := confirmation.Wait(deadline(t)); !errors.Is(err, client.ErrClosed) || !errors.Is(err, client.ErrUnconfirmed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Wait = %v, want ErrClosed and ErrUnconfirmed", err)
 	}
 	if _, err := c.NewProducer(deadline(t), client.ProducerConfig{}); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("got %v", err)
+		t.Errorf("NewProducer = %v, want ErrClosed", err)
 	}
 	if err := c.Declare(deadline(t), client.Queue{Name: "q"}); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Declare = %v, want ErrClosed", err)
 	}
 }
 
-// What is urgent overtakes what waits, and has its priority when it comes.
+// A message with a higher priority overtakes waiting messages, and arrives with its priority.
 func TestMessagesOfAHigherPriorityComeFirst(t *testing.T) {
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "urgent", MaxPriority: 5})
@@ -401,6 +401,6 @@ func TestMessagesOfAHigherPriorityComeFirst(t *testing.T) {
 	}
 	got := take(t, c, "urgent")
 	if bodies(got) != "[5-2 9-5 3-1 3-3 0-0 0-4]" || got[1].Priority != 9 {
-		t.Errorf("got %s, the second with priority %d", bodies(got), got[1].Priority)
+		t.Errorf("got %s, the second with priority %d; want [5-2 9-5 3-1 3-3 0-0 0-4] and 9", bodies(got), got[1].Priority)
 	}
 }

@@ -17,12 +17,12 @@ type proxy struct {
 
 	mu struct {
 		sync.Mutex
-		conns  map[net.Conn]bool // true: what comes from it is lost
+		conns  map[net.Conn]bool // true: data read from this connection is dropped
 		closed bool
 	}
 }
 
-// newProxy starts one before the broker of a URL; url is its own.
+// newProxy starts a proxy in front of the broker's URL, and returns the proxy's URL.
 func newProxy(t testing.TB, broker string) (p *proxy, url string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -54,7 +54,7 @@ func (p *proxy) cut() {
 	}
 }
 
-// mute loses what comes over the connections that there are, and then cuts them.
+// mute drops the data of the current connections for a while, and then cuts them.
 func (p *proxy) mute(until time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,7 +87,7 @@ func (p *proxy) accept() {
 	}
 }
 
-// carry copies until one of the two ends, and ends both.
+// carry copies data until either connection closes, and then closes both.
 func (p *proxy) carry(to, from net.Conn) {
 	defer func() {
 		to.Close()
@@ -104,7 +104,7 @@ func (p *proxy) carry(to, from net.Conn) {
 			return len(b), nil
 		}
 		return to.Write(b)
-	}), from) // The end of either is all that can happen.
+	}), from) // An error only means that a connection closed.
 }
 
 type writerFunc func([]byte) (int, error)

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// Connections break while messages flow, and confirms and acks get lost: nobody
-// notices, and each message is handled.
+// Connections break while messages flow, and confirms and acks get lost. No caller sees an error,
+// and every message is handled.
 func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	cutter, url := newProxy(t, start(t))
 	c := dial(t, url, quick())
@@ -52,12 +52,11 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	}
 	s := c.Stats()
 	if s.Confirmed != 2*n || s.Reconnects < 8 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want all messages confirmed and at least 8 reconnects", s)
 	}
 	t.Logf("%+v", s)
-	// Where nobody consumed meanwhile they lie in their order, each once. (What a
-	// consumer lost with its connection comes back to it behind what is delivered
-	// already.)
+	// The queue without consumers holds each message once, in order. (The consumed queue can't show
+	// this: redeliveries arrive after messages that were already delivered.)
 	kept := once(take(t, c, "kept"))
 	for i, d := range kept {
 		if string(d.Body) != fmt.Sprint(i) {
@@ -65,7 +64,7 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 		}
 	}
 	if len(kept) != n {
-		t.Errorf("%d kept", len(kept))
+		t.Errorf("the queue holds %d messages, want %d", len(kept), n)
 	}
 }
 
@@ -95,7 +94,7 @@ func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
 			t.Errorf("got %s, want %d", body, i)
 		}
 		cutter.cut()
-		// A message to the queue that went with the connection went with it, too.
+		// Wait for the reconnect: a message sent earlier would be deleted with the old queue.
 		for s := range states {
 			if s.Role == client.Consuming && s.State == client.Connected {
 				break
@@ -107,7 +106,7 @@ func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
 	}
 	var missing *client.BrokerError
 	if _, err := c.Inspect(deadline(t), "gone"); !errors.As(err, &missing) || missing.Code != 404 {
-		t.Errorf("what was deleted: %v", err)
+		t.Errorf("Inspect of the deleted queue = %v, want 404", err)
 	}
 }
 
@@ -123,7 +122,7 @@ func TestAClientGoesOnWithAnotherBroker(t *testing.T) {
 	if err := p.Publish(deadline(t), client.Message{}); err != nil {
 		t.Fatal(err)
 	}
-	// Lost and found again, each connection.
+	// Both connections are lost and reconnect.
 	connected := map[client.Role]bool{}
 	for s := range states {
 		if s.State == client.Connected && strings.Contains(b.url(), s.Broker) {
@@ -135,11 +134,10 @@ func TestAClientGoesOnWithAnotherBroker(t *testing.T) {
 	}
 }
 
-// confirmAll is a broker that takes everything.
+// confirmAll makes a fake broker confirm every publish.
 func confirmAll(ch *fakeChannel, p published) { ch.ack(p.tag) }
 
-// A broker tells of the others of its cluster; the client needs to be told of
-// one only.
+// A broker advertises the other brokers of its cluster, so the client needs only one URL.
 func TestAClientLearnsOfOtherBrokers(t *testing.T) {
 	a, b := startFake(t, confirmAll), startFake(t, confirmAll)
 	a.properties["cluster_nodes"] = []any{"amqp://" + a.listener.Addr().String(), "amqp://" + b.listener.Addr().String()}
@@ -155,7 +153,7 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 	url := start(t)
 	for _, test := range []struct {
 		urls string
-		code int // the broker's
+		code int // the broker's reply code
 		want string
 	}{
 		{"amqp://127.0.0.1:1,amqp://127.0.0.1:2", 0, "127.0.0.1:2"},
@@ -167,7 +165,7 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 	} {
 		_, err := client.Dial(deadline(t), test.urls, quick())
 		if err == nil {
-			t.Errorf("%s: no error", test.urls)
+			t.Errorf("Dial(%s) succeeded, want an error", test.urls)
 			continue
 		}
 		var refused *client.BrokerError
@@ -177,15 +175,15 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 			}
 		}
 		if !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "ret@") {
-			t.Errorf("%s: %v", test.urls, err)
+			t.Errorf("Dial(%s) = %v, want %q and no password", test.urls, err, test.want)
 		}
 	}
 	if _, err := client.Dial(deadline(t), url, client.Config{MinBackoff: 2, MaxBackoff: 1}); err == nil {
-		t.Error("backoffs the wrong way round are accepted")
+		t.Error("a MinBackoff above MaxBackoff was accepted")
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := client.Dial(ended, url, quick()); !errors.Is(err, context.Canceled) {
-		t.Errorf("ended context: %v", err)
+		t.Errorf("ended context: %v, want context.Canceled", err)
 	}
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// attempts keeps what a fake broker was sent, by body.
+// attempts records the publishes that a fake broker received, by body.
 type attempts struct {
 	mu  sync.Mutex
 	all map[string][]published
 }
 
-// note keeps a publish and returns how often its body has come.
+// note records a publish and returns how often its body has arrived.
 func (a *attempts) note(p published) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -29,7 +29,7 @@ func (a *attempts) note(p published) int {
 	return len(a.all[p.body])
 }
 
-// same fails the test unless a body came so often, each time as the same message.
+// same checks that a body arrived the given number of times, always with the same sequence and id.
 func (a *attempts) same(t *testing.T, body string, times int) {
 	t.Helper()
 	a.mu.Lock()
@@ -40,13 +40,13 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 	}
 	for _, p := range list {
 		if p.sequence != list[0].sequence || p.id != list[0].id {
-			t.Errorf("%s came as %+v and as %+v", body, list[0], p)
+			t.Errorf("%s arrived as %+v and as %+v, want the same sequence and id", body, list[0], p)
 		}
 	}
 }
 
-// A broker that could not reach its copies for too long nacks a message which it
-// may have: only with its own sequence can it be published again without harm.
+// A broker that times out waiting for its copies nacks a message that it may have stored. A retry
+// is safe only with the original sequence.
 func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 	var came attempts
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -70,7 +70,7 @@ func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 		t.Error(err)
 	}
 	if err := p.Publish(deadline(t), client.Message{Body: []byte("full")}); !errors.Is(err, client.ErrNacked) || errors.Is(err, client.ErrUnconfirmed) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNacked without ErrUnconfirmed", err)
 	}
 	if err := late.Wait(deadline(t)); err != nil {
 		t.Error(err)
@@ -79,19 +79,19 @@ func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 	came.same(t, "full", 3)
 	came.same(t, "late", 3)
 	if s := c.Stats(); s.Nacked != 1 || s.Confirmed != 2 || s.Republished != 6 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want 1 nacked, 2 confirmed and 6 republished", s)
 	}
-	// Without a sequence it would be there twice.
+	// Without a sequence, a retry could duplicate the message.
 	q := producer(t, c, client.ProducerConfig{NotIdempotent: true})
 	if err := q.Publish(deadline(t), client.Message{Body: []byte("full"), MessageID: "own"}); !errors.Is(err, client.ErrNacked) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrNacked", err)
 	}
 	if s := c.Stats(); s.Nacked != 2 || s.Republished != 6 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want 2 nacked and still 6 republished", s)
 	}
 }
 
-// What is nacked until its time is over may be there or not.
+// A message that is nacked until it times out may or may not be in its queue.
 func TestANackedMessageRunsOutOfTime(t *testing.T) {
 	nacked := make(chan struct{}, 10)
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -111,17 +111,17 @@ func TestANackedMessageRunsOutOfTime(t *testing.T) {
 			}
 		}()
 		if err := p.Publish(ctx, client.Message{}); !errors.Is(err, client.ErrUnconfirmed) || !strings.Contains(err.Error(), "had enough") {
-			t.Errorf("got %v", err)
+			t.Errorf("Publish = %v, want ErrUnconfirmed with the context's cause", err)
 		}
 		cancel(nil)
 	}
 	err := p.Publish(deadline(t), client.Message{})
 	if !errors.Is(err, client.ErrUnconfirmed) || !errors.Is(err, client.ErrNacked) || !errors.Is(err, client.ErrTimeout) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrUnconfirmed, ErrNacked and ErrTimeout", err)
 	}
 }
 
-// abandon publishes a message, and gives it up when the broker has it.
+// abandon publishes a message, and cancels the call once the broker has received it.
 func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan struct{}) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -134,12 +134,12 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 		}
 	}()
 	if err := p.Publish(ctx, m); !errors.Is(err, client.ErrUnconfirmed) || !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrUnconfirmed and context.Canceled", err)
 	}
 }
 
-// AMQP does not say which message a channel was closed for. One whose publisher
-// has given up is as much a suspect as those that are waited for.
+// AMQP does not say which message made the broker close a channel. An abandoned message is as
+// likely the cause as any other.
 func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 	var came attempts
 	first, bad := make(chan func(), 1), make(chan struct{}, 1)
@@ -163,12 +163,12 @@ func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 	}
 	await(t, first, "the message")()
 	if err := good.Wait(deadline(t)); err != nil {
-		t.Errorf("got %v", err)
+		t.Errorf("the good message failed: %v", err)
 	}
 	came.same(t, "good", 2)
 }
 
-// A connection is closed for what anybody did on it.
+// Any user of a connection may have caused its close, so no message fails because of it.
 func TestAClosedConnectionConvictsNobody(t *testing.T) {
 	var came attempts
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -180,13 +180,13 @@ func TestAClosedConnectionConvictsNobody(t *testing.T) {
 	})
 	p := producer(t, dial(t, f.url(), logged(t)), client.ProducerConfig{})
 	if err := p.Publish(deadline(t), client.Message{Body: []byte("good")}); err != nil {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want nil", err)
 	}
 	came.same(t, "good", 2)
 }
 
-// Whatever the library or the broker would close the connection for is refused
-// before it is sent, and those beside it notice nothing.
+// Input that would make the library or the broker close the connection is refused before it is
+// sent. Other publishes are not affected.
 func TestWhatCantBeSentIsRefusedAlone(t *testing.T) {
 	f := startFake(t, confirmAll)
 	config := logged(t)
@@ -200,7 +200,7 @@ func TestWhatCantBeSentIsRefusedAlone(t *testing.T) {
 		"a TTL of eleven years":       {TTL: 11 * 366 * 24 * time.Hour},
 	} {
 		if err := p.Publish(deadline(t), m); !errors.Is(err, client.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want ErrInvalid", name, err)
 		}
 	}
 	long := strings.Repeat("q", 256)
@@ -215,18 +215,18 @@ func TestWhatCantBeSentIsRefusedAlone(t *testing.T) {
 		},
 	} {
 		if err := use(); !errors.Is(err, client.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want ErrInvalid", name, err)
 		}
 	}
 	if err := p.Publish(deadline(t), client.Message{}); err != nil {
 		t.Error(err)
 	}
 	if s := c.Stats(); s.Reconnects != 0 || s.Published != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("stats %+v, want no reconnect and 1 published", s)
 	}
 }
 
-// meddler is an observer that adds what can't be sent.
+// meddler is an observer that adds an invalid header.
 type meddler struct{}
 
 func (meddler) Publish(_ context.Context, m *client.Message) func(error) {
@@ -240,8 +240,8 @@ func (meddler) Process(ctx context.Context, _ *client.Delivery) (context.Context
 	return ctx, nil
 }
 
-// A return right before the channel's end is not lost, whoever of the producer's
-// goroutines sees it first.
+// A return just before the channel closes is not lost, no matter which of the producer's goroutines
+// sees it first.
 func TestAReturnBeforeTheChannelsEnd(t *testing.T) {
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		ch.giveBack(p)
@@ -252,7 +252,7 @@ func TestAReturnBeforeTheChannelsEnd(t *testing.T) {
 	for i := range 500 {
 		var unroutable *client.UnroutableError
 		if err := p.Publish(deadline(t), client.Message{}); !errors.As(err, &unroutable) {
-			t.Fatalf("message %d: %v", i, err)
+			t.Fatalf("message %d: %v, want an UnroutableError", i, err)
 		}
 	}
 }

@@ -20,14 +20,14 @@ import (
 
 var (
 	rollFor   = flag.Duration("rolling", 12*time.Second, "for how long brokers are killed in turn")
-	rollEvery = flag.Duration("every", 3*time.Second, "how often one is killed")
+	rollEvery = flag.Duration("every", 3*time.Second, "interval between two kills")
 )
 
 const (
 	rollers     = 4                     // producers, and consumers
 	rollPace    = 10 * time.Millisecond // between two publishes of a goroutine
 	rollWriters = 4                     // goroutines of a producer
-	settleTime  = 2 * time.Minute       // for what is on its way in the end
+	settleTime  = 2 * time.Minute       // timeout for the messages in flight at the end
 )
 
 // victims are brokers that can be killed and started again.
@@ -37,11 +37,11 @@ type victims interface {
 	strike(ctx context.Context, n int) error
 }
 
-// Three brokers are killed in turn while producers and consumers are at work:
-// what was confirmed is consumed, and nothing twice but with the flag.
+// Three brokers are killed in turn while producers and consumers run. Every confirmed message is
+// consumed, and every duplicate has the redelivered flag.
 func TestARollingKillOfThreeBrokers(t *testing.T) {
 	if testing.Short() || *onRabbitMQ {
-		t.Skip("-short, or -rabbitmq")
+		t.Skip("skipped with -short or -rabbitmq")
 	}
 	dir := t.TempDir()
 	binary, err := testcluster.Build(t.Context(), "..", dir)
@@ -55,14 +55,14 @@ func TestARollingKillOfThreeBrokers(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	r := roll(t, threeBrokers{cluster})
 	for _, problem := range append(cluster.Problems(), r.doubled...) {
-		t.Error(problem)
+		t.Errorf("problem during the run: %v", problem)
 	}
 }
 
-// The same against one RabbitMQ, which makes no promise about doubled messages.
+// The same test against one RabbitMQ, which makes no promise about duplicates.
 func TestARollingKillOfRabbitMQ(t *testing.T) {
 	if testing.Short() {
-		t.Skip("-short")
+		t.Skip("skipped with -short")
 	}
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		t.Skip(err)
@@ -107,20 +107,20 @@ func (o *oneBroker) strike(ctx context.Context, _ int) (err error) {
 	return err
 }
 
-// rolled is what became of the messages of a run.
+// rolled records the outcome of each message of a run.
 type rolled struct {
 	mu        sync.Mutex
 	confirmed map[string]bool
 	unknown   int                    // publishes that were not confirmed
-	plain     map[string][]time.Time // when each came without the flag
+	plain     map[string][]time.Time // arrival times of deliveries without the redelivered flag
 	struck    []time.Time            // when a broker was killed
 	seen      map[string]bool
 	doubled   []string
-	arrived   chan struct{} // gets a value when one has come
+	arrived   chan struct{} // signals each delivery
 }
 
-// roll has producers and consumers at work while brokers are killed, and fails
-// the test for what was confirmed and is not consumed.
+// roll runs producers and consumers while brokers are killed. It fails the test if a confirmed
+// message is not consumed.
 func roll(t *testing.T, brokers victims) *rolled {
 	t.Helper()
 	r := &rolled{confirmed: map[string]bool{}, plain: map[string][]time.Time{}, seen: map[string]bool{}, arrived: make(chan struct{}, 1)}
@@ -175,7 +175,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 	return r
 }
 
-// told says how long before or after the nearest kill each time was.
+// told formats each time relative to the nearest kill.
 func (r *rolled) told(times []time.Time) string {
 	var list []string
 	for _, at := range times {
@@ -204,12 +204,11 @@ func rollLogger(t *testing.T) *slog.Logger {
 	return slog.New(slog.NewTextHandler(file, nil))
 }
 
-// strike kills brokers in turn for the time that was asked for, and once at
-// least.
+// strike kills brokers in turn for the configured duration, and at least once.
 func (r *rolled) strike(t *testing.T, brokers victims) (strikes int) {
 	t.Helper()
 	for end := time.Now().Add(*rollFor); ; strikes++ {
-		<-time.After(*rollEvery) // Messages flow before each, and after the last.
+		<-time.After(*rollEvery) // Messages flow before each kill, and after the last.
 		if strikes > 0 && time.Now().After(end) {
 			return strikes
 		}
@@ -266,7 +265,7 @@ func (r *rolled) take(_ context.Context, d *client.Delivery) error {
 	return nil
 }
 
-// awaitAll waits until all that was confirmed has come, or fails the test.
+// awaitAll waits until all confirmed messages have arrived, or fails the test.
 func (r *rolled) awaitAll(t *testing.T) {
 	t.Helper()
 	patience := time.After(settleTime)

@@ -5,14 +5,13 @@ import (
 	"slices"
 )
 
-// runs are delivery tags, as the runs of consecutive ones that they make up,
-// ascending: however many tags there are, there is no more than one run for each
-// that is missing between them. The zero value is empty.
+// runs is a set of delivery tags, stored as ascending ranges. Its size depends on the number of
+// gaps, not on the number of tags. The zero value is empty.
 type runs []run
 
 type run struct{ first, last uint64 }
 
-// add puts a tag in that is not there. O(runs).
+// add inserts a tag that is not in the set. O(runs).
 func (r *runs) add(tag uint64) {
 	i, _ := slices.BinarySearchFunc(*r, tag, func(run run, tag uint64) int { return cmp.Compare(run.first, tag) })
 	list := *r
@@ -30,8 +29,7 @@ func (r *runs) add(tag uint64) {
 	}
 }
 
-// cut takes the first run out if it begins with that tag, and returns its last.
-// O(runs).
+// cut removes the first run if it begins with the tag first, and returns its last tag. O(runs).
 func (r *runs) cut(first uint64) (last uint64, ok bool) {
 	if len(*r) == 0 || (*r)[0].first != first {
 		return 0, false

@@ -6,13 +6,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// maxSpan is how far the newest sequence in flight may be ahead of the oldest,
-// whatever has ended between them: all have to stay within what a broker
-// remembers, since any may have to be published again.
+// maxSpan bounds the distance between the oldest and the newest sequence in flight, even if
+// messages between them have ended. Any message in flight may be republished, so all must stay
+// within the range in which a broker detects duplicates.
 const maxSpan = 4000
 
-// send sends what waits, in its order, and begins again over a new channel
-// whenever one is closed.
+// send sends the waiting messages in order, and opens a new channel whenever one closes.
 func (p *Producer) send() {
 	encoder := newEncoder(p.name, !p.config.NotIdempotent)
 	for {
@@ -25,7 +24,7 @@ func (p *Producer) send() {
 		p.mu.Unlock()
 		signal(p.sent)
 		if !p.feed(ch, encoder) {
-			patiently(func() { _ = ch.Close() }) // All has ended that can.
+			patiently(func() { _ = ch.Close() }) // No further result can arrive.
 			break
 		}
 		p.recover(ch)
@@ -49,7 +48,7 @@ func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 		case <-free:
 			r, free = p.take(), nil
 		default: // The broker blocks publishers.
-			signal(p.sent) // What waits may run out of time.
+			signal(p.sent) // Waiting messages may time out.
 		}
 		if r == nil {
 			if held {
@@ -82,7 +81,7 @@ func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 	}
 }
 
-// take takes what is to be sent next, nil for nothing.
+// take removes and returns the next message to send, or nil.
 func (p *Producer) take() *pending {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,11 +99,11 @@ func (p *Producer) take() *pending {
 	return r
 }
 
-// isFarAhead says whether a sequence is too far ahead of one that may have to be
-// sent again. REQUIRES: mu held.
+// isFarAhead reports whether a sequence is too far ahead of a message that may need a retry.
+// REQUIRES: mu held.
 func (p *Producer) isFarAhead(sequence int64) bool {
 	for _, sent := range []*deque{&p.mu.flight, &p.mu.resting} {
-		// What has ended is not sent again; it is looked through where it matters.
+		// Ended messages are not retried. Scan past them only if the span looks too large.
 		if sent.len > 0 && sequence-sent.at(0).sequence >= maxSpan {
 			if oldest := sent.oldest(); oldest > 0 && sequence-oldest >= maxSpan {
 				return true
@@ -121,7 +120,7 @@ func (p *Producer) refuse(r *pending, err error) {
 	p.finish(r, err)
 }
 
-// posted puts what was sent in flight, or back where it was not.
+// posted adds a sent message to flight, or puts it back in waiting if the send failed.
 func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -141,14 +140,13 @@ func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	}
 }
 
-// recover takes back what is in flight on a channel that is closed, to be sent
-// again in its order before what waits.
+// recover handles a closed channel. It puts the messages in flight back at the front of waiting, in
+// order.
 //
-// Where the broker has closed it because of one of these messages, it does not
-// say which one: then they are sent one at a time until they have ended, and who
-// closes a channel alone is refused. One that nobody waits for any more is as
-// much a suspect, but is not sent again. Where the whole connection was closed it
-// may have been for anybody's message: nobody is refused for that.
+// A broker that closes a channel because of a message does not say which one. So the suspects are
+// resent one at a time, and a message fails only if the channel closes while it is alone in flight.
+// An abandoned message counts as a suspect, but is not resent. If the whole connection was closed,
+// another producer may be the cause, so no message fails.
 func (p *Producer) recover(ch *channel) {
 	why := awaitClosed(ch)
 	p.part()
@@ -186,8 +184,8 @@ func (p *Producer) recover(ch *channel) {
 	signal(p.sent)
 }
 
-// part takes the channel out of use. When it returns settle has taken account of
-// all that it has got from it, a return for one, and takes nothing more.
+// part takes the channel out of use. When part returns, settle has processed everything that it
+// received from the channel, such as a return, and receives nothing more from it.
 func (p *Producer) part() {
 	p.mu.Lock()
 	p.mu.channel = nil
@@ -198,7 +196,7 @@ func (p *Producer) part() {
 	}
 }
 
-// awaitClosed returns why a channel was closed that can't be used any more.
+// awaitClosed waits until an unusable channel is closed, and returns the reason.
 func awaitClosed(ch *channel) error {
 	if ch.why != nil {
 		return ch.why
@@ -206,12 +204,12 @@ func awaitClosed(ch *channel) error {
 	patience := time.NewTimer(closeTimeout)
 	defer patience.Stop()
 	select {
-	case why := <-ch.closed: // nil where it was closed in order
+	case why := <-ch.closed: // nil after a clean close
 		if why != nil {
 			return why
 		}
 	case <-patience.C:
-		_ = ch.Close() // It is not closed as it seems: at least it is now.
+		_ = ch.Close() // The channel seems to be still open, so close it.
 	}
 	return errLost
 }

@@ -10,29 +10,29 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// closeTimeout is how long a broker may take to answer the end of a connection.
+// closeTimeout is how long a broker may take to answer a close.
 const closeTimeout = 3 * time.Second
 
-// errLost stands for the end of a connection that nobody gave a reason for.
+// errLost is the error for a connection that ended without a reason.
 var errLost = errors.New("client: connection lost")
 
 // session is one connection to one broker, from the handshake to its end.
 type session struct {
 	conn *amqp.Connection
 	from endpoint
-	pipe *pipe         // below conn
+	pipe *pipe         // conn's socket
 	done chan struct{} // closed when the connection is gone
-	err  error         // why; set before done is closed
+	err  error         // why the connection ended; set before done is closed
 
 	mu struct {
 		sync.Mutex
 		free   chan struct{} // closed while the broker takes messages
-		reason string        // why it does not
+		reason string        // why the broker blocks publishers
 	}
 }
 
-// openSession connects to a broker. tell is called with the end of a block and
-// its beginning. The session's goroutine ends with the connection.
+// openSession connects to a broker. It calls tell whenever the broker blocks or unblocks
+// publishers. The session's goroutine ends with the connection.
 func openSession(ctx context.Context, c *Config, to endpoint, role Role, tell func(State, error)) (*session, error) {
 	conn, pipe, err := dial(ctx, c, to, role)
 	if err != nil {
@@ -47,12 +47,12 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, tell fu
 	return s, nil
 }
 
-// dial opens an AMQP connection within ctx and the configured time.
+// dial opens an AMQP connection within ctx and DialTimeout.
 func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connection, *pipe, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // of ctx's hold on raw
+	release := func() bool { return true } // stops ctx from interrupting raw
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {
@@ -77,12 +77,12 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 		err = context.Cause(ctx)
 	}
 	if err != nil && raw != nil {
-		_ = raw.Close() // The library leaves it open where the handshake got stuck.
+		_ = raw.Close() // The library leaves it open if the handshake got stuck.
 	}
 	return conn, raw, err
 }
 
-// watch ends with the connection.
+// watch tracks the connection's state until it closes.
 func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking, tell func(State, error)) {
 	defer close(s.done)
 	s.err = errLost
@@ -99,7 +99,7 @@ func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking,
 			} else {
 				tell(Connected, nil)
 			}
-		case err := <-closed: // nil where it was closed in order
+		case err := <-closed: // nil after a clean close
 			if err != nil {
 				s.err = err
 			}
@@ -118,9 +118,8 @@ func (s *session) gone() bool {
 	}
 }
 
-// pause waits after something failed on the connection: until it is gone, where
-// it is ending or ends meanwhile, since then there will be another to try on,
-// else for d.
+// pause waits for d before a retry, or until the connection is gone, since the retry can then use a
+// new one. If the connection is already closing, pause ignores d.
 func (s *session) pause(ctx context.Context, d time.Duration) error {
 	var over <-chan time.Time
 	if !s.conn.IsClosed() {
@@ -137,7 +136,7 @@ func (s *session) pause(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// block notes that the broker takes no messages, or takes them again.
+// block records that the broker has blocked or unblocked publishers.
 func (s *session) block(b amqp.Blocking) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +160,7 @@ func (s *session) free() <-chan struct{} {
 	return s.mu.free
 }
 
-// blockedFor is why the broker takes no messages, "" where it does.
+// blockedFor returns why the broker blocks publishers, or "" if it does not.
 func (s *session) blockedFor() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,6 +174,6 @@ func (s *session) blockedFor() string {
 
 // close ends the connection, and waits for it.
 func (s *session) close() {
-	_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // What it says no longer matters.
+	_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // The error no longer matters.
 	<-s.done
 }

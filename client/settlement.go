@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// settlement is what becomes of a delivery.
+// settlement is the outcome of a delivery.
 type settlement int
 
 const (
@@ -16,9 +16,8 @@ const (
 	requeue
 )
 
-// settlements tells the broker how the deliveries of one channel were settled.
-// One goroutine writes: what is settled while it does goes out together, as one
-// ack where the deliveries are in a row.
+// settlements sends one channel's acks and nacks to the broker. One goroutine writes them.
+// Settlements that arrive during a write form the next batch, and consecutive tags share one ack.
 type settlements struct {
 	channel *amqp.Channel
 	wake    chan struct{}
@@ -31,7 +30,7 @@ type settlements struct {
 		closed bool
 	}
 
-	// Owned by run. All tags up to low are settled, and those in ahead.
+	// Owned by run. The tags up to low and the tags in ahead are settled.
 	low   uint64
 	ahead runs
 }
@@ -43,7 +42,7 @@ func newSettlements(ch *amqp.Channel) *settlements {
 	return s
 }
 
-// settle takes a delivery's end. It reports false where the channel is gone.
+// settle queues a delivery's outcome. It returns false if the channel is gone.
 func (s *settlements) settle(tag uint64, how settlement) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +58,7 @@ func (s *settlements) settle(tag uint64, how settlement) bool {
 	return true
 }
 
-// close writes what is left, as far as the broker takes it within closeTimeout.
+// close sends the remaining settlements, and waits at most closeTimeout for that.
 func (s *settlements) close() {
 	s.mu.Lock()
 	s.mu.closed = true
@@ -88,7 +87,7 @@ func (s *settlements) run() {
 	}
 }
 
-// write tells the broker of deliveries that were settled.
+// write sends a batch of settlements to the broker.
 func (s *settlements) write(acks []uint64, others map[uint64]settlement) error {
 	for tag, how := range others {
 		if err := s.channel.Nack(tag, false, how == requeue); err != nil {
@@ -112,8 +111,8 @@ func (s *settlements) write(acks []uint64, others map[uint64]settlement) error {
 	return nil
 }
 
-// advance moves low over what is settled in a row. It returns the newest of the
-// acks that one ack can stand for, 0 for none, and the acks that are left.
+// advance raises low past consecutive settled tags. It returns the highest tag that one multiple
+// ack can cover (0 for none), and the remaining acks.
 func (s *settlements) advance(acks []uint64) (through uint64, rest []uint64) {
 	for {
 		next := s.low + 1

@@ -7,23 +7,23 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// lateConfirm is how long only the oldest message in flight is waited for: when
-// it is later than that, the others are looked through.
+// lateConfirm is how long settle waits for the oldest message in flight before it checks the others
+// too.
 const lateConfirm = 10 * time.Millisecond
 
-// settle ends messages as their confirms come, until the producer ends.
+// settle ends messages as their confirms arrive, until the producer stops.
 //
-// The confirms of amqp091-go can be waited for one by one only. They mostly come in
-// the order of sending, so settle waits for the oldest message's and then takes all
-// that have come. While that one is late the others are looked through from time to
-// time, so that a queue that is stuck does not hold up who publishes to others.
+// With amqp091-go, a goroutine can wait for only one confirm at a time. Confirms mostly arrive in
+// order, so settle waits for the oldest and then collects all that have arrived. While the oldest
+// is late, settle checks the others periodically, so that a stuck queue does not delay publishes to
+// other queues.
 func (p *Producer) settle() {
 	tick := time.NewTimer(time.Hour)
 	defer tick.Stop()
 	tick.Stop()
 	ticking := false
 	var late int64         // sequence of the oldest in flight at the last tick
-	var exhausted *channel // its returns are closed
+	var exhausted *channel // a channel whose returns channel is closed
 	for {
 		at := p.front()
 		if at.busy && !ticking {
@@ -56,12 +56,12 @@ func (p *Producer) settle() {
 	}
 }
 
-// front is what settle waits for.
+// front describes the events that settle waits for.
 type front struct {
 	channel   *channel        // nil while there is none
 	confirmed <-chan struct{} // of the oldest message in flight; nil for none
 	sequence  int64           // its sequence
-	busy      bool            // messages have not ended
+	busy      bool            // some messages have not ended
 }
 
 func (p *Producer) front() front {
@@ -69,7 +69,7 @@ func (p *Producer) front() front {
 	defer p.mu.Unlock()
 	f := front{channel: p.mu.channel, busy: p.mu.live > 0}
 	p.dropEmpty()
-	// What its channel's end has settled is recover's.
+	// recover handles confirmations that are done only because the channel closed.
 	if p.mu.flight.len > 0 {
 		if r := p.mu.flight.at(0); !r.settled() || !p.lost(r) {
 			f.confirmed, f.sequence = r.confirmation.Done(), r.sequence
@@ -78,26 +78,24 @@ func (p *Producer) front() front {
 	return f
 }
 
-// dropEmpty drops what has ended out of turn and is the oldest now. REQUIRES: mu
-// held.
+// dropEmpty removes the nil slots at the front of flight. REQUIRES: mu held.
 func (p *Producer) dropEmpty() {
 	for flight := &p.mu.flight; flight.len > 0 && flight.at(0) == nil; {
 		flight.pop()
 	}
 }
 
-// lost says whether a settled message may not be there because its channel is
-// gone. REQUIRES: mu held.
+// lost reports whether a settled message is unconfirmed and its channel is gone. REQUIRES: mu held.
 func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
-// sweep ends the oldest messages in flight that are settled, or of all in flight.
+// sweep ends the settled messages at the front of flight, or anywhere in flight if all is set.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.mu.channel == nil {
-		return // They are waiting again.
+		return // recover handles the messages in flight.
 	}
 	flight := &p.mu.flight
 	settled := p.mu.settled[:0]
@@ -115,7 +113,7 @@ func (p *Producer) sweep(all bool) {
 		break
 	}
 	p.mu.settled = settled
-	// Only now: a return comes before its confirm.
+	// Read the returns after the confirms, since a return arrives before its confirm.
 	p.noteReturns(p.mu.channel)
 	for _, i := range settled {
 		r := flight.at(i)
@@ -130,11 +128,11 @@ func (p *Producer) sweep(all bool) {
 		flight.set(i, nil)
 	}
 	p.dropEmpty()
-	if flight.len > 2*maxSpan { // There is no more room in a window: the rest is empty.
+	if flight.len > 2*maxSpan { // Larger than any window, so most slots are nil.
 		flight.compact()
 	}
 	if p.mu.waiting.len > 0 {
-		signal(p.wake) // It may have waited for room among the sequences.
+		signal(p.wake) // send may have been held back by maxSpan.
 	}
 }
 
@@ -149,7 +147,7 @@ func (p *Producer) confirmed(r *pending) {
 	p.finish(r, nil)
 }
 
-// noteReturns notes what has come back over a channel so far. REQUIRES: mu held.
+// noteReturns processes the returns that have arrived on a channel. REQUIRES: mu held.
 func (p *Producer) noteReturns(ch *channel) {
 	for {
 		select {
@@ -170,9 +168,8 @@ func (p *Producer) note(r amqp.Return) {
 	p.noteReturn(&r)
 }
 
-// noteReturn finds the message that came back: the oldest where several have the
-// same id. It may have come back before send has put it in flight. REQUIRES: mu
-// held.
+// noteReturn marks the returned message, or the oldest if several have the same id. If send has not
+// added the message to flight yet, the return is saved in strays. REQUIRES: mu held.
 func (p *Producer) noteReturn(back *amqp.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {
@@ -183,8 +180,7 @@ func (p *Producer) noteReturn(back *amqp.Return) {
 	p.mu.strays = append(p.mu.strays, *back)
 }
 
-// claim looks whether what is in flight only now has come back already.
-// REQUIRES: mu held.
+// claim checks strays for the return of a message that was just added to flight. REQUIRES: mu held.
 func (p *Producer) claim(r *pending) {
 	for i := range p.mu.strays {
 		if p.isReturned(r, &p.mu.strays[i]) {
@@ -195,7 +191,7 @@ func (p *Producer) claim(r *pending) {
 	}
 }
 
-// isReturned says whether a message is the one that came back.
+// isReturned reports whether back is the return of r.
 func (p *Producer) isReturned(r *pending, back *amqp.Return) bool {
 	if !p.config.NotIdempotent {
 		return back.Headers[sequenceHeader] == r.sequence
@@ -211,9 +207,9 @@ func newUnroutableError(back *amqp.Return) *UnroutableError {
 	return &UnroutableError{int(back.ReplyCode), back.ReplyText, back.Exchange, back.RoutingKey}
 }
 
-// expire ends what has taken longer than the producer's timeout, and sends again
-// what has rested for long enough. What is in flight stays there until it is
-// settled, and is not sent again. O(what has not ended).
+// expire fails the messages that exceed the producer's Timeout, and retries nacked messages whose
+// backoff has expired. A timed-out message stays in flight until it is settled, but is not resent.
+// O(pending messages).
 func (p *Producer) expire() {
 	now := time.Now()
 	p.mu.Lock()

@@ -5,18 +5,18 @@ import (
 	"sync"
 )
 
-// State is how a connection of a client's is.
+// State is the state of one of a client's connections.
 type State int
 
 const (
-	// Connecting says that there is no connection and one is being made.
+	// Connecting means that the client has no connection and is opening one.
 	Connecting State = iota
-	// Connected says that there is one.
+	// Connected means that the connection is open.
 	Connected
-	// Blocked says that the broker takes no messages, for lack of memory or disk;
-	// all else goes on.
+	// Blocked means that the broker accepts no publishes, for lack of memory or disk. Everything else
+	// still works.
 	Blocked
-	// Closed is the end: the client was closed.
+	// Closed means that the client was closed. This state is final.
 	Closed
 )
 
@@ -34,7 +34,7 @@ func (s State) String() string {
 	return fmt.Sprintf("state %d", int(s))
 }
 
-// Role is what a connection of a client's is for.
+// Role is the purpose of one of a client's connections.
 type Role string
 
 const (
@@ -48,7 +48,7 @@ const (
 type Status struct {
 	Role  Role
 	State State
-	// Broker is the address that the connection leads to, or led to.
+	// Broker is the address of the current or the last broker.
 	Broker string
 	// Reason is why the connection was lost, could not be made, or is blocked.
 	Reason error
@@ -57,7 +57,7 @@ type Status struct {
 // watchBuffer is how many changes a watcher may be behind.
 const watchBuffer = 16
 
-// watchers are the channels that are told of changes.
+// watchers holds the channels that receive status changes.
 type watchers struct {
 	mu struct {
 		sync.Mutex
@@ -66,7 +66,7 @@ type watchers struct {
 	}
 }
 
-// watch returns a channel that is told of every change from now on.
+// watch returns a channel that receives every change from now on.
 func (w *watchers) watch() <-chan Status {
 	c := make(chan Status, watchBuffer)
 	w.mu.Lock()
@@ -79,8 +79,8 @@ func (w *watchers) watch() <-chan Status {
 	return c
 }
 
-// tell sends a change to all. Where one doesn't read its oldest is dropped: what
-// counts is how things are.
+// tell sends a change to all watchers. If a channel is full, tell drops its oldest change, since
+// the current state matters most.
 func (w *watchers) tell(s Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

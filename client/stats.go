@@ -2,20 +2,18 @@ package client
 
 import "sync/atomic"
 
-// Stats are what a client has counted since it was made.
+// Stats holds a client's counters since Dial.
 type Stats struct {
 	// Reconnects counts lost connections.
 	Reconnects uint64
-	// Published counts messages handed to a broker, Republished those of them
-	// that were handed over again after a connection broke or a nack.
+	// Published counts messages sent to a broker. Republished counts the retries among them, after a
+	// broken connection or a nack.
 	Published, Republished uint64
-	// Confirmed, Nacked and Returned are how messages ended.
+	// Confirmed, Nacked and Returned count publishes by result.
 	Confirmed, Nacked, Returned uint64
-	// Delivered counts messages that came, Redelivered those of them that came
-	// with the flag.
+	// Delivered counts received messages. Redelivered counts the subset with the redelivered flag.
 	Delivered, Redelivered uint64
-	// Acked, Rejected and Requeued are how deliveries were settled; Retried counts
-	// calls of a handler after its first for a delivery.
+	// Acked, Rejected and Requeued count deliveries by settlement. Retried counts handler retries.
 	Acked, Rejected, Requeued, Retried uint64
 	// Stale counts deliveries that could not be settled, because their connection
 	// was gone: they are delivered again.

@@ -42,7 +42,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 	}, (*subscription).close)
 }
 
-// delivery is one of the subscription's.
+// delivery wraps one of the subscription's AMQP deliveries.
 func (s *subscription) delivery(d *amqp.Delivery) *Delivery {
 	s.counts.delivered.Add(1)
 	if d.Redelivered {
@@ -54,27 +54,27 @@ func (s *subscription) delivery(d *amqp.Delivery) *Delivery {
 	}
 }
 
-// cancel ends the consumer: no delivery comes after those that are on their way,
-// and then deliveries is closed. What came can still be settled.
+// cancel cancels the consumer. Deliveries in flight still arrive, and then the deliveries channel
+// is closed. Received deliveries can still be settled.
 func (s *subscription) cancel() {
-	patiently(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails if the channel is gone: all the same.
+	patiently(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails harmlessly if the channel is gone.
 }
 
-// empty says whether nothing waits in the queue.
+// empty reports whether the queue has no ready messages.
 func (s *subscription) empty() (bool, error) {
 	q, err := s.channel.QueueDeclarePassive(s.queue, false, false, false, false, nil)
 	return q.Messages == 0, err
 }
 
-// close tells the broker what was settled, and closes the channel: what was not
-// goes back to the queue.
+// close sends the pending settlements and closes the channel, which requeues the unsettled
+// deliveries.
 func (s *subscription) close() {
 	s.settlements.close()
 	patiently(func() { _ = s.channel.Close() }) // It may be closed already.
 }
 
-// patiently runs fn, and waits for it no longer than closeTimeout: where a broker
-// hangs, fn ends with the connection.
+// patiently runs fn and waits at most closeTimeout for it. If the broker hangs, fn returns when the
+// connection closes.
 func patiently(fn func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -84,8 +84,8 @@ func patiently(fn func()) {
 	}, func(struct{}) {})
 }
 
-// within runs fn and returns what it does, or earlier why ctx has ended; then
-// drop gets what fn returns in the end.
+// within runs fn and returns its result. If ctx ends first, within returns ctx's cause, and passes
+// fn's value to drop if fn succeeds later.
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
 	type result struct {
 		value T

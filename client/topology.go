@@ -10,22 +10,22 @@ import (
 )
 
 // Headers are the headers of a message and the arguments of a declaration.
-// Values are those that AMQP tables can hold: bool, integers, floats, string,
+// Values may have the types that AMQP tables can hold: bool, integers, floats, string,
 // []byte, time.Time, nil, []any and Headers.
 type Headers = amqp.Table
 
 // Declaration is a Queue, an Exchange or a Binding.
 type Declaration interface {
-	// declare makes it, if it is not there, over a channel.
+	// declare creates the object unless it exists.
 	declare(*amqp.Channel) error
-	// remove deletes it; nil if it is not there.
+	// remove deletes the object. It returns nil if the object does not exist.
 	remove(*amqp.Channel) error
-	// id tells it from all others of its client.
+	// id identifies the declaration within its client.
 	id() declarationID
 	validate() error
 }
 
-// declarationID names a declaration: what kind it is and which one.
+// declarationID identifies a declaration by kind and name.
 type declarationID struct{ kind, name string }
 
 // Kinds of queues, as Queue.Type.
@@ -36,40 +36,39 @@ const (
 	QuorumQueue  = "quorum"
 )
 
-// Overflow says what becomes of messages that are too many for a queue.
+// Overflow says what a queue does when it is full.
 type Overflow string
 
 const (
-	// DropHead drops the oldest ones, or dead-letters them.
+	// DropHead drops the oldest messages, or dead-letters them.
 	DropHead Overflow = "drop-head"
-	// RejectPublish nacks the new ones.
+	// RejectPublish nacks new messages.
 	RejectPublish Overflow = "reject-publish"
-	// RejectPublishDLX nacks and dead-letters the new ones.
+	// RejectPublishDLX nacks and dead-letters new messages.
 	RejectPublishDLX Overflow = "reject-publish-dlx"
 )
 
-// DeadLetter says where messages go that were rejected, that have expired, or
-// that were too many.
+// DeadLetter says where a queue sends messages that are rejected, expire, or overflow it.
 type DeadLetter struct {
-	// Exchange, and the queue by RoutingKey for the default exchange "".
+	// Exchange receives the dead letters. With the default exchange "", RoutingKey names the queue.
 	Exchange string
-	// RoutingKey replaces that of the message, unless it is "".
+	// RoutingKey, if set, replaces the message's routing key.
 	RoutingKey string
 }
 
-// Queue declares a queue. The zero value of a field leaves the matter to the
-// broker. MirrorMQ takes Copies (its brokers' --copies decides) and does not act
-// on it yet, which Declare logs; RabbitMQ does.
+// Queue declares a queue. The zero value of a field means the broker's default. RabbitMQ honors
+// Copies. MirrorMQ accepts it but still uses its brokers' --copies instead, and Declare logs a
+// warning.
 type Queue struct {
-	// Name is required; UniqueName makes one up.
+	// Name is required; UniqueName generates one.
 	Name string
 	// Type is ClassicQueue, QuorumQueue or "".
 	Type string
-	// Transient queues need not survive their broker; Exclusive ones are for this
-	// client only and end with its connection; AutoDelete ones end with their last
-	// consumer. Declared again after a reconnect, they are empty.
+	// A Transient queue need not survive a broker restart. An Exclusive queue belongs to this client
+	// and is deleted with its connection. An AutoDelete queue is deleted with its last consumer. Such
+	// a queue is empty when a reconnect recreates it.
 	Transient, Exclusive, AutoDelete bool
-	// AckQuorum is when a publish is confirmed: "leader", "majority", "all" or a
+	// AckQuorum decides when a publish is confirmed: "leader", "majority", "all" or a
 	// number of copies on disk. MirrorMQ only.
 	AckQuorum string
 	// Copies is how many brokers keep the queue (x-copies, and for a QuorumQueue
@@ -79,30 +78,27 @@ type Queue struct {
 	TTL time.Duration
 	// Expires is how long the queue stays without use: consumers, gets, declares.
 	Expires time.Duration
-	// MaxLength and MaxBytes, of bodies, bound what waits, without what consumers
-	// have; Overflow says what becomes of more. By default the oldest messages make
-	// room: they are dead-lettered or dropped. A publish that is refused ends with
-	// ErrNacked.
+	// MaxLength and MaxBytes (of bodies) bound the ready messages; messages that consumers hold don't
+	// count. Overflow says what happens at the limit. By default the oldest messages are
+	// dead-lettered or dropped. A refused publish fails with ErrNacked.
 	MaxLength, MaxBytes int64
 	Overflow            Overflow
-	// DeadLetter is where messages go that end otherwise than by an ack.
+	// DeadLetter receives the messages that leave the queue without an ack.
 	DeadLetter *DeadLetter
-	// MaxPriority is the highest priority of a Message that counts: what has a higher
-	// one goes first. Not for a QuorumQueue.
+	// MaxPriority is the highest Message.Priority that the queue distinguishes. Higher priorities are
+	// delivered first. A QuorumQueue does not support it.
 	MaxPriority uint8
 	// DeliveryLimit is how often a message of a QuorumQueue is redelivered before it
 	// is dead-lettered, or dropped.
 	DeliveryLimit int
-	// SingleActive has only one of the queue's consumers served at a time, that which
-	// came first; when it goes the next takes over.
+	// SingleActive makes the queue deliver only to its oldest consumer. When that consumer leaves,
+	// the next takes over.
 	SingleActive bool
-	// Arguments are further ones; they replace those that the fields above stand
-	// for.
+	// Arguments holds additional x-arguments. They override the fields above.
 	Arguments Headers
 }
 
-// UniqueName makes up the name of a queue that no other client has, prefix and
-// 26 letters and digits.
+// UniqueName returns a unique queue name: prefix followed by 26 random letters and digits.
 func UniqueName(prefix string) string { return prefix + rand.Text() }
 
 func (q Queue) id() declarationID { return declarationID{"queue", q.Name} }
@@ -110,9 +106,9 @@ func (q Queue) id() declarationID { return declarationID{"queue", q.Name} }
 func (q Queue) validate() error {
 	switch {
 	case q.Name == "":
-		return invalid("a queue needs a name; UniqueName makes one up")
+		return invalid("a queue needs a name; UniqueName generates one")
 	case q.TTL < 0 || q.Expires < 0 || q.MaxLength < 0 || q.MaxBytes < 0 || q.DeliveryLimit < 0 || q.Copies < 0:
-		return invalid("queue %q: times and limits are not below 0", q.Name)
+		return invalid("queue %q: times and limits must not be negative", q.Name)
 	}
 	if err := checkShort(shortString{"the queue's name", q.Name}); err != nil {
 		return err
@@ -120,7 +116,7 @@ func (q Queue) validate() error {
 	return checkTable("the queue's arguments", q.arguments())
 }
 
-// arguments are the x-arguments that the fields stand for.
+// arguments returns the x-arguments that the fields stand for.
 func (q Queue) arguments() amqp.Table {
 	table := amqp.Table{}
 	add := func(name string, value any, given bool) {
@@ -148,7 +144,7 @@ func (q Queue) arguments() amqp.Table {
 	return table
 }
 
-// withoutEffect are the fields that are set and that MirrorMQ does not act on.
+// withoutEffect returns the fields that are set but that MirrorMQ ignores.
 func (q Queue) withoutEffect() (fields []string) {
 	for _, field := range []struct {
 		name string
@@ -176,14 +172,14 @@ func (q Queue) remove(ch *amqp.Channel) error {
 // Exchange declares an exchange.
 type Exchange struct {
 	Name string
-	// Kind is direct, fanout, topic, headers, or one that the broker has besides.
+	// Kind is direct, fanout, topic, headers, or another type that the broker supports.
 	Kind string
-	// Transient exchanges need not survive a restart; AutoDelete ones end with
-	// their last binding; Internal ones can't be published to.
+	// A Transient exchange need not survive a restart. An AutoDelete exchange is deleted with its
+	// last binding. Clients can't publish to an Internal exchange.
 	Transient, AutoDelete, Internal bool
-	// Alternate is the exchange that takes what this one can't route.
+	// Alternate is the exchange that receives the messages that this one can't route.
 	Alternate string
-	// Arguments are further ones.
+	// Arguments holds additional exchange arguments.
 	Arguments Headers
 }
 
@@ -214,13 +210,13 @@ func (e Exchange) declare(ch *amqp.Channel) error {
 
 func (e Exchange) remove(ch *amqp.Channel) error { return ch.ExchangeDelete(e.Name, false, false) }
 
-// Binding has an exchange route to a queue or to another exchange.
+// Binding routes messages from an exchange to a queue or to another exchange.
 type Binding struct {
 	Exchange string
-	// Queue or ToExchange is where messages go.
+	// Either Queue or ToExchange names the destination.
 	Queue, ToExchange string
 	RoutingKey        string
-	// Arguments are what a headers exchange matches by.
+	// Arguments holds the values that a headers exchange matches.
 	Arguments Headers
 }
 

@@ -21,7 +21,7 @@ func TestAQueuesFieldsAreItsArguments(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if got := (Queue{Name: "q"}).arguments(); len(got) != 0 {
-		t.Errorf("of a plain queue: %v", got)
+		t.Errorf("a plain queue has the arguments %v, want none", got)
 	}
 }
 
@@ -36,11 +36,11 @@ func TestDeclarationsThatMakeNoSense(t *testing.T) {
 		Exchange{Name: "e", Kind: "topic", Arguments: unknown}, Binding{Exchange: "e", Queue: "q", Arguments: unknown},
 	} {
 		if err := item.validate(); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%+v: %v", item, err)
+			t.Errorf("validating %+v: %v, want ErrInvalid", item, err)
 		}
 	}
 	if err := (Queue{Name: long[1:]}).validate(); err != nil {
-		t.Errorf("255 bytes: %v", err)
+		t.Errorf("a name of 255 bytes: %v, want nil", err)
 	}
 }
 
@@ -51,24 +51,24 @@ func TestDeclarationsAreRemembered(t *testing.T) {
 	d.remember(Exchange{Name: "e", Kind: "topic"})
 	for _, queue := range []string{"q", "mine"} {
 		d.remember(Binding{Exchange: "e", Queue: queue})
-		d.remember(Binding{Exchange: "e", Queue: queue}) // Once only.
+		d.remember(Binding{Exchange: "e", Queue: queue}) // The duplicate is stored only once.
 	}
-	d.remember(Queue{Name: "q", TTL: time.Second}) // In the place of the first.
+	d.remember(Queue{Name: "q", TTL: time.Second}) // Replaces the first declaration in place.
 	if got := d.all(Consuming); len(got) != 5 || got[0].(Queue).TTL != time.Second {
-		t.Errorf("for consuming: %+v", got)
+		t.Errorf("for consuming: %+v, want 5 declarations, the first with a TTL", got)
 	}
 	if got := d.all(Publishing); len(got) != 3 {
-		t.Errorf("for publishing: %+v", got)
+		t.Errorf("for publishing: %+v, want 3 declarations", got)
 	}
 	if got := d.of("mine"); len(got) != 3 {
-		t.Errorf("of a queue: %+v", got)
+		t.Errorf("for one queue: %+v, want 3 declarations", got)
 	}
 	d.forget(Queue{Name: "mine"})
 	if got := d.all(Consuming); len(got) != 3 {
-		t.Errorf("after deleting a queue: %+v", got)
+		t.Errorf("after deleting a queue: %+v, want 3 declarations", got)
 	}
 	d.forget(Exchange{Name: "e"})
 	if got := d.all(Consuming); len(got) != 1 {
-		t.Errorf("after deleting an exchange: %+v", got)
+		t.Errorf("after deleting an exchange: %+v, want 1 declaration", got)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// A full window is waited for no longer than a message may take.
+// The producer's Timeout also bounds the wait for a full window.
 func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 	f := startFake(t, func(*fakeChannel, published) {})
 	c := dial(t, f.url(), logged(t))
@@ -21,13 +21,12 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 		}
 		_, err := p.PublishAsync(deadline(t), client.Message{Body: []byte("second")})
 		if !errors.Is(err, client.ErrNotSent) || !errors.Is(err, client.ErrTimeout) {
-			t.Errorf("got %v", err)
+			t.Errorf("publishing into a full window: %v, want ErrNotSent and ErrTimeout", err)
 		}
 	}
 }
 
-// A message that was given up and stays unconfirmed does not hold up those
-// that come long after it.
+// An abandoned message that is never confirmed does not block much later messages.
 func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
 	stuck := make(chan struct{}, 1)
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -38,7 +37,7 @@ func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
 		}
 	})
 	config := quick()
-	config.Heartbeat = time.Minute // The broker sends none: the connection would break.
+	config.Heartbeat = time.Minute // The fake sends no heartbeats, so a short interval would break the connection.
 	p := producer(t, dial(t, f.url(), config), client.ProducerConfig{})
 	abandon(t, p, client.Message{Body: []byte("stuck")}, stuck)
 	for range 4100 {
@@ -51,7 +50,7 @@ func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// Flush is for what was published before it: it ends though others publish on.
+// Flush waits only for earlier messages, so it returns although other goroutines keep publishing.
 func TestFlushEndsThoughOthersPublishOn(t *testing.T) {
 	// Something is always unconfirmed.
 	f := startFake(t, func(ch *fakeChannel, p published) { ch.ack(p.tag - 1) })
@@ -64,7 +63,7 @@ func TestFlushEndsThoughOthersPublishOn(t *testing.T) {
 	go func() {
 		defer close(stopped)
 		for publishing.Err() == nil {
-			_, _ = p.PublishAsync(publishing, client.Message{}) // Its end is the test's.
+			_, _ = p.PublishAsync(publishing, client.Message{}) // Errors are expected when the test ends.
 		}
 	}()
 	for range 100 {
@@ -77,9 +76,9 @@ func TestFlushEndsThoughOthersPublishOn(t *testing.T) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := p.Flush(ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("Flush = %v, want context.Canceled", err)
 	}
 	if err := p.Close(ended); !errors.Is(err, context.Canceled) {
-		t.Errorf("close: %v", err)
+		t.Errorf("Close = %v, want context.Canceled", err)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// window bounds what is on its way, in count and bytes. Whoever finds it full
-// waits; the one who has waited longest is first.
+// window bounds the unconfirmed messages, in count and bytes. Callers wait while it is full, and
+// are admitted in order of arrival.
 type window struct {
 	slots    chan struct{}
 	maxBytes int64
@@ -28,10 +28,10 @@ func newWindow(count int, bytes int64) *window {
 	return &window{slots: make(chan struct{}, count), maxBytes: bytes}
 }
 
-// enter takes a place for a message of that size, or returns why ctx or stopping
-// (ErrClosed) or the time that is given (ErrTimeout; none below 0) has ended.
+// enter reserves room for a message of the given size. It returns ctx's cause if ctx ends,
+// ErrClosed if stopping is closed, and ErrTimeout after patience (never, if that is negative).
 func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64, patience time.Duration) error {
-	var late alarm // Only those who wait pay for it.
+	var late alarm // The timer is set only if the caller has to wait.
 	defer late.release()
 	select {
 	case w.slots <- struct{}{}:
@@ -72,23 +72,22 @@ func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64
 	for i, other := range w.mu.waiting {
 		if other.ready == mine.ready {
 			w.mu.waiting = append(w.mu.waiting[:i], w.mu.waiting[i+1:]...)
-			w.admit() // It may have stood before one that fits.
+			w.admit() // The next waiter may fit.
 			return err
 		}
 	}
-	w.release(size) // It was let in meanwhile.
+	w.release(size) // The caller was admitted meanwhile.
 	return err
 }
 
-// timers are those of publishers that wait for the window: under load that is
-// almost every one.
+// timers pools the timers of publishers that wait for the window. Under load almost all wait.
 var timers = sync.Pool{New: func() any {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
 	return t
 }}
 
-// alarm gets a value after d, from a timer of timers; never for a d below 0.
+// alarm is a pooled timer that starts on the first call of set. With a negative d it never fires.
 type alarm struct{ timer *time.Timer }
 
 func (a *alarm) set(d time.Duration) <-chan time.Time {
@@ -102,7 +101,7 @@ func (a *alarm) set(d time.Duration) <-chan time.Time {
 	return a.timer.C
 }
 
-// release gives the timer back. Nothing comes from it any more.
+// release stops the timer and puts it back in the pool.
 func (a *alarm) release() {
 	if a.timer != nil {
 		a.timer.Stop()
@@ -110,11 +109,11 @@ func (a *alarm) release() {
 	}
 }
 
-// fits says whether there is room; a message larger than the window goes alone.
+// fits reports whether there is room; a message larger than the window goes alone.
 // REQUIRES: mu held.
 func (w *window) fits(size int64) bool { return w.mu.bytes == 0 || w.mu.bytes+size <= w.maxBytes }
 
-// leave gives a place back.
+// leave frees a message's slot and bytes.
 func (w *window) leave(size int64) {
 	w.mu.Lock()
 	w.release(size)
@@ -122,13 +121,13 @@ func (w *window) leave(size int64) {
 	<-w.slots
 }
 
-// release gives bytes back. REQUIRES: mu held.
+// release frees bytes and admits waiters. REQUIRES: mu held.
 func (w *window) release(size int64) {
 	w.mu.bytes -= size
 	w.admit()
 }
 
-// admit lets in who fits. REQUIRES: mu held.
+// admit admits waiters in order for as long as they fit. REQUIRES: mu held.
 func (w *window) admit() {
 	for len(w.mu.waiting) > 0 && w.fits(w.mu.waiting[0].size) {
 		w.mu.bytes += w.mu.waiting[0].size

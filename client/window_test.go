@@ -17,23 +17,23 @@ func TestTheWindowIsBoundedInCountAndBytes(t *testing.T) {
 
 	w := newWindow(2, 100)
 	if !enter(w, 60) || enter(w, 60) || !enter(w, 40) {
-		t.Error("bytes")
+		t.Error("a window of 100 bytes must admit 60, refuse another 60, and admit 40")
 	}
 	if enter(w, 0) {
-		t.Error("a third of two")
+		t.Error("a window of two messages admitted a third")
 	}
 	w.leave(60)
 	if !enter(w, 60) {
-		t.Error("no room after one has left")
+		t.Error("the window has no room after a message has left")
 	}
 	w.leave(60)
 	w.leave(40)
 	if !enter(w, 1000) || enter(w, 1) {
-		t.Error("one that is larger than the window goes alone")
+		t.Error("a message larger than the window must be admitted, and alone")
 	}
 	w.leave(1000)
 
-	// The one that has waited longest is first, and who gives up leaves no trace.
+	// Waiters are admitted in order, and a waiter that gives up leaves nothing behind.
 	if !enter(w, 100) {
 		t.Fatal("the window is not empty")
 	}
@@ -51,14 +51,14 @@ func TestTheWindowIsBoundedInCountAndBytes(t *testing.T) {
 	stopping := make(chan struct{})
 	close(stopping)
 	if err := w.enter(context.Background(), stopping, 100, -1); !errors.Is(err, ErrClosed) {
-		t.Errorf("got %v", err)
+		t.Errorf("enter = %v, want ErrClosed", err)
 	}
 	if w.mu.bytes != 50 || len(w.slots) != 1 || len(w.mu.waiting) != 0 {
-		t.Errorf("%d bytes, %d slots, %d waiting", w.mu.bytes, len(w.slots), len(w.mu.waiting))
+		t.Errorf("%d bytes, %d slots, %d waiting, want 50, 1, 0", w.mu.bytes, len(w.slots), len(w.mu.waiting))
 	}
 }
 
-// The deque against a slice, over random operations.
+// The deque agrees with a slice over random operations.
 func TestADequeIsAQueue(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -76,7 +76,7 @@ func TestADequeIsAQueue(t *testing.T) {
 		case 3:
 			if len(twin) > 0 {
 				if d.pop() != twin[0] {
-					t.Fatal("pop")
+					t.Fatal("pop did not return the oldest element")
 				}
 				twin = twin[1:]
 			}
@@ -84,17 +84,17 @@ func TestADequeIsAQueue(t *testing.T) {
 			if len(twin) > 0 {
 				i := random.IntN(len(twin))
 				if r = twin[i]; !d.remove(r) || d.remove(r) {
-					t.Fatal("remove")
+					t.Fatal("remove must succeed exactly once")
 				}
 				twin = slices.Delete(twin, i, i+1)
 			}
 		}
 		if d.len != len(twin) {
-			t.Fatalf("%d, want %d", d.len, len(twin))
+			t.Fatalf("the length is %d, want %d", d.len, len(twin))
 		}
 		for i := range twin {
 			if d.at(i) != twin[i] {
-				t.Fatalf("at %d", i)
+				t.Fatalf("element %d differs from the slice", i)
 			}
 		}
 	}
@@ -114,7 +114,7 @@ func TestOneAckStandsForAllInARow(t *testing.T) {
 		acks    []uint64
 		through uint64
 		rest    []uint64
-		after   uint64 // low
+		after   uint64 // low after the call
 	}{
 		{"none", 0, nil, nil, 0, nil, 0},
 		{"all in a row", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
@@ -126,13 +126,12 @@ func TestOneAckStandsForAllInARow(t *testing.T) {
 		s := &settlements{low: test.low, ahead: test.ahead}
 		through, rest := s.advance(test.acks)
 		if through != test.through || !slices.Equal(rest, test.rest) || s.low != test.after {
-			t.Errorf("%s: through %d, rest %v, low %d", test.name, through, rest, s.low)
+			t.Errorf("%s: through %d, rest %v, low %d, want %d, %v, %d", test.name, through, rest, s.low, test.through, test.rest, test.after)
 		}
 	}
 }
 
-// While one handler hangs, what is known of those that others settled is one run
-// for each that is not settled.
+// While a handler hangs, the tags that other handlers settle take one run per unsettled tag.
 func TestRunsAgainstASet(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -142,7 +141,7 @@ func TestRunsAgainstASet(t *testing.T) {
 		r.add(tag)
 	}
 	if len(r) != 1 {
-		t.Errorf("%d runs", len(r))
+		t.Errorf("%d runs, want 1", len(r))
 	}
 	for range 300 {
 		var r runs
@@ -153,28 +152,28 @@ func TestRunsAgainstASet(t *testing.T) {
 			r.add(tag)
 			set[tag] = true
 			if last, ok := r.cut(low + 1); ok != set[low+1] {
-				t.Fatalf("cut %d: %v", low+1, ok)
+				t.Fatalf("cut(%d) = %v, which disagrees with the set", low+1, ok)
 			} else if ok {
 				low = last
 			}
 			for _, run := range r {
 				for tag := run.first; tag <= run.last; tag++ {
 					if !set[tag] || tag <= low {
-						t.Fatalf("%v has %d, low %d", r, tag, low)
+						t.Fatalf("the runs %v include tag %d, which is unsettled or not above low %d", r, tag, low)
 					}
 				}
 				if set[run.first-1] && run.first-1 > low || set[run.last+1] {
-					t.Fatalf("%v is torn", r)
+					t.Fatalf("the runs %v split consecutive tags", r)
 				}
 			}
 		}
 		if low != 100 || len(r) != 0 {
-			t.Fatalf("low %d, %v", low, r)
+			t.Fatalf("low is %d and the runs are %v, want 100 and none", low, r)
 		}
 	}
 }
 
-// What is inserted lies by its sequence, also among empty places.
+// insert keeps the order of sequences, even among nil slots.
 func TestADequeIsInOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -203,7 +202,7 @@ func TestADequeIsInOrder(t *testing.T) {
 				t.Fatalf("got %v, want %v", got, twin)
 			}
 			if len(twin) > 0 && d.oldest() != twin[0] {
-				t.Fatalf("oldest %d of %v", d.oldest(), twin)
+				t.Fatalf("oldest = %d, want the first of %v", d.oldest(), twin)
 			}
 		}
 	}
@@ -218,7 +217,7 @@ func TestPausesDoubleAndEnd(t *testing.T) {
 	}
 	b.reset()
 	if p := b.pause(); p > 10 {
-		t.Errorf("a pause of %d after the reset", p)
+		t.Errorf("a pause of %d after the reset, want at most 10", p)
 	}
 }
 
@@ -236,25 +235,25 @@ func TestEndpointsInTheirOrder(t *testing.T) {
 		return list
 	}
 	if got := addresses("a:5672"); !slices.Equal(got, []string{"b:5000", "c:5672", "a:5672"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("the order is %v, want b, c, a", got)
 	}
 	e.learn(given[0], []string{"amqp://a", "amqps://a:5671", "amqp://d:1", "amqp://d:1"})
 	if got := addresses(""); !slices.Equal(got, []string{"a:5672", "b:5000", "c:5672", "d:1"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("the order is %v, want a, b, c, d", got)
 	}
 	if learned := e.round("")[3]; learned.url != "amqp://u:p@d:1" || learned.user != "u" {
-		t.Errorf("learned %+v", learned)
+		t.Errorf("learned %+v, want d:1 with the given credentials", learned)
 	}
-	e.learn(given[0], nil) // A broker that does not tell changes nothing.
+	e.learn(given[0], nil) // An empty list changes nothing.
 	if got := addresses(""); len(got) != 4 {
-		t.Errorf("got %v", got)
+		t.Errorf("the addresses are %v, want 4", got)
 	}
-	e.learn(given[1], []string{"amqp://d:1", "amqps://e"}) // What began with TLS goes on with it.
+	e.learn(given[1], []string{"amqp://d:1", "amqps://e"}) // A TLS client learns only TLS URLs.
 	if learned := e.round("")[3]; learned.url != "amqps://e/v" || learned.vhost != "v" || learned.address != "e:5671" {
-		t.Errorf("learned %+v", learned)
+		t.Errorf("learned %+v, want amqps://e/v at e:5671", learned)
 	}
 	e.learn(given[0], []string{"amqp://c:5672"})
 	if got := addresses(""); len(got) != 3 {
-		t.Errorf("got %v", got)
+		t.Errorf("the addresses are %v, want 3", got)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 )
 
-// A program, or a TestMain, that wants a broker inside; tests take Start.
+// Use New to embed a broker in a program or in TestMain. Tests use Start.
 func ExampleNew() {
 	server, err := mirrormqtest.New()
 	if err != nil {

@@ -19,7 +19,7 @@ func TestTheBrokersEventsAreLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(log.String(), "level=INFO") {
-		t.Errorf("logged: %q", log.String())
+		t.Errorf("the log is %q, want an INFO line", log.String())
 	}
 }
 
@@ -35,14 +35,14 @@ func TestTheBrokerIsWhereItWasPut(t *testing.T) {
 
 func TestTheBrokerSyncsOnlyIfAskedTo(t *testing.T) {
 	if before, after := syncTimes(t); before != after {
-		t.Errorf("a message was synced: %s, and %s before", after, before)
+		t.Errorf("the sync time is %s and was %s, want no sync by default", after, before)
 	}
 	if before, after := syncTimes(t, mirrormqtest.Fsync()); before == after {
-		t.Errorf("no message was synced: %s", after)
+		t.Errorf("the sync time stayed at %s, want syncs with Fsync", after)
 	}
 }
 
-// syncTimes is the time that a broker has spent in syncing its log, before and
+// syncTimes returns the time that a broker has spent in syncing its log, before and
 // after messages are published one by one.
 func syncTimes(t *testing.T, options ...mirrormqtest.Option) (before, after string) {
 	t.Helper()
@@ -68,7 +68,7 @@ func syncTimes(t *testing.T, options ...mirrormqtest.Option) (before, after stri
 	return before, metric(t, server, "mirrormq_log_fsync_duration_seconds_sum")
 }
 
-// metric is the value of a metric without labels.
+// metric returns the value of a metric without labels.
 func metric(t *testing.T, server *mirrormqtest.Server, name string) string {
 	t.Helper()
 	answer, err := http.Get(server.HTTPURL() + "/metrics")

@@ -1,6 +1,5 @@
-// Package mirrormqtest runs a MirrorMQ broker inside a test: the real one, with
-// its log in a directory of the test, on a loopback port, ready in some
-// milliseconds.
+// Package mirrormqtest runs a real MirrorMQ broker inside a test. The broker keeps its log in a
+// temporary directory, listens on a loopback port, and is ready within milliseconds.
 //
 //	func TestOrders(t *testing.T) {
 //		server := mirrormqtest.Start(t)
@@ -25,7 +24,7 @@ import (
 // stopTime is how long a broker may take to stop.
 const stopTime = 10 * time.Second
 
-// TB is what Start needs of a *testing.T, *testing.B or *testing.F.
+// TB is the part of *testing.T, *testing.B and *testing.F that Start needs.
 type TB interface {
 	Helper()
 	TempDir() string
@@ -37,24 +36,24 @@ type TB interface {
 // Option changes how a broker runs.
 type Option func(*broker.Config)
 
-// Logger has the broker's events logged. Default: none.
+// Logger sets the logger for the broker's events. Default: none.
 func Logger(logger *slog.Logger) Option { return func(c *broker.Config) { c.Logger = logger } }
 
-// HTTP has the broker serve its HTTP API, at HTTPURL.
+// HTTP makes the broker serve its HTTP API, at HTTPURL.
 func HTTP() Option { return func(c *broker.Config) { c.HTTP = "127.0.0.1:0" } }
 
-// Fsync has the broker sync to disk before it confirms, as in production.
+// Fsync makes the broker sync to disk before it confirms, as in production.
 func Fsync() Option { return func(c *broker.Config) { c.Fsync = "always" } }
 
-// Full has the broker believe that its disk is full: it blocks publishers
-// (connection.blocked), and all else goes on.
+// Full makes the broker treat its disk as full. It blocks publishers (connection.blocked), and
+// everything else still works.
 func Full() Option { return func(c *broker.Config) { c.DiskFreeLimit = math.MaxInt64 } }
 
-// Dir is where the broker keeps its data, for a test that starts it again on
-// them. Default: a directory that goes with the test.
+// Dir sets the data directory, so that a test can restart a broker on the same data. Default: a
+// temporary directory that is removed after the test.
 func Dir(path string) Option { return func(c *broker.Config) { c.Data = path } }
 
-// Address is the broker's AMQP address. Default: a free port of 127.0.0.1.
+// Address sets the broker's AMQP address. Default: a free port of 127.0.0.1.
 func Address(address string) Option { return func(c *broker.Config) { c.AMQP = address } }
 
 // Server is a running broker.
@@ -78,9 +77,8 @@ func Start(t TB, options ...Option) *Server {
 	return s
 }
 
-// New runs a broker until Stop: for examples, TestMain, and programs that want
-// one inside. Without Dir its data are in a temporary directory, and deleted by
-// Stop.
+// New runs a broker until Stop. Use it in examples, in TestMain, or to embed a broker in a program.
+// Without Dir, the data is in a temporary directory that Stop deletes.
 func New(options ...Option) (*Server, error) {
 	config := broker.Config{Name: "test", AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", DiskFreeLimit: 1}
 	for _, option := range options {
@@ -102,10 +100,10 @@ func New(options ...Option) (*Server, error) {
 	return s, nil
 }
 
-// URL is where clients connect to, as the user guest.
+// URL returns the broker's AMQP URL, for the user guest.
 func (s *Server) URL() string { return "amqp://guest:guest@" + s.broker.AMQPAddr().String() + "/" }
 
-// HTTPURL is the root of the HTTP API, for the user guest; "" without HTTP.
+// HTTPURL returns the root URL of the HTTP API, for the user guest, or "" without the HTTP option.
 func (s *Server) HTTPURL() string {
 	if s.broker.HTTPAddr() == nil {
 		return ""
@@ -113,8 +111,7 @@ func (s *Server) HTTPURL() string {
 	return "http://guest:guest@" + s.broker.HTTPAddr().String()
 }
 
-// Stop stops the broker as a SIGTERM would: clients are told. Stopping it twice
-// does no harm.
+// Stop stops the broker as a SIGTERM would, and notifies its clients. Stop is idempotent.
 func (s *Server) Stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()

@@ -13,7 +13,7 @@ func TestABrokerStartsAgainOnItsData(t *testing.T) {
 	ctx := t.Context()
 	server := mirrormqtest.Start(t, mirrormqtest.Dir(dir), mirrormqtest.HTTP())
 	if server.HTTPURL() == "" {
-		t.Error("no HTTP URL")
+		t.Error("HTTPURL is empty despite the HTTP option")
 	}
 	c, err := client.Dial(ctx, server.URL(), client.Config{})
 	if err != nil {
@@ -38,7 +38,7 @@ func TestABrokerStartsAgainOnItsData(t *testing.T) {
 
 	server = mirrormqtest.Start(t, mirrormqtest.Dir(dir))
 	if server.HTTPURL() != "" {
-		t.Errorf("HTTP URL %q", server.HTTPURL())
+		t.Errorf("HTTPURL = %q, want none without the HTTP option", server.HTTPURL())
 	}
 	if c, err = client.Dial(ctx, server.URL(), client.Config{}); err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestABrokerStartsAgainOnItsData(t *testing.T) {
 			t.Fatal(err)
 		}
 		if string(d.Body) != "kept" {
-			t.Errorf("got %q", d.Body)
+			t.Errorf("the body after the restart is %q, want kept", d.Body)
 		}
 		if err := d.Ack(); err != nil {
 			t.Error(err)
@@ -57,8 +57,8 @@ func TestABrokerStartsAgainOnItsData(t *testing.T) {
 	}
 }
 
-// BenchmarkStart is the time from New to a client that is connected and has
-// declared a queue: what a test waits for.
+// BenchmarkStart measures a test's setup time: from New until a client has connected and declared a
+// queue.
 func BenchmarkStart(b *testing.B) {
 	for b.Loop() {
 		s, err := mirrormqtest.New()

@@ -10,18 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// destination is where messages go or come from. Spans name it as the conventions for RabbitMQ say.
+// destination is the target or source of a message, named by the conventions for RabbitMQ.
 type destination struct {
 	name string
-	// template is name with generated in the place of each name that is one of many. The names of
-	// spans have it.
+	// template is name with each per-client queue name replaced by generated. Span names use it.
 	template string
-	// bounded is the exchange that a message is sent to, or the queue: generated for one of many. It
-	// is what metrics have, since programs put ids into routing keys, and each would make a series.
+	// bounded is the exchange or the queue, or generated for a per-client queue. Metrics use it,
+	// since programs put ids into routing keys, and each id would create a series.
 	bounded string
 }
 
-// generated stands for names that a broker or a program made up for a queue.
+// generated is the placeholder for a queue name that a broker or a program generated.
 const generated = "{generated}"
 
 // defaultExchange is the destination of a message with neither exchange nor routing key.
@@ -32,7 +31,7 @@ const (
 	templateKey = "messaging.destination.template"
 )
 
-// sentTo is {exchange}:{routing key}, or the one of them that there is.
+// sentTo returns {exchange}:{routing key}, omitting an empty part.
 func (r *replies) sentTo(m *client.Message) destination {
 	key := r.template(m.RoutingKey)
 	return destination{
@@ -42,7 +41,7 @@ func (r *replies) sentTo(m *client.Message) destination {
 	}
 }
 
-// consumedFrom is {exchange}:{routing key}:{queue}, without what is empty or said twice.
+// consumedFrom returns {exchange}:{routing key}:{queue}, omitting empty and repeated parts.
 func (r *replies) consumedFrom(d *client.Delivery) destination {
 	queue := r.template(d.Queue)
 	return destination{
@@ -67,7 +66,7 @@ func join(exchange, key, queue string) string {
 	return strings.Join(parts, ":")
 }
 
-// attributes are those of a span.
+// attributes returns the destination's span attributes.
 func (d destination) attributes() []attribute.KeyValue {
 	list := []attribute.KeyValue{attribute.String(nameKey, d.name)}
 	if d.template != d.name {
@@ -76,7 +75,7 @@ func (d destination) attributes() []attribute.KeyValue {
 	return list
 }
 
-// label is the attribute of metrics.
+// label returns the destination's metric attribute.
 func (d destination) label() attribute.KeyValue {
 	if d.bounded == generated {
 		return attribute.String(templateKey, generated)
@@ -84,11 +83,11 @@ func (d destination) label() attribute.KeyValue {
 	return attribute.String(nameKey, d.bounded)
 }
 
-// maxReplies bounds the reply queues that are remembered, twice.
+// maxReplies bounds each of the two generations of remembered reply queues.
 const maxReplies = 4096
 
-// replies are the queues that messages lately named as their reply_to. Each client that asks has
-// one, under any name. It is safe for concurrent use.
+// replies remembers the queues that recent messages named in reply_to. Each requesting client has
+// such a queue, with an arbitrary name. replies is safe for concurrent use.
 type replies struct {
 	mu            sync.Mutex
 	names, before map[string]struct{}
@@ -114,7 +113,7 @@ func (r *replies) has(name string) bool {
 	return now || before
 }
 
-// template is a queue's name or routing key, or generated for one of many.
+// template returns generated for the name of a per-client queue, and other names unchanged.
 func (r *replies) template(name string) string {
 	if strings.HasPrefix(name, "amq.gen-") || strings.HasPrefix(name, "amq.rabbitmq.reply-to") || name != "" && r.has(name) {
 		return generated

@@ -1,8 +1,7 @@
-// Package otel has the SDK tell OpenTelemetry of publishes and deliveries: spans
-// and metrics as the semantic conventions for messaging and for RabbitMQ name
-// them (version 1.41), and the trace context in the headers of messages, as W3C's
-// traceparent with the usual propagator. It is a package of its own so that who
-// does without OpenTelemetry does not link it.
+// Package otel reports the SDK's publishes and deliveries to OpenTelemetry. Spans and metrics
+// follow the semantic conventions for messaging and for RabbitMQ (version 1.41). The trace context
+// travels in message headers, as W3C traceparent with the usual propagator. The package is separate
+// so that programs that don't use OpenTelemetry don't link it.
 //
 //	c, err := client.Dial(ctx, urls, client.Config{Observer: otel.NewObserver(otel.Config{})})
 package otel
@@ -61,13 +60,13 @@ func NewObserver(c Config) client.Observer {
 	o := &observer{tracer: c.TracerProvider.Tracer(scope), propagator: c.Propagator}
 	var errs [4]error
 	o.sent, errs[0] = meter.Int64Counter("messaging.client.sent.messages",
-		metric.WithUnit("{message}"), metric.WithDescription("Messages that were published, by what became of them."))
+		metric.WithUnit("{message}"), metric.WithDescription("Published messages, by result."))
 	o.consumed, errs[1] = meter.Int64Counter("messaging.client.consumed.messages",
 		metric.WithUnit("{message}"), metric.WithDescription("Deliveries that a handler was called for."))
 	o.sending, errs[2] = meter.Float64Histogram("messaging.client.operation.duration",
-		metric.WithUnit("s"), metric.WithDescription("From publish to confirm."))
+		metric.WithUnit("s"), metric.WithDescription("Time from publish to confirm."))
 	o.handlingFor, errs[3] = meter.Float64Histogram("messaging.process.duration",
-		metric.WithUnit("s"), metric.WithDescription("What handlers take."))
+		metric.WithUnit("s"), metric.WithDescription("Duration of handler calls."))
 	if err := errors.Join(errs[:]...); err != nil {
 		upstream.Handle(err)
 	}
@@ -147,7 +146,7 @@ func (o *observer) end(span trace.Span, attributes []attribute.KeyValue, err err
 	return attributes
 }
 
-// describe are the attributes that spans and metrics share.
+// describe returns the attributes that spans and metrics share.
 func describe(operation, kind string) []attribute.KeyValue {
 	return []attribute.KeyValue{
 		attribute.String("messaging.system", "rabbitmq"),
@@ -156,7 +155,7 @@ func describe(operation, kind string) []attribute.KeyValue {
 	}
 }
 
-// details are the attributes of spans only.
+// details returns the attributes that only spans have.
 func details(m *client.Message) []attribute.KeyValue {
 	list := []attribute.KeyValue{attribute.Int("messaging.message.body.size", len(m.Body))}
 	if m.RoutingKey != "" {
@@ -171,7 +170,7 @@ func details(m *client.Message) []attribute.KeyValue {
 	return list
 }
 
-// errorType is a word of few values for what went wrong.
+// errorType returns a low-cardinality label for err.
 func errorType(err error) string {
 	var unroutable *client.UnroutableError
 	var refused *client.BrokerError

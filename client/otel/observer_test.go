@@ -49,13 +49,13 @@ func TestATraceGoesThroughTheBroker(t *testing.T) {
 	if confirmation, err := p.PublishAsync(ctx, client.Message{Exchange: "amq.topic", RoutingKey: "x"}); err != nil {
 		t.Fatal(err)
 	} else if err := confirmation.Wait(ctx); err == nil {
-		t.Error("no error of an unroutable message")
+		t.Error("an unroutable message got no error")
 	}
 	consuming, cancel := context.WithCancel(ctx)
 	defer cancel()
 	err = c.Consume(consuming, "q", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) error {
 		if d.Headers["own"] != "1" {
-			t.Errorf("headers %v", d.Headers)
+			t.Errorf("the headers are %v, want own=1 among them", d.Headers)
 		}
 		cancel()
 		return client.Reject(errors.New("no"))
@@ -73,14 +73,14 @@ func TestATraceGoesThroughTheBroker(t *testing.T) {
 	}
 	sent, lost, handled := byName["publish q"], byName["publish amq.topic:x"], byName["process q"]
 	if len(byName) != 3 || sent == nil || lost == nil || handled == nil {
-		t.Fatalf("spans %v", byName)
+		t.Fatalf("the spans are %v, want two publishes and one process", byName)
 	}
 	if handled.Parent().SpanID() != sent.SpanContext().SpanID() || handled.SpanContext().TraceID() != sent.SpanContext().TraceID() {
-		t.Error("the handler's span is no child of the publisher's")
+		t.Error("the handler's span is not a child of the publisher's")
 	}
 	if !has(lost.Attributes(), "error.type", "unroutable") || !has(sent.Attributes(), "messaging.system", "rabbitmq") ||
 		!has(handled.Attributes(), "messaging.destination.name", "q") || !has(handled.Attributes(), "error.type", "_OTHER") {
-		t.Errorf("%v\n%v\n%v", sent.Attributes(), lost.Attributes(), handled.Attributes())
+		t.Errorf("a span lacks an expected attribute:\nsent %v\nlost %v\nhandled %v", sent.Attributes(), lost.Attributes(), handled.Attributes())
 	}
 
 	var data metricdata.ResourceMetrics
@@ -95,12 +95,12 @@ func TestATraceGoesThroughTheBroker(t *testing.T) {
 	}
 	const want = "messaging.client.sent.messages messaging.client.consumed.messages messaging.client.operation.duration messaging.process.duration"
 	if got := strings.Join(names, " "); got != want {
-		t.Errorf("metrics %s", got)
+		t.Errorf("the metrics are %s, want %s", got, want)
 	}
 }
 
-// Each client that waits for answers has a queue of its own: with its name in them, metrics grow
-// with the clients.
+// Each requesting client has its own reply queue. If metrics included its name, the number of
+// series would grow with the number of clients.
 func TestReplyQueuesMakeOneSeries(t *testing.T) {
 	ctx, reader := t.Context(), metric.NewManualReader()
 	observer := otel.NewObserver(otel.Config{MeterProvider: metric.NewMeterProvider(metric.WithReader(reader))})
@@ -117,10 +117,10 @@ func TestReplyQueuesMakeOneSeries(t *testing.T) {
 		}
 	}
 	if got := seriesOf(t, reader, "messaging.client.sent.messages"); !slices.Equal(got, []string{"{generated}"}) {
-		t.Errorf("sent to %q", got)
+		t.Errorf("the sent series are %q, want {generated}", got)
 	}
 	if got := seriesOf(t, reader, "messaging.client.consumed.messages"); !slices.Equal(got, []string{"work", "{generated}"}) {
-		t.Errorf("consumed from %q", got)
+		t.Errorf("the consumed series are %q, want work and {generated}", got)
 	}
 }
 
@@ -136,10 +136,10 @@ func TestRoutingKeysMakeNoSeries(t *testing.T) {
 	observer.Publish(t.Context(), &client.Message{RoutingKey: "shipping"})(nil)
 	observer.Publish(t.Context(), &client.Message{})(nil)
 	if got := seriesOf(t, reader, "messaging.client.sent.messages"); !slices.Equal(got, []string{"amq.default", "orders", "shipping"}) {
-		t.Errorf("sent to %q", got)
+		t.Errorf("the sent series are %q, want amq.default, orders and shipping", got)
 	}
 	if got := seriesOf(t, reader, "messaging.client.consumed.messages"); !slices.Equal(got, []string{"shipping"}) {
-		t.Errorf("consumed from %q", got)
+		t.Errorf("the consumed series are %q, want shipping", got)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestDestinationsAreNamedAsTheConventionsSay(t *testing.T) {
 		ended := spans.Ended()
 		last := ended[len(ended)-1]
 		if last.Name() != c.span || !has(last.Attributes(), "messaging.destination.name", c.name) {
-			t.Errorf("%+v: %s, %v", c, last.Name(), last.Attributes())
+			t.Errorf("want %+v, got the span %s with %v", c, last.Name(), last.Attributes())
 		}
 	}
 }

@@ -22,24 +22,24 @@ func TestMessagesThereAndBack(t *testing.T) {
 	})
 	d := &client.Delivery{Message: client.Message{Body: body}}
 	if err := handler(t.Context(), d); err != nil || got != "hello" {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("the handler got %q, %v, want hello", got, err)
 	}
 	var direct wrapperspb.StringValue
 	if err := protobuf.Codec.Unmarshal(body, &direct); err != nil || direct.Value != "hello" {
-		t.Errorf("got %q, %v", direct.Value, err)
+		t.Errorf("Unmarshal gave %q, %v, want hello", direct.Value, err)
 	}
 	d.Body = []byte{0xff}
 	if err := handler(t.Context(), d); err == nil {
-		t.Error("a malformed body is decoded")
+		t.Error("a malformed body was accepted")
 	}
 	if _, err := protobuf.Codec.Marshal("text"); err == nil {
-		t.Error("a string is encoded")
+		t.Error("Marshal accepted a string")
 	}
 	var number int
 	var pointer *int
 	for _, wrong := range []any{&number, &pointer, number} {
 		if err := protobuf.Codec.Unmarshal(body, wrong); err == nil {
-			t.Errorf("a message is decoded into a %T", wrong)
+			t.Errorf("Unmarshal accepted a %T", wrong)
 		}
 	}
 }
