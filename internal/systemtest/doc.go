@@ -1,14 +1,14 @@
-// Package systemtest holds the tests that start whole brokers, most of them as
-// processes, and see them from outside as their clients do:
+// Package systemtest holds the tests that start whole brokers, most of them as processes, and
+// observe them from outside as clients do:
 //
 //	beside       requests that RabbitMQ answers in the same way  make rabbitmq
 //	conformance  the integration tests of rabbitmq/amqp091-go    make conformance
 //	smoke        five client libraries of other languages        make smoke
 //	crashtest    one broker, killed under load                   make crash
-//	storagetest  one broker, whose disk has no room and then has    make storage
+//	storagetest  one broker, whose disk fills up and recovers    make storage
 //	testcluster  three brokers with faults; its clusters are     make faults, chaos,
-//	             also those of client's tests                    standstill, catchup, starved
-//	limits       more than a broker in little memory can take    make limits
+//	             also used by client's tests                      standstill, catchup, starved
+//	limits       overload of a broker that has little memory     make limits
 //	hosts        brokers in network namespaces of their own,     make hosts
 //	             with single links cut, or as pods
 //	upgrade      the data that released brokers wrote            make released
@@ -16,5 +16,5 @@
 //	installed    the .deb, from its installation to its purge    make installed
 //	wine         the build for Windows, under Wine               make windows
 //
-// Each is a folder of its own. Package pods reads what Kubernetes would start.
+// Each has its own directory. Package pods parses the Kubernetes manifests for them.
 package systemtest

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// Impossible skips a test that this machine can't play, or fails it with CI=true: there it has to
-// run.
+// Impossible skips a test that can't run on this machine. With CI=true it fails the test instead.
 func Impossible(t testing.TB, why string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {

@@ -1,5 +1,5 @@
-// Command compare holds the reports of a suite of ginkgo's against one another: what passes on RabbitMQ has to pass on
-// MirrorMQ, unless it is excepted, and then it must not.
+// Command apicompare compares two reports of a ginkgo suite. A test that passes on RabbitMQ must
+// pass on MirrorMQ, unless it is listed as an exception. A listed test must fail on MirrorMQ.
 package main
 
 import (
@@ -13,7 +13,8 @@ import (
 	"strings"
 )
 
-// leastPasses is what RabbitMQ 3.10 passes in any case: what fails there is not demanded here.
+// leastPasses is how many tests RabbitMQ 3.10 must pass. A broken RabbitMQ would otherwise excuse
+// every failure on MirrorMQ.
 const leastPasses = 150
 
 func main() {
@@ -34,7 +35,7 @@ func main() {
 	}
 }
 
-// readExceptions reads names of tests, a line each; # begins a reason.
+// readExceptions reads test names, one per line. Lines that begin with # are comments.
 func readExceptions(path string) (names []string, err error) {
 	text, err := os.ReadFile(path)
 	for line := range strings.Lines(string(text)) {
@@ -53,7 +54,7 @@ func patternOf(names []string) string {
 	return strings.Join(quoted, "|")
 }
 
-// report is what ginkgo writes of a suite.
+// report is ginkgo's JSON report of a suite.
 type report struct {
 	SpecReports []struct {
 		ContainerHierarchyTexts []string
@@ -63,7 +64,7 @@ type report struct {
 	}
 }
 
-// passed says of each test that ran whether it passed.
+// passed reports, for each test that ran, whether it passed.
 func passed(dir, broker string) (map[string]bool, error) {
 	results := make(map[string]bool)
 	for _, name := range []string{broker + ".json", broker + ".excepted.json"} {
@@ -104,9 +105,9 @@ func compare(dir string, exceptions []string) error {
 	for name, passes := range there {
 		switch {
 		case passes && !here[name] && !excepted[name]:
-			wrong = append(wrong, "fails, and passes on RabbitMQ: "+name)
+			wrong = append(wrong, "fails on MirrorMQ but passes on RabbitMQ: "+name)
 		case here[name] && excepted[name]:
-			wrong = append(wrong, "passes: take it from the exceptions: "+name)
+			wrong = append(wrong, "passes: remove it from the exceptions: "+name)
 		}
 		if passes {
 			count["there"]++
@@ -117,12 +118,12 @@ func compare(dir string, exceptions []string) error {
 	}
 	for name := range excepted {
 		if _, runs := there[name]; !runs {
-			wrong = append(wrong, "excepted, and there is no such test: "+name)
+			wrong = append(wrong, "listed as an exception, but there is no such test: "+name)
 		}
 	}
 	fmt.Printf("apitools: of %d tests %d pass on MirrorMQ and %d on RabbitMQ\n", len(there), count["here"], count["there"])
 	if count["there"] < leastPasses {
-		return fmt.Errorf("fewer than %d tests pass on RabbitMQ: what is wrong with it?", leastPasses)
+		return fmt.Errorf("fewer than %d tests pass on RabbitMQ: check its setup", leastPasses)
 	}
 	if wrong != nil {
 		return errors.New(strings.Join(wrong, "\n"))

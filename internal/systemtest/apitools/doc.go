@@ -1,6 +1,6 @@
-// Package apitools has what people manage a RabbitMQ with, to see that it does the same with a MirrorMQ: the tests of
-// RabbitMQ's Go client of the management API, which run builds, and Terraform's provider. It is a module of its own, so
-// that nothing of that is a dependency of the broker.
+// Package apitools checks that RabbitMQ's management tools work with MirrorMQ. It covers the test
+// suite of RabbitMQ's Go client for the management API, which the run script builds, and the
+// Terraform provider. It is a separate module, so that the broker does not depend on them.
 package apitools
 
 import _ "github.com/michaelklishin/rabbit-hole/v3" // for its tests

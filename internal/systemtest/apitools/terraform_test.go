@@ -14,14 +14,14 @@ import (
 // object is a part of a configuration.
 type object = map[string]any
 
-// block is a nested block of one.
+// block wraps an object as a nested block.
 func block(o object) []any { return []any{o} }
 
-// resources are made in this order, and deleted in the reverse one.
+// resources are created in this order and deleted in reverse.
 var resources = []struct {
 	kind    string
 	config  object
-	changed object // what an update changes; nil for a resource that can't be
+	changed object // the fields to update; nil if the resource can't be updated
 }{
 	{"vhost", object{"name": "terraform"}, nil},
 	{"user", object{"name": "planner", "password": "p", "tags": []any{"management"}}, object{"tags": []any{"monitoring"}}},
@@ -44,31 +44,31 @@ var resources = []struct {
 	})}, nil},
 }
 
-// Each resource is made, read by its id alone, changed and deleted by the provider's own functions.
+// The provider's own functions create each resource, read it by id alone, update it and delete it.
 func TestTerraformManagesTheBroker(t *testing.T) {
 	provider := rabbitmq.Provider()
 	endpoint := os.Getenv("HTTP_URL")
 	if endpoint == "" {
-		t.Skip("HTTP_URL: no broker is named")
+		t.Skip("HTTP_URL is not set")
 	}
 	if d := provider.Configure(context.Background(), terraform.NewResourceConfigRaw(object{"endpoint": endpoint, "username": "guest", "password": "guest"})); d.HasError() {
-		t.Fatal(d)
+		t.Fatalf("configuring the provider: %v", d)
 	}
 	var made []func()
 	for _, r := range resources {
 		resource := provider.ResourcesMap["rabbitmq_"+r.kind]
 		if resource == nil {
-			t.Fatalf("there is no %s", r.kind)
+			t.Fatalf("the provider has no resource %s", r.kind)
 		}
 		d := schema.TestResourceDataRaw(t, resource.Schema, r.config)
 		if err := resource.Create(d, provider.Meta()); err != nil {
-			t.Fatalf("%s: %v", r.kind, err)
+			t.Fatalf("%s: create: %v", r.kind, err)
 		}
 		read := func() *schema.ResourceData {
 			t.Helper()
 			again := resource.Data(&terraform.InstanceState{ID: d.Id()})
 			if err := resource.Read(again, provider.Meta()); err != nil {
-				t.Fatalf("%s %s: %v", r.kind, d.Id(), err)
+				t.Fatalf("%s %s: read: %v", r.kind, d.Id(), err)
 			}
 			return again
 		}
@@ -98,7 +98,7 @@ func TestTerraformManagesTheBroker(t *testing.T) {
 				t.Errorf("%s: delete: %v", r.kind, err)
 			}
 			if left := read(); left.Id() != "" {
-				t.Errorf("%s %s is there after its end", r.kind, left.Id())
+				t.Errorf("%s %s still exists after its deletion", r.kind, left.Id())
 			}
 		})
 	}

@@ -34,7 +34,7 @@ func TestABindingIsFoundByItsKeyEncodedOnceOrTwice(t *testing.T) {
 	}
 }
 
-// BenchmarkBindings asks a broker with 100,000 bindings of 100 queues.
+// BenchmarkBindings queries a broker with 100,000 bindings of 100 queues.
 func BenchmarkBindings(b *testing.B) {
 	a := start(b)
 	conn, err := amqp.Dial(a.amqp)

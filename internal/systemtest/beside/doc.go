@@ -1,3 +1,3 @@
-// Package beside plays the same requests on MirrorMQ and on RabbitMQ, which have to answer alike: on the one
-// with the other tests, on the other with `make rabbitmq`.
+// Package beside checks that MirrorMQ and RabbitMQ answer the same requests alike. The tests run
+// against MirrorMQ by default, and against RabbitMQ with `make rabbitmq`.
 package beside

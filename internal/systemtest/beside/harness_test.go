@@ -16,12 +16,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-var onRabbitMQ = flag.Bool("rabbitmq", false, "ask the RabbitMQ of this machine")
+var onRabbitMQ = flag.Bool("rabbitmq", false, "test against the local RabbitMQ")
 
-// patience is how long an answer may take to become right: RabbitMQ shows some things after five seconds.
+// patience is the timeout for an expected response. RabbitMQ shows some changes only after 5 s.
 const patience = 20 * time.Second
 
-// asked is a broker's HTTP API, and where AMQP clients connect to.
+// asked is the broker under test: its HTTP API and its AMQP URL.
 type asked struct {
 	testing.TB
 	url, amqp string
@@ -45,7 +45,7 @@ func start(t testing.TB) asked {
 	}
 	t.Cleanup(func() {
 		b.Kill()
-		_ = os.RemoveAll(dir) // What is left of a temporary directory harms nobody.
+		_ = os.RemoveAll(dir) // A leftover temporary directory is harmless.
 	})
 	return asked{t, fmt.Sprintf("http://127.0.0.1:%d", b.Config.HTTPPort), b.URL()}
 }
@@ -80,11 +80,11 @@ func (a asked) ask(method, path, body string) (code int, answer string) {
 	if err != nil {
 		a.Fatal(err)
 	}
-	// RabbitMQ 3.10 escapes some texts for pages, as "&lt;", and Go's JSON some characters, as "\u003c".
+	// RabbitMQ 3.10 writes "<" as "&lt;" in some texts, and Go's JSON writes it as "\u003c".
 	return response.StatusCode, html.UnescapeString(strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(text)))
 }
 
-// expect asks once.
+// expect sends a request once and checks the response.
 func (a asked) expect(method, path, body string, code int, want string) {
 	a.Helper()
 	if got, answer := a.ask(method, path, body); got != code || !strings.Contains(answer, want) {
@@ -92,7 +92,7 @@ func (a asked) expect(method, path, body string, code int, want string) {
 	}
 }
 
-// become asks until the answer is right.
+// become repeats a request until it gets the expected response.
 func (a asked) become(method, path, body string, code int, want string) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)

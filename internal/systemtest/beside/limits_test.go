@@ -10,7 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// refused asks again until it is refused, and wants this error: RabbitMQ counts a moment later.
+// refused retries until the broker refuses, and checks the error. RabbitMQ's counts lag briefly.
 func (a asked) refused(code int, text string, try func() error) {
 	a.Helper()
 	end, every := time.Now().Add(patience), time.NewTicker(20*time.Millisecond)
@@ -25,7 +25,7 @@ func (a asked) refused(code int, text string, try func() error) {
 			return
 		}
 		if err != nil || time.Now().After(end) {
-			a.Errorf("not refused, but %v: want %d %s", err, code, text)
+			a.Errorf("got %v, want the refusal %d %s", err, code, text)
 			return
 		}
 		<-every.C

@@ -24,12 +24,12 @@ func TestPoliciesOfQueues(t *testing.T) {
 			of := `"x-queue-type":"` + kind + `"`
 			name := func(queue string) string { return kind + "-" + queue }
 
-			// What waits has to make room.
+			// The new limit drops messages that are already queued.
 			a.declare(name("short"), of)
 			a.publish(name("short"), "1", "2", "3", "4")
 			a.put(name("short"), name("short"), `"max-length":2`)
 			a.has(name("short"), "3", "4")
-			// The smaller limit holds, whosever it is.
+			// The smaller limit wins, regardless of its source.
 			a.expect("PUT", "operator-policies/%2f/"+name("cap"), `{"pattern":"^`+name("short")+`","apply-to":"queues","definition":{"max-length":1}}`, 201, "")
 			a.has(name("short"), "4")
 			a.become("GET", "queues/%2f/"+name("short"), "", 200, `"effective_policy_definition":{"max-length":1}`)
@@ -38,14 +38,14 @@ func TestPoliciesOfQueues(t *testing.T) {
 			a.publish(name("short"), "5", "6", "7")
 			a.has(name("short"), "4", "5", "6", "7")
 
-			// A time to live is for the messages to come.
+			// A TTL applies only to later messages.
 			a.declare(name("brief"), of)
 			a.publish(name("brief"), "old")
 			a.put(name("brief"), name("brief"), `"message-ttl":200`)
 			a.publish(name("brief"), "new")
 			a.has(name("brief"), "old")
 
-			// Dead letters: the queue's own exchange comes first, the key is the policy's.
+			// Dead letters use the queue's own exchange and the policy's routing key.
 			a.declare(name("dead"), "")
 			a.declare(name("kept"), of+`,"x-dead-letter-exchange":""`)
 			a.put(name("kept"), name("kept"), fmt.Sprintf(`"dead-letter-exchange":"amq.fanout","dead-letter-routing-key":%q`, name("dead")))
@@ -59,8 +59,8 @@ func TestPoliciesOfQueues(t *testing.T) {
 func TestWhichPolicyCounts(t *testing.T) {
 	a := start(t)
 	a.put("usual", "(?!amq\\\\.).*", `"max-length":9`)
-	a.expect("PUT", "policies/%2f/limit", `{"pattern":"^q","priority":2,"definition":{"delivery-limit":3}}`, 201, "") // None that a classic queue can have.
-	a.expect("PUT", "policies/%2f/lazy", `{"pattern":"^q","priority":1,"definition":{"queue-mode":"lazy"}}`, 201, "") // Nor a quorum queue.
+	a.expect("PUT", "policies/%2f/limit", `{"pattern":"^q","priority":2,"definition":{"delivery-limit":3}}`, 201, "") // Does not apply to classic queues.
+	a.expect("PUT", "policies/%2f/lazy", `{"pattern":"^q","priority":1,"definition":{"queue-mode":"lazy"}}`, 201, "") // Does not apply to quorum queues.
 	a.declare("q-classic", "")
 	a.declare("q-quorum", `"x-queue-type":"quorum"`)
 	a.declare("other", "")

@@ -34,7 +34,7 @@ func TestRandomTopologiesRouteAsInRabbitMQ(t *testing.T) {
 	}
 }
 
-// reportMissing fails the test for the lines that others lacks. Both lists are sorted.
+// reportMissing fails the test if any of lines is missing from others. Both lists are sorted.
 func reportMissing(t *testing.T, label string, lines, others []string) {
 	t.Helper()
 	var missing []string
@@ -74,7 +74,7 @@ func playTopologies(a asked) (lines []string) {
 }
 
 // A topology has layers of exchanges and queues. Bindings stay within a layer, and dead letters
-// go to the next one, so that a message dies twice at most.
+// go to the next one, so that a message is dead-lettered at most twice.
 const layers, perLayer = 3, 4
 
 type randomTopology struct {
@@ -165,7 +165,7 @@ func (r *randomTopology) rejectAll(layer int) {
 			r.note(d.Body, "in "+queue, d.RoutingKey, d.Headers)
 		}
 		r.must(r.ch.Nack(0, true, false))
-		// Both brokers publish a channel's dead letters before they delete the queue for it.
+		// Both brokers publish a channel's dead letters before they handle its queue.delete.
 		_, err := r.ch.QueueDelete(queue, false, false, false)
 		r.must(err)
 	}

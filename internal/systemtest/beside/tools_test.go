@@ -9,9 +9,9 @@ import (
 	"github.com/tidwall/gjson"
 )
 
-// What monitoring and scaling tools ask for, and what they read of the answer: paths of gjson, with n for a number, s
-// for text, b for true or false, l for a list and o for an object. Fields that RabbitMQ leaves out of an idle broker,
-// and which these tools take for 0 then, are not here.
+// tools lists the requests of monitoring and scaling tools, and the response fields that they read.
+// A field is a gjson path and a type: n for number, s for string, b for boolean, l for list, o for
+// object. Fields that an idle RabbitMQ omits are left out, since the tools default them to 0.
 var tools = []struct{ name, path, fields string }{
 	{"KEDA, by length", "queues/%2f/orders", "name:s messages:n messages_ready:n messages_unacknowledged:n message_stats.publish_details.rate:n"},
 	{"KEDA, by name", "queues?page=1&use_regex=true&pagination=false&name=%5Eord&page_size=100", "items.0.name:s items.0.messages:n items.0.messages_ready:n"},
@@ -62,7 +62,7 @@ func TestToolsFindWhatTheyRead(t *testing.T) {
 		end, every := time.Now().Add(patience), time.NewTicker(50*time.Millisecond)
 		for lacking := a.lacking(tool.path, tool.fields); lacking != ""; lacking = a.lacking(tool.path, tool.fields) {
 			if time.Now().After(end) {
-				t.Errorf("%s: %s: %s", tool.name, tool.path, lacking)
+				t.Errorf("%s: the response of %s is incomplete: %s", tool.name, tool.path, lacking)
 				break
 			}
 			<-every.C
@@ -71,7 +71,7 @@ func TestToolsFindWhatTheyRead(t *testing.T) {
 	}
 }
 
-// lacking says which field an answer lacks, "" if it has all.
+// lacking describes a field that the response lacks, or returns "".
 func (a asked) lacking(path, fields string) string {
 	a.Helper()
 	_, answer := a.ask("GET", path, "")

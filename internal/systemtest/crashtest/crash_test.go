@@ -28,10 +28,10 @@ var (
 
 const publishers = 3
 
-// TestNothingConfirmedIsLostAcrossKills is the promise of the package comment.
+// TestNothingConfirmedIsLostAcrossKills checks the guarantees in the package comment.
 func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("skipped: the damage that a crash leaves is made through Linux paths")
+		t.Skip("skipped: simulating crash damage needs Linux")
 	}
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -78,7 +78,7 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 	confirmed, delivered, settled, problems := l.report()
 	t.Logf("%d confirmed, %d delivered, %d with a synced ack", confirmed, delivered, settled)
 	if len(problems) > 0 {
-		t.Fatal(strings.Join(problems, "\n"))
+		t.Fatalf("broken guarantees:\n%s", strings.Join(problems, "\n"))
 	}
 	if lost := l.lost(); len(lost) > 0 {
 		t.Fatalf("%d confirmed messages are lost, among them %v", len(lost), lost[0])
@@ -156,8 +156,8 @@ func (b *broker) kill(t *testing.T) {
 	<-b.exited
 }
 
-// damage leaves after the log's last record what a power failure may leave there:
-// nothing, the half of a record, zeros or garbage. It returns which.
+// damage simulates a power failure. After the log's last record it writes nothing, half a record,
+// zeros or garbage, and returns which.
 func damage(t *testing.T, random *rand.Rand, data string) string {
 	t.Helper()
 	tail := tailSegment(t, data)
@@ -173,8 +173,7 @@ func damage(t *testing.T, random *rand.Rand, data string) string {
 	switch random.IntN(4) {
 	case 1:
 		how = "half a record"
-		// The first bytes of the segment are a whole record: its beginning is
-		// what a torn write of such a record looks like.
+		// The segment begins with a whole record, so a prefix of it looks like a torn write.
 		if len(content) > 8 {
 			junk = content[:1+random.IntN(min(len(content)/2, 30))]
 		}
@@ -188,7 +187,7 @@ func damage(t *testing.T, random *rand.Rand, data string) string {
 			junk[i] = byte(random.Uint32())
 		}
 	}
-	end := 0 // What follows is room for records to come.
+	end := 0 // The end of the records; preallocated space follows.
 	err = log.Inspect(filepath.Dir(filepath.Dir(tail)), func(r log.RecordInfo) error {
 		if r.File == tail {
 			end = int(r.Offset) + recordHeader + r.Size
@@ -205,10 +204,10 @@ func damage(t *testing.T, random *rand.Rand, data string) string {
 	return how
 }
 
-// recordHeader is the bytes of a record before its payload (package log).
+// recordHeader is the size of a record's header in package log.
 const recordHeader = 25
 
-// tailSegment is the newest file of tidwall/wal, whose names are 20 digits.
+// tailSegment returns the newest file of tidwall/wal, whose names are 20 digits.
 func tailSegment(t *testing.T, data string) string {
 	t.Helper()
 	newest := ""

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// id names a message: its publisher and the publisher's own count from 1.
+// id identifies a message by its publisher and a sequence number from 1.
 type id struct {
 	publisher uint32
 	seq       uint64
@@ -14,8 +14,8 @@ type id struct {
 
 func (i id) String() string { return fmt.Sprintf("publisher %d message %d", i.publisher, i.seq) }
 
-// encode is the start of the message's body; the rest is filled from it, so
-// that a body that was mixed up is noticed.
+// encode returns the message's body: the id, followed by bytes derived from it, so that decode
+// detects a mixed-up body.
 func (i id) encode(size int) []byte {
 	body := make([]byte, max(size, 12))
 	binary.BigEndian.PutUint32(body, i.publisher)
@@ -28,7 +28,7 @@ func (i id) encode(size int) []byte {
 
 func decode(body []byte) (id, error) {
 	if len(body) < 12 {
-		return id{}, fmt.Errorf("body of %d bytes", len(body))
+		return id{}, fmt.Errorf("the body of %d bytes is too short", len(body))
 	}
 	i := id{binary.BigEndian.Uint32(body), binary.BigEndian.Uint64(body[4:])}
 	for k := 12; k < len(body); k++ {
@@ -39,7 +39,7 @@ func decode(body []byte) (id, error) {
 	return i, nil
 }
 
-// ledger is what the clients know, over all rounds.
+// ledger records the clients' observations across all rounds.
 type ledger struct {
 	mu struct {
 		sync.Mutex
@@ -64,8 +64,8 @@ func (l *ledger) confirm(i id) {
 	l.mu.confirmed[i] = true
 }
 
-// deliver notes a delivery. last is the newest seq of the same publisher that
-// the same consumer had before, 0 for none.
+// deliver records a delivery. last is the previous seq that this consumer got from the same
+// publisher, or 0.
 func (l *ledger) deliver(i id, last uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,14 +86,14 @@ func (l *ledger) settle(ids []id) {
 	}
 }
 
-// damage notes a body that is not what was published.
+// damage records a corrupted body.
 func (l *ledger) damage(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.problem("%v", err)
 }
 
-// problem is called with mu held.
+// problem records a broken guarantee. REQUIRES: mu held.
 func (l *ledger) problem(format string, args ...any) {
 	if len(l.mu.problems) < 20 {
 		l.mu.problems = append(l.mu.problems, fmt.Sprintf(format, args...))

@@ -74,7 +74,7 @@ func TestTheDashboardsShowWhatIsRight(t *testing.T) {
 	ourOwn(t, p)
 }
 
-// metricsOf is where a broker has RabbitMQ's names.
+// metricsOf returns the address at which a broker serves metrics under RabbitMQ's names.
 func metricsOf(t *testing.T, b *launch.Broker) string {
 	var o httpapi.Overview
 	ask(t, b, "overview?own=true", &o)
@@ -83,7 +83,7 @@ func metricsOf(t *testing.T, b *launch.Broker) string {
 			return fmt.Sprint(l.Address, ":", l.Port)
 		}
 	}
-	t.Fatal("there is no such listener")
+	t.Fatal("the broker lists no listener for RabbitMQ's metrics")
 	return ""
 }
 
@@ -92,7 +92,7 @@ func ask(t *testing.T, b *launch.Broker, path string, v any) {
 	must(t, readURL(t.Context(), strings.Replace(b.HTTPURL(), "http://", "http://guest:guest@", 1)+"/api/"+path, v))
 }
 
-// keep has some messages wait, and some unacknowledged.
+// keep leaves some messages ready and some unacknowledged.
 func keep(t *testing.T, c *client) {
 	for q, n := range map[string]int{"waiting": waiting, "held": held} {
 		_, err := c.plain.QueueDeclare(q, true, false, false, false, nil)
@@ -105,7 +105,7 @@ func keep(t *testing.T, c *client) {
 	must(t, err)
 }
 
-// atRest is what the gauges are to be.
+// atRest returns the expected values of the gauges.
 func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 	want := map[string]float64{
 		"ready": waiting, "unacked": held, "messages": waiting + held, "brokers": brokers, "none": 0, "links": 3 * brokers * (brokers - 1),
@@ -117,7 +117,7 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 		for _, n := range nodes {
 			var groups []httpapi.Group
 			if json.Unmarshal(n["groups"], &groups) != nil || len(groups) == 0 {
-				continue // It is another one.
+				continue // This node is another broker.
 			}
 			for _, key := range []string{"mem_limit", "mem_used", "disk_free", "disk_free_limit", "fd_total", "fd_used", "sockets_total", "uptime"} {
 				var value float64
@@ -134,10 +134,10 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 	return want
 }
 
-// loose are gauges that change by themselves, with how far they may be off.
+// loose maps the gauges that drift by themselves to their relative tolerance.
 var loose = map[string]float64{"mem_used": 0.5, "disk_free": 0.05, "fd_used": 0.2, "uptime": 0.3, "entries": 0.05}
 
-// check asks for each metric of the file as a dashboard does, for counters or for the others.
+// check queries the metrics in the file as a dashboard does: either the counters or all others.
 func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want map[string]float64) {
 	text, err := os.ReadFile("metrics")
 	must(t, err)
@@ -163,7 +163,7 @@ func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want
 				sum += value
 			}
 			if len(values) != brokers {
-				return fmt.Errorf("it is there of %d brokers", len(values))
+				return fmt.Errorf("%d brokers report the metric, want all", len(values))
 			}
 			return compare(is, sum, want, off)
 		})
@@ -181,7 +181,7 @@ func compare(is string, got float64, want map[string]float64, off float64) error
 	return nil
 }
 
-// ourOwn has the expressions of our dashboard and of our alerts answer.
+// ourOwn checks that the expressions of our own dashboard and alerts evaluate.
 func ourOwn(t *testing.T, p *prometheus) {
 	text, err := os.ReadFile("../../../packaging/monitoring/dashboard.json")
 	must(t, err)
@@ -217,11 +217,11 @@ func ourOwn(t *testing.T, p *prometheus) {
 	for _, g := range answer.Data.Groups {
 		for _, r := range g.Rules {
 			if rules++; r.Health != "ok" || r.State == "firing" {
-				t.Errorf("%+v", r)
+				t.Errorf("the alert is %+v, want it healthy and not firing", r)
 			}
 		}
 	}
 	if rules == 0 {
-		t.Error("there are no alerts")
+		t.Error("Prometheus has loaded no alert rules")
 	}
 }

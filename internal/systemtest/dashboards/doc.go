@@ -1,3 +1,4 @@
-// Package dashboards has Prometheus ask three brokers under load what RabbitMQ's dashboards and common alerts ask, and
-// compares its answers with what the clients have counted. The file metrics has what they query: `make dashboards`.
+// Package dashboards runs the queries of RabbitMQ's dashboards and common alerts in a Prometheus
+// that scrapes three brokers under load. It compares the results with the clients' own counts. The
+// file metrics lists the queried metrics. Run it with `make dashboards`.
 package dashboards

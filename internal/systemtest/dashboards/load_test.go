@@ -13,10 +13,10 @@ import (
 
 const (
 	smallBody, largeBody = 50, 5000
-	waiting, held        = 7, 5 // messages that nobody takes, or acknowledges
+	waiting, held        = 7, 5 // messages that stay ready, and that stay unacknowledged
 )
 
-// load is clients at all brokers that do a little of everything, and count it.
+// load runs a mix of operations on all brokers and counts them.
 type load struct {
 	mu      sync.Mutex
 	counted map[string]int
@@ -34,7 +34,7 @@ func (l *load) count(what string, n int) {
 	l.counted[what] += n
 }
 
-// rates are what was counted a second from one time to another.
+// rates returns each counter's rate per second between two times.
 func (l *load) rates(from, to time.Time) map[string]float64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -46,7 +46,7 @@ func (l *load) rates(from, to time.Time) map[string]float64 {
 	return rates
 }
 
-// momentAt is the last before a time, or the first. REQUIRES: mu held.
+// momentAt returns the last sample before t, or else the first sample. REQUIRES: mu held.
 func (l *load) momentAt(t time.Time) moment {
 	found := l.history[0]
 	for _, m := range l.history {
@@ -57,7 +57,7 @@ func (l *load) momentAt(t time.Time) moment {
 	return found
 }
 
-// remember notes what has been counted, until ctx ends.
+// remember samples the counters until ctx ends.
 func (l *load) remember(ctx context.Context) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -77,16 +77,16 @@ func (l *load) remember(ctx context.Context) {
 	}
 }
 
-// client is what is at one broker.
+// client is the part of the load that runs on one broker.
 type client struct {
 	*load
 	url                  string
 	confirming, plain    *amqp.Channel
 	work, auto, polled   string // queues
-	again, both, nowhere string // a queue, an exchange, and what nothing is called
+	again, both, nowhere string // a queue, an exchange, and an unused name
 }
 
-// open connects to the broker and has consumers take what comes.
+// open connects to the broker and starts consumers.
 func (l *load) open(t *testing.T, i int, url string) *client {
 	connection, err := amqp.Dial(url)
 	if err != nil {
@@ -129,7 +129,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// consume acknowledges, and gives back what comes the first time if twice is set.
+// consume acks deliveries. If twice is set, it first requeues each message once.
 func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 	for d := range deliveries {
 		c.count("delivered", 1)
@@ -141,7 +141,7 @@ func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 			c.count("delivered without ack", 1)
 		case twice && !d.Redelivered:
 			c.count("delivered with ack", 1)
-			_ = d.Nack(false, true) // Its connection is closed at the end.
+			_ = d.Nack(false, true) // Fails when the connection closes at the end.
 		default:
 			c.count("delivered with ack", 1)
 			c.count("acknowledged", 1)

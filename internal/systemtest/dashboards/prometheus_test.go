@@ -18,10 +18,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// prometheus asks brokers each second.
+// prometheus is a Prometheus server that scrapes the brokers every second.
 type prometheus struct{ url string }
 
-// startPrometheus starts one that scrapes RabbitMQ's names at some addresses, and ours at others.
+// startPrometheus starts a server that scrapes the addresses in rabbitmq for RabbitMQ's metric
+// names, and the addresses in own for ours.
 func startPrometheus(t *testing.T, rabbitmq, own []string) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
@@ -80,7 +81,7 @@ func readURL(ctx context.Context, address string, v any) error {
 	return json.Unmarshal(text, v)
 }
 
-// eventually asks until there is no error, for half a minute.
+// eventually calls try until it succeeds, for up to 30 s.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -1,11 +1,10 @@
-// Package hosts plays a cluster whose brokers are on hosts of their own: each in a
-// network namespace, with its clients, on an Ethernet that the test makes. So a single
-// link can be cut, one of its directions, or some of its packets, which the wires of
-// testcluster can't do; brokers, clients and the ledger are testcluster's. The brokers of
-// packaging/kubernetes start here too, as their pods would, with a DNS server that learns
-// their names late.
+// Package hosts tests a cluster whose brokers run on separate hosts. Each host is a network
+// namespace with one broker and its clients, on a virtual Ethernet. So a test can cut a single link
+// or one direction of it, or drop some of its packets, which testcluster's wires can't do. Brokers,
+// clients and the ledger come from testcluster. The package also starts the brokers of
+// packaging/kubernetes as their pods would, with a DNS server that learns their names late.
 //
-// All of it is in namespaces of the test's own, which end with it however it ends: the
-// machine's network is not touched. That needs root, iproute2 and nftables. `make hosts`
-// plays the tests; a plain `go test` skips them.
+// Everything runs in private namespaces that vanish when the test exits for any reason, so the
+// machine's network is not touched. That needs root, iproute2 and nftables. `make hosts` runs the
+// tests; a plain `go test` skips them.
 package hosts

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	play   = flag.Bool("play", false, "play the tests; without it they are skipped")
-	long   = flag.Bool("long", false, "have each fault last longer, and play those that take long")
+	play   = flag.Bool("play", false, "run the tests; without it they are skipped")
+	long   = flag.Bool("long", false, "make each fault last longer, and run the slow tests")
 	binary = flag.String("binary", "", "use this broker, not one that is built from here")
 	watch  = flag.Bool("watch", false, "log the timeline as it goes")
 )
@@ -40,7 +40,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runEnclosed builds the broker where modules can still be fetched, and runs the tests.
+// runEnclosed builds the broker while the network is still reachable, and then runs the tests in
+// private namespaces.
 func runEnclosed() int {
 	if *binary != "" {
 		return enclose()
@@ -59,14 +60,14 @@ func runEnclosed() int {
 	return enclose("-binary=" + built)
 }
 
-// bed is a cluster on hosts, with clients on each.
+// bed is a test bed: a cluster on separate hosts, with clients on each.
 type bed struct {
 	t       *testing.T
 	network *Network
 	cluster *testcluster.Cluster
 	// loads have a queue each: "of b1" and so on.
 	loads []*testcluster.Load
-	// restarted says that clients lost their connections: what they held is given out again.
+	// restarted means that clients lost their connections, so redeliveries are expected.
 	restarted bool
 }
 
@@ -75,7 +76,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	t.Helper()
 	switch lacks := missing(); {
 	case !*play:
-		t.Skip("skipped: played by make hosts")
+		t.Skip("skipped: run by make hosts")
 	case lacks != "":
 		systemtest.Impossible(t, "hosts of their own need "+lacks)
 	}
@@ -92,7 +93,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	return b
 }
 
-// A namespace outlives its name for as long as anything holds it, as a socket that is closing does.
+// A namespace outlives its name while anything refers to it, such as a closing socket.
 func TestHostsAreMadeAgainAtOnce(t *testing.T) {
 	first := newBed(t, 2)
 	held, err := os.Open("/run/netns/h2")
@@ -104,7 +105,7 @@ func TestHostsAreMadeAgainAtOnce(t *testing.T) {
 	first.network = again
 }
 
-// start starts brokers, each on a host, and as many queues with clients on every host.
+// start starts one broker per host and one queue per broker. Each queue has clients on every host.
 func start(t *testing.T, brokers int) *bed {
 	t.Helper()
 	b := newBed(t, brokers)
@@ -136,8 +137,8 @@ func (b *bed) start(config testcluster.Config) {
 	b.spread()
 }
 
-// spread has each broker lead its queue, if all brokers have a copy. Of two queues in one
-// group the broker of the second leads both.
+// spread makes each broker lead its queue, if all brokers have a copy. If two queues share a group,
+// the second queue's broker leads both.
 func (b *bed) spread() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
@@ -163,7 +164,7 @@ func declare(at *testcluster.Broker, queue string) error {
 	return err
 }
 
-// must ends the test with the timeline and what the brokers said.
+// must ends the test on an error, and prints the timeline and the brokers' output.
 func (b *bed) must(err error) {
 	b.t.Helper()
 	if err == nil {
@@ -178,8 +179,7 @@ func (b *bed) must(err error) {
 	b.t.Fatalf("%v\n%s", err, b.cluster.Timeline)
 }
 
-// during does something to the network, and fails if a client of any broker stands still in
-// the time after that.
+// during changes the network, and fails if any client stalls within the given time afterwards.
 func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	b.t.Helper()
 	for _, l := range b.loads {
@@ -197,7 +197,7 @@ func (b *bed) during(what string, lasts time.Duration, do func() error) {
 	}
 }
 
-// judge has all be consumed, and fails on anything that was promised not to be.
+// judge drains the queues and fails the test on any broken guarantee.
 func (b *bed) judge() {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
@@ -219,7 +219,7 @@ func (b *bed) judge() {
 	b.must(errors.Join(drained...))
 }
 
-// times is how long something lasts.
+// times returns full with -long, else short.
 func times(short, full time.Duration) time.Duration {
 	if *long {
 		return full
@@ -228,13 +228,13 @@ func times(short, full time.Duration) time.Duration {
 }
 
 const (
-	// copies is how many brokers have a queue.
+	// copies is the number of copies of each queue.
 	copies = 3
-	// stands is how long clients may stand still. Silence has to be told from delay first, which
-	// takes less than a second; a loaded machine needs the rest.
+	// stands is how long clients may stall. Brokers need under a second to distinguish a silent link
+	// from a slow one; the rest allows for a loaded machine.
 	stands = 2500 * time.Millisecond
-	// meets is how long brokers that have just started may take to meet one another. Until then a
-	// cut link is not told from one that is yet to come.
+	// meets is how long new brokers may take to connect to one another. Until then they can't
+	// distinguish a cut link from one that is not up yet.
 	meets = 2500 * time.Millisecond
 )
 
@@ -267,25 +267,25 @@ func TestOneLinkOfFiveIsCut(t *testing.T) {
 	b.judge()
 }
 
-// A link that loses much is often silent. Leadership leaves its ends, and does not come back
-// each time that it is heard again.
+// A lossy link often goes silent. Leadership moves away from the brokers at its ends, and must not
+// move back each time the link recovers.
 func TestOneLinkLosesPackets(t *testing.T) {
 	onlyLong(t)
 	b := start(t, 3)
 	b.cluster.LinksFail()
 	before := b.changesOfLeaders()
 	b.must(errors.Join(b.network.Lose(40, 1, 2), b.network.Lose(40, 2, 1)))
-	b.must(base.Sleep(b.t.Context(), 2*stands)) // Until it is silent for once, the link is only slow.
+	b.must(base.Sleep(b.t.Context(), 2*stands)) // The link counts as merely slow until it first goes silent.
 	b.during("lose 40 % between b2 and b3", time.Minute, func() error { return nil })
 	if n := b.changesOfLeaders() - before; n > 4*4 {
-		b.must(fmt.Errorf("the four groups changed their leaders %d times in a minute", n))
+		b.must(fmt.Errorf("the four groups changed their leaders %d times in a minute, want at most 16", n))
 	}
 	b.during("heal", 15*time.Second, func() error { return b.network.Heal(1, 2) })
 	b.cluster.LinksHeal()
 	b.judge()
 }
 
-// changesOfLeaders is how many b1 has seen.
+// changesOfLeaders returns the number of leader changes that b1 has seen.
 func (b *bed) changesOfLeaders() int {
 	b.t.Helper()
 	seen, err := b.cluster.Brokers[0].Promotions(b.t.Context())
@@ -296,6 +296,6 @@ func (b *bed) changesOfLeaders() int {
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {
-		t.Skip("skipped: played with -long (make hosts)")
+		t.Skip("skipped: runs with -long (make hosts)")
 	}
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
 
-// Network is hosts on one Ethernet: a bridge, and a namespace for each host.
+// Network is a set of hosts on one Ethernet: a bridge, and a namespace for each host.
 type Network struct {
 	hosts []*host
-	lost  map[direction]int // packets of a hundred
+	lost  map[direction]int // packet loss in percent
 }
 
-// direction is the way from one host to another, by their places.
+// direction is one direction of a link, given by the hosts' indexes.
 type direction struct{ from, to int }
 
 type host struct {
@@ -30,7 +30,7 @@ type host struct {
 	namespace     *os.File
 }
 
-// NewNetwork makes n hosts. REQUIRES: the process is enclosed.
+// NewNetwork creates n hosts. REQUIRES: enclose started this process.
 func NewNetwork(n int) (*Network, error) {
 	network := &Network{lost: make(map[direction]int)}
 	if err := run("ip link add hosts type bridge", "ip link set hosts up"); err != nil {
@@ -59,20 +59,20 @@ func NewNetwork(n int) (*Network, error) {
 	return network, nil
 }
 
-// Close takes the hosts away. No process may be left on them.
+// Close removes the hosts. No process may still run on them.
 func (n *Network) Close() error {
 	errs := []error{run("ip link delete hosts")}
 	for _, h := range n.hosts {
 		if h.namespace != nil {
 			h.namespace.Close()
 		}
-		// A namespace ends when the kernel has the time, and would keep the link's name until then.
+		// The kernel frees a namespace lazily, and the link's name would stay taken until then.
 		errs = append(errs, run("ip link delete to-"+h.name), run("ip netns delete "+h.name))
 	}
 	return errors.Join(errs...)
 }
 
-// Hosts are the places for a cluster's brokers.
+// Hosts returns the hosts for a cluster's brokers.
 func (n *Network) Hosts() (hosts []testcluster.Host) {
 	for _, h := range n.hosts {
 		hosts = append(hosts, testcluster.Host{Address: h.address, Enter: []string{"ip", "netns", "exec", h.name}, Dial: h.dial})
@@ -80,8 +80,8 @@ func (n *Network) Hosts() (hosts []testcluster.Host) {
 	return hosts
 }
 
-// Lose has so many of a hundred packets from one host to another get lost; 100 cuts that
-// direction, 0 mends it.
+// Lose drops a percentage of the packets from one host to another. 100 cuts that direction, and 0
+// restores it.
 func (n *Network) Lose(percent, from, to int) error {
 	n.lost[direction{from, to}] = percent
 	h := n.hosts[to]
@@ -98,7 +98,7 @@ func (n *Network) Lose(percent, from, to int) error {
 // Cut cuts the link between two hosts.
 func (n *Network) Cut(a, b int) error { return errors.Join(n.Lose(100, a, b), n.Lose(100, b, a)) }
 
-// Heal mends the link between two hosts.
+// Heal restores the link between two hosts.
 func (n *Network) Heal(a, b int) error { return errors.Join(n.Lose(0, a, b), n.Lose(0, b, a)) }
 
 // dial connects from the host: a socket stays in the namespace of the thread that made it.
@@ -131,7 +131,7 @@ func run(commands ...string) error {
 	return nil
 }
 
-// missing is what this process lacks to make a Network, "" for nothing.
+// missing names a prerequisite of NewNetwork that this process lacks, or returns "".
 func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
@@ -144,11 +144,11 @@ func missing() string {
 	return ""
 }
 
-// enclosedBy says in the environment that the process is enclosed.
+// enclosedBy is the environment variable that marks a process started by enclose.
 const enclosedBy = "MIRRORMQ_ENCLOSED"
 
-// enclose runs this program again with more arguments, in namespaces of its own, and returns
-// its exit status. They end with it.
+// enclose reruns this program with extra arguments in private namespaces, and returns its exit
+// status. The namespaces vanish when the child exits.
 func enclose(arguments ...string) int {
 	command := exec.Command("/proc/self/exe", append(os.Args[1:], arguments...)...)
 	command.Env = append(os.Environ(), enclosedBy+"=yes")
@@ -162,8 +162,8 @@ func enclose(arguments ...string) int {
 	return command.ProcessState.ExitCode()
 }
 
-// prepare has `ip netns` keep its names where no other process sees them. REQUIRES: the
-// process is enclosed.
+// prepare gives `ip netns` a private directory for its names. REQUIRES: enclose started this
+// process.
 func prepare() error {
 	return errors.Join(syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""), run("ip link set lo up"))
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testdns"
 )
 
-// enterPod runs a program as in a pod: as a user without rights, on a file system that it can't write
-// to but for its data, and with the cluster's DNS. It gets data directory, user, group and program.
+// enterPod is a script that runs a program as a pod would: unprivileged, with the cluster's DNS,
+// and with only its data directory writable. Its arguments are data directory, user, group and
+// program.
 const enterPod = `
 mount -t tmpfs etc /etc
 echo "$RESOLV_CONF" > /etc/resolv.conf
@@ -40,7 +41,7 @@ const (
 	resolvConf = "search shop.svc.cluster.local svc.cluster.local cluster.local\nnameserver " + dnsAddress + "\noptions ndots:5"
 )
 
-// podsHost has a host start one pod.
+// podsHost configures a host to start its broker as a pod.
 func podsHost(host testcluster.Host, pod pods.Pod, data string) testcluster.Host {
 	host.Enter = append(host.Enter, "env", "-i", "PATH="+os.Getenv("PATH"), "RESOLV_CONF="+resolvConf, "DATA="+pod.Data)
 	host.Enter = append(host.Enter, pod.Env...)
@@ -48,7 +49,7 @@ func podsHost(host testcluster.Host, pod pods.Pod, data string) testcluster.Host
 	return host
 }
 
-// newVolume makes what a pod with an fsGroup gets: root's, and for the group to write to.
+// newVolume creates a volume as for a pod with an fsGroup: owned by root, writable by the group.
 func newVolume(path string, group int) error {
 	var errs []error
 	for _, dir := range []string{path, filepath.Join(path, "lost+found")} {
@@ -57,8 +58,8 @@ func newVolume(path string, group int) error {
 	return errors.Join(errs...)
 }
 
-// The brokers of packaging/kubernetes start before their names are known, and one of them comes back
-// with another address.
+// The brokers of packaging/kubernetes start before their names resolve, and one of them restarts
+// with a new address.
 func TestPodsFormAClusterByThemselves(t *testing.T) {
 	b := newBed(t, 4)
 	b.must(run("ip address add " + dnsAddress + "/24 dev hosts"))
@@ -84,7 +85,7 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 		for _, broker := range c.Brokers {
 			for !strings.Contains(broker.Tail(1<<20), "can't be resolved yet") {
 				if err := base.Sleep(ctx, 10*time.Millisecond); err != nil {
-					return fmt.Errorf("%s does not say that names are unknown: %w", broker.Name, err)
+					return fmt.Errorf("%s does not log that its peers' names don't resolve: %w", broker.Name, err)
 				}
 			}
 		}
@@ -102,7 +103,7 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 		b.must(fmt.Errorf("mirrormq status in a pod: %v\n%s", err, status))
 	}
 
-	// The pod moves: its old address is silent, and its name leads there for a while.
+	// The pod moves to another host. Its name still resolves to the silent old address for a while.
 	moved, others := b.cluster.Brokers[1], b.cluster.Mirrors(b.cluster.Brokers[1])
 	for _, l := range b.loads {
 		l.Begin()

@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// A queue for replies lives at its owner's broker alone, so no other can lead it when the link to
-// those who answer is cut.
+// A reply queue exists only on its owner's broker. So no other broker can take it over when the
+// link to the responders is cut.
 func TestRepliesArriveThoughTheLinkToTheirQueueIsCut(t *testing.T) {
 	b := start(t, 3)
 	b.must(base.Sleep(t.Context(), meets))
@@ -51,7 +51,7 @@ func TestRepliesArriveThoughTheLinkToTheirQueueIsCut(t *testing.T) {
 			return fmt.Errorf("reply %d was nacked", n)
 		}
 		if took := time.Since(began); took > stands {
-			return fmt.Errorf("reply %d took %v", n, took)
+			return fmt.Errorf("reply %d took %v, want at most %v", n, took, stands)
 		}
 		return nil
 	}

@@ -15,8 +15,8 @@ import (
 
 const (
 	modulePath = "github.com/mirrormq/mirrormq"
-	// release is the tag of what is installed: always the same, so that Go compiles only what
-	// has changed since the last run.
+	// release is the tag that the test installs. It is constant, so that Go's build cache works
+	// across runs.
 	release = "v0.99.0"
 )
 
@@ -52,11 +52,11 @@ func TestGoInstallsTheProgramAndTheSDK(t *testing.T) {
 		t.Fatal(err)
 	}
 	if said := u.run(t, "go", "run", "."); said != "order 1\n" {
-		t.Errorf("the guide's first program says %q", said)
+		t.Errorf("the guide's first program prints %q, want order 1", said)
 	}
 }
 
-// installs has Go fetch the newest release as the manual says, and tries the program.
+// installs fetches the newest release with Go as the manual describes, and runs the program.
 func installs(t *testing.T, u *user, from string) {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/install.md")
@@ -71,18 +71,18 @@ func installs(t *testing.T, u *user, from string) {
 	}
 	u.run(t, "sh", "-c", install)
 	if said := u.run(t, "sh", "-c", serve+" --check"); !strings.Contains(said, "./data: new") {
-		t.Errorf("%s --check says %q", serve, said)
+		t.Errorf("%s --check prints %q, want it to report ./data as new", serve, said)
 	}
 	program := filepath.Join(u.home, "bin", "mirrormq")
 	if said := u.run(t, program, "version"); !strings.HasPrefix(said, "mirrormq "+release[1:]+" ") {
-		t.Errorf("%s from %s says %q", release, from, said)
+		t.Errorf("%s from %s prints %q, want that version", release, from, said)
 	}
 	if err := os.Remove(program); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// repository is one that has the files of the checkout as they are now, and a release.
+// repository creates a git repository with the checkout's current files and a release tag.
 func repository(t *testing.T, u *user) string {
 	t.Helper()
 	checkout, err := filepath.Abs("../../..")
@@ -98,8 +98,8 @@ func repository(t *testing.T, u *user) string {
 	return path
 }
 
-// proxy has what Go has made of the repository: its module cache is laid out as a proxy's files.
-// Go forgets it.
+// proxy builds a module proxy from our module in Go's module cache, which has a proxy's layout. It
+// then removes the module from the cache.
 func proxy(t *testing.T, u *user) string {
 	t.Helper()
 	path := t.TempDir()
@@ -116,9 +116,9 @@ func proxy(t *testing.T, u *user) string {
 	return path
 }
 
-// user is somebody who has Go, and nothing of ours.
+// user is an environment that has Go and nothing of MirrorMQ.
 type user struct {
-	home, modules string // directories, modules that of Go's module cache
+	home, modules string // the home directory and Go's module cache
 	dependencies  string // a proxy with all modules but ours
 	environment   []string
 }
@@ -130,13 +130,13 @@ func newUser(t *testing.T) *user {
 	}
 	u := &user{home: t.TempDir(), modules: t.TempDir(), environment: os.Environ()}
 	if out, err := exec.CommandContext(t.Context(), "go", "mod", "download").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("go mod download: %v\n%s", err, out)
 	}
 	u.dependencies = "file://" + filepath.Join(strings.TrimSpace(u.run(t, "go", "env", "GOMODCACHE")), "cache", "download")
 	u.environment = append(u.environment,
-		"MIRRORMQ_AMQP=127.0.0.1:0", "MIRRORMQ_HTTP=127.0.0.1:0", // The usual ports may be somebody's.
+		"MIRRORMQ_AMQP=127.0.0.1:0", "MIRRORMQ_HTTP=127.0.0.1:0", // The default ports may be in use.
 		"GOMODCACHE="+u.modules, "GOPATH="+u.home, "GOPROXY="+u.dependencies, "GOSUMDB=off", "GOTOOLCHAIN=local", "GOWORK=off",
-		// With -trimpath Go finds again what it has compiled in another directory.
+		// With -trimpath, the build cache works across directories.
 		"CGO_ENABLED=0", "GOFLAGS=-trimpath -modcacherw",
 		"GIT_CONFIG_GLOBAL="+os.DevNull, "GIT_CONFIG_NOSYSTEM=1")
 	return u

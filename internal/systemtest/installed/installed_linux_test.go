@@ -20,14 +20,14 @@ import (
 const (
 	data          = "/var/lib/mirrormq"
 	configuration = "/etc/mirrormq/mirrormq.yaml"
-	enabled       = "/etc/systemd/system/multi-user.target.wants/mirrormq.service" // It starts with the machine.
+	enabled       = "/etc/systemd/system/multi-user.target.wants/mirrormq.service" // Exists if the service starts at boot.
 	messages      = 1000
 )
 
-// TestThePackageOnThisMachine makes the packages, and has an administrator play with them.
+// TestThePackageOnThisMachine builds the packages and runs the administrator's test with them.
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: make installed plays it")
+		t.Skip("skipped: make installed runs it")
 	}
 	if lacks := missing(); lacks != "" {
 		systemtest.Impossible(t, lacks)
@@ -42,14 +42,14 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	enterLayer(t)
 	apt(t, "install", packages+"/released/mirrormq.deb")
 	if other, err := exec.LookPath("rabbitmq-server"); err == nil && exists(enabled) {
-		t.Errorf("it is to start beside %s, and take its port", other)
+		t.Errorf("the service is enabled although %s is installed and uses the same port", other)
 	}
 	url := chooseAddresses(t)
 
 	old := start(t)
 	old.notified("READY=1")
 	publish(t, url, "before")
-	apt(t, "install", packages+"/today/mirrormq.deb") // Under the running broker: where systemd runs it is restarted now.
+	apt(t, "install", packages+"/today/mirrormq.deb") // The broker is running; systemd would restart it now.
 	publish(t, url, "meanwhile")
 	old.stop()
 
@@ -65,13 +65,13 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	startsAfterAFailedRemoval(t)
 	apt(t, "remove", "mirrormq")
 	if exists("/usr/bin/mirrormq") || exists(unitFile) {
-		t.Error("the program or its unit is left")
+		t.Error("the program or its unit remains after the removal")
 	}
 	apt(t, "install", packages+"/today/mirrormq.deb")
 	s = start(t)
 	s.notified("READY=1")
 	if out, err := exec.CommandContext(t.Context(), "/usr/lib/mirrormq/bin/rabbitmqctl", "-s", "list_vhosts").CombinedOutput(); err != nil || string(out) != "/\n" {
-		t.Errorf("rabbitmqctl: %s, %v", out, err)
+		t.Errorf("rabbitmqctl list_vhosts: %s, %v, want /", out, err)
 	}
 	consume(t, url, "after")
 	s.stop()
@@ -86,7 +86,8 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	startsWithTheMachine(t)
 }
 
-// restartsOnlyAfterACrash ends the service as the watchdog does, and by a wrong configuration.
+// restartsOnlyAfterACrash checks that the unit restarts the service after a watchdog kill, but not
+// after a configuration error.
 func restartsOnlyAfterACrash(t *testing.T) {
 	t.Helper()
 	s := start(t)
@@ -101,7 +102,7 @@ func restartsOnlyAfterACrash(t *testing.T) {
 	}
 }
 
-// startsAfterAFailedRemoval has dpkg give up a removal, because stopping the service reports an error.
+// startsAfterAFailedRemoval makes stopping the service fail, so that dpkg aborts a removal.
 func startsAfterAFailedRemoval(t *testing.T) {
 	t.Helper()
 	const systemdRuns = "/run/systemd/system"
@@ -116,7 +117,7 @@ func startsAfterAFailedRemoval(t *testing.T) {
 	}
 }
 
-// replace gives a file another text, and returns a function that restores it.
+// replace overwrites a file, and returns a function that restores it.
 func replace(t *testing.T, path, text string) (restore func()) {
 	t.Helper()
 	before, err := os.ReadFile(path)
@@ -148,7 +149,7 @@ func startsWithTheMachine(t *testing.T) {
 	l.Close()
 	apt(t, "install", packages+"/today/mirrormq.deb")
 	if !exists(enabled) {
-		t.Error("it does not start with the machine")
+		t.Error("the service is not enabled at boot")
 	}
 }
 
@@ -157,7 +158,7 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// apt has apt-get do something with a package, which must succeed without a question.
+// apt runs an apt-get command on a package. It must succeed without prompting.
 func apt(t *testing.T, do, what string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), "apt-get", do, "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0", what)
@@ -180,15 +181,15 @@ func pack(t *testing.T, dir string, more ...string) {
 	}
 	made, err := filepath.Glob(dir + "/*.deb")
 	if err != nil || len(made) != 1 {
-		t.Fatalf("packages %q, %v", made, err)
+		t.Fatalf("built the packages %q, %v, want one", made, err)
 	}
 	if err := os.Rename(made[0], filepath.Join(dir, "mirrormq.deb")); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// chooseAddresses has the broker listen on free ports, as an administrator does who has another
-// one, and returns the URL for clients.
+// chooseAddresses configures free ports, as an administrator would beside another broker. It
+// returns the URL for clients.
 func chooseAddresses(t *testing.T) (url string) {
 	t.Helper()
 	var lines strings.Builder
@@ -215,7 +216,7 @@ func chooseAddresses(t *testing.T) (url string) {
 	return "amqp://guest:guest@" + listeners[0].Addr().String()
 }
 
-// publish publishes messages to a queue by the command that is installed.
+// publish publishes messages to a queue with the installed command.
 func publish(t *testing.T, url, queue string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "mirrormq", "publish", "--declare", queue, "--url", url)
@@ -225,18 +226,18 @@ func publish(t *testing.T, url, queue string) {
 	}
 }
 
-// consume wants the messages of the queues, in their order.
+// consume checks that each queue delivers its messages in order.
 func consume(t *testing.T, url string, queues ...string) {
 	t.Helper()
 	for _, queue := range queues {
 		cmd := exec.CommandContext(t.Context(), "mirrormq", "consume", queue, "--url", url, "--count", fmt.Sprint(messages))
 		if out, err := cmd.Output(); err != nil || string(out) != bodies(queue) {
-			t.Fatalf("%s: %v, %d bytes of %d", queue, err, len(out), len(bodies(queue)))
+			t.Fatalf("consuming %s: %v, got %d bytes, want the %d that were published", queue, err, len(out), len(bodies(queue)))
 		}
 	}
 }
 
-// bodies are a queue's messages, one a line.
+// bodies returns a queue's expected messages, one per line.
 func bodies(queue string) string {
 	var lines strings.Builder
 	for k := range messages {

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// missing is what this machine lacks for the test, "" for nothing.
+// missing names a prerequisite that this machine lacks, or returns "".
 func missing() string {
 	if os.Geteuid() != 0 {
 		return "only root can install packages"
@@ -37,14 +37,14 @@ func missing() string {
 	return ""
 }
 
-// inLayer is set in the environment of a process that is to see the machine through a layer.
+// inLayer is the environment variable that marks the process that runs in the overlay.
 const inLayer = "MIRRORMQ_INSTALLED"
 
 // packages is where the process in the layer finds the directory that was handed to playInLayer.
 const packages = "/mnt"
 
-// playInLayer plays another test of this program in a layer. Its processes end with it, and it with
-// this one.
+// playInLayer runs another test of this program in a child process with an overlay. The child dies
+// with this process, and the child's processes die with the child.
 func playInLayer(t *testing.T, test, packages string) {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+test+"$", "-test.v", "-test.timeout=4m")
@@ -53,20 +53,20 @@ func playInLayer(t *testing.T, test, packages string) {
 	c.Stdout, c.Stderr = io.MultiWriter(os.Stdout, &said), os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	if err := c.Run(); err != nil {
-		t.Errorf("%s: %v", test, err)
+		t.Errorf("%s failed in the overlay: %v", test, err)
 	}
 	if strings.Contains(said.String(), "--- SKIP: "+test) {
 		t.Skip("skipped: see above")
 	}
 }
 
-// enterLayer has this process see the machine's files through a layer in memory, which takes all
-// that is written. Where systemd runs, the scripts of packages don't find it there.
+// enterLayer puts an in-memory overlay over this process's view of the machine's files. All writes
+// go to the overlay. It also hides a running systemd from package scripts.
 func enterLayer(t *testing.T) {
 	t.Helper()
 	made := os.Getenv(inLayer)
 	if made == "" {
-		t.Skip("skipped: TestThePackageOnThisMachine plays it")
+		t.Skip("skipped: TestThePackageOnThisMachine runs it")
 	}
 	layer := filepath.Join(made, "layer")
 	root := filepath.Join(layer, "root")
@@ -96,7 +96,7 @@ func enterLayer(t *testing.T) {
 		{made, packages, "", syscall.MS_BIND, ""},
 	} {
 		if err := syscall.Mount(m.source, root+m.target, m.kind, m.flags, m.options); err != nil {
-			t.Fatalf("%s: %v", m.target, err)
+			t.Fatalf("mounting %s: %v", m.target, err)
 		}
 	}
 	if err := errors.Join(syscall.Chroot(root), os.Chdir("/")); err != nil {

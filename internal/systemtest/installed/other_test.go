@@ -10,7 +10,7 @@ import (
 
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: make installed plays it")
+		t.Skip("skipped: make installed runs it")
 	}
 	systemtest.Impossible(t, "this is no Debian")
 }

@@ -18,7 +18,7 @@ import (
 
 const unitFile = "/usr/lib/systemd/system/mirrormq.service"
 
-// unit is what a systemd unit says, by key. Of a key that comes more than once the last counts.
+// unit holds a systemd unit's settings by key. For a repeated key, the last value wins.
 type unit map[string]string
 
 func readUnit(t *testing.T) unit {
@@ -49,11 +49,11 @@ type service struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	ended chan error
-	told  chan string // what it notifies its supervisor of
+	told  chan string // its notifications to the supervisor
 	log   *output
 }
 
-// output is what a service writes to its journal.
+// output collects a service's journal output.
 type output struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -114,8 +114,8 @@ func start(t *testing.T) *service {
 	return s
 }
 
-// openFiles is the unit's limit of open files, or this process's if that is lower: a container may
-// not raise it.
+// openFiles returns the unit's limit of open files, or this process's limit if that is lower: a
+// container may not be allowed to raise it.
 func openFiles(t *testing.T, limit string) string {
 	t.Helper()
 	n, err := strconv.ParseUint(limit, 10, 64)
@@ -130,7 +130,7 @@ func openFiles(t *testing.T, limit string) string {
 	return fmt.Sprintf("%d:%d", n, n)
 }
 
-// notified waits until the supervisor is told something with a line that begins like this.
+// notified waits for a notification that has a line with the given prefix.
 func (s *service) notified(line string) {
 	s.t.Helper()
 	late := time.After(30 * time.Second)
@@ -145,7 +145,7 @@ func (s *service) notified(line string) {
 		case err := <-s.ended:
 			s.t.Fatalf("the service ended (%v) before %s:\n%s", err, line, s.log)
 		case <-late:
-			s.t.Fatalf("no %s:\n%s", line, s.log)
+			s.t.Fatalf("timed out waiting for the notification %s:\n%s", line, s.log)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func (s *service) wait() *os.ProcessState {
 	return s.cmd.ProcessState
 }
 
-// stop ends the service as systemd does, and wants it to end well.
+// stop stops the service as systemd does, and expects exit code 0.
 func (s *service) stop() {
 	s.t.Helper()
 	s.signal(syscall.SIGTERM)

@@ -14,12 +14,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// rawConnection speaks frames, to say what no client library does.
+// rawConnection writes raw frames, for sequences that no client library sends.
 type rawConnection struct {
 	net.Conn
-	// closed gets the broker's connection.close, nil where the socket just ends.
+	// closed receives the broker's connection.close, or nil if the socket closes without one.
 	closed chan *wire.ConnectionClose
-	// deaf ones read nothing once they are open.
+	// deaf makes the connection stop reading once it is open.
 	deaf bool
 }
 
@@ -53,11 +53,11 @@ func rawThat(b *broker, channels uint16, deaf bool, methods ...wire.Method) (*ra
 	case <-opened:
 		return c, nil
 	case why := <-c.closed:
-		return nil, errors.Join(fmt.Errorf("not opened: %v", why), socket.Close())
+		return nil, errors.Join(fmt.Errorf("the broker closed the connection during setup: %v", why), socket.Close())
 	}
 }
 
-// read reads until the end, and says when the last channel is open.
+// read reads frames until the connection ends, and signals when the last channel is open.
 func (c *rawConnection) read(channels uint16, opened chan<- struct{}) {
 	defer close(c.closed)
 	reader := wire.NewReader(c.Conn, 0)
@@ -88,12 +88,12 @@ func (c *rawConnection) read(channels uint16, opened chan<- struct{}) {
 	}
 }
 
-// wasRefused says whether the broker has closed the connection for what it holds.
+// wasRefused returns an error unless the broker closes the connection for using too many resources.
 func (c *rawConnection) wasRefused(ctx context.Context) error {
 	select {
 	case why := <-c.closed:
 		if why == nil || why.ReplyCode != wire.CodeResourceError {
-			return fmt.Errorf("closed with %+v", why)
+			return fmt.Errorf("closed with %+v, want a resource error", why)
 		}
 		return nil
 	case <-time.After(10 * time.Second):
@@ -116,7 +116,7 @@ func unfinishedHeaders(ctx context.Context, b *broker) error {
 	for i := range uint16(channels) {
 		content := wire.AppendPublish(nil, i+1, nil, []byte("metered0"), false)
 		if _, err := c.Write(wire.AppendHeader(content, i+1, 1, properties)); err != nil {
-			break // Why, the broker has said.
+			break // The broker's connection.close has the reason.
 		}
 	}
 	return c.wasRefused(ctx)
@@ -137,7 +137,7 @@ func unreadReturns(ctx context.Context, b *broker) error {
 		}
 		for range 200 {
 			if _, err := c.Write(message); err != nil {
-				break // The broker reads no more, or has closed it.
+				break // The broker has stopped reading or closed the connection.
 			}
 		}
 		return base.Sleep(ctx, time.Second)
@@ -158,7 +158,7 @@ func unfinishedBodies(ctx context.Context, b *broker) error {
 			content := wire.AppendPublish(nil, i+1, nil, []byte("metered0"), false)
 			content = wire.AppendHeader(content, i+1, 16<<20, (&wire.Properties{}).Append(nil))
 			if _, err := c.Write(wire.AppendBody(content, i+1, 131072, half)); err != nil {
-				return // The broker reads no more of it, or has closed it.
+				return // The broker has stopped reading or closed the connection.
 			}
 		}
 	}()
@@ -204,7 +204,7 @@ func wideTransaction(ctx context.Context, b *broker) error {
 	}
 	for range size(60_000, 10_000) {
 		if err := channel.PublishWithContext(ctx, wideExchange, "", false, false, amqp.Publishing{}); err != nil {
-			break // Why, the commit says.
+			break // The commit reports the reason.
 		}
 	}
 	if err := channel.TxCommit(); err == nil {
@@ -213,10 +213,10 @@ func wideTransaction(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// wideExchange is a fanout to the queues that are there from the beginning.
+// wideExchange is a fanout to the queues that the test declares at its start.
 const wideExchange = "wide"
 
-// declareFanout binds queues, from one up to another, to an exchange.
+// declareFanout binds a range of numbered queues to a fanout exchange.
 func declareFanout(b *broker, exchange string, from, to int) error {
 	connection, channel, err := b.channel()
 	if err != nil {

@@ -21,14 +21,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// broker is a process in a cage.
+// broker is a broker process with limited memory.
 type broker struct {
 	amqp, http string
 	cage       *cage
 	command    *exec.Cmd
 	output     string // the path of a file
 	ended      chan struct{}
-	crowded    bool // all cases are played at once
+	crowded    bool // all cases run at once
 }
 
 // build makes the program once for all tests.
@@ -44,13 +44,13 @@ func build(t *testing.T) string {
 	return binary
 }
 
-// start returns when the broker is ready. It has to live until the test ends.
+// start starts a broker and waits until it is ready. The broker must survive the test.
 func start(t *testing.T, binary string, bytes int64, args ...string) *broker {
 	t.Helper()
 	return startWith(t, binary, bytes, 0, args...)
 }
 
-// startWith is start for a broker that may have only so many files open.
+// startWith is like start, with a limit on open files.
 func startWith(t *testing.T, binary string, bytes int64, files int, args ...string) *broker {
 	t.Helper()
 	b := launch(t, binary, bytes, files, "limits", args...)
@@ -58,7 +58,7 @@ func startWith(t *testing.T, binary string, bytes int64, files int, args ...stri
 	return b
 }
 
-// launch starts a broker, which has to live until the test ends.
+// launch starts a broker, which must survive the test.
 func launch(t *testing.T, binary string, bytes int64, files int, name string, args ...string) *broker {
 	t.Helper()
 	addresses, err := freeport.Addresses(2)
@@ -81,12 +81,12 @@ func launch(t *testing.T, binary string, bytes int64, files int, name string, ar
 		t.Fatal(err)
 	}
 	go func() {
-		_ = b.command.Wait() // How it ended is in its state.
+		_ = b.command.Wait() // ProcessState has the exit status.
 		close(b.ended)
 	}()
 	go func() {
 		if err := b.cage.watch(b.command.Process, b.ended); err != nil {
-			t.Error(err) // The broker ends, so the test does not before.
+			t.Error(err) // Safe: the test does not end before the broker does.
 		}
 	}()
 	t.Cleanup(func() { b.stop(t) })
@@ -112,7 +112,7 @@ func (b *broker) stop(t *testing.T) {
 		return
 	}
 	t.Logf("at most %d MiB used", b.cage.used(b.command.Process.Pid))
-	_ = b.command.Process.Signal(syscall.SIGTERM) // It may end just now.
+	_ = b.command.Process.Signal(syscall.SIGTERM) // The process may have just exited.
 	patience := time.NewTimer(30 * time.Second)
 	defer patience.Stop()
 	select {
@@ -124,13 +124,13 @@ func (b *broker) stop(t *testing.T) {
 	}
 }
 
-// tail is the end of what the broker printed.
+// tail returns the end of the broker's output.
 func (b *broker) tail() string {
-	text, _ := os.ReadFile(b.output) // It is for a failure's message: what there is.
+	text, _ := os.ReadFile(b.output) // Partial output is good enough for a failure message.
 	return string(text[max(0, len(text)-4096):])
 }
 
-// lines is how many lines with some text the broker has printed.
+// lines counts the lines of the broker's output that contain a text.
 func (b *broker) lines(with string) int {
 	text, _ := os.ReadFile(b.output)
 	return strings.Count(string(text), with)
@@ -144,7 +144,7 @@ func (b *broker) dial() (*amqp.Connection, error) {
 	return amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Heartbeat: time.Minute, Dial: amqp.DefaultDial(30 * time.Second)})
 }
 
-// channel is one on a connection of its own. The caller closes that.
+// channel opens a channel on a new connection, which the caller must close.
 func (b *broker) channel() (*amqp.Connection, *amqp.Channel, error) {
 	connection, err := b.dial()
 	if err != nil {
@@ -177,14 +177,14 @@ func (b *broker) ask(ctx context.Context, method, path, body string) (status int
 	return answer.StatusCode, string(read), err
 }
 
-// get is nil where the answer is 200.
+// get sends a GET and returns an error unless the status is 200.
 func (b *broker) get(ctx context.Context, path string) error {
 	status, text, err := b.ask(ctx, http.MethodGet, path, "")
 	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s: %d %s", path, status, text)
+		err = fmt.Errorf("%s: %d %s, want 200", path, status, text)
 	}
 	return err
 }
 
-// wait waits, or ends with the test.
+// wait sleeps for d, or until the test ends.
 func wait(t *testing.T, d time.Duration) { _ = base.Sleep(t.Context(), d) }

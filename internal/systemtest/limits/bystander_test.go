@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// bystander is a client that does nothing wrong: it publishes a message, has it confirmed and
-// consumes it, again and again, over connections that last.
+// bystander is a well-behaved client. In a loop it publishes a message, waits for the confirm, and
+// consumes the message. It never reconnects.
 type bystander struct {
 	queue string
 	stop  context.CancelFunc
@@ -74,7 +74,7 @@ func standByQueue(ctx context.Context, b *broker, name string, durable bool) (*b
 	return s, nil
 }
 
-// pass has one message through.
+// pass publishes and consumes one message.
 func (s *bystander) pass(ctx context.Context, publisher *amqp.Channel, deliveries <-chan amqp.Delivery) error {
 	confirm, err := publisher.PublishWithDeferredConfirmWithContext(ctx, "", s.queue, false, false, amqp.Publishing{Body: make([]byte, 1024)})
 	if err != nil {
@@ -102,8 +102,7 @@ func (s *bystander) pass(ctx context.Context, publisher *amqp.Channel, deliverie
 	return nil
 }
 
-// since returns how many messages have passed since it was called last, and the longest time
-// in which none has.
+// since returns the number of messages and the longest gap since its last call.
 func (s *bystander) since() (passed int, longest time.Duration, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 
 // cage is a control group that bounds the memory of the processes in it.
 type cage struct {
-	dir string // "" where there are none: see watch
-	// peak is the file with the most that was in use.
+	dir string // "" if control groups are unavailable; see watch
+	// peak is the file that reports the peak memory use.
 	peak  string
 	bytes int64
 }
@@ -44,8 +44,8 @@ func newCage(t *testing.T, bytes int64) *cage {
 	return &cage{bytes: bytes}
 }
 
-// command is a process that begins inside the cage, and may have so many files open: 0 for as
-// many as this one.
+// command returns a command that starts inside the cage. files limits its open files; 0 inherits
+// this process's limit.
 func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	enter := `exec "$@"`
 	if files > 0 {
@@ -57,7 +57,7 @@ func (c *cage) command(files int, program string, args ...string) *exec.Cmd {
 	return exec.Command("sh", append([]string{"-c", enter, c.dir, program}, args...)...)
 }
 
-// used is the most memory that was in use, in MiB.
+// used returns the peak memory use in MiB.
 func (c *cage) used(pid int) int64 {
 	if c.dir != "" {
 		if text, err := os.ReadFile(c.peak); err == nil {
@@ -68,7 +68,7 @@ func (c *cage) used(pid int) int64 {
 	return resident(pid, "VmHWM:") >> 20
 }
 
-// watch ends a process that has more memory than it may, where no control group does.
+// watch kills a process that exceeds its memory limit, if no control group enforces it.
 func (c *cage) watch(process *os.Process, ended <-chan struct{}) error {
 	if c.dir != "" {
 		<-ended
@@ -82,13 +82,13 @@ func (c *cage) watch(process *os.Process, ended <-chan struct{}) error {
 			return nil
 		case <-look.C:
 			if n := resident(process.Pid, "VmRSS:"); n > c.bytes {
-				return errors.Join(fmt.Errorf("%d MiB resident, of %d", n>>20, c.bytes>>20), process.Kill())
+				return errors.Join(fmt.Errorf("%d MiB resident, want at most %d", n>>20, c.bytes>>20), process.Kill())
 			}
 		}
 	}
 }
 
-// resident is a line of a process's status, in bytes; 0 where there is none.
+// resident returns a value from a process's status file in bytes, or 0 if it is missing.
 func resident(pid int, key string) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

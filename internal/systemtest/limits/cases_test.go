@@ -21,9 +21,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-var play = flag.String("play", "", "short: all cases at once, for some seconds; all: each as large as it was found, and the large ones")
+var play = flag.String("play", "", "short: all cases at once, for a few seconds; all: each case at full size, and the large deployments")
 
-// plays skips a test that was not asked for. What was asked for and can't be played fails.
+// plays skips a test that -play does not select. A selected test that can't run fails.
 func plays(t *testing.T, sizes ...string) {
 	t.Helper()
 	for _, size := range sizes {
@@ -31,10 +31,10 @@ func plays(t *testing.T, sizes ...string) {
 			return
 		}
 	}
-	t.Skip("skipped: make limits plays it")
+	t.Skip("skipped: make limits runs it")
 }
 
-// size is a number of the case as it was found, or in short.
+// size returns a case's full size with -play all, else its short size.
 func size(all, short int) int {
 	if *play == "all" {
 		return all
@@ -42,8 +42,8 @@ func size(all, short int) int {
 	return short
 }
 
-// abuse is what clients do who bring too much. It returns what was not refused as it should,
-// once it has undone what would stand in others' way.
+// abuse is one way of overloading the broker. It returns an error if the broker does not refuse the
+// excess. Before returning, it cleans up anything that would disturb other cases.
 type abuse func(ctx context.Context, b *broker) error
 
 var cases = []struct {
@@ -66,11 +66,11 @@ var cases = []struct {
 	{"clients that die while they are blocked", blockedDeaths},
 }
 
-// maxGap is the longest time in which no message of the bystander may pass: an alarm of memory
-// that a collection of garbage ends, and a processor that others want too.
+// maxGap is the longest stall allowed for the bystander. It allows for a memory alarm that lasts
+// until the next garbage collection, and for a contended CPU.
 const maxGap = 10 * time.Second
 
-// TestCases plays each case alone, and then all at once.
+// TestCases runs each case alone, and then all at once.
 func TestCases(t *testing.T) {
 	plays(t, "short", "all")
 	b := start(t, build(t), 1<<30, "--memory-high-watermark", "410MiB")
@@ -91,10 +91,10 @@ func TestCases(t *testing.T) {
 	}
 	defer s.end()
 	check := func(t *testing.T, began time.Time) {
-		wait(t, time.Second) // What goes on does so without the abuse, too.
+		wait(t, time.Second) // Also watch the bystander after the abuse has ended.
 		passed, longest, err := s.since()
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
-			t.Errorf("the broker ended: %v; the bystander: %d messages, none for %v: %v", b.hasEnded(), passed, longest, err)
+			t.Errorf("broker exited: %v; bystander: %d messages, longest gap %v, error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
 		t.Logf("%v; %d messages passed beside it, with a gap of at most %v; the broker has %d MiB",
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
@@ -127,8 +127,8 @@ func TestCases(t *testing.T) {
 	})
 }
 
-// declareQueues declares queues over some channels of a connection at a time, which it closes
-// with them if they are exclusive.
+// declareQueues declares n queues in parallel over several channels of one connection. It closes
+// the connection, which deletes the queues if they are exclusive.
 func declareQueues(b *broker, prefix string, n, channels int, exclusive bool) error {
 	connection, err := b.dial()
 	if err != nil {
@@ -144,7 +144,7 @@ func declareQueues(b *broker, prefix string, n, channels int, exclusive bool) er
 	})
 }
 
-// inParallel runs f n times at once and returns an error of one.
+// inParallel runs f n times concurrently and returns one of the errors, if any.
 func inParallel(n int, f func(i int) error) error {
 	errs := make([]error, n)
 	var all sync.WaitGroup
@@ -160,7 +160,7 @@ func inParallel(n int, f func(i int) error) error {
 	return nil
 }
 
-// another is a client at another address of this machine: 127.0.0.n.
+// another returns a dialer with the source address 127.0.0.n.
 func another(n byte) *net.Dialer {
 	return &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}, Timeout: 10 * time.Second}
 }
@@ -182,12 +182,12 @@ func unreadMetrics(ctx context.Context, b *broker) error {
 		return err
 	}
 	if took := time.Since(began); took > 5*time.Second {
-		return fmt.Errorf("/healthz took %v", took)
+		return fmt.Errorf("/healthz took %v, want at most 5s", took)
 	}
 	return base.Sleep(ctx, time.Duration(size(15, 2))*time.Second)
 }
 
-// isCut reports whether an error is of a connection that the broker has ended.
+// isCut reports whether err means that the broker closed the connection.
 func isCut(err error) bool {
 	var broken *net.OpError
 	return errors.As(err, &broken) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
@@ -196,13 +196,13 @@ func isCut(err error) bool {
 func longExpressions(ctx context.Context, b *broker) error {
 	refused := func(method, path, body string) error {
 		if status, text, err := b.ask(ctx, method, path, body); err != nil || status != http.StatusBadRequest {
-			return fmt.Errorf("%s %.40s: %d %.200s, %v", method, path, status, text, err)
+			return fmt.Errorf("%s %.40s: %d %.200s, %v, want 400", method, path, status, text, err)
 		}
 		return nil
 	}
 	long := url.QueryEscape(strings.Repeat("a{1000}", 3000))
 	if status, _, err := b.ask(ctx, http.MethodPut, "/api/users/limited", `{"password":"limited","tags":""}`); err != nil || status >= 300 {
-		return fmt.Errorf("user limited: %d, %w", status, err)
+		return fmt.Errorf("creating the user limited: %d, %w", status, err)
 	}
 	permission := fmt.Sprintf(`{"configure":"","write":"","read":%q}`, strings.Repeat("a{1000}", 580))
 	return inParallel(10, func(int) error {
@@ -243,8 +243,8 @@ func largeArguments(_ context.Context, b *broker) error {
 	})
 }
 
-// fullTopology declares exchanges with as many arguments as they may have until there is no
-// more room, in a vhost that it deletes.
+// fullTopology declares exchanges with the largest allowed arguments until the topology is full. It
+// then deletes their vhost.
 func fullTopology(ctx context.Context, b *broker) (err error) {
 	vhost := func(method string) error {
 		status, text, err := b.ask(ctx, method, "/api/vhosts/full", "")
@@ -273,7 +273,7 @@ func fullTopology(ctx context.Context, b *broker) (err error) {
 			return err
 		}
 	}
-	return fmt.Errorf("the topology has taken %d exchanges with 1,200 arguments each", most)
+	return fmt.Errorf("the topology accepted %d exchanges with 1,200 arguments each, want a refusal", most)
 }
 
 func guessedPasswords(ctx context.Context, b *broker) error {
@@ -293,7 +293,7 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 					return errors.Join(errors.New("a guess was let in"), connection.Close())
 				}
 				if !errors.Is(err, amqp.ErrCredentials) {
-					return fmt.Errorf("a guess: %w", err)
+					return fmt.Errorf("a wrong password: %w, want ErrCredentials", err)
 				}
 				answered.Add(1)
 			}
@@ -305,7 +305,7 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 		began := time.Now()
 		connection, err := b.dial()
 		if err != nil {
-			return errors.Join(fmt.Errorf("a right login from elsewhere: %w", err), <-guesses)
+			return errors.Join(fmt.Errorf("a valid login from another address failed: %w", err), <-guesses)
 		}
 		slowest = max(slowest, time.Since(began))
 		connection.Close()
@@ -313,13 +313,13 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 	}
 	err := <-guesses
 	if slowest > 5*time.Second {
-		err = errors.Join(err, fmt.Errorf("a right login from elsewhere took %v", slowest))
+		err = errors.Join(err, fmt.Errorf("a valid login from another address took %v, want at most 5s", slowest))
 	}
 	if n := answered.Load(); n == 0 || n > int64(100+60*size(10, 2)) {
-		err = errors.Join(err, fmt.Errorf("%d guesses were answered", n))
+		err = errors.Join(err, fmt.Errorf("%d guesses were answered, want some, at a limited rate", n))
 	}
 	if lines := b.lines("login refused") - before; lines > 20 {
-		err = errors.Join(err, fmt.Errorf("%d lines in the log", lines))
+		err = errors.Join(err, fmt.Errorf("%d log lines about refused logins, want at most 20", lines))
 	}
 	return err
 }
@@ -340,8 +340,8 @@ func consumersWithArguments(_ context.Context, b *broker) error {
 	})
 }
 
-// exclusiveQueues has a connection end that owns many. Where another case has filled the
-// topology, or the memory, they may be fewer.
+// exclusiveQueues closes a connection that owns many exclusive queues. It may get fewer queues if
+// another case has filled the topology or the memory.
 func exclusiveQueues(_ context.Context, b *broker) error {
 	err := declareQueues(b, "exclusive", size(40_000, 1000), 50, true)
 	if refusal, ok := errors.AsType[*amqp.Error](err); ok && refusal.Code == amqp.PreconditionFailed && b.crowded {

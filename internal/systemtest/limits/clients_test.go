@@ -16,14 +16,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// unreadExchange is a fanout to the queues from metered<firstUnread> on, of which the last is
-// for a consumer that reads.
+// unreadExchange is a fanout to the queues from metered<firstUnread> on. Only the last queue's
+// consumer reads its socket.
 const unreadExchange, firstUnread = "unread", 100
 
 func unreadQueues() int { return size(201, 41) }
 
-// unreadBodies has clients consume messages of 16 MiB and read none of them, while another one
-// does read.
+// unreadBodies sends messages of 16 MiB to consumers that never read their sockets. One other
+// consumer does read.
 func unreadBodies(ctx context.Context, b *broker) (err error) {
 	connection, channel, err := b.channel()
 	if err != nil {
@@ -46,7 +46,7 @@ func unreadBodies(ctx context.Context, b *broker) (err error) {
 		return err
 	}
 	if err := confirmed(ctx, confirm); err != nil {
-		return fmt.Errorf("a message for many is not confirmed: %w", err)
+		return fmt.Errorf("the fanout message was not confirmed: %w", err)
 	}
 	deaf := make([]*rawConnection, last)
 	defer func() {
@@ -69,13 +69,13 @@ func unreadBodies(ctx context.Context, b *broker) (err error) {
 		began := time.Now()
 		d, ok, err := channel.Get(queue(last), false)
 		if err != nil {
-			return fmt.Errorf("a client that reads: %w", err)
+			return fmt.Errorf("the reading client failed: %w", err)
 		}
 		if !ok || len(d.Body) != 16<<20 {
-			return fmt.Errorf("a client that reads gets %d bytes", len(d.Body))
+			return fmt.Errorf("the reading client got %d bytes, want 16 MiB", len(d.Body))
 		}
 		if took := time.Since(began); took > maxGap {
-			return fmt.Errorf("a client that reads has waited for %v", took)
+			return fmt.Errorf("the reading client waited %v, want at most maxGap", took)
 		}
 		if err := d.Nack(false, true); err != nil {
 			return err
@@ -84,7 +84,7 @@ func unreadBodies(ctx context.Context, b *broker) (err error) {
 	return nil
 }
 
-// manyRoutes publishes with as many routing keys as each connection remembers.
+// manyRoutes publishes with enough routing keys to fill each connection's route cache.
 func manyRoutes(ctx context.Context, b *broker) error {
 	const keys = 8000
 	connections := make([]*amqp.Connection, size(200, 20))
@@ -106,7 +106,7 @@ func manyRoutes(ctx context.Context, b *broker) error {
 				return fmt.Errorf("routing key %d: %w", k, err)
 			}
 		}
-		_, err = channel.QueueDeclarePassive("metered0", true, false, false, false, nil) // All have been routed.
+		_, err = channel.QueueDeclarePassive("metered0", true, false, false, false, nil) // The reply proves that all messages were routed.
 		return err
 	})
 }
@@ -124,7 +124,8 @@ func declareMemoryQueue(b *broker) error {
 	return err
 }
 
-// blockedDeaths has clients without heartbeats hold messages, publish during an alarm, and die.
+// blockedDeaths runs clients without heartbeats that hold messages, publish during an alarm, and
+// die.
 func blockedDeaths(ctx context.Context, b *broker) (err error) {
 	const clients, queue = 50, "metered2"
 	connection, channel, err := b.channel()
@@ -156,7 +157,7 @@ func blockedDeaths(ctx context.Context, b *broker) (err error) {
 		return err
 	}
 	if err := await(ctx, func() (bool, error) { return hasReady(channel, queue, 0) }); err != nil {
-		return fmt.Errorf("not all messages are taken: %w", err)
+		return fmt.Errorf("not all messages were delivered: %w", err)
 	}
 	if err := raiseAlarm(ctx, b); err != nil {
 		return err
@@ -213,7 +214,7 @@ func publishConfirmed(ctx context.Context, b *broker, queue string, n int) error
 	return nil
 }
 
-// raiseAlarm fills the memory until publishers are blocked. The queue has to be purged.
+// raiseAlarm fills the memory until publishers are blocked. The caller must purge the queue.
 func raiseAlarm(ctx context.Context, b *broker) error {
 	var socket net.Conn
 	connection, err := amqp.DialConfig(b.url("guest", "guest"), amqp.Config{Dial: func(network, address string) (_ net.Conn, err error) {
@@ -251,7 +252,7 @@ func hasReady(channel *amqp.Channel, queue string, n int) (bool, error) {
 	return q.Messages == n, err
 }
 
-// await asks until the answer is yes, for some seconds.
+// await polls until ask returns true, for up to maxGap.
 func await(ctx context.Context, ask func() (bool, error)) error {
 	for began := time.Now(); time.Since(began) < maxGap; {
 		if ok, err := ask(); ok || err != nil {

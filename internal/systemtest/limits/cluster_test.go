@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// TestLargeTransactions has a client of each of three brokers commit 50 MiB at a time (in short,
-// 6), while others publish and consume.
+// In TestLargeTransactions, a client on each of three brokers commits 50 MiB at a time (6 MiB with
+// -play short), while other clients publish and consume.
 func TestLargeTransactions(t *testing.T) {
 	plays(t, "short", "all")
 	brokers := startCluster(t, build(t), 3)
@@ -65,7 +65,7 @@ func TestLargeTransactions(t *testing.T) {
 	for i, s := range bystanders {
 		passed, longest, err := s.since()
 		if err != nil || passed == 0 || longest > maxGap {
-			t.Errorf("broker %d: %d messages passed, none for %v: %v", i+1, passed, longest, err)
+			t.Errorf("bystander of broker %d: %d messages, longest gap %v, error %v; want steady progress", i+1, passed, longest, err)
 		}
 		t.Logf("%d messages passed at broker %d, with a gap of at most %v", passed, i+1, longest.Round(time.Millisecond))
 	}

@@ -1,13 +1,14 @@
-// Package limits has clients bring more than a broker can take, and sees that it refuses what
-// doesn't fit, stays up in little memory, and serves everybody else meanwhile.
+// Package limits overloads a broker. It checks that the broker refuses the excess, stays up with
+// little memory, and keeps serving other clients.
 //
-// The broker is a process in a control group (cage_test.go) of 1 GiB, in which Linux ends it when it
-// needs more. Where there are no control groups the process is watched, and ended as well.
-// A bystander publishes and consumes all the time. Each case of cases_test.go is played alone,
-// and then all at once; docs/limits.md has the bounds that they run into. Those of
-// large_test.go are as large as real deployments, and have a broker of 8 GiB each. cluster_test.go
-// has three brokers. vanish_test.go breaks 10,000 connections at once (make vanish).
+// The broker runs in a control group (cage_test.go) of 1 GiB, so Linux kills it if it needs more.
+// Without control groups, the test watches the process and kills it. A bystander client publishes
+// and consumes throughout. Each case of cases_test.go runs alone, and then all run at once;
+// docs/limits.md lists the limits that they hit. The cases of large_test.go are as large as real
+// deployments, and each gets a broker with 8 GiB. cluster_test.go uses three brokers.
+// vanish_test.go breaks 10,000 connections at once (make vanish).
 //
-// `go test` alone plays nothing. -play all plays everything (make limits), of which -run
-// 'Cases/metrics' and the like choose; -play short plays smaller cases at once, as CI does.
+// A plain `go test` runs nothing. -play all runs everything (make limits); add -run
+// 'Cases/metrics', for example, to select cases. -play short runs smaller cases at once, as CI
+// does.
 package limits

@@ -11,7 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// What real deployments have. All of it is served.
+// large lists workloads of the size of real deployments. The broker must serve them in full.
 var large = []struct {
 	name string
 	make func(ctx context.Context, b *broker, closing *closers) error
@@ -51,7 +51,7 @@ func TestLarge(t *testing.T) {
 			took := time.Since(began)
 			passed, longest, failed := s.since()
 			if err = errors.Join(err, failed); err != nil || passed == 0 || longest > maxGap {
-				t.Errorf("%d messages passed beside it, none for %v: %v", passed, longest, err)
+				t.Errorf("bystander: %d messages, longest gap %v, error %v; want steady progress", passed, longest, err)
 			}
 			t.Logf("made in %v; %d messages passed beside it, with a gap of at most %v; the broker has %d MiB",
 				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
@@ -59,14 +59,14 @@ func TestLarge(t *testing.T) {
 			_ = inParallel(len(closing.list), func(i int) error { return closing.list[i].Close() })
 			passed, longest, failed = s.since()
 			if failed != nil || longest > maxGap {
-				t.Errorf("at their end: %d messages passed beside it, none for %v: %v", passed, longest, failed)
+				t.Errorf("bystander while the connections closed: %d messages, longest gap %v, error %v; want steady progress", passed, longest, failed)
 			}
 			t.Logf("ended in %v, with a gap of at most %v", time.Since(began).Round(time.Millisecond), longest.Round(time.Millisecond))
 		})
 	}
 }
 
-// each does n things over some connections, of some channels each.
+// each calls do n times, spread over the given number of connections and channels per connection.
 func each(b *broker, closing *closers, n, connections, channels int, do func(ch *amqp.Channel, i int) error) error {
 	return inParallel(connections, func(c int) error {
 		connection, err := b.dial()
@@ -107,7 +107,7 @@ func manyChannels(_ context.Context, b *broker, closing *closers) error {
 	})
 }
 
-// manyQueues has a message through the last queue, too.
+// manyQueues declares many queues and passes a message through the last one.
 func manyQueues(ctx context.Context, b *broker, closing *closers) error {
 	const queues = 100_000
 	err := each(b, closing, queues, 10, 50, func(ch *amqp.Channel, i int) error {
@@ -123,7 +123,7 @@ func manyQueues(ctx context.Context, b *broker, closing *closers) error {
 	return through(ctx, b, closing, fmt.Sprint("q", queues-1))
 }
 
-// through publishes to a queue by its binding, and gets that.
+// through publishes to a queue through its binding, and gets the message back.
 func through(ctx context.Context, b *broker, closing *closers, queue string) error {
 	connection, channel, err := b.channel()
 	if err != nil {
@@ -141,12 +141,12 @@ func through(ctx context.Context, b *broker, closing *closers, queue string) err
 		return fmt.Errorf("not confirmed: %w", err)
 	}
 	if d, ok, err := channel.Get(queue, true); err != nil || !ok || string(d.Body) != "here" {
-		return fmt.Errorf("got %q from %s: %w", d.Body, queue, err)
+		return fmt.Errorf("got %q from %s, want the published message: %w", d.Body, queue, err)
 	}
 	return nil
 }
 
-// manyConsumers has a message to one of them, too.
+// manyConsumers starts many consumers and checks that a message reaches one of them.
 func manyConsumers(ctx context.Context, b *broker, closing *closers) error {
 	if err := declareQueues(b, "consumed", 20, 20, false); err != nil {
 		return err

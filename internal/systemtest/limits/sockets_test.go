@@ -7,8 +7,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestSilentSockets has clients take all files that a broker may have open, and say nothing. The
-// log needs some to go on, and others to get in.
+// TestSilentSockets opens enough silent sockets to exhaust the broker's file limit. The log must
+// still be able to open files, and other clients to connect.
 func TestSilentSockets(t *testing.T) {
 	plays(t, "short", "all")
 	b := startWith(t, build(t), 1<<30, 120)
@@ -34,22 +34,22 @@ func TestSilentSockets(t *testing.T) {
 	}
 	open(150, b.amqp)
 	open(50, b.http)
-	for range 60 { // Some segments of the log.
+	for range 60 { // Enough to fill several log segments.
 		confirm, err := channel.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, amqp.Publishing{Body: make([]byte, 1<<20)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if ok, err := confirm.WaitContext(t.Context()); !ok || err != nil {
-			t.Fatalf("not confirmed: %v", err)
+			t.Fatalf("a publish was not confirmed: %v", err)
 		}
 	}
 	if err := b.get(t.Context(), "/healthz"); err != nil {
 		t.Error(err)
 	}
-	wait(t, time.Second) // Until then the silent ones may still say something.
+	wait(t, time.Second) // The broker gives the silent sockets this long to speak.
 	late, err := b.dial()
 	if err != nil {
-		t.Fatalf("another can't log in: %v", err)
+		t.Fatalf("another client can't log in: %v", err)
 	}
 	late.Close()
 }

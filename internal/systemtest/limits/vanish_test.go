@@ -21,7 +21,7 @@ import (
 var vanishingClients = flag.Int("clients", 10_000, "connections that break at once in TestClientsVanish")
 
 const (
-	// maxVanishGap is how long others may wait when connections break at once.
+	// maxVanishGap is how long other clients may stall when many connections break at once.
 	maxVanishGap = 1500 * time.Millisecond
 	// heldEach is how many messages are published for each client.
 	heldEach = 10
@@ -107,7 +107,7 @@ func (c vanishCase) connect(t *testing.T, b *broker) []*rawConnection {
 			if q.Queue == "" {
 				q.Queue = fmt.Sprint("own", i)
 			}
-			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // The second one waits for basic.consume.
+			qos := &wire.BasicQos{PrefetchCount: c.prefetch} // Sent twice: the second basic.qos waits for basic.consume.
 			client, err := rawThat(b, 2, true, &q, &wire.QueueBind{Queue: q.Queue, Exchange: "amq.fanout"}, qos, &wire.BasicConsume{Queue: q.Queue}, qos)
 			if err != nil {
 				return err
@@ -152,7 +152,7 @@ func (b *broker) hasConnections(t *testing.T, n int) bool {
 	return err == nil && status == http.StatusOK && json.Unmarshal([]byte(text), &overview) == nil && overview.Totals.Connections <= n
 }
 
-// cpuTime returns the broker's user and system time, or 0 if the system doesn't tell them.
+// cpuTime returns the broker's user and system time, or 0 if they are unavailable.
 func (b *broker) cpuTime() (used time.Duration) {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.command.Process.Pid))
 	if fields := strings.Fields(string(text)); len(fields) > 15 {

@@ -1,2 +1,3 @@
-// Package page tests the operators' page: run does so in a real browser, and the test measures it.
+// Package page tests the operators' page. The run script tests it in a real browser, and the Go
+// test measures its speed.
 package page

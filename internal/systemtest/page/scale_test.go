@@ -24,11 +24,12 @@ var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	queues, connections = 50_000, 5_000
-	// watched is how long the broker's processor time is counted, with the page and without.
+	// watched is how long the broker's CPU time is measured, with the page and without.
 	watched = time.Minute
 )
 
-// TestMeasureThePage says how quick the operators' page is with many queues and connections, and what it costs the broker.
+// TestMeasureThePage measures the speed of the operators' page with many queues and connections,
+// and its CPU cost to the broker.
 func TestMeasureThePage(t *testing.T) {
 	if *binary == "" {
 		t.Skip("make page-scale runs it")
@@ -64,7 +65,7 @@ func TestMeasureThePage(t *testing.T) {
 	_ = page.Wait() // A signal has ended it.
 }
 
-// cost is how much of a core a broker takes, in percent.
+// cost returns the broker's CPU use in percent of a core.
 func cost(t *testing.T, broker *launch.Broker) float64 {
 	t.Helper()
 	before, err := procstat.One(broker.PID())
@@ -93,7 +94,7 @@ func fill(t *testing.T, broker *launch.Broker) {
 	must(t, err)
 	must(t, answer.Body.Close())
 	if answer.StatusCode != http.StatusNoContent {
-		t.Fatal(answer.Status)
+		t.Fatalf("the API answered %s, want 204", answer.Status)
 	}
 	for i := range connections {
 		c, err := amqp.DialConfig(broker.URL(), amqp.Config{Heartbeat: time.Minute, Properties: amqp.Table{"connection_name": fmt.Sprint("client ", i)}})

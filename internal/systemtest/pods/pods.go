@@ -1,5 +1,5 @@
-// Package pods reads the StatefulSet in packaging/kubernetes as Kubernetes does, for tests that
-// start its brokers without it.
+// Package pods interprets the StatefulSet in packaging/kubernetes, so that tests can start its
+// brokers without Kubernetes.
 package pods
 
 import (
@@ -21,15 +21,15 @@ type Pod struct {
 	Name string
 	// Args follow the program's name. Env has its variables, NAME=VALUE.
 	Args, Env []string
-	// User and Group are the ids that it runs as. Data is the only directory that it can write to, as
-	// one of the group.
+	// User and Group are the ids that the pod runs as. Data is its only writable directory, by group
+	// permission.
 	User, Group int
 	Data        string
-	// Service has the names of the pods: NAME.SERVICE.NAMESPACE.svc.cluster.local.
+	// Service is part of each pod's DNS name: NAME.SERVICE.NAMESPACE.svc.cluster.local.
 	Service string
 }
 
-// statefulSet is what matters here of a StatefulSet.
+// statefulSet holds the fields of a StatefulSet that this package needs.
 type statefulSet struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -67,7 +67,7 @@ type variable struct {
 	} `yaml:"valueFrom"`
 }
 
-// Read returns the pods of the StatefulSet in a file. Secrets are by NAME/KEY.
+// Read returns the pods of the StatefulSet in a file. secrets is keyed by NAME/KEY.
 func Read(path, namespace string, secrets map[string]string) ([]Pod, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -89,11 +89,11 @@ func Read(path, namespace string, secrets map[string]string) ([]Pod, error) {
 func (s *statefulSet) pods(namespace string, secrets map[string]string) ([]Pod, error) {
 	spec := s.Spec.Template.Spec
 	if len(spec.Containers) != 1 || len(spec.Containers[0].VolumeMounts) != 1 {
-		return nil, errors.New("a pod has other than one container with one volume")
+		return nil, errors.New("a pod must have exactly one container with one volume")
 	}
 	c, as := spec.Containers[0], spec.SecurityContext
 	if as.FSGroup != as.RunAsGroup {
-		return nil, errors.New("the volume is not the group's that pods run as")
+		return nil, errors.New("the pods' fsGroup differs from their runAsGroup")
 	}
 	var pods []Pod
 	for i := range s.Spec.Replicas {
@@ -113,7 +113,7 @@ func (s *statefulSet) pods(namespace string, secrets map[string]string) ([]Pod, 
 	return pods, nil
 }
 
-// start fills in the variables, each of which may refer to those before it, and the arguments.
+// start expands the container's variables and arguments. A variable may refer to earlier ones.
 func (p *Pod) start(c container, sources map[string]string) error {
 	known := map[string]string{}
 	for _, v := range c.Env {
@@ -148,8 +148,8 @@ func (p *Pod) start(c container, sources map[string]string) error {
 
 var reference = regexp.MustCompile(`\$\$|\$\([-._a-zA-Z0-9]+\)`)
 
-// expand replaces $(NAME), and $$ by $. Kubernetes leaves an unknown name as it is, which is never
-// meant.
+// expand replaces $(NAME) with its value and $$ with $. Kubernetes leaves an unknown name
+// unchanged; expand returns an error, since that is always a mistake.
 func expand(text string, known map[string]string) (string, error) {
 	var err error
 	text = reference.ReplaceAllStringFunc(text, func(found string) string {
@@ -158,7 +158,7 @@ func expand(text string, known map[string]string) (string, error) {
 		}
 		value, is := known[found[2:len(found)-1]]
 		if !is {
-			err = fmt.Errorf("%s is not known where it is used", found)
+			err = fmt.Errorf("%s is used before it is defined", found)
 		}
 		return value
 	})

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The command line tools of librabbitmq (Debian amqp-tools) against the broker
-# at AMQP_URL. They know no confirms and no returns; all else is here.
+# at AMQP_URL. They support neither confirms nor returns; all else is tested.
 set -euo pipefail
 queue=smoke-amqp-tools-$$
 check() { [ "$1" = "$2" ] || { echo "amqp-tools: $3: '$1', want '$2'"; exit 1; }; }
@@ -9,15 +9,15 @@ check "$(amqp-declare-queue --url "$AMQP_URL" -d -q "$queue")" "$queue" "declare
 for i in 0 1 2 3; do
     amqp-publish --url "$AMQP_URL" -r "$queue" -p -C text/plain -b "message $i"
 done
-# Publishes are unconfirmed: what a get on another connection finds first may
-# be nothing yet.
+# Publishes are unconfirmed, so a get on another connection may find nothing
+# at first.
 got=
 for _ in $(seq 100); do
     got=$(amqp-get --url "$AMQP_URL" -q "$queue") && break
 done
 check "$got" "message 0" "got"
-# A message whose command fails is not acked: with the connection's end it is
-# back. That may take a moment, in which the next ones can overtake it.
+# A message whose command fails is not acked, and is requeued when the connection
+# closes. That may take a moment, so later messages can overtake it.
 timeout 20 amqp-consume --url "$AMQP_URL" -q "$queue" -c 1 false || true
 seen=$(timeout 20 amqp-consume --url "$AMQP_URL" -q "$queue" -c 3 -p 1 -- sh -c 'cat; echo' | sort | tr '\n' ,)
 check "$seen" "message 1,message 2,message 3," "consumed"

@@ -1,7 +1,7 @@
 """celery and kombu (Debian python3-celery) against the broker at AMQP_URL.
 
 Run without arguments it starts a worker from this same file, calls tasks on
-it and stops it; then it does with kombu what a task queue doesn't: nack, get
+it and stops it. Then it uses kombu for features that celery doesn't use: nack, get
 and returns.
 """
 

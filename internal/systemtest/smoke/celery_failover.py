@@ -17,7 +17,7 @@ import urllib.request
 import celery
 
 NAME = "smoke-celery-failover"
-# A call may take so long after the kill. Those who waited for the dead broker's queues
+# The seconds that a call may take after the kill. Calls that waited for the dead broker's queues
 # took 9 to 30 seconds.
 PATIENCE = 5
 

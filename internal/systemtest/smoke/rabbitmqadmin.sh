@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# RabbitMQ's command for its management API (Debian rabbitmq-server) against the one at HTTP_URL.
+# Runs rabbitmqadmin (Debian rabbitmq-server) against the management API at HTTP_URL.
 set -euo pipefail
 address=${HTTP_URL#http://}
 admin() { rabbitmqadmin --host "${address%:*}" --port "${address##*:}" --vhost "$vhost" --format tsv "$@"; }

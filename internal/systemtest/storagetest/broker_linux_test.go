@@ -21,7 +21,7 @@ import (
 
 const (
 	queueName = "storage"
-	// patience is for a broker to start or to end.
+	// patience is the timeout for a broker to start or to exit.
 	patience = 20 * time.Second
 )
 
@@ -58,7 +58,7 @@ func build(t *testing.T) string {
 	return filepath.Join(built, "mirrormq")
 }
 
-// start starts a broker. It returns whether that came to serve, or ended before.
+// start starts a broker, and reports whether it became ready before it exited.
 func start(t *testing.T, binary, dir string) (b *broker, ready bool) {
 	t.Helper()
 	addresses, err := freeport.Addresses(2)
@@ -111,7 +111,7 @@ func (b *broker) kill() {
 	<-b.exited
 }
 
-// pause stops the process, and returns when none of its threads goes on.
+// pause suspends the process, and waits until all its threads have stopped.
 func (b *broker) pause() error {
 	if err := b.command.Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -187,8 +187,7 @@ func (l *ledger) publish(url string, n, size int) error {
 	return nil
 }
 
-// missing consumes all that a broker has, and returns how many confirmed messages are not
-// among it.
+// missing consumes the whole queue, and returns how many confirmed messages it lacks.
 func (l *ledger) missing(url string) (int, error) {
 	connection, err := amqp.Dial(url)
 	if err != nil {
@@ -221,7 +220,7 @@ func (l *ledger) missing(url string) (int, error) {
 			return 0, err
 		}
 	}
-	// It is answered when the acks before it are written.
+	// The broker answers the purge only after it has written the earlier acks.
 	if _, err := channel.QueuePurge(queueName, false); err != nil {
 		return 0, err
 	}

@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	// roomBytes is what a device has, in memory.
+	// roomBytes is the size of the memory that backs a device.
 	roomBytes = 144 << 20
-	// deviceBytes is what the file system thinks that its device has.
+	// deviceBytes is the device size that the file system sees.
 	deviceBytes = 128 << 20
-	// metadataBytes at the device's beginning have room from the start: a file system that
-	// can't write its journal ends for good, which is another fault.
+	// The first metadataBytes of the device are allocated up front. A file system that can't write
+	// its journal fails permanently, which is a different fault.
 	metadataBytes = 10 << 20
 )
 
-var fileSystem = flag.String("filesystem", "ext4", "what is tried: ext4, or btrfs")
+var fileSystem = flag.String("filesystem", "ext4", "file system to test: ext4 or btrfs")
 
 // device is a file system on a sparse file that lies in memory.
 type device struct {
 	dir   string // where it is mounted
 	image string
-	room  string // where the image lies
+	room  string // the directory that holds the image
 }
 
 // newDevice makes and mounts a device. It ends the test if that is impossible here.
@@ -83,25 +83,25 @@ func newDevice(t *testing.T) *device {
 // mountImage mounts an image. Its loop device is detached when it is unmounted.
 func mountImage(t *testing.T, image, at string) {
 	t.Helper()
-	// The kernel writes nothing by itself for the time of a test.
+	// commit=300 keeps the kernel from writing in the background during a test.
 	if out, err := exec.Command("mount", "-t", *fileSystem, "-o", "loop,commit=300", image, at).CombinedOutput(); err != nil {
 		systemtest.Impossible(t, fmt.Sprintf("mount -o loop: %v: %s", err, out))
 	}
 	unmountAtEnd(t, at)
 }
 
-// unmountAtEnd unmounts a directory when the test ends, or when this process does however
-// that comes: a shell waits for the end of its standard input.
+// unmountAtEnd unmounts a directory when the test ends, even if this process crashes. A shell does
+// so when its standard input closes.
 func unmountAtEnd(t *testing.T, dir string) {
 	t.Helper()
 	guard := exec.Command("sh", "-c", `read -r _; umount --lazy "$0"`, dir)
-	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A Ctrl-C is not for it.
+	guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Shield the guard from Ctrl-C.
 	end, err := guard.StdinPipe()
 	if err == nil {
 		err = guard.Start()
 	}
 	if err != nil {
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // The reason is the first error.
+		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // The first error matters more.
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -112,7 +112,7 @@ func unmountAtEnd(t *testing.T, dir string) {
 	})
 }
 
-// settle has all metadata of now written to its place.
+// settle flushes all current metadata to the device.
 func (d *device) settle() error {
 	dir, err := os.Open(d.dir)
 	if err != nil {
@@ -120,7 +120,7 @@ func (d *device) settle() error {
 	}
 	defer dir.Close()
 	if err = unix.Syncfs(int(dir.Fd())); errors.Is(err, unix.ENOSPC) {
-		err = unix.Syncfs(int(dir.Fd())) // That was of before, and is told once.
+		err = unix.Syncfs(int(dir.Fd())) // The first call reported an old error, which is reported only once.
 	}
 	return err
 }
@@ -150,8 +150,7 @@ func fill(path string, leave int64) error {
 	}
 }
 
-// copyTo copies what the device has, without what only the cache has, and leaves out the
-// parts that were never written.
+// copyTo makes a sparse copy of the device. It excludes data that is only in the page cache.
 func (d *device) copyTo(path string) error {
 	from, err := os.Open(d.image)
 	if err != nil {

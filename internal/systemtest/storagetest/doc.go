@@ -1,15 +1,13 @@
-// Package storagetest takes a real broker's disk away under its publishers, and compares
-// what it then says with what the device has, not with what the kernel's cache shows:
+// Package storagetest makes a real broker's disk fail while clients publish. It compares the
+// broker's claims with the content of the device, not of the page cache. There are two faults:
+//   - The device is full but its file system does not know. Writes succeed, fsyncs fail, and the
+//     cache still shows the lost data.
+//   - The file system is full, so writes fail partway.
 //
-//   - the device has no room while its file system thinks so: writes succeed, fsyncs fail,
-//     and the cache goes on showing what was lost;
-//   - the file system is full: writes fail in the middle.
+// The test then frees space and restarts the broker, sometimes after a failed start. It publishes
+// more messages, pauses the broker, and copies the device. The copy must have every record that the
+// log counts as durable, and a broker started on it must have every confirmed message.
 //
-// There is room again and the broker starts, which it may have tried in vain before. It is
-// given more messages, and stopped in its tracks. A copy of the device as it is then must
-// have every record that the log counts as durable, and a broker on that copy every message
-// that was ever confirmed.
-//
-// It has only tests, which mount file systems as root on Linux: `make storage`. Where that
-// is impossible they are skipped, and fail if the environment has CI=true.
+// The package has only tests, which mount file systems as root on Linux: `make storage`. If they
+// can't run they are skipped, or fail with CI=true.
 package storagetest

@@ -15,16 +15,16 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 0, "how often the disk is taken away in each way; 0 skips the tests")
-	seed   = flag.Uint64("seed", 0, "seed of when the room ends; 0 draws one")
+	rounds = flag.Int("rounds", 0, "rounds of each disk fault; 0 skips the tests")
+	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 draws one")
 )
 
-// publishers write side by side, so that an fsync has something of several.
+// publishers is the number of concurrent publishers, so that one fsync covers several.
 const publishers = 3
 
 func TestConfirmedMessagesStayWhenThereIsNoRoom(t *testing.T) {
 	if *rounds == 0 {
-		t.Skip("skipped: make storage plays it")
+		t.Skip("skipped: make storage runs it")
 	}
 	if *seed == 0 {
 		*seed = rand.Uint64()
@@ -42,11 +42,11 @@ func TestConfirmedMessagesStayWhenThereIsNoRoom(t *testing.T) {
 	}
 }
 
-// Publishers wait while a file system is full, and what is acked makes room. A broker that
-// ends starts there again, too.
+// Publishers are blocked while the file system is full, and acks free space. A broker can also
+// restart on the full file system.
 func TestConsumersDrainAFullFileSystem(t *testing.T) {
 	if *rounds == 0 {
-		t.Skip("skipped: make storage plays it")
+		t.Skip("skipped: make storage runs it")
 	}
 	binary := build(t)
 	for name, killed := range map[string]bool{"on": false, "after a restart": true} {
@@ -60,7 +60,7 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 			}
 			kept := filepath.Join(d.dir, "data", "log", "wal", "spare-release")
 			await(t, func() bool { _, err := os.Stat(kept); return err == nil })
-			// Paused, or it would give room up while there is somebody who takes it.
+			// Pause the broker, or fill would also take the reserve that the broker frees.
 			if err := errors.Join(b.pause(), fill(filepath.Join(d.dir, "ballast"), 0), b.resume()); err != nil {
 				t.Fatal(err)
 			}
@@ -74,13 +74,13 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 			}
 			if n, err := l.missing(b.url); err != nil || n > 0 {
 				b.kill()
-				t.Fatalf("of %d messages %d did not come: %v\n%s", l.count(), n, err, b.output)
+				t.Fatalf("of %d confirmed messages, %d were not delivered: %v\n%s", l.count(), n, err, b.output)
 			}
 		})
 	}
 }
 
-// await returns when something is so.
+// await waits until a condition holds.
 func await(t *testing.T, so func() bool) {
 	t.Helper()
 	deadline := time.After(patience)
@@ -93,7 +93,7 @@ func await(t *testing.T, so func() bool) {
 	}
 }
 
-// play takes room away by a file at a path, again and again.
+// play repeatedly exhausts the free space with a file at the path that ballast returns.
 func play(t *testing.T, binary string, ballast func(*device) string) {
 	random := rand.New(rand.NewPCG(*seed, 1))
 	d, l := newDevice(t), &ledger{}
@@ -111,7 +111,7 @@ func play(t *testing.T, binary string, ballast func(*device) string) {
 		}
 		flood(t, b, l)
 		before := l.count()
-		if random.IntN(2) == 0 { // A supervisor starts it at once.
+		if random.IntN(2) == 0 { // A supervisor would restart the broker at once.
 			if again, ready := start(t, binary, d.dir); ready {
 				again.kill()
 			}
@@ -132,18 +132,18 @@ func play(t *testing.T, binary string, ballast func(*device) string) {
 	}
 }
 
-// flood publishes until the broker has ended for want of room.
+// flood publishes until the broker exits for lack of space.
 func flood(t *testing.T, b *broker, l *ledger) {
 	t.Helper()
 	var clients sync.WaitGroup
 	for range publishers {
-		clients.Go(func() { _ = l.publish(b.url, 1<<20, 16000) }) // The broker ends under it.
+		clients.Go(func() { _ = l.publish(b.url, 1<<20, 16000) }) // Fails when the broker exits.
 	}
 	select {
 	case <-b.exited:
 	case <-time.After(patience):
 		b.kill()
-		t.Errorf("the broker goes on without room:\n%s", b.output)
+		t.Errorf("the broker keeps running on a full disk, want it to exit:\n%s", b.output)
 	}
 	clients.Wait()
 	if said := b.output.String(); !strings.Contains(said, "no space left on device") && !strings.Contains(said, "input/output error") {
@@ -151,8 +151,8 @@ func flood(t *testing.T, b *broker, l *ledger) {
 	}
 }
 
-// compare ends a broker that is paused, and checks that the device has what its log counts
-// as durable, and all that was confirmed.
+// compare kills a paused broker. It checks that the device has every record that the log counts as
+// durable, and every confirmed message.
 func compare(t *testing.T, d *device, binary string, b *broker, l *ledger) {
 	t.Helper()
 	base := t.TempDir()
@@ -202,7 +202,7 @@ func records(t *testing.T, dir string) map[log.RecordInfo]bool {
 	return all
 }
 
-// durable are the records before the last one that says so.
+// durable returns the records before the last synced record.
 func durable(t *testing.T, dir string) []log.RecordInfo {
 	var all []log.RecordInfo
 	synced := 0

@@ -13,8 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backup"
 )
 
-// A backup that is read slowly has all that waited when it began, though it was consumed since and
-// the log was compacted; after it the disks are free. It is restored into a cluster of another size.
+// A backup that is read slowly holds all messages that were queued when it began, even if they are
+// consumed and the log is compacted meanwhile. Afterwards the disk space is freed. The backup is
+// restored into a cluster of another size.
 func TestABackupHasWhatIsConsumedWhileItRuns(t *testing.T) {
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")
@@ -66,7 +67,7 @@ func TestABackupHasWhatIsConsumedWhileItRuns(t *testing.T) {
 	summary, err := in.Summarize(func(uint64) {})
 	r.must(err)
 	if summary.Messages != messages {
-		r.fail(fmt.Errorf("the backup has %d messages of %d", summary.Messages, messages))
+		r.fail(fmt.Errorf("the backup has %d messages, want %d", summary.Messages, messages))
 	}
 
 	other := startBrokers(t, directory(t), 1)

@@ -19,15 +19,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// poll is how often a state that nobody announces is looked at.
+// poll is the polling interval.
 const poll = 5 * time.Millisecond
 
-// Broker is one broker of a cluster: its place and, while it runs, its process.
+// Broker is one broker of a cluster: its addresses, its files and, while it runs, its process.
 type Broker struct {
 	Name string
 	// AMQP, HTTP and Backbone are its addresses, the same over all restarts.
 	AMQP, HTTP, Backbone string
-	// Data is its data directory; Output the file with all that it printed.
+	// Data is its data directory. Output is the file that collects its output.
 	Data, Output string
 
 	index    int
@@ -36,7 +36,7 @@ type Broker struct {
 	user     string
 	password string
 	timeline *Timeline
-	// unexpected is told of an end that nobody asked for.
+	// unexpected is called if the process exits unexpectedly.
 	unexpected func(*Broker, error)
 
 	mu struct {
@@ -46,21 +46,21 @@ type Broker struct {
 	}
 }
 
-// process is one life of a broker.
+// process is one run of a broker.
 type process struct {
 	command  *exec.Cmd
 	done     chan struct{} // closed when it has been reaped
-	expected chan struct{} // closed before it is ended by us
+	expected chan struct{} // closed before an intended exit
 	once     sync.Once
 	paused   bool // Guarded by the broker's mu.
 }
 
 func (p *process) expect() { p.once.Do(func() { close(p.expected) }) }
 
-// URL is where clients connect to.
+// URL returns the broker's AMQP URL.
 func (b *Broker) URL() string { return "amqp://" + b.user + ":" + b.password + "@" + b.AMQP + "/" }
 
-// Upgrade has the next Launch start another binary.
+// Upgrade sets the binary for the next Launch.
 func (b *Broker) Upgrade(binary string) { b.binary = binary }
 
 // Launch starts the process and does not wait until it serves.
@@ -136,8 +136,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 	}
 }
 
-// expectEnd says that the process may end by itself, and returns what is closed
-// when it has.
+// expectEnd allows the process to exit by itself. The returned channel is closed when it has.
 func (b *Broker) expectEnd() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -160,12 +159,12 @@ func (b *Broker) kill() {
 		return
 	}
 	p.expect()
-	_ = p.command.Process.Kill() // Fails only when it has ended by now.
+	_ = p.command.Process.Kill() // Fails only if the process has already exited.
 	<-p.done
 }
 
-// terminate asks the process to stop (SIGTERM) and waits for its end; after
-// ctx it is killed.
+// terminate sends SIGTERM and waits for the process to exit. If ctx ends first, it kills the
+// process.
 func (b *Broker) terminate(ctx context.Context) error {
 	b.mu.Lock()
 	p := b.alive()
@@ -189,8 +188,8 @@ func (b *Broker) terminate(ctx context.Context) error {
 	}
 }
 
-// pause stops the process from running (SIGSTOP), and returns when it does no more, or
-// lets it go on (SIGCONT).
+// pause sends SIGSTOP and waits until the process has stopped. If paused is false, it sends
+// SIGCONT.
 func (b *Broker) pause(paused bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -208,14 +207,14 @@ func (b *Broker) pause(paused bool) error {
 	return p.command.Process.Signal(resumeSignal)
 }
 
-// get asks the broker's HTTP side, and decodes the answer if into is not nil.
+// get sends a GET to the broker's HTTP API, and decodes the response if into is not nil.
 func (b *Broker) get(ctx context.Context, path string, into func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return b.ask(ctx, http.MethodGet, path, nil, into)
 }
 
-// post sends the broker's HTTP side an order, as JSON.
+// post sends body as JSON to the broker's HTTP API.
 func (b *Broker) post(ctx context.Context, path string, body any) error {
 	encoded, err := json.Marshal(body)
 	if err != nil {
@@ -224,7 +223,7 @@ func (b *Broker) post(ctx context.Context, path string, body any) error {
 	return b.ask(ctx, http.MethodPost, path, bytes.NewReader(encoded), nil)
 }
 
-// ask makes a request of the broker's HTTP side.
+// ask sends a request to the broker's HTTP API.
 func (b *Broker) ask(ctx context.Context, method, path string, body io.Reader, into func(io.Reader) error) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+b.HTTP+path, body)
 	if err != nil {
@@ -248,7 +247,7 @@ func (b *Broker) ask(ctx context.Context, method, path string, body io.Reader, i
 	return into(response.Body)
 }
 
-// Tail is the last n bytes of what the broker printed.
+// Tail returns the last n bytes of the broker's output.
 func (b *Broker) Tail(n int64) string {
 	f, err := os.Open(b.Output)
 	if err != nil {
@@ -260,12 +259,12 @@ func (b *Broker) Tail(n int64) string {
 			return ""
 		}
 	}
-	text, _ := io.ReadAll(f) // It is for a failure's message: what there is.
+	text, _ := io.ReadAll(f) // Partial output is good enough for a failure message.
 	return string(text)
 }
 
-// Build makes the broker's binary in a directory, with the race detector if
-// the caller has it. root is the repository.
+// Build builds the broker's binary in dir, with the race detector if the caller was built with it.
+// root is the repository's root.
 func Build(ctx context.Context, root, dir string) (string, error) {
 	binary := filepath.Join(dir, "mirrormq")
 	args := []string{"build", "-o", binary}

@@ -14,11 +14,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// catchUpTime bounds how long a mirror may take: no promise, only more than it
-// takes on a loaded machine.
+// catchUpTime is the timeout for a mirror to catch up. It is not a product guarantee, just more
+// than a loaded machine needs.
 const catchUpTime = 10 * time.Minute
 
-// absence is a mirror that is down while messages pass.
+// absence is a run in which a mirror is down while messages flow.
 type absence struct {
 	*run
 	leader, mirror *Broker
@@ -58,7 +58,7 @@ func (a *absence) flood(queue string, size int, messages uint64, consumers ...*B
 	return f
 }
 
-// stop ends a flood, of which nothing may be lost or doubled.
+// stop ends a flood, and fails the test on a lost or duplicated message.
 func (a *absence) stop(f *Flood) {
 	a.t.Helper()
 	ctx, cancel := context.WithTimeout(a.ctx, catchUpTime)
@@ -76,19 +76,19 @@ func (a *absence) until(what string, holds func() bool) {
 	}
 }
 
-// windowTime is what throughput is counted over.
+// windowTime is the interval over which throughput is measured.
 const windowTime = 500 * time.Millisecond
 
-// window is what passed in a time.
+// window holds the measurements of one interval.
 type window struct {
 	phase               string
-	confirmed, consumed float64 // a second
-	lag                 uint64  // entries that the mirror lacks at its end
-	// cores are those that brokers and clients had; others may have wanted them too.
+	confirmed, consumed float64 // per second
+	lag                 uint64  // entries that the mirror lacks at the end of the window
+	// cores is the CPU that brokers and clients used. Other processes may have competed for it.
 	cores float64
 }
 
-// windows counts what a flood does.
+// windows measures a flood, interval by interval.
 type windows struct {
 	*absence
 	flood               *Flood
@@ -102,8 +102,7 @@ func (a *absence) windows(f *Flood) *windows {
 	return &windows{absence: a, flood: f, at: time.Now(), confirmed: f.Confirmed(), consumed: f.Consumed(), cpu: ourCPU()}
 }
 
-// ourCPU is the time that this process and the brokers have used; 0 where the
-// system does not tell.
+// ourCPU returns the CPU time of this process and the brokers, or 0 if it is unavailable.
 func ourCPU() time.Duration {
 	usage, err := procstat.Of(os.Getpid())
 	if err != nil {
@@ -112,7 +111,7 @@ func ourCPU() time.Duration {
 	return usage.CPU
 }
 
-// next waits for the end of a window, and returns how the mirror stands.
+// next waits for the end of a window, and returns the mirror's status.
 func (w *windows) next(phase string) Mirror {
 	w.t.Helper()
 	w.must(base.Sleep(w.ctx, time.Until(w.at.Add(windowTime))))
@@ -128,8 +127,8 @@ func (w *windows) next(phase string) Mirror {
 	return m
 }
 
-// rates are the confirms a second of a phase's windows, ascending, their mean and
-// the mean of the cores.
+// rates returns the confirm rates of a phase's windows in ascending order, their mean, and the mean
+// CPU use.
 func (w *windows) rates(phase string) (rates []float64, mean, cores float64) {
 	for _, x := range w.list {
 		if x.phase == phase {
@@ -145,11 +144,11 @@ func (w *windows) rates(phase string) (rates []float64, mean, cores float64) {
 
 const (
 	before, down, during, after = "before", "down", "catching up", "after"
-	// steady is how many windows are measured before and after.
+	// steady is how many windows are measured before and after the catch-up.
 	steady = 20
 )
 
-// String is the windows and what follows from them.
+// String formats the windows and a summary.
 func (w *windows) String() string {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -172,9 +171,8 @@ func (w *windows) String() string {
 	return text.String()
 }
 
-// A mirror that was down while messages passed has what the others have in the
-// end, and clients of the others go on meanwhile: when it was away for a short
-// while and is served from the log, and when it needs a checkpoint and bodies.
+// A mirror that was down catches up while the other brokers' clients keep running. After a short
+// absence it catches up from the log; after a long one it needs a checkpoint and bodies.
 func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
 	for _, x := range []struct {
 		name             string
@@ -196,7 +194,7 @@ func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
 	}
 }
 
-// pass has messages published and, where there are consumers, consumed.
+// pass publishes messages, and consumes them if consumers are given.
 func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Broker) {
 	a.t.Helper()
 	f := a.flood(queue, size, messages, consumers...)
@@ -206,15 +204,15 @@ func (a *absence) pass(queue string, size int, messages uint64, consumers ...*Br
 	a.stop(f)
 }
 
-// lag is how the mirror stands, if the leader leads: on a busy machine another one may for a moment.
+// lag returns the mirror's status if a.leader still leads. On a busy machine another broker may
+// lead briefly.
 func (a *absence) lag() (m Mirror, leads bool) {
 	m, err := a.leader.Mirror(a.ctx, a.group, a.mirror)
 	return m, err == nil
 }
 
-// comeBack has the mirror come back and catch up while clients of the others
-// publish and consume. There are confirms while it makes up each quarter of what
-// it lacks.
+// comeBack restarts the mirror while the other brokers' clients publish and consume. It checks that
+// confirms arrive during each quarter of the catch-up.
 func (a *absence) comeBack() {
 	a.t.Helper()
 	f := a.flood("passing", 1<<10, 0, a.living...)
@@ -242,8 +240,8 @@ func (a *absence) comeBack() {
 	a.stop(f)
 }
 
-// inherit has the mirror lead in the place of the others, one of which ends,
-// and hand out all that waits.
+// inherit makes the mirror the leader, kills the previous leader, and checks that the mirror
+// delivers all queued messages.
 func (a *absence) inherit(size int, messages uint64) {
 	a.t.Helper()
 	ctx, cancel := context.WithTimeout(a.ctx, recoverTime)
@@ -255,7 +253,7 @@ func (a *absence) inherit(size int, messages uint64) {
 		Queue: "waiting", Arguments: quorum("majority"), Consumers: []*Broker{a.mirror}, Window: 500, Size: size,
 	})
 	a.must(err)
-	a.until("what waits", func() bool { return f.Consumed() >= messages })
+	a.until("the queued messages", func() bool { return f.Consumed() >= messages })
 	a.stop(f)
 	for _, queue := range []string{"waiting", "passing"} {
 		a.until("an empty queue", func() bool {
@@ -265,10 +263,9 @@ func (a *absence) inherit(size int, messages uint64) {
 	}
 }
 
-// TestMeasureCatchUp prints the throughput of the other brokers' clients
-// before, while and after a mirror catches up that was down while -catchup
-// messages of 1 KiB were published and consumed, and how long it took. Nothing
-// about the times fails it; what is lost or doubled does.
+// TestMeasureCatchUp keeps a mirror down while -catchup messages of 1 KiB are published and
+// consumed. It prints how long the catch-up takes, and the other brokers' throughput before, during
+// and after it. Only lost or duplicated messages fail the test, not timings.
 func TestMeasureCatchUp(t *testing.T) {
 	if *catchUp == 0 {
 		t.Skip("skipped: measures with -catchup N")

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestRandomFaults plays faults that are drawn one after the other: mostly on
-// one broker, so that a majority lives, now and then on two or on all.
+// TestRandomFaults injects a series of random faults. Most hit one broker and leave a majority;
+// some hit two brokers or all.
 func TestRandomFaults(t *testing.T) {
 	r := start(t, *brokers, quorum("majority"), "--copies", strconv.Itoa(cmp.Or(*copies, *brokers)))
 	until := time.Now().Add(*chaos)
@@ -31,7 +31,7 @@ func (r *run) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(r.random.Int64N(int64(high-low)))
 }
 
-// one has a random fault strike one broker, for a short time or a longer one.
+// one injects a random fault into one broker, for a random time.
 func (r *run) one() {
 	r.t.Helper()
 	faults := []Fault{Killed, Killed, Paused, Paused, CutOff, Unheard, Mute, Deaf, Stopped, Lost}
@@ -46,8 +46,8 @@ func (r *run) one() {
 	r.play(faults[r.random.IntN(len(faults))], victim, lasts)
 }
 
-// two has faults strike two brokers, one after the other, so that no majority
-// is left for a while: clients wait, and go on when it is back.
+// two injects faults into two brokers, so that no majority is left for a while. Clients wait, and
+// continue when the majority is back.
 func (r *run) two() {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, 2*recoverTime)
@@ -57,12 +57,12 @@ func (r *run) two() {
 	first, second := r.cluster.Brokers[order[0]], r.cluster.Brokers[order[1]]
 	f, g := faults[r.random.IntN(len(faults))], faults[r.random.IntN(len(faults))]
 	if g.Name == f.Name {
-		g = Killed // Mending a cut mends the wire between the two.
+		g = Killed // Healing one cut would also heal the wire between the two brokers.
 	}
 	r.must(f.Strike(ctx, r.cluster, first))
 	r.wait(r.between(0, time.Second))
 	r.must(g.Strike(ctx, r.cluster, second))
-	// The third can't reach a majority: to the others it is as good as dead.
+	// The third broker can't reach a majority, so it counts as unhealthy too.
 	third := r.cluster.Brokers[order[2]]
 	r.cluster.fault("left alone", third)
 	r.wait(r.between(0, 2*time.Second))

@@ -15,18 +15,17 @@ const (
 	dialTime = 3 * time.Second
 	// redial is how long a client waits after a connection failed.
 	redial = 20 * time.Millisecond
-	// clientHeartbeat is longer than any pause: a client whose broker is
-	// paused keeps its connection, and hears what comes late.
+	// clientHeartbeat is longer than any pause, so that a client of a paused broker keeps its
+	// connection and receives late frames.
 	clientHeartbeat = 2 * time.Minute
 	prefetch        = 100
-	// heldBack and ackPause: a consumer acks some messages later, so that there
-	// always are some that it holds.
+	// A consumer delays up to heldBack acks by up to ackPause, so that it always holds some messages.
 	heldBack = 8
 	ackPause = 20 * time.Millisecond
 )
 
-// client is what publishers and consumers have in common: they keep a
-// connection to their broker for as long as they run.
+// client is the common part of publishers and consumers. It reconnects to its broker for as long as
+// it runs.
 type client struct {
 	load   *Load
 	broker *Broker
@@ -37,7 +36,7 @@ type client struct {
 	refused string
 }
 
-// run makes connections, one after the other, and hands them to session.
+// run connects and calls session, repeatedly, until ctx ends.
 func (c *client) run(ctx context.Context, session func(context.Context, *amqp.Connection, *amqp.Channel, int32) error) {
 	for ctx.Err() == nil {
 		c.connect(ctx, session)
@@ -84,8 +83,7 @@ type publisher struct {
 	client
 	number int
 	rate   int // messages a second
-	// quiet is closed when it is to publish no more, and only waits for
-	// confirms.
+	// quiet is closed to stop publishing. The publisher then only waits for confirms.
 	quiet <-chan struct{}
 }
 
@@ -99,7 +97,7 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 	interval := time.Second / time.Duration(p.rate)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var window []message // unconfirmed ones, by tag
+	var window []message // unconfirmed messages, in order of tag
 	due := time.Now()
 	quiet := p.quiet
 	for {
@@ -117,8 +115,7 @@ func (p *publisher) session(ctx context.Context, connection *amqp.Connection, ch
 			if err != nil {
 				return p.drain(confirms, window, err)
 			}
-			// What a stand-still held up is not caught up on: the rate is a
-			// rate, not a debt.
+			// Don't publish a burst to catch up after a stall.
 			if due = due.Add(interval); time.Since(due) > 10*interval {
 				due = time.Now()
 			}
@@ -145,7 +142,7 @@ func closeError(reason *amqp.Error) error {
 	return reason
 }
 
-// take enters a confirm. The client library gives them in the order of tags.
+// take records a confirm. The client library delivers confirms in order of tag.
 func (p *publisher) take(window []message, c amqp.Confirmation) []message {
 	published := p.load.cluster.Ledger.confirm(window[0], c.Ack)
 	if c.Ack {
@@ -154,7 +151,7 @@ func (p *publisher) take(window []message, c amqp.Confirmation) []message {
 	return window[1:]
 }
 
-// drain takes the confirms that came before the connection closed.
+// drain records the confirms that arrived before the connection closed.
 func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, reason error) error {
 	timeout := time.NewTimer(time.Second)
 	defer timeout.Stop()
@@ -171,7 +168,7 @@ func (p *publisher) drain(confirms <-chan amqp.Confirmation, window []message, r
 	}
 }
 
-// consumer acks half of what it gets at once and the rest a bit later.
+// consumer acks half of its deliveries at once and the rest a little later.
 type consumer struct{ client }
 
 func (c *consumer) session(ctx context.Context, _ *amqp.Connection, channel *amqp.Channel, number int32) error {

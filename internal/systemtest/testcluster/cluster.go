@@ -19,36 +19,34 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// settleTime is how long after its fault a broker is not yet counted as living:
-// what it had sent or been told before may still be under way.
+// settleTime is how long after a fault a broker still counts as unhealthy, because earlier traffic
+// may still be in flight.
 const settleTime = 2 * time.Second
 
 // Config says what cluster to start.
 type Config struct {
 	Binary  string
-	Dir     string // for all that the brokers write
+	Dir     string // holds all files that the brokers write
 	Brokers int
 	Args    []string // added to each broker's command line
-	// Alone starts one broker that is no cluster. Others can join it after POST /api/cluster/open.
+	// Alone starts one standalone broker. Others can join it after POST /api/cluster/open.
 	Alone bool
-	// Direct does without wires between the brokers: Cut can't cut them off, and this process does not
-	// carry what they send.
+	// Direct connects the brokers without wires. Their traffic bypasses this process, and Cut has no
+	// effect.
 	Direct bool
-	// Hosts are where the brokers run, one each. Without them all run on loopback, with
-	// the wires between them that Cut takes.
+	// Hosts lists one host for each broker. By default all brokers run on loopback, connected by
+	// wires.
 	Hosts []Host
-	// Serve is the name of each broker, and its whole command line, in place of b1… and what Start
-	// makes up.
+	// Serve, if set, returns each broker's name and whole command line, instead of the defaults.
 	Serve func(broker int) (name string, args []string)
-	// Launched is called when all processes run, which may need it to become ready; nil for nothing.
+	// Launched, if set, is called once all processes run, before Start waits for them to be ready.
 	Launched func(context.Context, *Cluster) error
-	// User and Password are the clients'. Default: guest.
+	// User and Password are the clients' credentials. Default: guest.
 	User, Password string
 	Log            func(string)
 }
 
-// Cluster is brokers b1…bN as processes of this machine. Its faults may be
-// called from one goroutine at a time.
+// Cluster runs brokers b1…bN as local processes. Only one goroutine at a time may inject faults.
 type Cluster struct {
 	Brokers  []*Broker
 	Timeline *Timeline
@@ -69,7 +67,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 	host := loopback()
 	addresses := hostAddresses(config.Hosts)
 	if len(config.Hosts) == 0 {
-		// All at once: a second one might be given what the first has found and let go.
+		// Get all ports in one call: a second call might return a port that the first has released.
 		var err error
 		if addresses, err = freeport.On(host, 3*config.Brokers); err != nil {
 			return nil, err
@@ -107,7 +105,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 	return c, nil
 }
 
-// place gives a broker the first three of addresses, and a directory.
+// place creates broker i with the first three addresses and a data directory.
 func (c *Cluster) place(config Config, addresses []string, i int) *Broker {
 	name := fmt.Sprintf("b%d", i+1)
 	return &Broker{
@@ -121,7 +119,7 @@ func (c *Cluster) place(config Config, addresses []string, i int) *Broker {
 	}
 }
 
-// connect puts the wires to the others in b's command line.
+// connect creates b's wires to its peers and builds its command line.
 func (c *Cluster) connect(config Config, host string, b *Broker) error {
 	var list []string
 	for _, other := range c.Brokers {
@@ -143,8 +141,8 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 	return nil
 }
 
-// Join launches one more broker, which joins the others, and does not wait until it serves. No
-// wire lies between them: Cut can't cut it off.
+// Join launches one more broker, which joins the others, and does not wait until it serves. The new
+// broker has no wires, so Cut can't cut it off.
 func (c *Cluster) Join() (*Broker, error) {
 	host, _, err := net.SplitHostPort(c.Brokers[0].Backbone)
 	if err != nil {
@@ -170,8 +168,8 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove has another broker take one out of the cluster for good, and returns when its process has ended. From
-// then on there is nobody for its clients.
+// Remove permanently removes b from the cluster through the API of the broker asked, and waits
+// until b's process has exited. b's clients then have no broker.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -183,7 +181,7 @@ func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 		c.Timeline.Note("%s has left", b.Name)
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("testcluster: %s is removed, and runs still: %w", b.Name, ctx.Err())
+		return fmt.Errorf("testcluster: %s was removed but is still running: %w", b.Name, ctx.Err())
 	}
 }
 
@@ -203,8 +201,7 @@ func (c *Cluster) problem(format string, args ...any) {
 	c.mu.problems = append(c.mu.problems, fmt.Sprintf(format, args...))
 }
 
-// Problems is what went wrong with the brokers themselves: ends that nobody
-// asked for, and races that they reported.
+// Problems returns the brokers' unexpected exits and the data races that they reported.
 func (c *Cluster) Problems() []string {
 	c.mu.Lock()
 	problems := append([]string(nil), c.mu.problems...)
@@ -266,13 +263,13 @@ func (c *Cluster) Stop(ctx context.Context, b *Broker) error {
 	return err
 }
 
-// Pause stops a broker's process from running.
+// Pause suspends a broker's process.
 func (c *Cluster) Pause(b *Broker) error {
 	c.fault("paused", b)
 	return b.pause(true)
 }
 
-// Resume lets a paused broker go on.
+// Resume continues a paused broker.
 func (c *Cluster) Resume(b *Broker) error {
 	c.Timeline.Note("%s resumes", b.Name)
 	defer c.Ledger.healed(b.index)
@@ -280,14 +277,14 @@ func (c *Cluster) Resume(b *Broker) error {
 	return b.pause(false)
 }
 
-// Cut takes the wires between b and all others. Bytes from b to the others meet
-// out, bytes from them to b meet in.
+// Cut sets the modes of the wires between b and all other brokers: out for bytes from b, and in for
+// bytes to b.
 func (c *Cluster) Cut(b *Broker, out, in Mode) {
 	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
 }
 
-// Heal mends what Cut cut.
+// Heal undoes Cut.
 func (c *Cluster) Heal(b *Broker) {
 	c.Timeline.Note("%s is connected again", b.Name)
 	c.setWires(b, Passes, Passes)
@@ -305,12 +302,12 @@ func (c *Cluster) setWires(b *Broker, out, in Mode) {
 	}
 }
 
-// LinksFail says that links between brokers lose what is on them. The brokers stay well: no
-// publish may be nacked and nothing come twice, but what was on its way to a client may come
-// late, and marked as redelivered.
+// LinksFail records that links between brokers lose data. The brokers still count as healthy, so
+// nacks and duplicates remain errors. But a message in flight to a client may arrive late, marked
+// as redelivered.
 func (c *Cluster) LinksFail() { c.Ledger.faulted(len(c.Brokers)) }
 
-// LinksHeal says that no link loses anything any more.
+// LinksHeal records that all links work again.
 func (c *Cluster) LinksHeal() { c.Ledger.healed(len(c.Brokers)) }
 
 func (m Mode) String() string { return [...]string{"passes", "broken", "silent"}[m] }
@@ -322,7 +319,7 @@ func (c *Cluster) fault(what string, brokers ...*Broker) {
 	}
 }
 
-// group is what a broker's HTTP side says of a group.
+// group is a group's status in the HTTP API.
 type group struct {
 	ID      uint32 `json:"id"`
 	Role    string `json:"role"`
@@ -332,7 +329,7 @@ type group struct {
 	Last    uint64 `json:"last"`
 }
 
-// groups asks b how it stands in its groups.
+// groups returns b's status in each of its groups.
 func (b *Broker) groups(ctx context.Context) ([]group, error) {
 	var nodes []struct {
 		Name   string  `json:"name"`
@@ -344,10 +341,10 @@ func (b *Broker) groups(ctx context.Context) ([]group, error) {
 			return n.Groups, err
 		}
 	}
-	return nil, errors.Join(err, fmt.Errorf("GET /api/nodes of %s does not have it", b.Name))
+	return nil, errors.Join(err, fmt.Errorf("GET /api/nodes of %s does not list that broker", b.Name))
 }
 
-// queueView is what a broker's HTTP side says of a queue.
+// queueView is a queue's status in the HTTP API.
 type queueView struct {
 	Group    uint32 `json:"group"`
 	Messages int    `json:"messages"`
@@ -361,9 +358,8 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 	return q, err
 }
 
-// Leader returns the broker that leads a queue's group: of those that answer
-// and say so, the one with the highest term. Brokers in without are not asked.
-// It waits until there is one.
+// Leader waits until a queue's group has a leader, and returns it. If several brokers claim to
+// lead, the highest term wins. Brokers in without are not asked.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {
@@ -399,7 +395,7 @@ func (c *Cluster) leader(ctx context.Context, queue string, without []*Broker) *
 	return leader
 }
 
-// Lead has a broker lead a queue's group.
+// Lead transfers the leadership of a queue's group to b.
 func (c *Cluster) Lead(ctx context.Context, queue string, b *Broker) error {
 	leader, err := c.Leader(ctx, queue)
 	if err != nil || leader == b {
@@ -421,7 +417,7 @@ func contains(brokers []*Broker, b *Broker) bool {
 	return false
 }
 
-// Mirrors are the brokers that are not b.
+// Mirrors returns all brokers except for b.
 func (c *Cluster) Mirrors(b *Broker) []*Broker {
 	var mirrors []*Broker
 	for _, other := range c.Brokers {

@@ -16,8 +16,7 @@ import (
 // exitDamaged is the exit status of a broker whose log is damaged.
 const exitDamaged = 9
 
-// What was synced and is no longer what was written keeps a broker from
-// starting. The others go on.
+// A broker refuses to start if synced data has changed. The other brokers keep running.
 func TestAByteOfTheTailFlips(t *testing.T) {
 	onlyLong(t)
 	r := start(t, 3, quorum("majority"))
@@ -49,9 +48,8 @@ func TestAByteOfTheTailFlips(t *testing.T) {
 	r.judge()
 }
 
-// Damage of a segment that is not read at the start is found when the message is
-// to be delivered. It never is, from there: the broker ends, and the others
-// deliver it.
+// Damage in a segment that startup does not read is detected when the message is read for delivery.
+// The broker exits instead of delivering it, and the other brokers deliver their copy.
 func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	const count, size = 600, 16 << 10 // more than a segment of the log holds
 	r := start(t, 3, quorum("majority"))
@@ -96,7 +94,7 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	r.judge()
 }
 
-// numbered is bodies that say which they are, of about size bytes.
+// numbered returns bodies of about size bytes that contain their own index.
 func numbered(count, size int) [][]byte {
 	bodies := make([][]byte, count)
 	for i := range bodies {
@@ -105,8 +103,8 @@ func numbered(count, size int) [][]byte {
 	return bodies
 }
 
-// take consumes a queue until it has all of got or the connection ends, and
-// marks what it acked. What comes has to be as it was published.
+// take consumes a queue and marks each acked message in got, until all are marked or the connection
+// ends. Each body must match the published one.
 func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 	r.t.Helper()
 	r.must(s.Qos(10, 0, false))
@@ -122,7 +120,7 @@ func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 			if _, err := fmt.Sscanf(string(d.Body), "<body of message %d>", &i); err != nil || i >= len(got) || !bytes.Equal(d.Body, bodies[i]) {
 				r.fail(fmt.Errorf("a damaged message: %.50q (%v)", d.Body, err))
 			}
-			// An ack that is lost with the connection is no ack.
+			// An ack that is lost with the connection does not count.
 			if d.Ack(false) == nil {
 				got[i] = true
 			}
@@ -138,7 +136,7 @@ type spot struct {
 	offset int64
 }
 
-// flip turns a bit over; a second time it mends it.
+// flip inverts a bit; a second call restores it.
 func (s *spot) flip() error {
 	f, err := os.OpenFile(s.file, os.O_RDWR, 0)
 	if err != nil {
@@ -157,7 +155,7 @@ func (s *spot) mend(ctx context.Context, c *Cluster, b *Broker) error {
 	return errors.Join(s.flip(), c.Restart(ctx, b))
 }
 
-// endsDamaged waits until the process has ended because of its log.
+// endsDamaged waits until the process exits and reports its damaged log.
 func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	b.mu.Lock()
 	p := b.mu.process
@@ -168,10 +166,10 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	select {
 	case <-p.done:
 	case <-ctx.Done():
-		return fmt.Errorf("%s goes on with a damaged log", b.Name)
+		return fmt.Errorf("%s keeps running with a damaged log", b.Name)
 	}
 	if code := p.command.ProcessState.ExitCode(); code != exitDamaged {
-		return fmt.Errorf("%s ended with exit status %d", b.Name, code)
+		return fmt.Errorf("%s ended with exit status %d, want %d", b.Name, code, exitDamaged)
 	}
 	if said := b.Tail(8192); !strings.Contains(said, "log: damaged: "+at.file) {
 		return fmt.Errorf("%s did not say that %s is damaged:\n%s", b.Name, at.file, said)
@@ -180,7 +178,7 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	return nil
 }
 
-// segments are the files of a broker's log, oldest first.
+// segments returns the files of a broker's log, oldest first.
 func (b *Broker) segments() ([]string, error) {
 	segments, err := filepath.Glob(filepath.Join(b.Data, "log", "wal", "[0-9]*"))
 	if err == nil && len(segments) == 0 {
@@ -190,7 +188,7 @@ func (b *Broker) segments() ([]string, error) {
 	return segments, err
 }
 
-// find returns where a text lies in a segment that is not the newest.
+// find returns the location of text in a sealed segment.
 func (b *Broker) find(text []byte) (spot, error) {
 	segments, err := b.segments()
 	if err != nil {

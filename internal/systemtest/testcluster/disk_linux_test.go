@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// A broker that can't write steps down, says why and ends; the others go on.
+// A broker that can't write steps down, logs the reason and exits. The others keep running.
 func TestADiskIsFull(t *testing.T) {
 	dir := directory(t)
 	mountMemory(t, dir, 3)
@@ -31,8 +31,8 @@ func TestADiskIsFull(t *testing.T) {
 	r.judge()
 }
 
-// Before a disk is full publishers are told to wait, at all brokers: what they
-// publish is copied to it. Consuming and acking go on.
+// When one disk is nearly full, all brokers block their publishers, because every message is copied
+// to that disk. Consuming and acking still work.
 func TestADiskIsNearlyFull(t *testing.T) {
 	const limit = 64 << 20
 	onlyLong(t)
@@ -49,7 +49,7 @@ func TestADiskIsNearlyFull(t *testing.T) {
 	r.must(leaveFree(b, limit/2))
 	for _, p := range []*session{publisher, elsewhere} {
 		if told := r.told(p); !told.Active || told.Reason != "low on disk" {
-			r.fail(fmt.Errorf("a publisher was told %+v", told))
+			r.fail(fmt.Errorf("a publisher got %+v, want to be blocked for low disk", told))
 		}
 	}
 	r.cluster.Timeline.Note("%s has all publishers wait", b.Name)
@@ -58,13 +58,13 @@ func TestADiskIsNearlyFull(t *testing.T) {
 	r.wait(settleTime)
 	for _, other := range r.cluster.Brokers {
 		if at := r.load.LastConfirm(other); at > since {
-			r.fail(fmt.Errorf("a publisher of %s that is blocked got a confirm at %.3f", other.Name, at.Seconds()))
+			r.fail(fmt.Errorf("a blocked publisher of %s got a confirm at %.3f", other.Name, at.Seconds()))
 		}
 	}
 	for range 2 {
 		m, ok, err := consumer.Get(queue.Name, false)
 		if err != nil || !ok {
-			r.fail(fmt.Errorf("a message that waits was not got: %v", err))
+			r.fail(fmt.Errorf("basic.get found no message while publishers were blocked: %v", err))
 		}
 		r.must(m.Ack(false))
 	}
@@ -73,7 +73,7 @@ func TestADiskIsNearlyFull(t *testing.T) {
 	r.must(os.Remove(filler(b)))
 	for _, p := range []*session{publisher, elsewhere} {
 		if told := r.told(p); told.Active {
-			r.fail(fmt.Errorf("a publisher was told %+v", told))
+			r.fail(fmt.Errorf("a publisher got %+v, want to be unblocked", told))
 		}
 	}
 	r.publish(publisher, queue.Name, []byte("beside"))
@@ -81,9 +81,8 @@ func TestADiskIsNearlyFull(t *testing.T) {
 	r.judge()
 }
 
-// A leader whose disk hangs does not break: its process lives, its connections
-// stand, it hears everybody. It has to be replaced, and what it finds written
-// in the end confirms nothing.
+// A leader whose disk hangs looks healthy: its process runs and its connections work. It must still
+// be replaced, and must not confirm anything when its writes finally complete.
 func TestADiskHangs(t *testing.T) {
 	for _, of := range []string{"majority", "leader"}[:times(1, 2)] {
 		t.Run(of, func(t *testing.T) {
@@ -99,8 +98,8 @@ func TestADiskHangs(t *testing.T) {
 	}
 }
 
-// A disk that is only slow, a leader's or a mirror's, slows nobody down as long
-// as a majority's are not.
+// A slow disk on the leader or a mirror does not slow clients down, as long as a majority has fast
+// disks.
 func TestADiskIsSlow(t *testing.T) {
 	onlyLong(t)
 	dir := directory(t)
@@ -114,7 +113,7 @@ func TestADiskIsSlow(t *testing.T) {
 	r.judge()
 }
 
-// thawAtEnd lets the brokers end, whatever the test did.
+// thawAtEnd thaws the volumes when the test ends, so that the brokers can exit.
 func (r *run) thawAtEnd(volumes []*volume) {
 	r.t.Cleanup(func() {
 		for _, v := range volumes {
@@ -125,8 +124,7 @@ func (r *run) thawAtEnd(volumes []*volume) {
 	})
 }
 
-// hanging is a disk that takes nothing. It lasts at least until somebody else
-// leads.
+// hanging returns a fault that freezes a broker's disk at least until another broker leads.
 func (r *run) hanging(volumes []*volume) Fault {
 	return Fault{
 		"waiting for its disk, which hangs",
@@ -147,13 +145,12 @@ func (r *run) hanging(volumes []*volume) Fault {
 }
 
 const (
-	// slowFor and slowGap are a slow disk: it stands still, takes what waits,
-	// and stands still again.
+	// A slow disk alternates between being frozen for slowFor and working for slowGap.
 	slowFor = 100 * time.Millisecond
 	slowGap = 10 * time.Millisecond
 )
 
-// slow is a disk that takes slowFor for a write.
+// slow returns a fault that delays a broker's writes by up to slowFor.
 func (r *run) slow(volumes []*volume) Fault {
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	return Fault{
@@ -180,7 +177,7 @@ func (r *run) stutter(v *volume, stop <-chan struct{}) error {
 		default:
 		}
 		err := v.freeze()
-		_ = base.Sleep(r.ctx, slowFor) // At the test's end it goes on to thaw.
+		_ = base.Sleep(r.ctx, slowFor) // Thaw even if the test has ended.
 		if err = errors.Join(err, v.thaw()); err != nil {
 			return err
 		}
@@ -195,7 +192,7 @@ func (r *run) mendDisk(volumes []*volume, b *Broker) error {
 	return err
 }
 
-// leaveFree fills a broker's volume up but for some bytes.
+// leaveFree fills a broker's volume until only the given bytes are free.
 func leaveFree(b *Broker, bytes int64) error {
 	f, err := os.Create(filler(b))
 	if err != nil {

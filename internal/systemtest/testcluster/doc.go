@@ -1,33 +1,28 @@
-// Package testcluster starts a cluster of real broker processes on loopback,
-// does to it what goes wrong in the field, and checks what its clients were
-// promised.
+// Package testcluster starts a cluster of real broker processes on loopback, injects realistic
+// faults, and checks the guarantees that clients rely on.
 //
-// A Cluster can kill its brokers with SIGKILL, stop them with SIGTERM, pause
-// them with SIGSTOP, and cut them off from one another: between each two
-// backbones lies a proxy, since each broker is given addresses of its own for
-// the others. As root on Linux its tests also give each broker a file system of
-// its own, which is filled up, or frozen as a disk that hangs. A Load runs a
-// publisher and a consumer on every broker. A Ledger checks, apart from all of
-// the brokers' code:
-//
+// A Cluster can kill its brokers with SIGKILL, stop them with SIGTERM, pause them with SIGSTOP, and
+// cut them off from one another. For the cuts, each broker reaches each peer through a separate
+// proxy, called a wire. As root on Linux, tests can also give each broker its own file system, and
+// fill it up or freeze it like a hung disk. A Load runs a publisher and a consumer on every broker.
+// A Ledger, which shares no code with the brokers, checks that:
 //   - a confirmed message is delivered at least once;
-//   - a message that was delivered to a client of a broker that lives is never
-//     delivered again;
-//   - each publisher's messages come in order to each consumer, but for those
-//     that were given out before and came back;
-//   - a publisher on a living broker gets no nack, and in the end a confirm
-//     for each of its messages.
+//   - a message that was delivered to a client of a healthy broker is never delivered again;
+//   - each consumer gets each publisher's messages in order, except for requeued messages;
+//   - a publisher on a healthy broker gets no nack, and eventually a confirm for each message.
 //
-// A broker that is killed, paused, stopped or cut off is not counted as living
-// from then on until it has settled again: what its consumers had may be given
-// to others.
+// A broker that is killed, paused, stopped or cut off does not count as healthy ("living" or "well"
+// in the code) until shortly after it recovers. Messages that its consumers held may go to other
+// consumers.
 //
-// `go test ./internal/systemtest/testcluster` plays each fault once, in short; -long
-// plays them longer (make faults), -rounds says how often all brokers are killed at
-// once, -chaos 2m plays random faults for that time (make chaos DURATION=2m), -measure
-// prints how long clients stand still (make standstill), -catchup what they notice
-// of a mirror that catches up (make catchup), and -joins has brokers join (make members).
+// `go test ./internal/systemtest/testcluster` runs each fault once, briefly. The flags are:
+//   - -long runs the faults for longer (make faults);
+//   - -rounds sets how often all brokers are killed at once;
+//   - -chaos 2m runs random faults for that time (make chaos DURATION=2m);
+//   - -measure prints how long clients stall (make standstill);
+//   - -catchup prints how a mirror that catches up affects clients (make catchup);
+//   - -joins adds brokers under load (make members).
 //
-// A Flood is another kind of clients: they go as fast as they can over
-// connections that last, and notice by themselves what is lost or doubled.
+// A Flood is an alternative to a Load. Its clients run at full speed, never reconnect, and detect
+// lost and duplicated messages themselves.
 package testcluster

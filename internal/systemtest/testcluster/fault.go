@@ -15,14 +15,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// recoverTime bounds how long clients may stand still before a test gives up.
-// It is no promise, only far above what a loaded machine takes.
+// recoverTime bounds how long clients may stall before a test gives up. It is not a product
+// guarantee, just far more than a loaded machine needs.
 const recoverTime = 60 * time.Second
 
-// Fault is something that goes wrong with one broker, and how it ends.
+// Fault is a failure of one broker, together with its repair.
 type Fault struct {
 	Name string
-	// Strike begins it, Mend ends it. A mended broker serves clients again.
+	// Strike injects the fault and Mend repairs it. After Mend the broker serves clients again.
 	Strike func(context.Context, *Cluster, *Broker) error
 	Mend   func(context.Context, *Cluster, *Broker) error
 }
@@ -44,24 +44,24 @@ var (
 		func(_ context.Context, c *Cluster, b *Broker) error { return c.Pause(b) },
 		func(_ context.Context, c *Cluster, b *Broker) error { return c.Resume(b) },
 	}
-	// CutOff has all connections to the others break.
+	// CutOff breaks all connections to the other brokers.
 	CutOff = cut("cut off", Broken, Broken)
-	// Unheard has nothing arrive in either direction, Mute nothing from the
-	// broker, Deaf nothing at it.
+	// Unheard silently blocks traffic in both directions. Mute blocks only the broker's outgoing
+	// traffic, and Deaf only its incoming traffic.
 	Unheard = cut("in a black hole", Silent, Silent)
 	Mute    = cut("mute", Silent, Passes)
 	Deaf    = cut("deaf", Passes, Silent)
 )
 
-// Nothing goes wrong: what a stand-still is to be compared with.
+// Nothing is a fault without effect, the baseline for measuring stalls.
 var Nothing = Fault{
 	"left alone",
 	func(context.Context, *Cluster, *Broker) error { return nil },
 	func(context.Context, *Cluster, *Broker) error { return nil },
 }
 
-// DiskFull is a fault of brokers whose data directory is a small file system of
-// its own: it fills it up, and expects the broker to end by itself.
+// DiskFull fills a broker's disk and expects the broker to exit. The data directory must be a
+// small, separate file system.
 var DiskFull = Fault{"out of disk", fillDisk, func(ctx context.Context, c *Cluster, b *Broker) error {
 	return errors.Join(os.Remove(filler(b)), restart(ctx, c, b))
 }}
@@ -76,20 +76,20 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 		return err
 	}
 	defer f.Close()
-	// With the room that its log has in advance a broker would go on.
+	// Remove the log's preallocated space, which would let the broker continue.
 	if err := errors.Join(b.pause(true), cutRoom(b)); err != nil {
 		return err
 	}
 	for block := make([]byte, 64<<10); ; {
 		if _, err := f.Write(block); err != nil {
-			break // What the broker frees by compaction is taken too, until it ends.
+			break // The loop below also takes any space that compaction frees.
 		}
 	}
 	if err := b.pause(false); err != nil {
 		return err
 	}
-	// Publishers may have been told to wait before its log was full to the last byte. With
-	// nothing to write it would go on.
+	// The broker may block publishers before its disk is completely full. Force writes, or it would
+	// never fail.
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	go keepWriting(writing, c.Mirrors(b)[0])
@@ -99,16 +99,16 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 			c.Timeline.Note("%s has ended", b.Name)
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("testcluster: %s goes on with its disk full", b.Name)
+			return fmt.Errorf("testcluster: %s keeps running with its disk full", b.Name)
 		case <-time.After(poll):
-			for err = nil; err == nil; { // Its log gives up room that it has kept.
+			for err = nil; err == nil; { // Take the reserve that the log frees.
 				_, err = f.Write(make([]byte, 4<<10))
 			}
 		}
 	}
 }
 
-// keepWriting has a cluster's brokers write until ctx ends, whether publishers wait or not.
+// keepWriting makes the brokers write to their logs until ctx ends, even if publishers are blocked.
 func keepWriting(ctx context.Context, through *Broker) {
 	for ; ctx.Err() == nil; _ = base.Sleep(ctx, poll) {
 		connection, err := through.Dial(amqp.Config{})
@@ -129,8 +129,8 @@ func keepWriting(ctx context.Context, through *Broker) {
 	}
 }
 
-// cutRoom takes the zeros behind the records of a paused broker's newest segment, but
-// for those of a page, which may be a record's.
+// cutRoom truncates the preallocated zeros of a paused broker's newest segment. It keeps one page
+// of them, since the last record may end in zeros.
 func cutRoom(b *Broker) error {
 	segments, err := filepath.Glob(filepath.Join(b.Data, "log", "wal", "[0-9]*"))
 	if err != nil || len(segments) == 0 {
@@ -154,18 +154,18 @@ func cut(name string, out, in Mode) Fault {
 	}
 }
 
-// Outcome is what a fault did to the clients of the other brokers.
+// Outcome describes how a fault affected the clients of the other brokers.
 type Outcome struct {
 	During StandStill
-	// Mending is from the fault's end until the broker's own clients flow again.
+	// Mending covers the time from the repair until the victim's own clients make progress again.
 	Mending StandStill
 	// LastConfirm is how long after the strike the broker's own publisher still
 	// got confirms.
 	LastConfirm time.Duration
 }
 
-// Play has a fault strike a broker, last, and end, and returns when the clients
-// of all brokers flow again.
+// Play injects a fault into a broker and repairs it after the given time. It returns when the
+// clients of all brokers make progress again.
 func (l *Load) Play(ctx context.Context, f Fault, victim *Broker, lasts time.Duration) (Outcome, error) {
 	c := l.cluster
 	ctx, cancel := context.WithTimeoutCause(ctx, lasts+2*recoverTime, fmt.Errorf("%s %s: clients did not recover", victim.Name, f.Name))

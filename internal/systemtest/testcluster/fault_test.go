@@ -104,8 +104,8 @@ func TestTheOneMirrorThatHasAllIsPromoted(t *testing.T) {
 	}
 }
 
-// promoted plays a fault that ends a leader, and fails unless those who followed
-// it had the highest position of the living. It returns how many did.
+// promoted injects a fault that deposes a leader, and checks that each successor had the highest
+// position among the living brokers. It returns the number of promotions checked.
 func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	r.t.Helper()
 	living := r.cluster.Mirrors(leader)
@@ -121,7 +121,7 @@ func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	n := 0
 	for _, p := range after[:len(after)-len(before)] {
 		if p.Group != q.Group || p.From != leader.Name || p.Reason == "balanced" {
-			continue // It led no more when the fault struck, or leads again.
+			continue // The broker was no longer the leader when the fault struck, or leads again.
 		}
 		r.t.Log(&p)
 		r.must(p.check(living))
@@ -130,7 +130,7 @@ func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	return n
 }
 
-// history is the changes of leaders that a broker has seen.
+// history returns the leader changes that a broker has seen.
 func (r *run) history(b *Broker) (seen []Promotion) {
 	r.t.Helper()
 	r.until(b.Name+" tells of promotions", func() bool {
@@ -141,15 +141,15 @@ func (r *run) history(b *Broker) (seen []Promotion) {
 	return seen
 }
 
-// onlyLong skips a test whose time `make test` had better not take.
+// onlyLong skips a test that is too slow for `make test`, unless -long is set.
 func onlyLong(t *testing.T) {
 	t.Helper()
 	if !*long {
-		t.Skip("skipped: played with -long (make faults)")
+		t.Skip("skipped: runs with -long (make faults)")
 	}
 }
 
-// times is how often to play something.
+// times returns the number of repetitions: full with -long, else short.
 func times(short, full int) int {
 	if *long {
 		return full
@@ -157,7 +157,7 @@ func times(short, full int) int {
 	return short
 }
 
-// choose takes the first few unless all are wanted.
+// choose returns the first n faults, or all of them with -long.
 func choose(n int, faults []Fault) []Fault {
 	if *long {
 		return faults
@@ -165,9 +165,9 @@ func choose(n int, faults []Fault) []Fault {
 	return faults[:n]
 }
 
-// With the ack quorum leader, one copy is enough for a confirm, but not when the
-// leader can't hear from a majority: somebody else may lead by then. What it
-// confirmed before that may be lost, so the ledger is not asked here.
+// With the ack quorum "leader", one copy is enough for a confirm. But a leader that can't reach a
+// majority must stop confirming, since another broker may lead by then. Its earlier confirms may be
+// lost, so this test does not consult the ledger.
 func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {
 	for _, f := range choose(1, []Fault{CutOff, Unheard, Mute, Deaf}) {
 		t.Run(f.Name, func(t *testing.T) {

@@ -17,20 +17,20 @@ import (
 type FloodConfig struct {
 	Queue     string
 	Arguments amqp.Table
-	// Publishers and Consumers are the brokers that have one each.
+	// Publishers and Consumers list the brokers that each get one such client.
 	Publishers, Consumers []*Broker
 	Window                int // unconfirmed messages of each publisher, and the consumers' prefetch
 	Size                  int // of bodies in bytes
-	// First is the number of the first publisher in the messages. Floods of which
-	// messages wait in one queue have different ones.
+	// First is the id of the first publisher, as written in its messages. Floods that share a queue
+	// need distinct ids.
 	First uint32
 	// Messages is how many each publisher sends; 0 for as many as it can until
 	// Stop.
 	Messages uint64
 }
 
-// Flood is clients that go as fast as their windows let them, over connections
-// that are to last. It counts, and notices what was nacked, lost or doubled.
+// Flood is a set of clients that run as fast as their windows allow and never reconnect. It counts
+// messages and detects nacks, losses and duplicates.
 type Flood struct {
 	config     FloodConfig
 	publishers []*flooder
@@ -52,7 +52,7 @@ type flooder struct {
 		sync.Mutex
 		sent, confirmed, nacked uint64
 		pending                 map[uint64]bool // tags that are not confirmed
-		oldest                  uint64          // tags before it are
+		oldest                  uint64          // all lower tags are confirmed or nacked
 		stopped                 bool
 	}
 	moved sync.Cond
@@ -114,12 +114,12 @@ func (f *Flood) consume(b *Broker) error {
 	return err
 }
 
-// take enters a message that was consumed.
+// take records a message that was consumed.
 func (f *Flood) take(d driver.Delivery) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(d.Body) != f.config.Size {
-		f.mu.failure = errors.Join(f.mu.failure, fmt.Errorf("testcluster: a message of %d bytes came, of %d were sent", len(d.Body), f.config.Size))
+		f.mu.failure = errors.Join(f.mu.failure, fmt.Errorf("testcluster: received a message of %d bytes, want %d", len(d.Body), f.config.Size))
 		return
 	}
 	publisher, number := binary.BigEndian.Uint32(d.Body), binary.BigEndian.Uint64(d.Body[4:])
@@ -145,7 +145,7 @@ func (f *Flood) fail(err error) {
 	}
 }
 
-// run publishes until it is stopped or has sent all.
+// run publishes until it is stopped or has sent all messages.
 func (p *flooder) run(publisher int, config FloodConfig) error {
 	body := make([]byte, max(config.Size, 12))
 	for k := range body {
@@ -175,8 +175,8 @@ func (p *flooder) full(window int) bool {
 	return len(p.mu.pending) >= window
 }
 
-// room takes a place in the window as soon as there is one; false when the
-// publisher is to stop.
+// room waits for a free slot in the window and takes it. It returns false if the publisher was
+// stopped.
 func (p *flooder) room(window int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -215,7 +215,7 @@ func (p *flooder) confirm(tag uint64, multiple, ack bool) {
 	p.moved.Signal()
 }
 
-// Confirmed is how many messages are confirmed by now.
+// Confirmed returns the number of messages confirmed so far.
 func (f *Flood) Confirmed() (n uint64) {
 	for _, p := range f.publishers {
 		p.mu.Lock()
@@ -225,22 +225,20 @@ func (f *Flood) Confirmed() (n uint64) {
 	return n
 }
 
-// Consumed is how many messages have come by now.
+// Consumed returns the number of messages consumed so far.
 func (f *Flood) Consumed() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.consumed
 }
 
-// Wait returns when publishers that have a number of messages to send have all
-// of them confirmed, or when something failed.
+// Wait waits until each publisher has FloodConfig.Messages confirms, or a client fails.
 func (f *Flood) Wait(ctx context.Context) error {
 	return f.await(ctx, func() bool { return f.Confirmed() == f.config.Messages*uint64(len(f.publishers)) })
 }
 
-// Stop has the publishers stop and waits until all that they sent is confirmed
-// and, where there are consumers, consumed. An error tells what was not, or what
-// came twice.
+// Stop stops the publishers and waits until all their messages are confirmed and, if there are
+// consumers, consumed. It returns an error for missing or duplicated messages.
 func (f *Flood) Stop(ctx context.Context) error {
 	for _, p := range f.publishers {
 		p.mu.Lock()
@@ -284,7 +282,7 @@ func (f *Flood) await(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// ended is why a client's connection ended, nil while it has not.
+// ended returns the error that ended a client's connection, or nil.
 func ended(failed <-chan error) error {
 	select {
 	case err := <-failed:

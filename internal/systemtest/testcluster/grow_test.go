@@ -13,17 +13,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// growRate is the publishes a second of each publisher of the first broker.
+// growRate is the publish rate, per second, of each publisher on the first broker.
 const growRate = 200
 
-var grows = flag.Int("grows", 0, "how often to have one broker become five, and all of them be replaced; 0 does not")
+var grows = flag.Int("grows", 0, "how often to grow one broker to five and replace brokers; 0 skips the test")
 
-// One broker alone becomes a cluster of three, to which its queues spread, and of five. The first two are removed, and others join in their
-// place. Each queue gets five copies and has three again. Then all brokers are started anew, one after the other.
-// In each phase one is killed, and clients go on all the time.
+// A standalone broker grows into a cluster of three, spreads its queues, and grows to five. New
+// brokers replace the first two. Each queue goes to five copies and back to three. Finally all
+// brokers restart in turn. Each phase also kills one broker, and clients run throughout.
 func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 	if *grows == 0 {
-		t.Skip("skipped: played with -grows N (make members)")
+		t.Skip("skipped: runs with -grows N (make members)")
 	}
 	for round := range *grows {
 		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {
@@ -63,10 +63,10 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 
 const growSecret = "of one broker and its others"
 
-// growing is a broker that others join, with its clients.
+// growing is a run that begins with one broker and its clients.
 type growing struct {
 	*run
-	before StandStill // while nothing happened
+	before StandStill // baseline, measured without changes to the cluster
 }
 
 func startGrowing(t *testing.T) *growing {
@@ -88,7 +88,7 @@ func startGrowing(t *testing.T) *growing {
 	return g
 }
 
-// phase has something happen, and then kills the leader of a queue. Nobody may wait for long but for the kill.
+// phase runs a change and then kills a queue's leader. Only the kill may stall clients for long.
 func (g *growing) phase(what string, happens func()) {
 	g.t.Helper()
 	g.load.Begin()
@@ -99,12 +99,12 @@ func (g *growing) phase(what string, happens func()) {
 		g.before = s
 	}
 	if s.Publish.Length > longestPublish+g.before.Publish.Length {
-		g.fail(fmt.Errorf("%s: a publish takes %v, and %v when nothing happens", what, s.Publish.Length, g.before.Publish.Length))
+		g.fail(fmt.Errorf("%s: a publish took %v, too far above the baseline of %v", what, s.Publish.Length, g.before.Publish.Length))
 	}
 	g.play(Killed, g.leader(), time.Second)
 }
 
-// running are the brokers that have not left.
+// running returns the brokers that have not left.
 func (g *growing) running() (all []*Broker) {
 	for _, b := range g.cluster.Brokers {
 		if b.answers() {
@@ -114,7 +114,7 @@ func (g *growing) running() (all []*Broker) {
 	return all
 }
 
-// asked is a broker that runs, and is not one of some.
+// asked returns a running broker other than the given ones.
 func (g *growing) asked(but ...*Broker) *Broker {
 	g.t.Helper()
 	for _, b := range g.running() {
@@ -126,13 +126,13 @@ func (g *growing) asked(but ...*Broker) *Broker {
 	return nil
 }
 
-// order has a broker change the cluster.
+// order sends a cluster change to a broker's HTTP API.
 func (g *growing) order(b *Broker, what string, body any) {
 	g.t.Helper()
 	g.must(b.post(g.ctx, "/api/cluster/"+what, body))
 }
 
-// grow has brokers join, with clients of their own.
+// grow adds brokers, each with its own clients.
 func (g *growing) grow(copies, brokers int) {
 	g.t.Helper()
 	for range brokers {
@@ -146,7 +146,7 @@ func (g *growing) grow(copies, brokers int) {
 	g.settles(copies)
 }
 
-// spreads waits until the three queues of what was one broker are in a group each.
+// spreads waits until the first broker's three queues are in three different groups.
 func (g *growing) spreads() {
 	g.t.Helper()
 	g.until("the queues have a leader each", func() bool {
@@ -161,7 +161,7 @@ func (g *growing) spreads() {
 	})
 }
 
-// settles waits until each queue group has so many copies, and none moves.
+// settles waits until each queue group has the given number of copies, and no copy is moving.
 func (g *growing) settles(copies int) {
 	g.t.Helper()
 	var left string

@@ -19,14 +19,14 @@ import (
 )
 
 var (
-	seedFlag = flag.Uint64("seed", 0, "seed of what is random; 0 draws one")
-	long     = flag.Bool("long", false, "play each fault as long and as often as it was promised")
+	seedFlag = flag.Uint64("seed", 0, "random seed; 0 draws one")
+	long     = flag.Bool("long", false, "run each fault at its full length and count")
 	rounds   = flag.Int("rounds", 3, "how often all brokers are killed at once")
-	chaos    = flag.Duration("chaos", 8*time.Second, "how long to play random faults")
+	chaos    = flag.Duration("chaos", 8*time.Second, "how long to inject random faults")
 	brokers  = flag.Int("brokers", 3, "how many brokers have random faults")
-	copies   = flag.Int("copies", 0, "how many of those have the queue; 0: all")
-	measure  = flag.Int("measure", 0, "how often to measure each stand-still; 0 does not")
-	catchUp  = flag.Uint64("catchup", 0, "measure how a mirror catches up that missed so many messages; 0 does not")
+	copies   = flag.Int("copies", 0, "how many brokers have a copy of the queue; 0: all")
+	measure  = flag.Int("measure", 0, "how often to measure each stall; 0 skips the test")
+	catchUp  = flag.Uint64("catchup", 0, "measure how a mirror catches up after missing this many messages; 0 skips the test")
 	watch    = flag.Bool("watch", false, "log the timeline as it goes")
 	given    = flag.String("binary", "", "use this broker, not one that is built from here")
 	keep     = flag.String("keep", "", "keep the brokers' data and output below this directory")
@@ -66,7 +66,7 @@ type run struct {
 	load    *Load
 }
 
-// quorum is the arguments of a queue that confirms at a quorum.
+// quorum returns the arguments for a queue with the given ack quorum.
 func quorum(of any) amqp.Table {
 	return amqp.Table{"x-queue-type": "quorum", "x-ack-quorum": of}
 }
@@ -77,7 +77,7 @@ func start(t *testing.T, brokers int, arguments amqp.Table, args ...string) *run
 	return startIn(t, directory(t), brokers, arguments, args...)
 }
 
-// directory is where a test's brokers write.
+// directory returns the directory for the files of a test's brokers.
 func directory(t *testing.T) string {
 	if *keep == "" {
 		return t.TempDir()
@@ -106,7 +106,7 @@ func startIn(t *testing.T, dir string, brokers int, arguments amqp.Table, args .
 // startBrokers starts brokers without clients.
 func startBrokers(t *testing.T, dir string, brokers int, args ...string) *run {
 	t.Helper()
-	args = append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...) // Each may lead.
+	args = append([]string{"--groups", "1", "--copies", strconv.Itoa(brokers)}, args...) // Every broker can lead.
 	return startConfig(t, Config{Dir: dir, Brokers: brokers, Args: args})
 }
 
@@ -135,17 +135,17 @@ func startConfig(t *testing.T, config Config) *run {
 	return r
 }
 
-// fail ends the test with the timeline and what the brokers said.
+// fail ends the test, and prints the timeline and the brokers' output.
 func (r *run) fail(err error) {
 	r.t.Helper()
 	for _, b := range r.cluster.Brokers {
 		r.t.Logf("%s said last:\n%s", b.Name, b.Tail(3000))
 	}
-	// What went wrong stands last: a log is often cut to its end.
+	// The error comes last, since logs are often truncated to their end.
 	r.t.Fatalf("%s\n%s\n%v", strings.Join(r.cluster.Ledger.sofar(), "\n"), r.cluster.Timeline, err)
 }
 
-// leader is who leads the clients' queue.
+// leader returns the broker that leads the clients' queue.
 func (r *run) leader(without ...*Broker) *Broker {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, recoverTime)
@@ -157,14 +157,14 @@ func (r *run) leader(without ...*Broker) *Broker {
 	return b
 }
 
-// mirror is one that does not lead.
+// mirror returns a broker that does not lead the clients' queue.
 func (r *run) mirror() *Broker {
 	r.t.Helper()
 	mirrors := r.cluster.Mirrors(r.leader())
 	return mirrors[r.random.IntN(len(mirrors))]
 }
 
-// play plays a fault.
+// play injects a fault and repairs it after the given time.
 func (r *run) play(f Fault, victim *Broker, lasts time.Duration) Outcome {
 	r.t.Helper()
 	o, err := r.load.Play(r.ctx, f, victim, lasts)
@@ -184,7 +184,7 @@ func (r *run) wait(d time.Duration) {
 	}
 }
 
-// judge drains the queue and fails on anything that was promised not to be.
+// judge drains the queue and fails the test on any broken guarantee.
 func (r *run) judge() Counts {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, 2*recoverTime)

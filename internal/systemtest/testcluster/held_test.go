@@ -10,9 +10,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// A leader that had lost everybody gave back what their clients had. Those entries
-// were committed once the links were there again, and all clients of living brokers
-// got once more what they had. In-memory queues of the living were deleted then, too.
+// Regression test: a leader that had lost all peers requeued the messages that their clients held.
+// Those entries were committed when the links came back, so clients of healthy brokers got their
+// messages twice. The in-memory queues of healthy brokers were deleted too.
 func TestWhatClientsHaveStaysTheirsWhenAllLinksBreak(t *testing.T) {
 	const queue, messages = "held", 10
 	r := startBrokers(t, directory(t), 3)
@@ -35,7 +35,7 @@ func TestWhatClientsHaveStaysTheirsWhenAllLinksBreak(t *testing.T) {
 			select {
 			case d = <-deliveries:
 				if string(d.Body) != want || d.Redelivered {
-					r.fail(fmt.Errorf("delivered is %q (redelivered %v), want %q", d.Body, d.Redelivered, want))
+					r.fail(fmt.Errorf("received %q (redelivered %v), want %q", d.Body, d.Redelivered, want))
 				}
 			case <-time.After(recoverTime):
 				r.fail(fmt.Errorf("%q is not delivered", want))

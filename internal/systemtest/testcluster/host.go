@@ -8,18 +8,18 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Host is a place for one broker with a network of its own. Clients are on the broker's
-// host, and reach it over loopback.
+// Host is a separate network environment for one broker. The broker's clients run on the same host
+// and reach it over loopback.
 type Host struct {
-	// Address is the one at which other hosts reach it.
+	// Address is the IP address at which other hosts reach this one.
 	Address string
-	// Enter is the command that runs the one behind it on the host.
+	// Enter is the command prefix that runs a program on the host.
 	Enter []string
-	// Dial connects from there.
+	// Dial connects from the host.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// hostAddresses are those of each host's broker: AMQP, HTTP and backbone.
+// hostAddresses returns the AMQP, HTTP and backbone addresses of each host's broker.
 func hostAddresses(hosts []Host) (addresses []string) {
 	for _, h := range hosts {
 		addresses = append(addresses, "127.0.0.1:5672", "127.0.0.1:15672", net.JoinHostPort(h.Address, "6222"))
@@ -27,21 +27,22 @@ func hostAddresses(hosts []Host) (addresses []string) {
 	return addresses
 }
 
-// Move has the next Launch start the broker on another host, where its clients go at once.
+// Move assigns the broker to another host from the next Launch on. Its clients dial from that host
+// immediately.
 func (b *Broker) Move(to Host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.host = to
 }
 
-// host is the host of now, the zero Host for this machine.
+// host returns the broker's current host; the zero Host means this machine.
 func (b *Broker) host() Host {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.host
 }
 
-// dial connects from where the broker's clients are.
+// dial connects from the broker's host.
 func (b *Broker) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if host := b.host(); host.Dial != nil {
 		return host.Dial(ctx, network, address)
@@ -49,14 +50,14 @@ func (b *Broker) dial(ctx context.Context, network, address string) (net.Conn, e
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// Dial makes a client's connection.
+// Dial opens an AMQP connection to the broker.
 func (b *Broker) Dial(config amqp.Config) (*amqp.Connection, error) {
 	config.Dial = func(network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), dialTime)
 		defer cancel()
 		connection, err := b.dial(ctx, network, address)
 		if err == nil {
-			err = connection.SetDeadline(time.Now().Add(dialTime)) // The library lifts it after the handshake.
+			err = connection.SetDeadline(time.Now().Add(dialTime)) // The library clears it after the handshake.
 		}
 		return connection, err
 	}

@@ -14,32 +14,32 @@ import (
 )
 
 const (
-	// joinGroups are the queue groups that brokers get their share of, each with a queue that is
-	// worked on and one that waits.
+	// joinGroups is the number of queue groups that the brokers share. Each has one active queue and
+	// one queue with a backlog.
 	joinGroups = 5
 	joinCopies = 3
-	// joinRate is the publishes a second of all clients of the first three brokers.
+	// joinRate is the total publish rate, per second, on the first three brokers.
 	joinRate = 2000
-	// joinedRate is those of each publisher at a broker that has joined.
+	// joinedRate is the rate of each publisher on a broker that has joined.
 	joinedRate = 10
-	// longestPublish is what a publish may take while brokers join and queue groups move, on top of what it
-	// took before: a machine that is busy with other things is not the brokers' fault.
+	// longestPublish is the extra latency allowed for a publish while brokers join and copies of
+	// groups move. It is added to a measured baseline, so that a busy machine does not fail the test.
 	longestPublish = time.Second
-	// lookPause is between two looks at the cluster, which cost the brokers time.
+	// lookPause is the interval for polling the cluster's status, which costs the brokers time.
 	lookPause = 100 * time.Millisecond
 )
 
-var joins = flag.Int("joins", 0, "how often to have two brokers join three; 0 does not")
+var joins = flag.Int("joins", 0, "how often two brokers join three; 0 skips the test")
 
-// joinArguments have each queue go to the group with the fewest.
+// joinArguments place each queue in the group with the fewest queues.
 var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
 
 // A fourth and a fifth broker join three under load. Each gets its share of the queue groups and
-// serves clients of its own. Brokers are killed meanwhile, and come back: one that has just begun to
-// join, one that gets a copy of a group at the moment, and one that gives a copy away.
+// serves its own clients. Meanwhile the test kills and restarts a broker that has just begun to
+// join, a broker that is receiving a copy of a group, and a broker that is sending one.
 func TestBrokersJoinUnderLoad(t *testing.T) {
 	if *joins == 0 {
-		t.Skip("skipped: played with -joins N (make members)")
+		t.Skip("skipped: runs with -joins N (make members)")
 	}
 	for round := range *joins {
 		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestBrokersJoinUnderLoad(t *testing.T) {
 				j.settles(fourth)
 			})
 			if s.Publish.Length > longestPublish+before.Publish.Length {
-				j.fail(fmt.Errorf("a publish takes %v while a broker joins, and %v before", s.Publish.Length, before.Publish.Length))
+				j.fail(fmt.Errorf("a publish took %v while a broker joined, too far above the baseline of %v", s.Publish.Length, before.Publish.Length))
 			}
 			j.play(Killed, j.leader(), time.Second)
 
@@ -86,11 +86,11 @@ func TestBrokersJoinUnderLoad(t *testing.T) {
 // joining is a cluster that brokers join.
 type joining struct {
 	*run
-	waiting []string // queues whose messages nobody consumes
+	waiting []string // queues with a backlog and no consumers
 	each    uint64   // messages in each of them
 }
 
-// startJoining starts three brokers, with clients for a queue of each group, and messages that wait in another.
+// startJoining starts three brokers. Each group gets one queue with clients and one with a backlog.
 func startJoining(t *testing.T) *joining {
 	t.Helper()
 	j := &joining{
@@ -116,7 +116,7 @@ func startJoining(t *testing.T) *joining {
 		})
 	}
 	if len(groups) != joinGroups {
-		j.fail(fmt.Errorf("the queues are in the groups %v", groups))
+		j.fail(fmt.Errorf("the queues are in the groups %v, want every group used", groups))
 	}
 	for _, queue := range j.waiting {
 		f, err := j.cluster.StartFlood(FloodConfig{
@@ -146,7 +146,7 @@ func (j *joining) join() *Broker {
 	return b
 }
 
-// during returns how long clients stood still while something happened.
+// during calls happens and returns how long clients stalled meanwhile.
 func (j *joining) during(what string, happens func()) StandStill {
 	j.t.Helper()
 	j.load.Begin()
@@ -156,8 +156,8 @@ func (j *joining) during(what string, happens func()) StandStill {
 	return s
 }
 
-// settles waits until a broker that has joined serves clients, and all have their share of the queue
-// groups; then it gets clients of its own.
+// settles waits until a new broker is ready and all brokers have their share of the queue groups.
+// It then starts clients on the new broker.
 func (j *joining) settles(b *Broker) {
 	j.t.Helper()
 	ctx, cancel := context.WithTimeout(j.ctx, recoverTime)
@@ -172,8 +172,8 @@ func (j *joining) settles(b *Broker) {
 	j.must(j.load.Join(ctx, b, joinedRate))
 }
 
-// shared reports whether no group moves, each has its copies and is led by the broker that is to
-// lead it, and no broker has two copies more than another.
+// shared reports whether the cluster is balanced: no copy is moving, each group has all its copies
+// and its preferred leader, and the brokers' copy counts differ by at most one.
 func shared(cluster httpapi.Cluster) bool {
 	copies := make(map[string]int)
 	for _, b := range cluster.Brokers {
@@ -197,7 +197,7 @@ func shared(cluster httpapi.Cluster) bool {
 	return most <= least+1
 }
 
-// state is a broker's among the members, "" for none.
+// state returns a broker's membership state, or "" if it is not a member.
 func state(cluster httpapi.Cluster, b *Broker) string {
 	for _, member := range cluster.Brokers {
 		if member.Name == b.Name {
@@ -207,8 +207,8 @@ func state(cluster httpapi.Cluster, b *Broker) string {
 	return ""
 }
 
-// moves waits until a broker gets a copy of a queue group, and returns the one that leads the group; nil if
-// all have their share before that is seen.
+// moves waits until a broker is receiving a copy of a queue group, and returns that group's leader.
+// It returns nil if the cluster is balanced first.
 func (j *joining) moves(to *Broker) (leader *Broker) {
 	j.t.Helper()
 	j.until("a group moves", func() bool {
@@ -234,7 +234,7 @@ func (j *joining) moves(to *Broker) (leader *Broker) {
 	return leader
 }
 
-// empty has a broker hand out all that waits in a queue.
+// empty consumes a queue's whole backlog through a broker.
 func (j *joining) empty(queue string, b *Broker) {
 	j.t.Helper()
 	ctx, cancel := context.WithTimeout(j.ctx, recoverTime)

@@ -23,18 +23,19 @@ import (
 var joinTimes = flag.Bool("join-times", false, "measure how long a broker takes to join, and what that costs clients")
 
 const (
-	// joinTime bounds what a join or a start may take: no promise, only more than a loaded machine needs.
+	// joinTime is the timeout for a join or a start. It is not a product guarantee, just more than a
+	// loaded machine needs.
 	joinTime = 20 * time.Minute
-	// beforeJoin is for how long clients are counted before a broker joins.
+	// beforeJoin is how long throughput is measured before a broker joins.
 	beforeJoin = 10 * time.Second
-	// diskEach and memoryEach are what a waiting message may take of a broker beside its body. Disks have each body
-	// twice while a log is compacted.
+	// diskEach and memoryEach are a broker's overhead per queued message, in bytes. A disk also holds
+	// each body twice during compaction.
 	diskEach, memoryEach = 200, 300
 	// spareRoom is for everything else.
 	spareRoom = 4 << 30
 )
 
-// backlog is what waits in a cluster when a broker joins.
+// backlog describes the messages that are queued when a broker joins.
 type backlog struct {
 	messages uint64
 	size     int
@@ -56,9 +57,10 @@ func (b backlog) awaitRoom(t *testing.T, dir string) {
 	}
 }
 
-// TestMeasureJoining prints how long a fourth broker takes until it has its share, and how many messages clients of the
-// others pass meanwhile beside those with a process of the same kind that is idle; then how long a broker with all
-// that waits takes to start, and what memory it has. Nothing about the times fails it; what is lost or doubled does.
+// TestMeasureJoining prints how long a fourth broker takes to get its share. It compares the other
+// brokers' throughput during the join with their throughput beside an idle fourth process. It then
+// prints the startup time and memory of a broker with the whole backlog. Only lost or duplicated
+// messages fail the test, not timings.
 func TestMeasureJoining(t *testing.T) {
 	if !*joinTimes {
 		t.Skip("skipped: measures with -join-times (make joining)")
@@ -77,7 +79,7 @@ func TestMeasureJoining(t *testing.T) {
 	}
 }
 
-// fill has messages wait in a queue of each group.
+// fill publishes the backlog to one queue in each group.
 func (r *run) fill(b backlog) {
 	r.t.Helper()
 	if b.messages == 0 {
@@ -95,7 +97,8 @@ func (r *run) fill(b backlog) {
 	}
 }
 
-// measureJoin returns how long a broker takes to join, and the confirms a second before and meanwhile.
+// measureJoin returns how long a broker takes to join, and the confirm rates before and during the
+// join.
 func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, joinTime)
@@ -134,8 +137,8 @@ func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 	return took, idle, meanwhile
 }
 
-// measureStart stops a broker, and returns how long it takes to serve again, and the memory that it needs then:
-// what Go's collector leaves.
+// measureStart restarts a broker. It returns the time until the broker serves again, and its live
+// heap after garbage collection.
 func (r *run) measureStart(b *Broker) (took time.Duration, memory int64) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.ctx, joinTime)
@@ -165,7 +168,7 @@ func (r *run) liveHeap(ctx context.Context, profiler string) (live int64) {
 		}
 	}
 	if live == 0 {
-		r.fail(errors.New("the profiler does not tell the heap"))
+		r.fail(errors.New("the profiler reports no heap size"))
 	}
 	return live
 }

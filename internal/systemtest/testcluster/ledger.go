@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// message names a message: its publisher and the publisher's own count from 1.
+// message identifies a message by its publisher and a sequence number from 1.
 type message struct {
 	publisher int
 	seq       uint32
@@ -21,8 +21,8 @@ func (m message) String() string {
 // bodyHead is the part of a body that names the message.
 const bodyHead = 8
 
-// encode is the message's body. Its bytes follow from its name, so that a body
-// that was mixed up is noticed.
+// encode returns the message's body. All bytes derive from the message's identity, so that decode
+// detects a mixed-up body.
 func (m message) encode(size int) []byte {
 	body := make([]byte, max(size, bodyHead))
 	binary.BigEndian.PutUint32(body, uint32(m.publisher))
@@ -35,7 +35,7 @@ func (m message) encode(size int) []byte {
 
 func decode(body []byte) (message, error) {
 	if len(body) < bodyHead {
-		return message{}, fmt.Errorf("body of %d bytes", len(body))
+		return message{}, fmt.Errorf("the body of %d bytes is too short", len(body))
 	}
 	m := message{int(binary.BigEndian.Uint32(body)), binary.BigEndian.Uint32(body[4:])}
 	for k := bodyHead; k < len(body); k++ {
@@ -46,13 +46,13 @@ func decode(body []byte) (message, error) {
 	return m, nil
 }
 
-// record is what is known of a message. 20 bytes; a run of hours has millions.
+// record is the history of one message. It takes only 20 bytes, since a long run has millions.
 type record struct {
 	published uint32 // ms since the start
 	delivered uint32 // ms since the start, of the last delivery
 	from, to  int32  // the connections that published it and that got it last
 	fate      fate
-	count     uint8 // deliveries, 255 for more
+	count     uint8 // deliveries, capped at 255
 }
 
 type fate uint8
@@ -63,7 +63,7 @@ const (
 	nacked
 )
 
-// interval is a time in which a broker was not well. until is 0 while it lasts.
+// interval is a period in which a broker was unhealthy. until is 0 while it lasts.
 type interval struct{ from, until time.Duration }
 
 // link is one connection of a client to a broker.
@@ -73,47 +73,47 @@ type link struct {
 	last   map[int]uint32 // by publisher: the newest message that came in order
 }
 
-// Ledger knows what clients published and what they were told, and finds what
-// should not be. It may be used from many goroutines.
+// Ledger records the clients' publishes, confirms and deliveries, and detects broken guarantees. It
+// is safe for concurrent use.
 type Ledger struct {
 	timeline *Timeline
 	mu       struct {
 		sync.Mutex
 		records [][]record // by publisher, by seq-1
 		links   []*link
-		faults  [][]interval // by broker; the last are those of links between brokers that are well
-		// resumed is when a broker went on that had been paused, if that was its
-		// last fault; 0 else.
+		faults  [][]interval // by broker; the last element is for links between healthy brokers
+		// resumed is the time at which each broker resumed, if its last fault was a pause; else 0.
 		resumed  []time.Duration
 		counts   Counts
 		problems []string
-		// suspected are the first of Counts.Suspected. They are problems unless a leader handsOver.
+		// suspected describes the first cases of Counts.Suspected. They are problems unless handsOver
+		// is set.
 		suspected []string
 		handsOver bool
 	}
 }
 
-// Counts sums a ledger up.
+// Counts summarizes a ledger.
 type Counts struct {
 	Published, Confirmed, Nacked, Delivered int
-	// Returned were delivered again, as they should: the first time it was to a
-	// client of a broker that was not well.
+	// Returned counts legitimate redeliveries: the earlier delivery went to a client of an unhealthy
+	// broker.
 	Returned int
-	// Flagged came with the redelivered flag.
+	// Flagged counts deliveries with the redelivered flag.
 	Flagged int
-	// Unflagged came again without the flag, or late after newer ones, since
-	// the broker that gave them out died. AMQP lets a broker not know.
+	// Unflagged counts repeated or out-of-order deliveries that lacked the flag because the broker
+	// that first delivered them died. AMQP allows this.
 	Unflagged int
 
-	// Suspected came with the flag, but first and with all brokers well. Where a leader hands over to
-	// another, that is what was on its way to one of several consumers.
+	// Suspected counts first deliveries that had the flag although all brokers were healthy. A
+	// leadership transfer causes this for messages in flight to one of several consumers.
 	Suspected int
 
-	// Late came to a client of a broker that was ill and is well again, from
-	// before, when others had it already.
+	// Late counts old deliveries that reached a client of a recovered broker after another client had
+	// received the message.
 	Late int
 
-	// What should be 0: see the package comment.
+	// These counts must be 0; see the package comment.
 	Lost, Doubled, Reordered, Damaged, NackedLiving, Unconfirmed int
 }
 
@@ -122,7 +122,7 @@ func (c Counts) bad() int {
 }
 
 func (c Counts) String() string {
-	return fmt.Sprintf("%d published, %d confirmed, %d delivered, %d given out again, %d came flagged, %d of them for nothing, %d late without a flag, %d late from before a fault, %d nacked; "+
+	return fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged, %d of them needlessly, %d late without a flag, %d late from before a fault, %d nacked; "+
 		"lost %d, doubled %d, reordered %d, damaged %d, nacked by living brokers %d, never confirmed %d",
 		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Unflagged, c.Late, c.Nacked,
 		c.Lost, c.Doubled, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
@@ -134,15 +134,15 @@ func newLedger(timeline *Timeline, brokers int) *Ledger {
 	return l
 }
 
-// joined enters another broker, the last one.
+// joined adds a broker after the existing ones.
 func (l *Ledger) joined() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	brokers := len(l.mu.faults) - 1 // Behind them are the links between them.
+	brokers := len(l.mu.faults) - 1 // The last element is for the links.
 	l.mu.faults, l.mu.resumed = slices.Insert(l.mu.faults, brokers, nil), slices.Insert(l.mu.resumed, brokers, 0)
 }
 
-// faulted says that a broker is not well from now on.
+// faulted records that a broker is unhealthy from now on.
 func (l *Ledger) faulted(broker int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,7 +156,7 @@ func (l *Ledger) faulted(broker int) {
 	l.mu.faults[broker] = append(faults, interval{from: now})
 }
 
-// healed says that what made a broker unwell is over.
+// healed records the end of a broker's fault.
 func (l *Ledger) healed(broker int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,21 +165,22 @@ func (l *Ledger) healed(broker int) {
 	}
 }
 
-// goesOn says that a broker goes on, that was paused and nothing else.
+// goesOn records that a broker resumes after a pause that was its only fault.
 func (l *Ledger) goesOn(broker int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.resumed[broker] = l.timeline.now()
 }
 
-// well reports whether a broker had no fault from a time on. REQUIRES: mu held.
+// well reports whether a broker had no fault since the given time. REQUIRES: mu held.
 func (l *Ledger) well(broker int, since time.Duration) bool {
 	faults := l.mu.faults[broker]
 	n := len(faults)
 	return n == 0 || faults[n-1].until != 0 && faults[n-1].until < since
 }
 
-// allWell reports whether no broker and no link had a fault from a time on. REQUIRES: mu held.
+// allWell reports whether no broker and no link had a fault since the given time. REQUIRES: mu
+// held.
 func (l *Ledger) allWell(since time.Duration) bool {
 	for b := range l.mu.faults {
 		if !l.well(b, since) {
@@ -189,14 +190,14 @@ func (l *Ledger) allWell(since time.Duration) bool {
 	return true
 }
 
-// leadersHandOver says that leaders hand over to others though all brokers are well.
+// leadersHandOver records that leadership may be transferred while all brokers are healthy.
 func (l *Ledger) leadersHandOver() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.handsOver = true
 }
 
-// publisher enters a publisher and returns its number.
+// publisher registers a publisher and returns its number.
 func (l *Ledger) publisher() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -204,7 +205,7 @@ func (l *Ledger) publisher() int {
 	return len(l.mu.records) - 1
 }
 
-// connected enters a client's connection to a broker and returns its number.
+// connected registers a client's connection to a broker and returns its number.
 func (l *Ledger) connected(broker int) int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -212,19 +213,18 @@ func (l *Ledger) connected(broker int) int32 {
 	return int32(len(l.mu.links) - 1)
 }
 
-// disconnected says that a connection is gone: what it was not told it is never
-// told.
+// disconnected records that a connection is gone, so its pending confirms will never arrive.
 func (l *Ledger) disconnected(connection int32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := l.mu.links[connection]
 	k.broken = true
 	if l.well(k.broker, l.timeline.now()) {
-		l.problem("a client's connection to b%d, which is well, is gone", k.broker+1)
+		l.problem("a client lost its connection to the healthy broker b%d", k.broker+1)
 	}
 }
 
-// publish enters a message that is about to be published.
+// publish records a message that is about to be published.
 func (l *Ledger) publish(publisher int, connection int32) message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -235,7 +235,7 @@ func (l *Ledger) publish(publisher int, connection int32) message {
 	return message{publisher, uint32(len(l.mu.records[publisher]))}
 }
 
-// confirm enters what a publisher was told, and returns when it published the message.
+// confirm records an ack or nack, and returns the time at which the message was published.
 func (l *Ledger) confirm(m message, ack bool) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -249,14 +249,14 @@ func (l *Ledger) confirm(m message, ack bool) time.Duration {
 	l.mu.counts.Nacked++
 	if l.well(l.mu.links[r.from].broker, millis(r.published)) {
 		l.mu.counts.NackedLiving++
-		l.problem("%v was nacked by b%d, which was well", m, l.mu.links[r.from].broker+1)
+		l.problem("%v was nacked by b%d, which was healthy", m, l.mu.links[r.from].broker+1)
 	}
 	return millis(r.published)
 }
 
 func millis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// deliver enters a delivery.
+// deliver records a delivery.
 func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 	m, err := decode(body)
 	l.mu.Lock()
@@ -277,7 +277,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 	case redelivered && l.allWell(millis(r.published)):
 		l.mu.counts.Suspected++
 		if len(l.mu.suspected) < 10 {
-			l.mu.suspected = append(l.mu.suspected, fmt.Sprintf("%9.3f  %v came redelivered to b%d, but first and with all brokers well", now.Seconds(), m, to.broker+1))
+			l.mu.suspected = append(l.mu.suspected, fmt.Sprintf("%9.3f  %v was flagged redelivered on its first delivery, at b%d, with all brokers healthy", now.Seconds(), m, to.broker+1))
 		}
 	case redelivered:
 	case m.seq > to.last[m.publisher]:
@@ -286,7 +286,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 		l.mu.counts.Reordered++
 		l.problem("%v came to b%d after message %d", m, to.broker+1, to.last[m.publisher])
 	default:
-		// It may have been given to a client that died before it had it.
+		// The message may have been sent to a client whose broker failed before it arrived.
 		if l.well(to.broker, now) {
 			l.mu.counts.Unflagged++
 		}
@@ -295,22 +295,22 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 	r.count = uint8(min(int(r.count)+1, 255))
 }
 
-// again judges a delivery that is not a message's first. REQUIRES: mu held.
+// again checks a repeated delivery. REQUIRES: mu held.
 func (l *Ledger) again(m message, r *record, to *link, connection int32, redelivered bool) {
 	had, since := l.mu.links[r.to], millis(r.delivered)
-	// A client of a broker that was paused reads late what it was sent early:
-	// what was published before may come until then.
+	// A client of a paused broker may receive an old delivery late. So the receiving broker must have
+	// been healthy ever since the publish.
 	if l.well(had.broker, since) && l.well(to.broker, millis(r.published)) {
 		l.mu.counts.Doubled++
-		l.problem("%v came to b%d (connection %d, redelivered %t), but b%d (connection %d) has it since %.3f (published %.3f) and is well",
+		l.problem("%v came to b%d (connection %d, redelivered %t), but b%d (connection %d) has held it since %.3f (published %.3f) and is healthy",
 			m, to.broker+1, connection, redelivered, had.broker+1, r.to, since.Seconds(), millis(r.published).Seconds())
 		return
 	}
-	// Clients are not paused: they had read what their broker had sent before it
-	// was. What it sends since is not what others have got meanwhile.
+	// Clients are not paused, so they have read everything that their broker sent before its pause.
+	// After resuming, the broker must not send messages that other clients got meanwhile.
 	if went := l.mu.resumed[to.broker]; went > since && l.well(had.broker, since) {
 		l.mu.counts.Doubled++
-		l.problem("%v came to b%d (connection %d, redelivered %t), which goes on since %.3f, but b%d (connection %d) has it since %.3f and is well",
+		l.problem("%v came to b%d (connection %d, redelivered %t), which resumed at %.3f, but b%d (connection %d) has held it since %.3f and is healthy",
 			m, to.broker+1, connection, redelivered, went.Seconds(), had.broker+1, r.to, since.Seconds())
 		return
 	}
@@ -324,15 +324,15 @@ func (l *Ledger) again(m message, r *record, to *link, connection int32, redeliv
 	}
 }
 
-// problem is called with mu held.
+// problem records a broken guarantee. REQUIRES: mu held.
 func (l *Ledger) problem(format string, args ...any) {
 	if len(l.mu.problems) < 20 {
 		l.mu.problems = append(l.mu.problems, fmt.Sprintf("%9.3f  %s", l.timeline.now().Seconds(), fmt.Sprintf(format, args...)))
 	}
 }
 
-// outstanding is how many messages were confirmed, or may yet be, and were not
-// delivered.
+// outstanding counts the confirmed messages that are not delivered yet, and the messages that still
+// await a confirm.
 func (l *Ledger) outstanding() (undelivered, unconfirmed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -350,14 +350,14 @@ func (l *Ledger) outstanding() (undelivered, unconfirmed int) {
 	return undelivered, unconfirmed
 }
 
-// delivered is the number of deliveries so far.
+// delivered returns the number of deliveries so far.
 func (l *Ledger) delivered() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.counts.Delivered
 }
 
-// Judge says, after everything was consumed, what was not as promised.
+// Judge returns the counts and the broken guarantees. Call it after everything is consumed.
 func (l *Ledger) Judge() (Counts, []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -384,7 +384,7 @@ func (l *Ledger) Judge() (Counts, []string) {
 	return l.mu.counts, problems
 }
 
-// sofar is what was found before the end.
+// sofar returns the counts and problems found so far.
 func (l *Ledger) sofar() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// The ledger is what all other tests here rest on: it has to find what it is
-// there to find.
+// All other tests here rely on the ledger, so it must detect every kind of violation.
 func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
 	publish := func(l *Ledger, n int) []message {
 		p, at := l.publisher(), l.connected(0)
@@ -20,7 +19,7 @@ func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
 	cases := []struct {
 		name string
 		play func(*Ledger)
-		want Counts // only the bad ones and Returned
+		want Counts // only the violations and Returned
 	}{
 		{"all is well", func(l *Ledger) {
 			for _, m := range publish(l, 3) {
@@ -92,10 +91,10 @@ func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
 				NackedLiving: got.NackedLiving, Unconfirmed: got.Unconfirmed, Returned: got.Returned,
 			}
 			if only != c.want {
-				t.Errorf("found %v", got)
+				t.Errorf("the ledger counted %v, want the violations of %v", got, c.want)
 			}
 			if (c.want.bad() > 0) != (len(problems) > 0) {
-				t.Errorf("said %s", strings.Join(problems, "\n"))
+				t.Errorf("want problems if and only if there are violations, got: %s", strings.Join(problems, "\n"))
 			}
 		})
 	}

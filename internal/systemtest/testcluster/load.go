@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// firstTime is how long the clients may take until each had something.
+	// firstTime is the timeout for each client's first confirm or delivery.
 	firstTime = 30 * time.Second
-	// drainTime is how long nothing may come before what is missing is lost.
+	// drainTime is how long Drain waits without a delivery before missing messages count as lost.
 	drainTime = 10 * time.Second
-	// probePause is how long the probe of the disk pauses.
+	// probePause is the pause between two writes of the disk probe.
 	probePause = 10 * time.Millisecond
 )
 
@@ -27,27 +27,26 @@ const (
 // broker for each queue.
 type LoadConfig struct {
 	Queue string
-	// Also are further queues.
+	// Also lists additional queues.
 	Also      []string
 	Arguments amqp.Table
 	Rate      int // messages a second of each publisher
 	Window    int // unconfirmed messages of each publisher
-	Size      int // of bodies at the mean, in bytes
-	// Probe is a directory on the brokers' disk where a file is written and synced
-	// all the time, to know how long the disk alone makes anybody wait; "" does
-	// without.
+	Size      int // mean body size in bytes
+	// Probe, if set, is a directory on the brokers' disk. The load continuously writes and syncs a
+	// file there, to measure the stalls that the disk alone causes.
 	Probe string
 	Seed  uint64
 }
 
-// Load is running clients.
+// Load is a set of running clients.
 type Load struct {
 	cluster    *Cluster
 	config     LoadConfig
 	cancel     context.CancelFunc
 	quiet      chan struct{}
 	wait       sync.WaitGroup
-	begin      func(b *Broker, rate int) // starts the clients of one
+	begin      func(b *Broker, rate int) // starts one broker's clients
 	publishers []*publisher
 	consumers  []*consumer
 	disk       *meter
@@ -101,7 +100,7 @@ func (l *Load) Join(ctx context.Context, b *Broker, rate int) error {
 	return l.AwaitFlow(ctx, 0, b)
 }
 
-// Leave expects nothing more of the clients of a broker that is gone for good.
+// Leave stops tracking the clients of a broker that was removed permanently.
 func (l *Load) Leave(b *Broker) {
 	for i := len(l.publishers) - 1; i >= 0; i-- {
 		if l.publishers[i].broker == b {
@@ -110,7 +109,7 @@ func (l *Load) Leave(b *Broker) {
 	}
 }
 
-// meters are those of the publishers and the consumers of some brokers.
+// meters returns the meters of the given brokers' publishers and consumers.
 func (l *Load) meters(of []*Broker) (confirms, deliveries []*meter) {
 	for i, p := range l.publishers {
 		if contains(of, p.broker) {
@@ -127,14 +126,13 @@ func probe(ctx context.Context, f *os.File, m *meter) {
 	defer f.Close()
 	for base.Sleep(ctx, probePause) == nil {
 		if _, err := f.WriteAt(make([]byte, 4<<10), 0); err != nil || f.Sync() != nil {
-			return // It only measures.
+			return // The probe only measures, so its errors don't fail the test.
 		}
 		m.event()
 	}
 }
 
-// AwaitFlow returns when the clients of brokers have each had a confirm or a
-// message since a time.
+// AwaitFlow waits until each client of the brokers has had a confirm or a delivery after since.
 func (l *Load) AwaitFlow(ctx context.Context, since time.Duration, brokers ...*Broker) error {
 	for {
 		var still string
@@ -148,12 +146,12 @@ func (l *Load) AwaitFlow(ctx context.Context, since time.Duration, brokers ...*B
 			return nil
 		}
 		if err := base.Sleep(ctx, poll); err != nil {
-			return fmt.Errorf("testcluster: clients stand still: %s, now %.3f: %w", still, l.cluster.Timeline.now().Seconds(), err)
+			return fmt.Errorf("testcluster: clients are stalled: %s, now %.3f: %w", still, l.cluster.Timeline.now().Seconds(), err)
 		}
 	}
 }
 
-// Begin starts to measure stand-stills.
+// Begin starts measuring stalls.
 func (l *Load) Begin() {
 	l.disk.begin()
 	for i := range l.publishers {
@@ -162,12 +160,12 @@ func (l *Load) Begin() {
 	}
 }
 
-// StandStill is the longest that a client stood still.
+// StandStill holds the longest stalls that clients saw.
 type StandStill struct {
 	Confirms, Deliveries Gap
 	// Publish is the longest that a publish waited for its confirm.
 	Publish Gap
-	// Disk is the longest that the probe stood still, whatever the brokers did.
+	// Disk is the longest stall of the disk probe, which is independent of the brokers.
 	Disk Gap
 }
 
@@ -181,7 +179,7 @@ func (s StandStill) String() string {
 	return text
 }
 
-// End returns the longest stand-still since Begin of a client of the brokers.
+// End returns the longest stalls of the given brokers' clients since Begin.
 func (l *Load) End(living ...*Broker) StandStill {
 	s := StandStill{Disk: l.disk.end()}
 	confirms, deliveries := l.meters(living)
@@ -195,7 +193,7 @@ func (l *Load) End(living ...*Broker) StandStill {
 	return s
 }
 
-// LastConfirm is when a broker's publisher got its newest confirm.
+// LastConfirm returns when a broker's publisher got its newest confirm.
 func (l *Load) LastConfirm(b *Broker) (last time.Duration) {
 	confirms, _ := l.meters([]*Broker{b})
 	for _, m := range confirms {
@@ -204,9 +202,8 @@ func (l *Load) LastConfirm(b *Broker) (last time.Duration) {
 	return last
 }
 
-// Drain has the publishers stop, and returns when all that they published has
-// ended and was consumed, or when nothing has come for a long time: the ledger
-// says then what is missing.
+// Drain stops the publishers and waits until all their messages are confirmed and consumed. It
+// gives up after drainTime without a delivery; the ledger then reports the missing messages.
 func (l *Load) Drain(ctx context.Context) error {
 	close(l.quiet)
 	l.cluster.Timeline.Note("publishers stop")
@@ -230,8 +227,7 @@ func (l *Load) Drain(ctx context.Context) error {
 	return l.awaitEmpty(ctx)
 }
 
-// awaitEmpty returns when every broker says that the queues are empty: no message
-// stays behind that nobody can get.
+// awaitEmpty waits until every broker reports empty queues, which proves that no message is stuck.
 func (l *Load) awaitEmpty(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, drainTime)
 	defer stop()

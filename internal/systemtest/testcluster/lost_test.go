@@ -12,12 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// Lost is a broker whose data are gone: it comes back with an empty directory,
-// and an operator has it replaced.
+// Lost is a fault that deletes a broker's data. The broker restarts with an empty directory, and an
+// operator replaces it.
 var Lost = lost("without its data", nil)
 
-// lost is Lost with something else that goes wrong as soon as the broker is a
-// member again, before it has its data.
+// lost is like Lost, but injects a second failure once the broker is a member again and before it
+// has its data.
 func lost(name string, then func(ctx context.Context, c *Cluster, b *Broker) error) Fault {
 	return Fault{
 		name,
@@ -46,7 +46,7 @@ func lost(name string, then func(ctx context.Context, c *Cluster, b *Broker) err
 	}
 }
 
-// replace has another broker take b in as a new member, as soon as it is there.
+// replace asks another broker to admit b as a new member, and retries until that succeeds.
 func (c *Cluster) replace(ctx context.Context, b *Broker) error {
 	for {
 		out, err := exec.CommandContext(ctx, b.binary, "replace", b.Name, "--api", "http://guest:guest@"+c.Mirrors(b)[0].HTTP).CombinedOutput()
@@ -60,8 +60,8 @@ func (c *Cluster) replace(ctx context.Context, b *Broker) error {
 	}
 }
 
-// A broker that has lost its data gets them from the others, and counts again as
-// any: then the others may be lost, one at a time, and it delivers what waited.
+// A broker that has lost its data recovers it from the others and is a full member again. The
+// others can then lose theirs, one at a time, and it still delivers the queued messages.
 func TestABrokerLosesItsData(t *testing.T) {
 	r := start(t, 3, quorum("majority"))
 	bodies := numbered(times(600, 6000), 16<<10)

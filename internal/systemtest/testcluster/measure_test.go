@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// measured is a row of the table of stand-stills.
+// measured is a row of the table of stalls.
 type measured struct {
 	name   string
 	fault  Fault
@@ -34,11 +34,10 @@ func measurements() []measured {
 	}
 }
 
-// TestMeasureStandStills prints, for each fault, the longest time that a client
-// of a living broker got no confirm and no message: the median and the worst of
-// -measure times. "disk alone" is the same of somebody who writes 4 KiB to the
-// same disk and syncs: what the machine had others wait for meanwhile. Nothing
-// about the times fails it; what is lost or doubled does.
+// TestMeasureStandStills prints, for each fault, the longest time that a client of a healthy broker
+// got no confirm or no message: the median and the worst of -measure runs. "disk alone" is the same
+// figure for a probe that writes and syncs 4 KiB on the same disk, and shows the stalls that the
+// machine caused. Only lost or duplicated messages fail the test, not timings.
 func TestMeasureStandStills(t *testing.T) {
 	if *measure == 0 {
 		t.Skip("skipped: measures with -measure N")

@@ -11,7 +11,7 @@ type Gap struct {
 	From   time.Duration // since the start of the run
 }
 
-// max is the longer one, g if they are as long.
+// max returns the longer gap, or g for a tie.
 func (g Gap) max(other Gap) Gap {
 	if other.Length > g.Length {
 		return other
@@ -19,7 +19,7 @@ func (g Gap) max(other Gap) Gap {
 	return g
 }
 
-// meter measures how long a client stands still.
+// meter measures a client's stalls.
 type meter struct {
 	timeline *Timeline
 	mu       struct {
@@ -27,14 +27,14 @@ type meter struct {
 		last    time.Duration // of the newest event
 		any     bool
 		longest Gap
-		slowest Gap // from what an event answers to the event
+		slowest Gap // longest time from a request to its response
 	}
 }
 
-// event notes that something came.
+// event records a sign of progress, such as a delivery.
 func (m *meter) event() { m.eventAfter(m.timeline.now()) }
 
-// eventAfter notes that something came, as the answer to what was asked at a time.
+// eventAfter records the response to a request that was sent at the time asked.
 func (m *meter) eventAfter(asked time.Duration) {
 	now := m.timeline.now()
 	m.mu.Lock()
@@ -44,21 +44,21 @@ func (m *meter) eventAfter(asked time.Duration) {
 	m.mu.slowest = m.mu.slowest.max(Gap{now - asked, asked})
 }
 
-// extend is called with mu held.
+// extend updates the longest gap. REQUIRES: mu held.
 func (m *meter) extend(now time.Duration) {
 	if gap := now - m.mu.last; m.mu.any && gap > m.mu.longest.Length {
 		m.mu.longest = Gap{gap, m.mu.last}
 	}
 }
 
-// begin forgets the gaps before now, but not one that is under way.
+// begin forgets earlier gaps, except for the ongoing one.
 func (m *meter) begin() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.longest, m.mu.slowest = Gap{}, Gap{}
 }
 
-// end returns the longest gap since begin, one that is under way included.
+// end returns the longest gap since begin, including the ongoing one.
 func (m *meter) end() Gap {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,14 +66,14 @@ func (m *meter) end() Gap {
 	return m.mu.longest
 }
 
-// slowest is the longest since begin that something asked for took.
+// slowest returns the longest response time since begin.
 func (m *meter) slowest() Gap {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.slowest
 }
 
-// newest is when the newest event came.
+// newest returns the time of the newest event.
 func (m *meter) newest() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"net/http"
 )
 
-// Mirror is what a group's leader says of one of its mirrors.
+// Mirror is a mirror's status as its group's leader reports it.
 type Mirror struct {
 	Name string `json:"name"`
 	// Lag is how many entries it lacks.
@@ -19,15 +19,14 @@ type Mirror struct {
 	Behind bool `json:"behind"`
 }
 
-// caughtUp is how many entries a mirror may lack that has caught up: what is on
-// the way while clients publish.
+// caughtUp is the largest lag that counts as caught up. It allows for entries in flight while
+// clients publish.
 const caughtUp = 32
 
-// CaughtUp says that the mirror has what its leader has, but for what is on the
-// way.
+// CaughtUp reports whether the mirror has all of its leader's entries that are not in flight.
 func (m Mirror) CaughtUp() bool { return m.Heard && !m.Behind && m.Lag <= caughtUp }
 
-// Mirror asks the leader of a group for its mirror on a broker.
+// Mirror asks b, the leader of a group, for the status of its mirror on another broker.
 func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, error) {
 	var v struct {
 		Groups []struct {
@@ -48,7 +47,7 @@ func (b *Broker) Mirror(ctx context.Context, group uint32, on *Broker) (Mirror, 
 	return Mirror{}, fmt.Errorf("testcluster: %s does not lead group %d", b.Name, group)
 }
 
-// Transfer has a broker lead a group. b is any broker.
+// Transfer transfers a group's leadership to the given broker. b may be any broker.
 func (b *Broker) Transfer(ctx context.Context, group uint32, to *Broker) error {
 	body, err := json.Marshal(map[string]any{"group": group, "to": to.Name})
 	if err != nil {

@@ -8,15 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes has a broker end with us, whatever ends us, and keeps a Ctrl-C of
-// the terminal from it.
+// attributes makes a broker die with this process, and shields it from the terminal's Ctrl-C.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitStop waits until a child to which SIGSTOP was sent has stopped: a thread may be
-// in a call, and write, for as long as it takes to get a processor. It leaves the
-// child's end to who waits for that.
+// awaitStop waits until a child has stopped after SIGSTOP. Until each of its threads has been
+// scheduled, one may still finish a write. awaitStop does not reap the child.
 func awaitStop(pid int) error {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
@@ -26,8 +24,8 @@ func awaitStop(pid int) error {
 	}
 }
 
-// loopback is an address of this machine for one cluster alone: while one of
-// its brokers is down, no other process can take its port.
+// loopback returns a random loopback address for one cluster, so that no other process takes a
+// broker's port while the broker is down.
 func loopback() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
 }

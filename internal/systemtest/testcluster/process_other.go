@@ -6,8 +6,8 @@ import "syscall"
 
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitStop trusts the signal: the faults that can't are Linux' alone.
+// awaitStop does not wait: the faults that depend on it run only on Linux.
 func awaitStop(int) error { return nil }
 
-// loopback is the only address that is sure to be there.
+// loopback returns the only loopback address that is sure to exist.
 func loopback() string { return "127.0.0.1" }

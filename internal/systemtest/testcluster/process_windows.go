@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// Windows knows no such signals: sending one is an error.
+// Windows has no signals to pause and resume a process. Sending these placeholders fails.
 var pauseSignal, resumeSignal = os.Interrupt, os.Interrupt
 
 func attributes() *syscall.SysProcAttr { return nil }

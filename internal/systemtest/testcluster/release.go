@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// BuildRelease builds a commit's broker. Where the clone doesn't have the commit the test is skipped.
+// BuildRelease builds the broker of a commit. It skips the test if a shallow clone lacks the
+// commit.
 func BuildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	const root = "../../.."

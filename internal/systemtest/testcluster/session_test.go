@@ -13,11 +13,11 @@ import (
 // session is a test's own channel beside the clients of the load.
 type session struct {
 	*amqp.Channel
-	// blocked is what connection.blocked and unblocked said.
+	// blocked receives connection.blocked and connection.unblocked.
 	blocked chan amqp.Blocking
 }
 
-// session connects to a broker. The channel confirms.
+// session connects to a broker and opens a channel in confirm mode.
 func (r *run) session(b *Broker) *session {
 	r.t.Helper()
 	connection, err := amqp.Dial(b.URL())
@@ -62,7 +62,7 @@ func (r *run) told(s *session) amqp.Blocking {
 		}
 		r.fail(errors.New("the connection is closed"))
 	case <-ctx.Done():
-		r.fail(errors.New("the client is not told whether it is blocked"))
+		r.fail(errors.New("timed out waiting for connection.blocked or unblocked"))
 	}
 	return amqp.Blocking{}
 }
@@ -76,7 +76,7 @@ func (r *run) drained(b *Broker, queue string) {
 	})
 }
 
-// until waits until something is so.
+// until waits until a condition holds.
 func (r *run) until(what string, is func() bool) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("not within %v: %s", recoverTime, what))

@@ -22,7 +22,7 @@ const (
 	longestStarvedPause = 2 * time.Second
 )
 
-// TestMeasureStarvedBrokers is make starved. The clients run outside the quota, as on another machine.
+// TestMeasureStarvedBrokers implements make starved. The clients run outside the quota, as on another machine.
 func TestMeasureStarvedBrokers(t *testing.T) {
 	if *starved == 0 {
 		t.Skip("skipped: measures with -starved 1m")
@@ -105,7 +105,7 @@ func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
 	return stop
 }
 
-// pin deals the nth loop to a processor. The kernel may leave nearly all processes of a throttled
+// pin pins the nth loop to a processor. The kernel may leave nearly all processes of a throttled
 // group on one processor, and runs would then differ tenfold.
 func pin(t *testing.T, loop *exec.Cmd, n int) {
 	t.Helper()

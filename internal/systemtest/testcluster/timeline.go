@@ -10,8 +10,8 @@ import (
 // timelineBound is the number of events that are kept.
 const timelineBound = 400
 
-// Timeline is what happened in a run, by the monotonic clock since its start.
-// It may be used from many goroutines.
+// Timeline records the events of a run, with monotonic times since its start. It is safe for
+// concurrent use.
 type Timeline struct {
 	start time.Time
 	log   func(string)
@@ -21,15 +21,15 @@ type Timeline struct {
 	}
 }
 
-// newTimeline starts now. log, if any, is told each event at once.
+// newTimeline starts a timeline. log, if not nil, is called with each event.
 func newTimeline(log func(string)) *Timeline {
 	return &Timeline{start: time.Now(), log: log}
 }
 
-// now is the time since the start.
+// now returns the time since the start.
 func (l *Timeline) now() time.Duration { return time.Since(l.start) }
 
-// Note enters an event.
+// Note records an event.
 func (l *Timeline) Note(format string, args ...any) {
 	event := fmt.Sprintf("%9.3f  %s", l.now().Seconds(), fmt.Sprintf(format, args...))
 	l.mu.Lock()
@@ -43,7 +43,7 @@ func (l *Timeline) Note(format string, args ...any) {
 	}
 }
 
-// String is the newest events, a line each.
+// String returns the newest events, one per line.
 func (l *Timeline) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

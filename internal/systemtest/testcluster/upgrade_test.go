@@ -19,8 +19,8 @@ import (
 
 var released = flag.String("released", "", "upgrade a cluster of this release, a commit")
 
-// A cluster of the last release is upgraded broker by broker, under load. While one broker is
-// left of it each leads once, and is lost once.
+// A cluster of the last release is upgraded broker by broker, under load. While one broker still
+// runs the old release, each broker leads once and fails once.
 func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -37,7 +37,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.publishOnce(b[0])
 	r.upgrade(b[0], today)
 	r.changeQueues()
-	r.upgrade(b[0], old) // The way back is still open.
+	r.upgrade(b[0], old) // A rollback is still possible.
 	for _, one := range b[:2] {
 		r.upgrade(one, today)
 	}
@@ -56,7 +56,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
-			return fmt.Errorf("a producer's publish came again after the upgrade, and is there %d times (%v)", left, err)
+			return fmt.Errorf("a publish that was retried after the upgrade is in the queue %d times, want once (%v)", left, err)
 		}
 		return nil
 	}))
@@ -123,7 +123,7 @@ func (r *run) upgrade(b *Broker, binary string) {
 	}, b, 0)
 }
 
-// lead has a broker lead the clients' queue and the topology.
+// lead makes a broker the leader of the clients' queue and of the topology.
 func (r *run) lead(b *Broker) {
 	r.t.Helper()
 	for group := range uint32(2) {
@@ -133,7 +133,7 @@ func (r *run) lead(b *Broker) {
 
 func (r *run) formatLevel(b *Broker) uint64 { return r.describe(b).FormatLevel }
 
-// describe is the cluster as a broker sees it.
+// describe returns the cluster as a broker sees it.
 func (r *run) describe(b *Broker) httpapi.Cluster {
 	r.t.Helper()
 	cluster, err := b.view(r.ctx)
@@ -146,8 +146,8 @@ func (b *Broker) view(ctx context.Context) (cluster httpapi.Cluster, err error) 
 	return cluster, err
 }
 
-// changeQueues declares queues at each broker, durable and not, publishes to them, and
-// deletes them at the next one, under the conditions that clients may have.
+// changeQueues declares durable and transient queues at each broker, publishes to them, and deletes
+// them conditionally through the next broker.
 func (r *run) changeQueues() {
 	r.t.Helper()
 	all := r.cluster.Brokers
@@ -166,12 +166,12 @@ func (r *run) changeQueues() {
 		})
 		var refusal *amqp.Error
 		if !errors.As(err, &refusal) || refusal.Code != amqp.PreconditionFailed {
-			r.fail(fmt.Errorf("%s deletes %s, which is not empty: %v", next.Name, name, err))
+			r.fail(fmt.Errorf("deleting through %s the non-empty queue %s: %v, want 406", next.Name, name, err))
 		}
 		r.must(r.withChannel(next, func(ch *amqp.Channel) error {
 			m, ok, err := ch.Get(name, true)
 			if err != nil || !ok || string(m.Body) != name {
-				return fmt.Errorf("%s has %q (%t, %v) in %s", next.Name, m.Body, ok, err, name)
+				return fmt.Errorf("%s has %q (%t, %v) in %s, want the queue's name as the body", next.Name, m.Body, ok, err, name)
 			}
 			_, err = ch.QueueDelete(name, true, true, false)
 			return err
@@ -179,7 +179,7 @@ func (r *run) changeQueues() {
 	}
 }
 
-// withChannel runs f with a channel of a broker that confirms.
+// withChannel runs f with a channel to b in confirm mode.
 func (r *run) withChannel(b *Broker, f func(*amqp.Channel) error) error {
 	conn, err := amqp.Dial(b.URL())
 	if err != nil {

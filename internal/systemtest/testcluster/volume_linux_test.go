@@ -12,12 +12,11 @@ import (
 	"testing"
 )
 
-// volume is a file system of one broker's own, mounted at its data directory.
+// volume is a separate file system, mounted at one broker's data directory.
 type volume struct {
 	dir string
-	// guard is a process that thaws and unmounts it when we close its standard
-	// input or end, however we end: nothing can end a process that waits for a
-	// frozen file system.
+	// guard is a process that thaws and unmounts the volume when its standard input closes, even if
+	// this process crashes. Nothing can kill a process that waits for a frozen file system.
 	guard *exec.Cmd
 	end   io.Closer
 	mu    struct {
@@ -38,8 +37,8 @@ func mountMemory(t *testing.T, dir string, n int) []*volume {
 	})
 }
 
-// mountDisks mounts volumes that can fill up, and that can hang: file systems
-// of a disk, in a file beside the directory.
+// mountDisks mounts volumes that can fill up and also hang. Each is a disk file system in an image
+// file beside the directory.
 func mountDisks(t *testing.T, dir string, n int) []*volume {
 	t.Helper()
 	return mountEach(t, dir, n, func(at string) error {
@@ -77,7 +76,7 @@ func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*
 			t.Skipf("skipped: file systems can't be mounted here: %v", err)
 		}
 		if err := v.protect(); err != nil {
-			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // The reason is the first error.
+			_ = syscall.Unmount(v.dir, syscall.MNT_DETACH) // The first error matters more.
 			t.Fatal(err)
 		}
 		t.Cleanup(v.close)
@@ -89,7 +88,7 @@ func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*
 // protect starts the guard.
 func (v *volume) protect() (err error) {
 	v.guard = exec.Command("sh", "-c", `read -r _; fsfreeze --unfreeze "$0" 2>/dev/null; umount --lazy "$0"`, v.dir)
-	v.guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A Ctrl-C is not for it.
+	v.guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Shield the guard from Ctrl-C.
 	if v.end, err = v.guard.StdinPipe(); err != nil {
 		return err
 	}
@@ -99,11 +98,10 @@ func (v *volume) protect() (err error) {
 // close unmounts.
 func (v *volume) close() {
 	v.end.Close()
-	_ = v.guard.Wait() // It fails where the test's own end was faster.
+	_ = v.guard.Wait() // Fails if the test's own cleanup came first.
 }
 
-// freeze has every write and fsync wait, without an error, until thaw, as a
-// disk that hangs. What waits is done then.
+// freeze simulates a hung disk: every write and fsync blocks until thaw, and then completes.
 func (v *volume) freeze() error { return v.turn(true) }
 
 func (v *volume) thaw() error { return v.turn(false) }

@@ -5,24 +5,21 @@ import (
 	"sync"
 )
 
-// Mode is what a wire does to the bytes of one direction.
+// Mode says how a wire treats the bytes of one direction.
 type Mode uint8
 
 const (
-	// Passes is a wire in order.
+	// Passes forwards all bytes.
 	Passes Mode = iota
-	// Broken connections are reset, new ones refused. It breaks both
-	// directions whichever of them is set.
+	// Broken resets connections and refuses new ones. Setting it for one direction breaks both.
 	Broken
-	// Silent is a network that loses every packet: nothing arrives, nobody is
-	// told. What was sent arrives when the wire passes again, if the connection
-	// is still there, as TCP would have it.
+	// Silent simulates a network that loses every packet without reporting an error. As with TCP, the
+	// data arrives once the wire passes again, if the connection is still open.
 	Silent
 )
 
-// wire is the way from one broker to another's backbone address. A broker that
-// dials the other end does so through it, and both directions of those
-// connections lie on it.
+// wire is a TCP proxy from one broker to another's backbone address. It carries both directions of
+// the connections that the first broker dials.
 type wire struct {
 	listener net.Listener
 	target   string
@@ -61,8 +58,7 @@ func (w *wire) accept() {
 	}
 }
 
-// join carries a connection. One that is dialed while the wire is silent waits,
-// as its SYN would.
+// join proxies a connection. While the wire is silent, a new connection waits, as its SYN would.
 func (w *wire) join(from net.Conn) {
 	if !w.add(from) {
 		return
@@ -82,7 +78,7 @@ func (w *wire) join(from net.Conn) {
 	both.Wait()
 }
 
-// add takes a connection in, or closes it and returns false.
+// add registers a connection. If the wire is closed or broken, add resets it and returns false.
 func (w *wire) add(c net.Conn) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,8 +97,7 @@ func (w *wire) remove(c net.Conn) {
 	c.Close()
 }
 
-// passes waits until a direction lets bytes through; false when the wire breaks
-// instead.
+// passes waits until a direction lets bytes through. It returns false if the wire breaks instead.
 func (w *wire) passes(there bool) bool {
 	for {
 		w.mu.Lock()
@@ -122,8 +117,7 @@ func (w *wire) passes(there bool) bool {
 	}
 }
 
-// carry copies one direction until an end closes. What was read when the wire
-// fell silent waits until it passes.
+// carry copies one direction until either end closes. It holds data back while the wire is silent.
 func (w *wire) carry(from, to net.Conn, there bool) {
 	defer from.Close()
 	defer to.Close()
@@ -153,20 +147,20 @@ func (w *wire) set(there, back Mode) {
 	}
 }
 
-// announce is called with mu held.
+// announce wakes the goroutines that wait for a change. REQUIRES: mu held.
 func (w *wire) announce() {
 	close(w.mu.changed)
 	w.mu.changed = make(chan struct{})
 }
 
-// reset is called with mu held.
+// reset resets all connections. REQUIRES: mu held.
 func (w *wire) reset() {
 	for c := range w.mu.conns {
 		reset(c)
 	}
 }
 
-// reset closes a connection so that the other end is told by a RST.
+// reset closes a connection with a RST.
 func reset(c net.Conn) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // It is closed in any case.

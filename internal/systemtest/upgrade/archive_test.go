@@ -49,7 +49,7 @@ func unpack(archive, dir string) error {
 			return err
 		}
 		if !filepath.IsLocal(header.Name) {
-			return fmt.Errorf("%s: %q lies outside", archive, header.Name)
+			return fmt.Errorf("%s: the path %q leaves the target directory", archive, header.Name)
 		}
 		path := filepath.Join(dir, header.Name)
 		if header.Typeflag == tar.TypeDir {
@@ -63,7 +63,7 @@ func unpack(archive, dir string) error {
 	}
 }
 
-// unpackFile leaves holes where there are zeros: most of a log is.
+// unpackFile writes a sparse file, since most of a log is zeros.
 func unpackFile(path string, in io.Reader) (err error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err

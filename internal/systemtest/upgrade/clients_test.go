@@ -14,13 +14,13 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 )
 
-// patience is how long anything may take that a broker does by itself.
+// patience is the timeout for a broker's background work.
 const patience = time.Minute
 
 // secret is shared by the brokers of a cluster.
 const secret = "the secret of this test"
 
-// cluster is where clients reach the brokers: host:port of each.
+// cluster holds each broker's AMQP and HTTP address, as host:port.
 type cluster struct{ amqp, http []string }
 
 func dial(address, vhost, name, password string) (*amqp091.Connection, error) {
@@ -28,7 +28,7 @@ func dial(address, vhost, name, password string) (*amqp091.Connection, error) {
 		amqp091.Config{Vhost: vhost, Heartbeat: time.Minute})
 }
 
-// connect returns a channel of a connection of its own, closed when the test ends.
+// connect returns a channel on a new connection that is closed when the test ends.
 func connect(t *testing.T, address, vhost string) *amqp091.Channel {
 	t.Helper()
 	return connectAs(t, address, vhost, "guest", "guest")
@@ -53,7 +53,7 @@ func open(t *testing.T, connection *amqp091.Connection) *amqp091.Channel {
 	return ch
 }
 
-// publish waits for the confirm, and returns whether it was one.
+// publish publishes a message and reports whether it was confirmed rather than nacked.
 func publish(t *testing.T, ch *amqp091.Channel, exchange, key string, p amqp091.Publishing) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -74,7 +74,7 @@ func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	t.Helper()
 	d, found, err := ch.Get(queue, false)
 	if err != nil || !found {
-		t.Fatalf("get from %q: found %t, %v", queue, found, err)
+		t.Fatalf("get from %q: found %t, %v, want a message", queue, found, err)
 	}
 	return d
 }
@@ -93,12 +93,12 @@ func until(t *testing.T, holds func() (bool, string)) {
 		select {
 		case <-again.C:
 		case <-deadline:
-			t.Fatal(what)
+			t.Fatalf("timed out: %s", what)
 		}
 	}
 }
 
-// awaitReady waits until so many messages of a queue are ready.
+// awaitReady waits until a queue has the given number of ready messages.
 func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 	t.Helper()
 	until(t, func() (bool, string) {
@@ -110,7 +110,7 @@ func awaitReady(t *testing.T, ch *amqp091.Channel, queue string, want int) {
 	})
 }
 
-// call is ask for what may not be refused.
+// call is like ask, but fails the test on an error.
 func call(t *testing.T, method, address, path string, body, answer any) {
 	t.Helper()
 	if err := ask(t.Context(), method, address, path, body, answer); err != nil {

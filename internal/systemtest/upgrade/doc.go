@@ -1,10 +1,10 @@
-// Package upgrade proves that today's broker opens what released versions wrote.
+// Package upgrade proves that the current broker opens the data of released versions.
 //
-// A data set is the data directories of one broker, or of a cluster, as a released
-// binary left them, and what its clients know to be in there:
+// A data set holds the data directories that a released binary left for one broker or a cluster,
+// and a manifest of their expected content:
 //
 //	testdata/RELEASE/NAME.tar.gz   b1/…, b2/…, b3/… as in serve --data
-//	testdata/RELEASE/NAME.json     the manifest: see there
+//	testdata/RELEASE/NAME.json     the manifest (see manifest_test.go)
 //
 // The test opens each with this version and compares every message, route, user,
 // producer and setting. After a release, add its new formats to the scenario, write
@@ -12,10 +12,10 @@
 //
 //	make released BINARY=/path/of/mirrormq RELEASE=5636643
 //
-// Its clients are the scenario's. What they expect follows from what they published
-// and were told, never from what a broker read back; the binary itself has to open
-// the data and show the same before anything is kept.
+// The scenario supplies the clients. The manifest is derived from their publishes and confirms,
+// never from data that a broker read back. A data set is kept only if the released binary can
+// itself reopen it and match the manifest.
 //
-// It sees brokers as their clients do, and starts them by broker.Start alone, so
-// that nothing in here depends on how a broker is made.
+// The test sees brokers as clients do, and starts them only through broker.Start, so it does not
+// depend on the broker's internals.
 package upgrade

@@ -15,20 +15,20 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 )
 
-// manifest says what clients know to be in a data set.
+// manifest describes the expected content of a data set.
 type manifest struct {
 	Brokers []string  `json:"brokers"`
-	Ended   time.Time `json:"ended"` // when the last broker did
+	Ended   time.Time `json:"ended"` // when the last broker exited
 	Users   []user    `json:"users"`
-	// Exchanges, and queues with their arguments, can be declared again as they are.
+	// Redeclaring these exchanges, and the queues with their arguments, must succeed.
 	Exchanges []exchange `json:"exchanges"`
-	// Queues are as they are at Ended + soon.
+	// Queues is the state of the queues at Ended + soon.
 	Queues []queueState `json:"queues"`
-	// Later are the queues that are different at Ended + later.
+	// Later lists the queues whose state is different at Ended + later.
 	Later     []queueState `json:"later"`
 	Routes    []route      `json:"routes"`
 	Producers []producer   `json:"producers"`
-	// Gone are the queues that went with their broker, or were deleted.
+	// Gone lists the queues that were deleted or did not outlive their broker.
 	Gone []string `json:"gone"`
 
 	// The data sets of release 0.1.0 have none of the following.
@@ -50,9 +50,9 @@ func (m *manifest) user(name string) *user {
 }
 
 const (
-	// soon is when all short times to live are over, and no long one is.
+	// After soon, all short TTLs have expired and no long one has.
 	soon = time.Minute
-	// later is when every time to live is over, and every producer forgotten.
+	// After later, all TTLs have expired and all producers are forgotten.
 	later = 60 * 24 * time.Hour
 )
 
@@ -88,7 +88,7 @@ type queueState struct {
 
 func (q *queueState) isQuorum() bool { return q.Arguments["x-queue-type"] == "quorum" }
 
-// route says which queues of a vhost get what is published so, and no others do.
+// route describes a publish, and exactly the queues that must receive it.
 type route struct {
 	Vhost    string            `json:"vhost"`
 	Exchange string            `json:"exchange"`
@@ -97,8 +97,8 @@ type route struct {
 	To       []string          `json:"to"`
 }
 
-// producer is an idempotent producer of a queue: a publish with one of the sequences
-// in Had is confirmed and dropped, in New enqueued, and in TooOld nacked.
+// producer is an idempotent producer of a queue. The broker confirms and drops the sequences in
+// Had, enqueues the sequences in New, and nacks the sequences in TooOld.
 type producer struct {
 	User   string  `json:"user,omitempty"` // guest if empty
 	Vhost  string  `json:"vhost"`
@@ -109,20 +109,20 @@ type producer struct {
 	TooOld []int64 `json:"too_old,omitempty"`
 }
 
-// message is a message in words, so that a difference can be read.
+// message is a message in text form, so that differences are readable.
 type message struct {
 	Exchange   string            `json:"exchange,omitempty"`
 	Key        string            `json:"key"`
 	Body       string            `json:"body"`
 	Properties map[string]string `json:"properties,omitempty"`
-	// Redelivered is yes, no, or perhaps: after a kill, for those behind the ones that
-	// a consumer had.
+	// Redelivered is yes, no, or perhaps. After a kill, it is perhaps for the messages that follow
+	// the ones a consumer held.
 	Redelivered string `json:"redelivered"`
-	// Returns is how often it was given back to a quorum queue.
+	// Returns is how often the message was requeued in a quorum queue.
 	Returns int64 `json:"returns,omitempty"`
 }
 
-// arguments are those of a declaration: texts, truths and integers.
+// arguments holds a declaration's arguments: strings, booleans and integers.
 type arguments map[string]any
 
 func (a arguments) table() amqp091.Table {
@@ -131,7 +131,7 @@ func (a arguments) table() amqp091.Table {
 		switch n := value.(type) {
 		case int:
 			value = int64(n)
-		case float64: // as JSON has them
+		case float64: // JSON decodes integers as float64
 			value = int64(n)
 		}
 		table[name] = value
@@ -139,7 +139,7 @@ func (a arguments) table() amqp091.Table {
 	return table
 }
 
-// described puts a message into words.
+// described converts a published message to text form.
 func described(exchange, key string, p amqp091.Publishing) message {
 	m := message{Exchange: exchange, Key: key, Body: bodyInWords(p.Body), Redelivered: "no"}
 	m.Properties = make(map[string]string)
@@ -174,7 +174,7 @@ func described(exchange, key string, p amqp091.Publishing) message {
 	return m
 }
 
-// delivered is described for a message that a broker has given out.
+// delivered converts a delivery to text form.
 func delivered(d amqp091.Delivery) message {
 	m := described(d.Exchange, d.RoutingKey, amqp091.Publishing{
 		Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: d.DeliveryMode,
@@ -194,7 +194,7 @@ func bodyInWords(body []byte) string {
 	return string(body)
 }
 
-// withoutTimes has a word for the time of each death: only the broker knows it.
+// withoutTimes replaces the times in x-death with a placeholder, since only the broker knows them.
 func withoutTimes(deaths any) any {
 	list, _ := deaths.([]any)
 	var without []any
@@ -210,7 +210,7 @@ func withoutTimes(deaths any) any {
 	return without
 }
 
-// inWords tells a header's value with its type on the wire.
+// inWords formats a header's value with its type on the wire.
 func inWords(value any) string {
 	switch v := value.(type) {
 	case nil:

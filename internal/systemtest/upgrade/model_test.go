@@ -10,17 +10,17 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 )
 
-// queue is what the writer expects a queue to have, by RabbitMQ's rules.
+// queue models a queue's expected content, by RabbitMQ's rules.
 type queue struct {
 	vhost, name string
 	arguments   arguments
 	// policyLength is the max-length that a policy sets, 0 for none.
 	policyLength int
-	// letters is where its dead letters end up, nil for nowhere.
+	// letters is the queue that receives its dead letters, or nil.
 	letters  *queue
 	messages []*stored
-	// consumed says that somebody was given something, expiring that the broker takes
-	// messages out, or puts some in, when their time is over.
+	// consumed means that the queue has delivered a message. expiring means that TTLs will remove
+	// messages from it or add dead letters to it.
 	consumed, expiring bool
 }
 
@@ -40,13 +40,13 @@ func (q *queue) number(argument string) (n int, given bool) {
 	return n, given
 }
 
-// maxLength is the limit of the queue's length, 0 for none.
+// maxLength returns the limit of the queue's length, 0 for none.
 func (q *queue) maxLength() int {
 	own, _ := q.number("x-max-length")
 	return cmp.Or(own, q.policyLength)
 }
 
-// put enqueues a message where its priority has it, and makes room for it.
+// put enqueues a message by priority and enforces the length limit.
 func (q *queue) put(m *stored, now time.Time) {
 	if ttl, given := q.number("x-message-ttl"); given {
 		m.expires = now.Add(time.Duration(ttl) * time.Millisecond)
@@ -69,7 +69,7 @@ func (q *queue) put(m *stored, now time.Time) {
 	}
 }
 
-// die moves a message to where dead letters go, with the headers that tell of it.
+// die moves a message to the dead-letter queue and adds the dead-letter headers.
 func (q *queue) die(i int, reason string, now time.Time) {
 	m := *q.messages[i]
 	q.messages = slices.Delete(q.messages, i, i+1)
@@ -105,15 +105,15 @@ func (q *queue) die(i int, reason string, now time.Time) {
 	q.letters.put(&m, now)
 }
 
-// expire has all that is too old at a time die.
+// expire dead-letters the messages that have expired at the time now.
 func (q *queue) expire(now time.Time) {
 	for len(q.messages) > 0 && !q.messages[0].expires.IsZero() && !now.Before(q.messages[0].expires) {
 		q.die(0, "expired", now)
 	}
 }
 
-// state is what the manifest says of the queue. killed says that the brokers did not
-// stop in an orderly way: then nobody knows how much a consumer had.
+// state returns the queue's entry for the manifest. killed means that the brokers did not stop
+// cleanly, so they don't know which messages consumers held.
 func (q *queue) state(killed bool) queueState {
 	state := queueState{Vhost: q.vhost, Name: q.name, Arguments: q.arguments, Messages: []message{}, PolicyLength: q.policyLength}
 	for _, m := range q.messages {
@@ -129,7 +129,7 @@ func (q *queue) state(killed bool) queueState {
 	return state
 }
 
-// copied is an independent copy of queues that refer to one another.
+// copied returns a deep copy of queues that refer to one another.
 func copied(queues []*queue) []*queue {
 	copies := make(map[*queue]*queue)
 	var all []*queue

@@ -12,8 +12,8 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 )
 
-// reader compares what brokers have with a manifest. What it takes it gives back,
-// and it remembers how that changes what is to come.
+// reader compares the brokers' content with a manifest. It requeues every message that it reads,
+// and updates its expectations accordingly.
 type reader struct {
 	t        *testing.T
 	manifest *manifest
@@ -40,14 +40,14 @@ func (r *reader) connect(c cluster) {
 	}
 }
 
-// goOn has it go on with brokers that were stopped and started again.
+// goOn reconnects the reader after the brokers have restarted.
 func (r *reader) goOn(c cluster) {
 	r.connect(c)
 	if len(c.amqp) == 1 {
 		return
 	}
-	// Of brokers that stop at the same time the last have no majority that would take
-	// note of who has nothing any more.
+	// When brokers stop together, the last ones have no majority left to record that their clients
+	// hold no messages.
 	for _, q := range r.queues {
 		for i := range q.Messages {
 			if m := &q.Messages[i]; m.Redelivered == "no" {
@@ -122,9 +122,9 @@ func (r *reader) read(broker int, q *queueState) {
 		}
 	}
 	if d, found, err := ch.Get(q.Name, false); found || err != nil {
-		r.t.Errorf("queue %s in %s has %q behind all there should be: %v", q.Name, q.Vhost, d.Body, err)
+		r.t.Errorf("queue %s in %s has the extra message %q (error: %v), want no more", q.Name, q.Vhost, d.Body, err)
 	}
-	if err := ch.Close(); err != nil { // This gives all of it back.
+	if err := ch.Close(); err != nil { // Closing requeues all messages.
 		r.t.Error(err)
 	}
 }
@@ -138,8 +138,8 @@ func asText(t *testing.T, m message) string {
 	return string(text)
 }
 
-// declareAgain declares all there is with its own arguments, which is refused where
-// the broker has others, and looks for what must be gone.
+// declareAgain redeclares everything, which fails if the broker has different arguments. It also
+// checks that the queues in Gone don't exist.
 func (r *reader) declareAgain() {
 	r.t.Helper()
 	for _, x := range r.manifest.Exchanges {
@@ -161,7 +161,7 @@ func (r *reader) declareAgain() {
 	}
 }
 
-// logIn has every user log in where it may, and nowhere else.
+// logIn checks that each user can log in to exactly the permitted vhosts.
 func (r *reader) logIn() {
 	r.t.Helper()
 	var vhosts []struct{ Name string }
@@ -176,7 +176,7 @@ func (r *reader) logIn() {
 			want, permitted := u.Permissions[vhost.Name]
 			connection, err := dial(r.amqp[i%len(r.amqp)], vhost.Name, u.Name, u.Password)
 			if (err == nil) != permitted {
-				r.t.Errorf("user %s logs in to vhost %q: %v, though permitted is %t", u.Name, vhost.Name, err, permitted)
+				r.t.Errorf("login of user %s to vhost %q: %v, want success: %t", u.Name, vhost.Name, err, permitted)
 			}
 			if err != nil {
 				continue
@@ -190,30 +190,30 @@ func (r *reader) logIn() {
 		}
 		if connection, err := dial(r.amqp[0], "/", u.Name, u.Password+"?"); err == nil {
 			_ = connection.Close()
-			r.t.Errorf("user %s logs in with any password", u.Name)
+			r.t.Errorf("user %s can log in with a wrong password", u.Name)
 		}
 	}
 }
 
-// retry has producers publish again what they are known to have published, and more.
+// retry publishes each producer's known, new and too old sequences.
 func (r *reader) retry() {
 	r.t.Helper()
 	for i, p := range r.manifest.Producers {
 		ch, q := p.connect(r.t, r.manifest, r.amqp[i%len(r.amqp)]), r.queue(p.Vhost, p.Queue)
 		for _, sequence := range p.Had {
 			if !publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
-				r.t.Errorf("%d of %s, which is there, was nacked", sequence, p.Name)
+				r.t.Errorf("the duplicate sequence %d of %s was nacked, want a confirm", sequence, p.Name)
 			}
 		}
 		for _, sequence := range p.New {
 			if !publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
-				r.t.Errorf("%d of %s, which is new, was nacked", sequence, p.Name)
+				r.t.Errorf("the new sequence %d of %s was nacked, want a confirm", sequence, p.Name)
 			}
 			q.Messages = append(q.Messages, described("", p.Queue, p.numbered(sequence)))
 		}
 		for _, sequence := range p.TooOld {
 			if publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
-				r.t.Errorf("%d of %s, which is too old to be known, was confirmed", sequence, p.Name)
+				r.t.Errorf("the too old sequence %d of %s was confirmed, want a nack", sequence, p.Name)
 			}
 		}
 	}
@@ -233,7 +233,7 @@ func (r *reader) follow() {
 	}
 }
 
-// use has queues do what their arguments ask for.
+// use checks that the queues still honor their arguments.
 func (r *reader) use() {
 	r.t.Helper()
 	for i := range r.queues {
@@ -244,7 +244,7 @@ func (r *reader) use() {
 		switch {
 		case q.Arguments["x-overflow"] == "reject-publish":
 			if publish(r.t, ch, "", q.Name, p) {
-				r.t.Errorf("queue %s is full, and took a message", q.Name)
+				r.t.Errorf("the full queue %s accepted a message", q.Name)
 			}
 		case shortened, q.PolicyLength > 0:
 			publish(r.t, ch, "", q.Name, p)
@@ -268,7 +268,7 @@ func (r *reader) use() {
 	}
 }
 
-// giveBackTooOften has a queue's first message leave it by its delivery limit.
+// giveBackTooOften requeues a queue's first message until it exceeds the delivery limit.
 func (r *reader) giveBackTooOften(q *queueState) {
 	r.t.Helper()
 	limit := q.Arguments.table()["x-delivery-limit"].(int64)
@@ -285,7 +285,7 @@ func (r *reader) giveBackTooOften(q *queueState) {
 	q.Messages = q.Messages[1:]
 }
 
-// takeTurns has two consumers at a queue with a single active one.
+// takeTurns attaches two consumers to a queue with a single active consumer.
 func (r *reader) takeTurns(q *queueState) {
 	r.t.Helper()
 	first, second := r.channel(0, q.Vhost), r.channel(len(r.amqp)-1, q.Vhost)

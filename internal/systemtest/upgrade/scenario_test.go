@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// shortTTL is over when a data set is opened, and must not be when its brokers end.
+	// shortTTL must expire after the writing brokers exit and before the data set is opened.
 	shortTTL = 45_000
 	longTTL  = 3_600_000
 	// longestTTL is the highest expiration that a message can have, in milliseconds.
 	longestTTL = 1<<32 - 1
 )
 
-// fill has clients use all that a broker keeps on its disk, under names of one life
-// of the brokers: what is of the first is in checkpoints later, the rest in the log.
+// fill exercises every feature that a broker stores on disk. Names begin with life, which
+// identifies one run of the brokers. The first run's data ends up in checkpoints, the rest in the
+// log.
 func (w *writer) fill(life string) {
 	w.t.Helper()
 	w.properties(life + ".properties")
@@ -45,7 +46,7 @@ func (w *writer) fill(life string) {
 	w.expirations(life)
 }
 
-// goOn has clients use what is there from before.
+// goOn uses the objects that an earlier run created.
 func (w *writer) goOn() {
 	w.t.Helper()
 	for _, q := range slices.Clone(w.queues) {
@@ -70,7 +71,7 @@ func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue
 	return q
 }
 
-// publish publishes what all of the queues get.
+// publish publishes a message that all the given queues receive.
 func (w *writer) publish(exchange, key string, p amqp091.Publishing, to ...*queue) {
 	w.t.Helper()
 	if !publish(w.t, w.channel(to[0].vhost), exchange, key, p) {
@@ -89,8 +90,8 @@ func (w *writer) publishSome(q *queue, n int) {
 	}
 }
 
-// ack takes the first messages of a queue in a transaction: when that is committed
-// they are gone for good.
+// ack acks the first n messages of a queue in a transaction, so that the commit proves that they
+// are gone.
 func (w *writer) ack(q *queue, n int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
@@ -115,8 +116,8 @@ func (w *writer) channelAddress() string {
 	return fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[w.running[w.turn%len(w.running)]].Config.AMQPPort)
 }
 
-// hold has the first messages of a queue be with clients of a broker when it ends:
-// one was got, the others consumed.
+// hold leaves the first n messages of a queue unacked until the broker exits. It takes one with
+// basic.get and the others with a consumer.
 func (w *writer) hold(q *queue, n int) {
 	w.t.Helper()
 	holder := w.running[len(w.running)-1]
@@ -174,8 +175,8 @@ func (w *writer) priorities(name string) {
 	w.hold(q, 2)
 }
 
-// deadLetters has messages die of rejection, in two queues one after the other, and
-// of being returned too often.
+// deadLetters dead-letters some messages by rejecting them in two successive queues, and others by
+// requeuing them too often.
 func (w *writer) deadLetters(life string) {
 	last := w.declare("/", life+".rejected-twice", arguments{}, nil)
 	once := w.declare("/", life+".rejected", arguments{"x-queue-type": "quorum"}, last)
@@ -198,7 +199,7 @@ func (w *writer) deadLetters(life string) {
 	limited.messages[0].returns, limited.messages[0].redelivered = 2, true
 }
 
-// reject has the first messages of a queue die.
+// reject dead-letters the first n messages of a queue.
 func (w *writer) reject(q *queue, reason string, n int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
@@ -212,7 +213,7 @@ func (w *writer) reject(q *queue, reason string, n int) {
 	awaitReady(w.t, ch, q.letters.name, len(q.letters.messages))
 }
 
-// giveBack takes the first message of a queue and returns it, so many times.
+// giveBack gets and requeues the first message of a queue the given number of times.
 func (w *writer) giveBack(q *queue, times int) {
 	w.t.Helper()
 	ch := connect(w.t, w.channelAddress(), q.vhost)
@@ -233,11 +234,12 @@ func (w *writer) lengths(life string) {
 	full := w.declare("/", life+".full", arguments{"x-max-length-bytes": 100, "x-overflow": "reject-publish"}, nil)
 	w.publish("", full.name, amqp091.Publishing{Body: bytes.Repeat([]byte("x"), 100)}, full)
 	if publish(w.t, w.channel("/"), "", full.name, amqp091.Publishing{Body: []byte("too much")}) {
-		w.t.Fatalf("%s took too much", full.name)
+		w.t.Fatalf("the full queue %s accepted a message", full.name)
 	}
 }
 
-// producers has idempotent producers publish. Two of them have the same name and different users.
+// producers publishes with idempotent producers. Two of them have the same name and different
+// users.
 func (w *writer) producers(life string) {
 	q, name := w.declare("/", life+".produced", arguments{}, nil), life+"-producer"
 	p := producer{Vhost: q.vhost, Queue: q.name, Name: name, Had: []int64{3, 1, 2, 5, 70, 200}, New: []int64{4, 71, 201}}
@@ -274,7 +276,8 @@ func (p producer) numbered(sequence int64) amqp091.Publishing {
 }
 
 func (w *writer) consumers(life string) {
-	// The locator keeps the queue in its group: after a move its consumer would hold more messages.
+	// The locator keeps the queue in its group. If the queue moved, its consumer would hold more
+	// messages.
 	locators := map[string]string{"classic": "x-queue-master-locator", "quorum": "x-queue-leader-locator"}
 	for _, kind := range []string{"classic", "quorum"} {
 		q := w.declare("/", life+".consumed."+kind, arguments{"x-queue-type": kind, locators[kind]: "client-local"}, nil)
@@ -294,7 +297,7 @@ func (w *writer) consumers(life string) {
 	w.manifest.Gone = append(w.manifest.Gone, gone)
 }
 
-// routes has exchanges of all kinds, bound to queues and to one another.
+// routes declares exchanges of all kinds, bound to queues and to one another.
 func (w *writer) routes(life string) {
 	name := func(kind string) string { return life + "." + kind }
 	a, b := w.declare("/", name("routed.a"), arguments{}, nil), w.declare("/", name("routed.b"), arguments{}, nil)
@@ -369,7 +372,7 @@ func (w *writer) furtherKeys(life string) {
 	delete(headers, "BCC") // The expected messages share this table.
 }
 
-// probe is a message that takes the route.
+// probe returns a message that takes the route.
 func (r route) probe() amqp091.Publishing {
 	p := amqp091.Publishing{Body: fmt.Appendf(nil, "by %s with %q", r.Exchange, r.Key)}
 	if len(r.Headers) > 0 {
@@ -408,7 +411,7 @@ func (w *writer) users(life string) {
 	w.publishSome(w.declare(vhost, life+".orders", arguments{}, nil), 2)
 }
 
-// expirations comes last: nothing of it may expire before the brokers end.
+// expirations must run last, since none of its messages may expire before the brokers exit.
 func (w *writer) expirations(life string) {
 	w.outlived = time.Now().Add(shortTTL * time.Millisecond)
 	for _, ttl := range []struct {
@@ -435,8 +438,8 @@ func (w *writer) expirations(life string) {
 	}
 }
 
-// pass has so many MiB be published and acked, and more until every broker's log has
-// a segment that is sealed: that has a side index.
+// pass publishes and acks the given number of MiB. It continues until every broker's log has a
+// sealed segment, and so a side index.
 func (w *writer) pass(name string, mebibytes int) {
 	w.t.Helper()
 	q := w.declare("/", name, arguments{}, nil)

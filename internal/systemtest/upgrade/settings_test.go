@@ -19,8 +19,8 @@ import (
 // object is a JSON object.
 type object = map[string]any
 
-// setting is something that an operator has set: a GET of Path answers with these fields, in an
-// object or in a list of one.
+// setting is a value that an operator has set. A GET of Path returns these fields, in an object or
+// in a list of one object.
 type setting struct {
 	Path   string `json:"path"`
 	Fields object `json:"fields"`
@@ -50,7 +50,7 @@ func (w *writer) policies(life string) {
 	api, path := w.http(w.running[0]), "/api/policies/%2F/deleted"
 	call(w.t, "PUT", api, path, policy(freed, object{"max-length": 2}), nil)
 	call(w.t, "DELETE", api, path, nil, nil)
-	w.publishSome(freed, 2) // The deletion takes effect a moment later: goOn exceeds the limit.
+	w.publishSome(freed, 2) // The deletion takes effect a moment later, so only goOn exceeds the limit.
 }
 
 // settings sets limits, topic permissions and parameters for the vhost and users of writer.users.

@@ -37,8 +37,8 @@ func TestDataOfReleasesOpensWhole(t *testing.T) {
 	}
 }
 
-// openTwice has a data set opened by this version, used, and opened again: then it
-// has what this version wrote as well.
+// openTwice opens a data set with this version, uses it, and opens it again. The second time it
+// also holds data that this version wrote.
 func openTwice(t *testing.T, dir string, m *manifest) {
 	c, stop := serve(t, dir, m, m.Ended.Add(soon))
 	r := newReader(t, m, c)
@@ -63,8 +63,8 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	stop()
 }
 
-// serve starts a data set's brokers at a time of theirs: who opens it for real does
-// so at any, but what expires or is forgotten by then could not be compared.
+// serve starts a data set's brokers with their clocks set to at. With the real time, the test could
+// not predict which messages and producers have expired.
 func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop func()) {
 	t.Helper()
 	began := time.Now()
@@ -79,7 +79,7 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 	members := make(map[string]string)
 	if len(m.Brokers) > 1 {
 		for i, name := range m.Brokers {
-			members[name] = addresses[i] // Others than before.
+			members[name] = addresses[i] // The addresses differ from the original ones.
 		}
 	}
 	definitions := writeFile(t, m.Definitions)
@@ -92,7 +92,7 @@ func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop
 		for i := range m.Brokers {
 			all.Go(func() {
 				if err := f(ctx, i); err != nil {
-					t.Errorf("%s: %v", m.Brokers[i], err)
+					t.Errorf("broker %s failed: %v", m.Brokers[i], err)
 				}
 			})
 		}

@@ -19,10 +19,10 @@ import (
 
 var (
 	binary  = flag.String("binary", "", "write data sets with this mirrormq")
-	release = flag.String("release", "", "what they are called by: its version or commit")
+	release = flag.String("release", "", "name of the data sets: the release's version or commit")
 )
 
-// maxArchive keeps what is committed small.
+// maxArchive bounds the size of an archive in the repository.
 const maxArchive = 400 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
@@ -30,13 +30,13 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		t.Skip("for a release: make released BINARY=path RELEASE=name")
 	}
 	if *release == "" || !filepath.IsLocal(*release) {
-		t.Fatalf("-release %q is no name of a directory", *release)
+		t.Fatalf("-release %q is not a valid directory name", *release)
 	}
 	t.Run("alone", func(t *testing.T) {
 		w := newWriter(t, 1)
 		w.fill("first")
 		w.pass("much", 60)
-		w.stop(0) // Only what is below a checkpoint is compacted.
+		w.stop(0) // Only entries below a checkpoint are compacted.
 		w.start()
 		w.pass("more", 10)
 		w.stop(0)
@@ -53,17 +53,17 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
 		w.fill("first")
-		w.stop(2) // Its clients hold messages, which a majority takes note of.
+		w.stop(2) // Its clients hold messages, which the remaining majority records.
 		w.stop(0, 1)
 		w.start()
-		w.replace(2) // It gets checkpoints, since the others' logs begin with theirs.
+		w.replace(2) // It receives checkpoints, since the others' logs no longer reach back to the start.
 		w.pass("much", 10)
 		w.stop(0, 1, 2)
 		w.start()
 		w.goOn()
 		w.fill("second")
 		w.stop(2)
-		w.goOn() // What the third broker has to catch up with.
+		w.goOn() // The third broker will have to catch up on this.
 		w.agree()
 		w.kill()
 		w.mustHaveCheckpoints()
@@ -81,7 +81,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	})
 }
 
-// writer has clients use brokers, and remembers what they know.
+// writer runs clients against the brokers and records the expected state.
 type writer struct {
 	t        *testing.T
 	dir      string
@@ -92,7 +92,7 @@ type writer struct {
 
 	manifest manifest
 	queues   []*queue
-	// outlived is when the first message expires that must not have by the end.
+	// outlived is the earliest expiry among the messages that must outlive the brokers.
 	outlived time.Time
 	ended    time.Time
 }
@@ -118,7 +118,7 @@ func newWriter(t *testing.T, brokers int) *writer {
 	return w
 }
 
-// start starts the brokers again that do not run.
+// start restarts the brokers that are down.
 func (w *writer) start() {
 	w.t.Helper()
 	if err := w.startAgain(); err != nil {
@@ -152,8 +152,7 @@ func (w *writer) startAgain() error {
 	return errors.Join(errs...)
 }
 
-// stop stops brokers in an orderly way, at the same time. What their consumers
-// had is given back.
+// stop stops brokers cleanly and concurrently. Their consumers' messages are requeued.
 func (w *writer) stop(brokers ...int) {
 	w.t.Helper()
 	w.agree()
@@ -190,7 +189,7 @@ func (w *writer) kill() {
 	clear(w.channels)
 }
 
-// replace takes a broker's data away, and has it taken in as another member.
+// replace deletes a broker's data and readmits the broker as a new member.
 func (w *writer) replace(i int) {
 	w.t.Helper()
 	b := w.brokers.Brokers[i]
@@ -200,7 +199,7 @@ func (w *writer) replace(i int) {
 	}
 	started := make(chan error, 1)
 	go func() { started <- w.startAgain() }()
-	until(w.t, func() (bool, string) { // It is refused until the others have met it without its data.
+	until(w.t, func() (bool, string) { // The request fails until the others have seen the broker without its data.
 		err := ask(w.t.Context(), "POST", w.http(0), "/api/cluster/replace", map[string]string{"broker": w.manifest.Brokers[i]}, nil)
 		return err == nil, fmt.Sprint(err)
 	})
@@ -213,7 +212,7 @@ func (w *writer) http(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", w.brokers.Brokers[i].Config.HTTPPort)
 }
 
-// on is the channel of a vhost at a broker.
+// on returns the channel for a vhost on a broker.
 func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	w.t.Helper()
 	name := fmt.Sprint(broker, vhost)
@@ -227,15 +226,15 @@ func (w *writer) on(broker int, vhost string) *amqp091.Channel {
 	return w.channels[name]
 }
 
-// channel is that of a vhost at the next broker.
+// channel returns the channel for a vhost on the next broker in turn.
 func (w *writer) channel(vhost string) *amqp091.Channel {
 	w.t.Helper()
 	w.turn++
 	return w.on(w.running[w.turn%len(w.running)], vhost)
 }
 
-// agree waits until the broker counts the messages that there should be: until then
-// one that was dead-lettered may still be in its old queue.
+// agree waits until the broker's message counts match the model. Until then a dead letter may still
+// be in its old queue.
 func (w *writer) agree() {
 	w.t.Helper()
 	until(w.t, func() (bool, string) {
@@ -256,8 +255,7 @@ func (w *writer) agree() {
 	})
 }
 
-// keep writes the data set, once the binary itself has shown from the same data what
-// the manifest says.
+// keep saves the data set, after checking with the released binary that it matches the manifest.
 func (w *writer) keep(name string, killed bool) {
 	w.t.Helper()
 	if !w.outlived.IsZero() && !w.ended.Before(w.outlived) {
@@ -282,7 +280,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 	w.t.Logf("%s: %d bytes", name, info.Size())
 	if info.Size() > maxArchive {
-		w.t.Errorf("%s has %d bytes, at most %d are to be committed", name, info.Size(), maxArchive)
+		w.t.Errorf("%s has %d bytes, want at most %d for the repository", name, info.Size(), maxArchive)
 	}
 	w.check(data)
 	if w.t.Failed() {
@@ -304,7 +302,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected is what the queues have soon and later.
+// expected returns the state of the queues at the times soon and later.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
 	for _, q := range queues {
@@ -328,7 +326,7 @@ func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	return atFirst, changed
 }
 
-// mustHaveCheckpoints makes sure that a data set has what a restart reads.
+// mustHaveCheckpoints checks that a data set has the files that a restart reads.
 func (w *writer) mustHaveCheckpoints() {
 	w.t.Helper()
 	for _, pattern := range []string{
@@ -343,7 +341,7 @@ func (w *writer) mustHaveCheckpoints() {
 	}
 }
 
-// check has the binary go on with the data, compares, and puts back what was there.
+// check runs the released binary on the data, compares it with the manifest, and restores the data.
 func (w *writer) check(data string) {
 	w.t.Helper()
 	w.start()

@@ -1,6 +1,6 @@
-// Package wine tries the build for Windows as a developer there would: a broker, clients, Ctrl-C,
-// and the broker again. It needs Debian's package wine64, and installs it if it may.
+// Package wine tests the Windows build as a developer would use it: start a broker, run clients,
+// press Ctrl-C, and restart. It needs Debian's package wine64, and installs it if permitted.
 //
-// It has only tests: `make windows` plays them. Where that is impossible they are skipped, and
-// fail if the environment has CI=true.
+// The package has only tests, which `make windows` runs. If they can't run they are skipped, or
+// fail with CI=true.
 package wine

@@ -14,14 +14,14 @@ import (
 	"testing"
 )
 
-// Where Debian's wine64 and libwine have what is needed here.
+// These paths come from Debian's wine64 and libwine.
 const (
 	program   = "/usr/lib/wine/wine64"
 	server    = "/usr/lib/wine/wineserver"
 	libraries = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows"
 )
 
-// install sees to it that Wine is there, or returns why it can't be.
+// install installs Wine if it is missing, or returns why it can't.
 func install(t *testing.T) (lacks string) {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -43,13 +43,13 @@ func install(t *testing.T) (lacks string) {
 	return ""
 }
 
-// windows is one with the program on it, and a data directory.
+// windows is a Wine environment with the program and a data directory.
 type windows struct {
 	home, program, data string
 }
 
-// newWindows links to Wine's libraries. Wine itself would copy them, 700 MB, and start services
-// that the program does without.
+// newWindows sets up the environment with links to Wine's libraries. Wine's own setup would copy
+// them (700 MB) and start services that the program does not need.
 func newWindows(t *testing.T) *windows {
 	t.Helper()
 	w := &windows{home: t.TempDir(), data: filepath.Join(t.TempDir(), "data")}
@@ -58,7 +58,7 @@ func newWindows(t *testing.T) *windows {
 	build.Dir = "../../.."
 	build.Env = append(os.Environ(), "GOOS=windows", "GOARCH=amd64", "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("building for Windows: %v\n%s", err, out)
 	}
 	system := filepath.Join(w.home, "drive_c", "windows", "system32")
 	err := errors.Join(os.MkdirAll(system, 0o750), os.WriteFile(filepath.Join(w.home, ".update-timestamp"), []byte("disable\n"), 0o600))
@@ -71,7 +71,7 @@ func newWindows(t *testing.T) *windows {
 			t.Fatal(err)
 		}
 	}
-	// Go has its random numbers from this library, which Wine lacks in Debian 12.
+	// Go gets its random numbers from this library, which Wine lacks in Debian 12.
 	random := filepath.Join(system, "bcryptprimitives.dll")
 	if _, err := os.Stat(random); errors.Is(err, fs.ErrNotExist) {
 		if err := os.WriteFile(random, forwarder(filepath.Base(random), "ProcessPrng", "ADVAPI32.SystemFunction036"), 0o600); err != nil {
@@ -79,7 +79,7 @@ func newWindows(t *testing.T) *windows {
 		}
 	}
 	t.Cleanup(func() {
-		for _, do := range []string{"-k", "-w"} { // Has it end, and waits: it writes to home.
+		for _, do := range []string{"-k", "-w"} { // Kill the server and wait for it, since it writes to home.
 			stop := exec.Command(server, do)
 			stop.Env = w.environment()
 			_ = stop.Run() // Fails if it has ended.
@@ -98,10 +98,10 @@ func (w *windows) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// dataThere is data as Windows calls it: Z: is Wine's name of our root.
+// dataThere returns the Windows path of the data directory. Wine maps Z: to the root directory.
 func (w *windows) dataThere() string { return "Z:" + strings.ReplaceAll(w.data, "/", `\`) }
 
-// forwarder is a library for Windows whose only function is that of another library.
+// forwarder builds a DLL whose only export forwards to a function of another DLL.
 func forwarder(library, function, target string) []byte {
 	const header, page = 0x200, 0x1000 // where its one section is in the file, and in memory
 	const tables = 40 + 4 + 4 + 2      // the directory, and its lists of addresses, names and ordinals

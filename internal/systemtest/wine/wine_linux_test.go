@@ -16,18 +16,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-var play = flag.Bool("play", false, "play, and install Wine where it is missing")
+var play = flag.Bool("play", false, "run the tests, and install Wine if it is missing")
 
 func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	if !*play {
-		t.Skip("skipped: make windows plays it")
+		t.Skip("skipped: make windows runs it")
 	}
 	if lacks := install(t); lacks != "" {
 		systemtest.Impossible(t, lacks)
 	}
 	w := newWindows(t)
 	if said := w.run(t, "", "version"); !strings.HasSuffix(strings.TrimSpace(said), " windows/amd64") {
-		t.Errorf("version says %q", said)
+		t.Errorf("version prints %q, want windows/amd64", said)
 	}
 
 	b := w.serve(t)
@@ -37,20 +37,20 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	for range 2 {
 		w.run(t, bulk, "publish", "--declare", "passing", "--url", b.url)
 		if w.run(t, "", "consume", "--count", "80", "--url", b.url, "passing") != bulk {
-			t.Error("messages come back changed")
+			t.Error("the consumed messages differ from the published ones")
 		}
 	}
 	if _, err := os.Stat(filepath.Join(w.data, "log", "wal", fmt.Sprintf("%020d", 1))); err == nil {
 		t.Error("the log has dropped no segment")
 	}
 	if out, err := w.command("serve", "--data", w.dataThere(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").CombinedOutput(); err == nil || !strings.Contains(string(out), "in use") {
-		t.Errorf("a second broker on the same data: %v, %s", err, out)
+		t.Errorf("a second broker on the same data: %v, %s; want an error that the directory is in use", err, out)
 	}
 	b.interrupt(t)
 
 	b = w.serve(t)
 	if said := w.run(t, "", "consume", "--count", "2", "--url", b.url, "kept"); said != "one\ntwo\n" {
-		t.Errorf("after a restart the queue has %q", said)
+		t.Errorf("after a restart the queue has %q, want one and two", said)
 	}
 	b.interrupt(t)
 }
@@ -87,7 +87,7 @@ func (w *windows) serve(t *testing.T) *broker {
 	return b
 }
 
-// output is what a broker logs, and says at which address it is ready.
+// output collects a broker's log, and reports the address from its ready line.
 type output struct {
 	text  []byte
 	found bool
@@ -105,7 +105,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// interrupt is Ctrl-C, as which Wine passes on this signal. A program that doesn't handle it ends
+// interrupt sends SIGINT, which Wine delivers as Ctrl-C. A program that doesn't handle it exits
 // with an error.
 func (b *broker) interrupt(t *testing.T) {
 	t.Helper()
@@ -113,7 +113,7 @@ func (b *broker) interrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.cmd.Wait(); err != nil {
-		t.Errorf("after Ctrl-C: %v", err)
+		t.Errorf("after Ctrl-C: %v, want exit code 0", err)
 	}
 }
 
