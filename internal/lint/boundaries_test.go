@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// below lists for each package of the broker those that it may import. What is not
-// listed is a new arrow: think twice, and then add it.
+// below lists the packages that each package of the broker may import. Think twice before
+// you add a dependency.
 var below = map[string][]string{
 	"broker/internal/raftgroup":   {},
 	"broker/internal/queueargs":   {},
@@ -41,18 +41,18 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 		}
 		allowed, listed := below[s.room]
 		if !listed {
-			t.Errorf("%s: list %s with what it may import", s.path, s.room)
+			t.Errorf("%s: add %s and its allowed imports to the table below", s.path, s.room)
 		}
 		for _, imported := range importNames(s) {
 			if name, ok := strings.CutPrefix(imported, module+"/"+inside); ok && !slices.Contains(allowed, name) {
-				t.Errorf("%s: a new arrow from %s to %s", s.path, s.room, inside+name)
+				t.Errorf("%s: %s imports %s, which is not an allowed dependency", s.path, s.room, inside+name)
 			}
 		}
 	}
 }
 
-// values are structs that are passed between packages to be read: messages, results and
-// records of parts. So is every configuration. Of any other struct a package uses the
+// values are plain data structs, such as messages and results, whose fields other packages
+// may use. Every configuration counts as one too. Other structs are used only through their
 // methods.
 var values = []string{
 	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
@@ -64,10 +64,9 @@ var values = []string{
 	"raftgroup.Storage", "raftgroup.Submission",
 }
 
-// crossings lists what crosses a boundary all the same: "field" for a field that another
-// package's production code uses, "tests" for a name that is exported for tests. The
-// tests of whole brokers drive loops by hand and look at what no client sees. The list may
-// only get shorter.
+// crossings lists the exceptions: "field" for a field that another package's production
+// code uses, and "tests" for a name that is exported only for tests. Tests of whole brokers
+// need those names to drive loops and inspect internal state. The list may only shrink.
 const crossings = "crossings.txt"
 
 func TestPackagesOfTheBrokerKeepToTheirOwn(t *testing.T) {
@@ -99,18 +98,18 @@ func TestPackagesOfTheBrokerKeepToTheirOwn(t *testing.T) {
 	}
 	for line := range listed {
 		if !found[line] {
-			t.Errorf("%s: %q is not so any more: remove it", crossings, line)
+			t.Errorf("%s: %q no longer applies: remove it", crossings, line)
 		}
 	}
 }
 
-// outsideUse is where a name is used by other packages.
+// outsideUse records where other packages use a name.
 type outsideUse struct {
 	production, test string // a place, "" for none
 	field            string // the struct, "package.Type", if the name is a field
 }
 
-// usesOfTheBroker finds what packages in broker/internal declare and others use, by
+// usesOfTheBroker returns the names in broker/internal that other packages use, keyed by
 // "package.Name" or "package.Type.Name".
 func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 	t.Helper()
@@ -158,7 +157,7 @@ func note(uses map[string]*outsideUse, o types.Object, owner string, s source, i
 	if owner != "" {
 		key += owner + "."
 	} else if o.Parent() != o.Pkg().Scope() {
-		return // a parameter's name, or a member of something without one
+		return // a parameter, or a member of an unnamed type
 	}
 	use := uses[key+o.Name()]
 	if use == nil {
@@ -175,7 +174,7 @@ func note(uses map[string]*outsideUse, o types.Object, owner string, s source, i
 	}
 }
 
-// membersOf says to which type of a package each field and method belongs.
+// membersOf maps each field and method of a package to its type.
 func membersOf(p *types.Package) map[types.Object]string {
 	owners := map[types.Object]string{}
 	for _, name := range p.Scope().Names() {
@@ -200,7 +199,7 @@ func membersOf(p *types.Package) map[types.Object]string {
 	return owners
 }
 
-// exportData finds what the compiler wrote of each package that the module imports.
+// exportData looks up the compiler's export data for each package that the module imports.
 func exportData(t *testing.T) importer.Lookup {
 	t.Helper()
 	list := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", "./...")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A call that has no place in some files.
+// A call that is forbidden in some files.
 type banned struct {
 	pkg, name string // name "*" is any that starts with prefix
 	prefix    string
@@ -27,15 +27,15 @@ func outsidePrograms(s source) bool {
 func outsideMain(s source) bool { return !s.test && s.file.Name.Name != "main" }
 
 var calls = []banned{
-	{pkg: "time", name: "Sleep", where: inTests, why: "wait for what you wait for, or use synctest"},
+	{pkg: "time", name: "Sleep", where: inTests, why: "wait for the condition, or use synctest"},
 	{pkg: "fmt", name: "*", prefix: "Print", where: outsidePrograms, why: "use the injected logger or a writer"},
 	{pkg: "os", name: "Exit", where: outsideMain, why: "return an error; only main exits"},
 	{pkg: "log", name: "*", prefix: "Fatal", where: everywhere, why: "return an error; only main exits"},
 	{pkg: "log", name: "*", prefix: "Print", where: inProduction, why: "use the injected *slog.Logger"},
-	{pkg: "runtime", name: "SetFinalizer", where: everywhere, why: "who opens closes"},
+	{pkg: "runtime", name: "SetFinalizer", where: everywhere, why: "close resources explicitly"},
 }
 
-// pureCalls have no place in rooms that take time as an argument.
+// pureCalls are forbidden in packages that take time as an argument.
 var pureCalls = []banned{
 	{pkg: "time", name: "Now"}, {pkg: "time", name: "Since"}, {pkg: "time", name: "Sleep"},
 	{pkg: "time", name: "*", prefix: "New"}, {pkg: "time", name: "After"}, {pkg: "time", name: "AfterFunc"},
@@ -60,7 +60,7 @@ func TestBannedCallsStayOut(t *testing.T) {
 	}
 }
 
-// importNames is what a file calls the packages that it imports.
+// importNames returns the local names of a file's imports.
 func importNames(s source) map[string]string {
 	names := map[string]string{}
 	for _, spec := range s.file.Imports {
@@ -107,7 +107,7 @@ func checkSelector(t *testing.T, s source, imports map[string]string, node *ast.
 	}
 }
 
-// checkPanic wants a message with the values: not panic(nil), panic(err) or
+// checkPanic requires a message with the values: not panic(nil), panic(err) or
 // panic("").
 func checkPanic(t *testing.T, s source, call *ast.CallExpr) {
 	t.Helper()

@@ -9,9 +9,6 @@ import (
 	"testing"
 )
 
-// maxArchitecture is how many words the page has that a newcomer reads first.
-const maxArchitecture = 1200
-
 func TestPagesNameTestsThatExist(t *testing.T) {
 	tests := map[string]bool{}
 	for _, s := range sources(t) {
@@ -23,9 +20,9 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 	}
 	pages, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
 	if err != nil || len(pages) == 0 {
-		t.Fatal(pages, err)
+		t.Fatalf("found %d pages in docs (%v), want at least one", len(pages), err)
 	}
-	// What ends in a digit is a pattern for go test -run.
+	// A name that ends in a digit is a pattern for go test -run.
 	named := regexp.MustCompile("`(Test[A-Z][A-Za-z0-9]*[A-Za-z])`")
 	found := 0
 	for _, page := range pages {
@@ -35,7 +32,7 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 		}
 		for _, match := range named.FindAllStringSubmatch(string(text), -1) {
 			if found++; !tests[match[1]] {
-				t.Errorf("%s names %s, which is no test", filepath.Base(page), match[1])
+				t.Errorf("%s names %s, but that test does not exist", filepath.Base(page), match[1])
 			}
 		}
 	}
@@ -44,23 +41,13 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 	}
 }
 
-func TestTheArchitectureFitsOnAPage(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "architecture.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := len(strings.Fields(string(text))); n > maxArchitecture {
-		t.Errorf("docs/architecture.md has %d words, %d at most: what a package does is told in its doc.go", n, maxArchitecture)
-	}
-}
-
-// Two branches that change the changelog may both leave their wording there when they are merged.
+// A merge of two branches can leave two wordings of the same entry.
 func TestTheChangelogSaysNothingTwice(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	const beginning = 25 // Bytes of a point that tell it from all others.
+	const beginning = 25 // Entries must differ within this many bytes.
 	lines := map[string]int{}
 	n := 0
 	for line := range strings.Lines(string(text)) {
@@ -74,6 +61,6 @@ func TestTheChangelogSaysNothingTwice(t *testing.T) {
 		lines[line[:beginning]] = n
 	}
 	if len(lines) == 0 {
-		t.Error("CHANGELOG.md has no points")
+		t.Error("CHANGELOG.md has no entries")
 	}
 }

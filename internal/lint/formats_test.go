@@ -21,7 +21,7 @@ type format struct {
 	name, since, code, constant, value, drawn string
 }
 
-// noFormats are constants that are called like a format's and are none.
+// noFormats are constants whose names only look like format versions.
 var noFormats = map[string]bool{
 	"broker/internal/amqpserver/handshake.go compatibleVersion": true, "internal/admin/view_node.go compatibleVersion": true,
 	"broker/version.go Version": true,
@@ -37,7 +37,7 @@ func TestFormatsAreWhatThePageSays(t *testing.T) {
 			}
 		}
 		if !regexp.MustCompile(`^[0-9a-f]{7,40}$`).MatchString(f.since) {
-			t.Errorf("%s: %s is since %q, want the commit", formatsPage, f.name, f.since)
+			t.Errorf("%s: %s has %q in the column since, want a commit", formatsPage, f.name, f.since)
 		}
 		if f.constant == "" {
 			continue
@@ -50,9 +50,9 @@ func TestFormatsAreWhatThePageSays(t *testing.T) {
 			value, want = c.highest, strings.Trim(last, "`")
 		}
 		if !found {
-			t.Errorf("%s: %s: there is no constant %s: where has it gone?", formatsPage, f.name, at)
+			t.Errorf("%s: %s: there is no constant %s: update the row", formatsPage, f.name, at)
 		} else if value != want {
-			t.Errorf("%s: %s: %s is %s and not %s: a new format has a row with its commit, and a data set of the old one",
+			t.Errorf("%s: %s: %s is %s and not %s: a new format needs a row with its commit, and test data in the old one",
 				formatsPage, f.name, at, value, want)
 		}
 	}
@@ -65,7 +65,7 @@ func TestFormatsAreWhatThePageSays(t *testing.T) {
 	}
 }
 
-// partOfListed says whether a magic stands before a version that is listed.
+// partOfListed reports whether a magic constant belongs to a listed version constant.
 func partOfListed(listed map[string]bool, file, name string) bool {
 	before, isMagic := strings.CutSuffix(name, "Magic")
 	return isMagic && listed[file+" "+before+"Version"]
@@ -96,10 +96,10 @@ func readFormats(t *testing.T) (formats []format) {
 	return formats
 }
 
-// constant is what one is, and the highest of those that are declared with it.
+// constant holds a constant's value, and the highest value in its const block.
 type constant struct{ value, highest string }
 
-// constantsByFile evaluates the constants of the broker's rooms, by "file name".
+// constantsByFile evaluates the constants of the broker's packages, by "file name".
 func constantsByFile(t *testing.T) map[string]constant {
 	t.Helper()
 	fileset, rooms := token.NewFileSet(), map[string][]*ast.File{}
@@ -114,7 +114,7 @@ func constantsByFile(t *testing.T) map[string]constant {
 		rooms[s.room] = append(rooms[s.room], file)
 	}
 	constants := map[string]constant{}
-	// Imports are left out, and with them what needs them: no format's constant does.
+	// Imports are not resolved, because no format constant depends on one.
 	config := types.Config{Importer: noImports{}, Error: func(error) {}}
 	for room, files := range rooms {
 		info := &types.Info{Defs: map[*ast.Ident]types.Object{}}
@@ -142,7 +142,7 @@ func constantsOf(block *ast.GenDecl, info *types.Info) map[string]constant {
 		for _, name := range spec.(*ast.ValueSpec).Names {
 			if defined, ok := info.Defs[name].(*types.Const); ok {
 				values[name.Name] = defined.Val().ExactString()
-				n, _ := strconv.ParseInt(values[name.Name], 10, 64) // 0 for what is no number
+				n, _ := strconv.ParseInt(values[name.Name], 10, 64) // 0 if it is not a number
 				highest = max(highest, n)
 			}
 		}

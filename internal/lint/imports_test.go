@@ -8,19 +8,19 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// An arrow that must not exist: no file of a room in from imports a room in
-// to. Tests may cross it where noTests is set: then they play another room.
+// A forbidden import: no package in from may import a package in to. If noTests
+// is set, tests are exempt, because they stand in for another package.
 type forbidden struct {
 	from, to []string
 	noTests  bool
 	why      string
 }
 
-// ours is every room of this module.
+// ours matches every package of this module.
 var ours = []string{""}
 
-// brokerRooms are what a broker is made of; who sees brokers only from
-// outside imports none of them.
+// brokerRooms are the packages that make up a broker. Code that uses brokers only
+// over the network imports none of them.
 var brokerRooms = []string{
 	"broker", "queue", "log", "replicate", "elect",
 	"internal/topology", "internal/backbone", "internal/admin", "internal/entry", "internal/backup",
@@ -42,18 +42,18 @@ var arrows = []forbidden{
 	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }
 
-// harness are rooms that drive whole brokers from above, and so are no part
-// of what lies below the broker.
+// harness lists the packages that drive whole brokers, so they rank above package
+// broker.
 var harness = []string{"internal/systemtest", "internal/lint"}
 
-// testHelpers are rooms that tests of any room use, and nobody else.
+// testHelpers are packages that only tests may import.
 var testHelpers = []string{"internal/testcert", "internal/testdns"}
 
-// embedders run a broker inside them for users of the SDK to test against; all
-// else of client sees it from outside.
+// embedders run an in-process broker for the tests of SDK users. The rest of
+// client reaches brokers only over the network.
 var embedders = []string{"client/mirrormqtest"}
 
-// pure rooms have no I/O, clock, randomness or goroutine of their own.
+// pure packages have no I/O, clock, randomness or goroutine of their own.
 var pure = map[string][]string{
 	"queue":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
 	"elect":             {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
@@ -106,7 +106,7 @@ func checkPure(t *testing.T, s source, imported string) {
 	}
 }
 
-// Tests of the rule's own reading of paths.
+// This tests the path matching that the rules rely on.
 func TestARoomContainsWhatLiesBelowIt(t *testing.T) {
 	cases := []struct {
 		room string
@@ -120,7 +120,7 @@ func TestARoomContainsWhatLiesBelowIt(t *testing.T) {
 	}
 	for _, c := range cases {
 		if got := within(c.room, c.in...); got != c.want {
-			t.Errorf("within(%q, %q) = %t", c.room, c.in, got)
+			t.Errorf("within(%q, %q) = %t, want %t", c.room, c.in, got, !got)
 		}
 	}
 }

@@ -66,8 +66,7 @@ func functionName(function *ast.FuncDecl) string {
 	return fmt.Sprintf("%s.%s", receiver, function.Name.Name)
 }
 
-// ratchet says in words what differs between the lengths that are allowed and
-// those that were found.
+// ratchet describes each difference between the allowed and the actual lengths.
 func ratchet(allowed, found map[string]int) []string {
 	var faults []string
 	for what, lines := range found {

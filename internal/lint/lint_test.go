@@ -1,6 +1,6 @@
-// Package lint holds the rules about the source that no tool checks for us, as
-// tests, so that they can't be skipped: which package may import which, how
-// long a file and a function may be, and which calls have no place where.
+// Package lint checks our own rules for source and docs: allowed imports, the
+// length of files and functions, forbidden calls, wording and links. The rules
+// are tests, so they can't be skipped.
 package lint
 
 import (
@@ -25,13 +25,13 @@ type source struct {
 	path    string // slash-separated, from the root: "queue/machine.go"
 	room    string // its directory: "queue", "internal/amqp"
 	test    bool
-	made    bool // generated: nobody reads its length
+	made    bool // generated, so exempt from the rules on length and wording
 	lines   int
 	file    *ast.File
 	fileset *token.FileSet
 }
 
-// position is where a node is, for a message: "queue/machine.go:12".
+// position returns a node's location for a message: "queue/machine.go:12".
 func (s source) position(node ast.Node) string {
 	return s.path + ":" + itoa(s.fileset.Position(node.Pos()).Line)
 }
@@ -86,7 +86,7 @@ func parse(name string) (source, error) {
 	}, nil
 }
 
-// within says whether a room is one of the named ones or lies below one.
+// within reports whether a directory is one of rooms or lies below one.
 func within(room string, rooms ...string) bool {
 	for _, r := range rooms {
 		if room == r || strings.HasPrefix(room, r+"/") {

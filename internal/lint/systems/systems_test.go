@@ -1,6 +1,6 @@
-// Package systems checks that the code compiles for the systems that some develop on, and
-// CI has no machine of. `go vet` compiles all dependencies for each of them, which takes
-// minutes; here their declarations are read, and the bodies of our own functions.
+// Package systems checks that the code compiles for macOS and Windows, which CI can't run.
+// `go vet` would compile all dependencies for each system, which takes minutes. This test
+// type-checks our own code, and only the declarations of dependencies.
 package systems
 
 import (
@@ -56,12 +56,12 @@ func TestAFaultOfOneSystemIsFound(t *testing.T) {
 	}
 }
 
-// listed is what `go list` tells of a package.
+// listed is a package in the output of `go list`.
 type listed struct {
 	ImportPath string // "log [log.test]" is log together with its tests
 	Dir        string
 	GoFiles    []string
-	ImportMap  map[string]string // what an import in a file means, where it is another ImportPath
+	ImportMap  map[string]string // maps an import in the source to its ImportPath, if they differ
 	Module     *struct{ Main bool }
 }
 
@@ -88,7 +88,7 @@ func faults(t *testing.T, dir, system string) []string {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		if p.ImportPath == "unsafe" || strings.HasSuffix(p.ImportPath, ".test") { // go makes the latter
+		if p.ImportPath == "unsafe" || strings.HasSuffix(p.ImportPath, ".test") { // go generates the .test packages
 			continue
 		}
 		var errs []error
