@@ -1,29 +1,29 @@
 # `make` lists the targets. run, test, build and generate need only Go and
-# make; what else needs more installs it (as root) or skips and says why.
+# make. Other targets install their tools (as root), or skip and say why.
 
 GO ?= go
 BINARY := mirrormq
-# Where `make run` keeps its data, and more flags for it (ARGS="--restart").
+# make run: the data directory, and extra flags (ARGS="--restart").
 DATA ?= data
 ARGS ?=
 # ARGS of make bench and make no-worse: more flags of `mirrormq bench compare`.
-# make no-worse: the path of the build to compare with. make starved: play that build instead.
+# make no-worse: the path of the build to compare with. make starved: run that build instead.
 OLD ?=
 # make crash: how often the broker is killed. make fuzz: seconds for all targets.
 ROUNDS ?= 100
 FUZZ_SECONDS ?= 60
-# make sim: SEED=0 plays SEEDS seeds, any other that one.
+# make sim: SEED=0 runs SEEDS seeds; any other value runs only that seed.
 SEED ?= 0
 SEEDS ?= 300
 STEPS ?= 60000
-# make faults: which; all of internal/systemtest/testcluster's by default.
+# make faults: a pattern that selects tests of internal/systemtest/testcluster.
 FAULTS ?= .
 # make hosts: flags of its tests.
 HOSTS ?= -long
 # make members: flags of its test. MEMBERS='-joins 1' takes half a minute.
 MEMBERS ?= -joins 5 -grows 2 -long
-# make chaos, make rolling: how long. make standstill: how often each fault. make catchup: how
-# many messages pass.
+# make chaos, make rolling: the duration. make standstill: repetitions of each fault.
+# make catchup: the number of messages.
 DURATION ?= 10m
 TIMES ?= 10
 MESSAGES ?= 1000000
@@ -31,14 +31,14 @@ MESSAGES ?= 1000000
 LAST_RELEASE ?= 5636643
 # make limits: all, or short.
 PLAY ?= all
-# make released: the name of the release that BINARY is of.
+# make released: the name of BINARY's release.
 RELEASE ?=
-# make packages: what for which systems, all by default.
+# make packages: the package kinds and platforms, all by default.
 KINDS ?= archives,deb,rpm,image,sbom
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
-# The build finds out the version from the repository; where there is none, this one counts.
+# The build reads its version from the repository. Without a repository it uses VERSION.
 VERSION ?=
 LDFLAGS := $(if $(VERSION),-ldflags "-X main.version=$(VERSION)")
 
@@ -61,15 +61,17 @@ run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…1567
 build: ## build the static binary ./mirrormq
 	CGO_ENABLED=0 $(GO) build -trimpath $(LDFLAGS) -o $(BINARY) .
 
-# Those of broker take seven minutes, and more beside others.
+# The tests of broker take seven minutes, and longer beside other packages.
 test: ## run the tests
 	$(GO) test -timeout 20m ./...
 
-# crashtest, testcluster, install and installed test other processes, which are built without it. lint only
-# reads, and elect starts no goroutine (lint sees to that). The models of queue, log and
-# replicate are played by one goroutine, which has little to race for: a few seeds will do.
-# But for its short tests, bench starts brokers too. The detector needs cgo. It looks at each byte
-# that is copied: with 24 MiB of bodies on their way leaders seem lost before anything is confirmed.
+# The race detector needs cgo. These tests are skipped or shortened:
+# - crashtest, testcluster, install, installed and the long tests of bench run other processes,
+#   which are built without the detector.
+# - lint only reads files, and elect starts no goroutine (lint checks that).
+# - The models of queue, log and replicate run on one goroutine, so a few seeds are enough.
+# - TestMessagesWaitWhileALinkIsFull has 24 MiB in flight. The detector checks each copied byte,
+#   so leaders time out before anything is confirmed.
 RACE := $(GO) test -race -timeout 20m
 race: export CGO_ENABLED = 1
 race: ## run the tests under the race detector
@@ -79,7 +81,7 @@ race: ## run the tests under the race detector
 	$(RACE) ./log -model.seeds=1 -disk.seeds=1
 	$(RACE) ./replicate -sim.runs=2
 
-# It compiles all dependencies for both. make test checks only that our code compiles there.
+# This compiles all dependencies for both systems. make test checks only that our code compiles there.
 check-systems: ## vet for macOS and Windows, which takes minutes the first time
 	GOOS=darwin $(GO) vet ./...
 	GOOS=windows $(GO) vet ./...
@@ -91,16 +93,16 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) test -count=1 ./internal/lint
 
-generate: ## make the generated code again
+generate: ## regenerate the generated code
 	$(GO) generate ./...
 
 conformance: build ## the tests of rabbitmq/amqp091-go against our broker
 	BINARY=./$(BINARY) internal/systemtest/conformance/run
 
-apitools: build ## what people manage a RabbitMQ with, against RabbitMQ and our broker
+apitools: build ## run RabbitMQ's management tools against RabbitMQ and our broker
 	BINARY=./$(BINARY) internal/systemtest/apitools/run
 
-dashboards: build ## what RabbitMQ's dashboards show of our brokers, by a Prometheus
+dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
 	$(GO) test -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 
 .PHONY: page page-checked page-scale
@@ -109,10 +111,10 @@ page: ## build the operators' page, which is committed (needs npm)
 	npm --prefix internal/page/web run check
 	npm --prefix internal/page/web run build
 
-page-checked: build ## types, lint and tests of the page in Chromium, and that it was built from what is there
+page-checked: build ## type-check, lint and test the page in Chromium, and check that its build is current
 	BINARY=./$(BINARY) internal/systemtest/page/run
 
-page-scale: build ## how quick the page is with 50,000 queues and 5,000 connections, and what it costs (three minutes)
+page-scale: build ## measure the page with 50,000 queues and 5,000 connections (three minutes)
 	npm --prefix internal/page/web ci
 	cd internal/page/web && node build.mjs test
 	$(GO) test -count=1 -v -timeout 15m ./internal/systemtest/page -binary $(abspath $(BINARY))
@@ -120,13 +122,13 @@ page-scale: build ## how quick the page is with 50,000 queues and 5,000 connecti
 smoke: build ## other client libraries against our broker
 	$(GO) run ./internal/launch/with -binary ./$(BINARY) -- internal/systemtest/smoke/run
 
-sim: ## simulate SEEDS clusters, or that of SEED, for STEPS steps each
+sim: ## simulate SEEDS clusters, or only SEED, for STEPS steps each
 	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
 
-crash: ## kill a broker under load ROUNDS times, and lose nothing
+crash: ## kill a broker under load ROUNDS times, and check that nothing is lost
 	$(GO) test -count=1 -v -timeout 60m ./internal/systemtest/crashtest -rounds $(ROUNDS)
 
-limits: build ## bring more than a broker in 1 GiB can take, and see it go on (PLAY=short for half a minute)
+limits: build ## overload a broker in 1 GiB, and check that it keeps working (PLAY=short for half a minute)
 	MIRRORMQ=$(abspath $(BINARY)) $(GO) test -count=1 -v -timeout 60m ./internal/systemtest/limits -play $(PLAY)
 
 .PHONY: vanish
@@ -139,20 +141,20 @@ windows: ## vet for Windows, and try the build under Wine (Debian; root installs
 	GOOS=windows $(GO) vet ./...
 
 .PHONY: storage
-storage: ## take a broker's disk away under its publishers, and compare it with the device (Linux, root)
+storage: ## make a broker's disk fail under load, and compare its log with the device (Linux, root)
 	$(GO) test -count=1 -v -timeout 5m ./internal/systemtest/storagetest -rounds 2
 
-chaos: ## play random faults on three brokers for DURATION, and lose, double and reorder nothing
+chaos: ## inject random faults into three brokers for DURATION; check for lost, doubled or reordered messages
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run RandomFaults -chaos $(DURATION)
 
-faults: ## play each fault on real brokers as long and as often as was promised; FAULTS is a pattern
+faults: ## run the fault tests on real brokers at full length; FAULTS is a pattern
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -long -rounds 50 -run '$(FAULTS)'
 
-hosts: ## cut single links between brokers on hosts of their own (as root); HOSTS= plays the short form
+hosts: ## cut single links between brokers on hosts of their own (as root); HOSTS= runs the short form
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/hosts -play $(HOSTS)
 
 .PHONY: members
-members: ## have brokers join and leave under load, and others be killed meanwhile
+members: ## add and remove brokers under load, while others are killed
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'BrokersJoinUnderLoad|GrowsUnderLoad' $(MEMBERS)
 
 joining: ## how long a broker takes to join, beside clients and up to 10 million waiting messages
@@ -166,7 +168,7 @@ starved: ## three brokers and 40 busy loops share 60 % of a core for a minute; f
 	@[ "$$(uname)" = Linux ] || { echo "starved: it needs Linux for a CPU quota: skipped"; exit 0; }; \
 	$(GO) test -count=1 -v ./internal/systemtest/testcluster -run MeasureStarvedBrokers -starved 1m $(if $(OLD),-binary $(abspath $(OLD)))
 
-catchup: ## what a mirror that was down while MESSAGES passed costs clients as it catches up
+catchup: ## measure clients while a mirror catches up on MESSAGES messages
 	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureCatchUp -catchup $(MESSAGES)
 
 rolling: ## kill brokers in turn under the SDK's producers and consumers for DURATION
@@ -175,10 +177,10 @@ rolling: ## kill brokers in turn under the SDK's producers and consumers for DUR
 upgrade: ## upgrade a cluster of the last release broker by broker, under load
 	$(GO) test -count=1 -v -timeout 10m ./internal/systemtest/testcluster -run BrokerByBroker -released $(LAST_RELEASE)
 
-released: ## have BINARY, that of RELEASE, write the data that every later version must open
+released: ## record test data with the BINARY of RELEASE, which every later version must open
 	$(GO) test -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run WriteDataSets -binary $(abspath $(BINARY)) -release '$(RELEASE)'
 
-rabbitmq: ## the SDK's tests, and those of what RabbitMQ answers, against RabbitMQ, where it is installed
+rabbitmq: ## run the SDK and behaviour tests against RabbitMQ, if it is installed
 	@command -v rabbitmq-server >/dev/null || { echo "rabbitmq: no rabbitmq-server here (apt-get install rabbitmq-server): skipped"; exit 0; }; \
 	$(GO) test -count=1 ./client ./internal/systemtest/beside -args -rabbitmq
 
@@ -194,12 +196,12 @@ no-worse: build ## fail if this build is slower, or costs more, than the one at 
 	./$(BINARY) bench compare --against "old=$(OLD)" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
 	--duration 5s --warm-up 2s $(ARGS)
 
-scaling: build ## what a message costs by the number of cores, queues and connections
+scaling: build ## measure a message's cost by the number of cores, queues and connections
 	MIRRORMQ=./$(BINARY) bench/scaling $(ARGS)
 
 .PHONY: packages packages-same installed
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
-packages: ## build what users install into dist: archives, .deb, .rpm, a container image
+packages: ## build the release files into dist: archives, .deb, .rpm, a container image
 	cd packaging && $(GO) run . -out ../dist -kinds $(KINDS) -platforms $(PLATFORMS) $(if $(VERSION),-version $(VERSION))
 
 packages-same: export CGO_ENABLED = 0
