@@ -14,7 +14,7 @@ import (
 const AckQuorumKey = "x-ack-quorum"
 
 // AckQuorums translates ack quorums into quorums of package replicate, in a cluster where each
-// group has the same number of copies. docs/operating.md says what users are promised.
+// group has the same number of copies. docs/clusters.md says what users are promised.
 type AckQuorums struct {
 	copies       int
 	defaultValue replicate.Quorum // of queues without an x-ack-quorum
