@@ -125,6 +125,11 @@ smoke: build ## other client libraries against our broker
 sim: ## simulate SEEDS clusters, or only SEED, for STEPS steps each
 	$(GO) test -count=1 -timeout 60m -v -run 'Simulated|SameSeed' ./broker -sim.seed=$(SEED) -sim.seeds=$(SEEDS) -sim.steps=$(STEPS) -sim.jobs=$$(nproc 2>/dev/null || echo 1)
 
+.PHONY: histories
+histories: ## print a hash of the history of 50 seeds; moving code must not change them
+	@played=$$($(MAKE) -s sim SEEDS=50 STEPS=20000) || { echo "$$played"; exit 1; }; \
+	echo "$$played" | grep -oE 'seed [0-9]+: history [0-9a-f]+' | sort -u -k 2n
+
 crash: ## kill a broker under load ROUNDS times, and check that nothing is lost
 	$(GO) test -count=1 -v -timeout 60m ./internal/systemtest/crashtest -rounds $(ROUNDS)
 
@@ -192,9 +197,12 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-no-worse: build ## fail if this build is slower, or costs more, than the one at the path OLD (seven minutes)
-	./$(BINARY) bench compare --against "old=$(OLD)" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
-	--duration 5s --warm-up 2s $(ARGS)
+# Both builds run from fresh copies. Most of an idle broker's memory is pages of its binary, and their
+# number depends on the page cache. With five rounds, a build failed against its own copy.
+no-worse: build ## fail if this build is slower or costs more than the build at the path OLD (13 minutes)
+	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" && cp "$(OLD)" "$$copies/old" && \
+	"$$copies/new" bench compare --against "old=$$copies/old" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
+	--rounds 9 --duration 5s --warm-up 2s $(ARGS)
 
 scaling: build ## measure a message's cost by the number of cores, queues and connections
 	MIRRORMQ=./$(BINARY) bench/scaling $(ARGS)
