@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
@@ -18,7 +19,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/queuemove"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/entry"

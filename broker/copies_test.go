@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 )

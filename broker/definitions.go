@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 	"github.com/mirrormq/mirrormq/internal/topology"

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/management"
-	"github.com/mirrormq/mirrormq/internal/admin"
 )
 
 // The request bodies come from RabbitMQ's tools. rabbitmqadmin writes booleans and numbers as text.

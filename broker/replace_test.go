@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 

@@ -7,7 +7,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 func TestAQueueIsDeclaredWithItsVhostsType(t *testing.T) {
@@ -49,11 +50,11 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	source := admin.Source(sourceOf(b))
 	q, _, err := source.Queue("/", "q")
 	must(t, err)
-	want := admin.Counters{Publish: 5, Confirm: 5, GetNoAck: 1, Deliver: 5, Redeliver: 1, Ack: 4}
+	want := figures.Counters{Publish: 5, Confirm: 5, GetNoAck: 1, Deliver: 5, Redeliver: 1, Ack: 4}
 	if q.Counters != want {
 		t.Errorf("the queue counts %+v, want %+v", q.Counters, want)
 	}
-	var channels admin.Counters
+	var channels figures.Counters
 	for _, ch := range source.Channels() {
 		channels.Add(&ch.Counters)
 	}

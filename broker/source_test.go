@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 

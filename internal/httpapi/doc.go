@@ -1,4 +1,4 @@
-// Package httpapi defines the JSON objects of the HTTP API. internal/admin writes them, and the
+// Package httpapi defines the JSON objects of the HTTP API. broker/internal/admin writes them, and the
 // command line reads them.
 //
 // They use RabbitMQ's field names and order, so that its tools work with MirrorMQ and our commands

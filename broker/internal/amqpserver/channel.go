@@ -5,10 +5,10 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -56,7 +56,7 @@ type channel struct {
 	unacked       unacked // has a lock of its own
 
 	// Guarded by the outbox's mutex.
-	counts   admin.Counters
+	counts   figures.Counters
 	confirms confirms
 	tags     map[string]*consumer
 	// deleting is the queue that the client is deleting on this channel. cancelled holds the tags of

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -71,8 +71,8 @@ type connection struct {
 
 	outbox outbox
 	// Guarded by the outbox's mutex.
-	counts       admin.Counters
-	published    admin.Published
+	counts       figures.Counters
+	published    figures.Published
 	consumers    map[queue.ConsumerID]*consumer
 	openChannels map[*channel]struct{}
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -26,8 +26,8 @@ type connections struct {
 
 // ended sums the counters of the connections that have ended: see tally.go.
 type ended struct {
-	admin.Counters
-	admin.Published
+	figures.Counters
+	figures.Published
 	received, sent uint64 // bytes
 }
 

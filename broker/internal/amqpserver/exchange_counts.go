@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"unique"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -42,7 +42,7 @@ func (s *consumer) answerGet(r gateway.GetReply) {
 	o := &s.channel.conn.outbox
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var counted admin.Counters
+	var counted figures.Counters
 	switch {
 	case !r.Found:
 		counted.GetEmpty = 1

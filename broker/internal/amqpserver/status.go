@@ -6,8 +6,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // Connections, channels and consumers, as the HTTP API shows them.
@@ -163,7 +164,7 @@ func (s *consumer) describe() admin.Consumer {
 }
 
 // Count fills in the totals that come from the broker's connections.
-func (s *Server) Count(t *admin.Totals) {
+func (s *Server) Count(t *figures.Totals) {
 	n := &s.counts
 	t.ConnectionsOpened, t.ConnectionsClosed = n.opened.Load(), n.closed.Load()
 	t.ChannelsOpened, t.ChannelsClosed = n.channelsOpened.Load(), n.channelsClosed.Load()

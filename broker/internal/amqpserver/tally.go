@@ -3,7 +3,7 @@ package amqpserver
 import (
 	"cmp"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // Each goroutine counts the messages that it handles in a private tally. It adds the tally to the
@@ -26,11 +26,11 @@ const maxTallied = 16
 // tally holds one goroutine's counts that are not in the shared counters yet.
 type tally struct {
 	entries []tallied
-	sizes   admin.Published // only Bytes and Sizes are used
+	sizes   figures.Published // only Bytes and Sizes are used
 }
 
 type tallied struct {
-	admin.Counters
+	figures.Counters
 	channel  *channel
 	exchange *exchangeCounts // the exchange of the publishes; nil if there were none
 	queued   uint64          // destination queues, summed over the publishes
@@ -38,7 +38,7 @@ type tallied struct {
 
 // of returns the counters of a channel. They are valid until the next call. REQUIRES: the
 // outbox's mutex is not held.
-func (t *tally) of(ch *channel) *admin.Counters { return &t.entry(ch, nil).Counters }
+func (t *tally) of(ch *channel) *figures.Counters { return &t.entry(ch, nil).Counters }
 
 // published counts a publish on route r with a body of size bytes.
 func (t *tally) published(ch *channel, r *route, size uint64) {
@@ -69,7 +69,7 @@ func (t *tally) entry(ch *channel, exchange *exchangeCounts) *tallied {
 func (t *tally) show() {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		t.entries[0].channel.conn.published.Add(&t.sizes)
-		t.sizes = admin.Published{}
+		t.sizes = figures.Published{}
 	}
 	for i := range t.entries {
 		e := &t.entries[i]
@@ -97,12 +97,12 @@ func (t *tally) showNow(c *connection) {
 	}
 }
 
-// sizeClass returns the index in admin.Published.Sizes for a body of size bytes.
+// sizeClass returns the index in figures.Published.Sizes for a body of size bytes.
 func sizeClass(size uint64) int {
-	for i, most := range admin.MessageSizes {
+	for i, most := range figures.MessageSizes {
 		if size <= uint64(most) {
 			return i
 		}
 	}
-	return len(admin.MessageSizes)
+	return len(figures.MessageSizes)
 }

@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 

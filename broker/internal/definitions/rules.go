@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 

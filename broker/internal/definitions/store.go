@@ -1,5 +1,5 @@
 // Package definitions imports vhosts, users, queues and other objects from a definitions file as
-// exported by RabbitMQ. Package internal/admin parses the format. An import has three steps:
+// exported by RabbitMQ. Package broker/internal/admin parses the format. An import has three steps:
 //
 //  1. Compare with the current topology (plan). An invalid object fails the import; the error names it.
 //  2. Create the new queues in their groups, where clients can't see them yet.
@@ -16,9 +16,9 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/backups"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"

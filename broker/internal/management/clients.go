@@ -4,10 +4,11 @@ import (
 	"net"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -36,8 +37,8 @@ func tableOf(headers map[string]any) amqp.Table {
 	return table
 }
 
-func (s *Source) Totals(queues []admin.Queue) admin.Totals {
-	totals := admin.Totals{}
+func (s *Source) Totals(queues []admin.Queue) figures.Totals {
+	totals := figures.Totals{}
 	if !s.hasServer.Load() { // A broker that is stopping keeps its totals.
 		return totals
 	}

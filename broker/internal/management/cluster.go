@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/elect"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/replicate"

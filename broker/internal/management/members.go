@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )

@@ -7,12 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -156,7 +157,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 				q.Ready, q.Unacked, q.Consumers = c.Ready, c.Unacked, c.Consumers
 				q.ReadyBytes, q.UnackedBytes = splitBytes(c)
 				q.Oldest = older(q.Oldest, c.Oldest)
-				q.Counters = admin.Counters{
+				q.Counters = figures.Counters{
 					Publish: c.Published, Confirm: c.Published, Deliver: c.Delivered, DeliverNoAck: c.DeliveredNoAck,
 					Redeliver: c.Redelivered, Get: c.Got, GetNoAck: c.GotNoAck, Ack: c.Acked,
 				}

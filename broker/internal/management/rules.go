@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/log"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/machine"

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -50,18 +51,18 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 
 // totals returns the current totals. With many queues, the sums over queues come from the last
 // sample.
-func (s *Server) totals() Totals {
+func (s *Server) totals() figures.Totals {
 	source := s.config.Source
 	if len(source.QueueNames()) < manyQueues {
 		return source.Totals(source.Queues())
 	}
 	totals := source.Totals(nil)
-	totals.setQueues(s.rates.total().after)
+	setQueues(&totals, s.rates.total().after)
 	return totals
 }
 
 // setQueues copies the numbers that are sums over queues.
-func (t *Totals) setQueues(from Totals) {
+func setQueues(t *figures.Totals, from figures.Totals) {
 	t.Queues, t.MessagesReady, t.MessagesUnacked, t.MessagesBytes = from.Queues, from.MessagesReady, from.MessagesUnacked, from.MessagesBytes
 }
 
@@ -96,7 +97,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 
 // narrow recounts totals over only the objects that the viewer may see, and returns the rates of
 // their queue lengths. As in RabbitMQ, the message counters still cover all vhosts.
-func (s *Server) narrow(totals *Totals, viewer *viewer) (rates httpapi.QueueTotals) {
+func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.QueueTotals) {
 	source, enters := s.config.Source, viewer.entering()
 	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes, totals.Queues, totals.Consumers = 0, 0, 0, 0, 0
 	for _, q := range source.Queues() {

@@ -4,14 +4,15 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // snapshot holds the broker's data for one request. Each part is fetched lazily, at most once.
 type snapshot struct {
 	vhosts      []string // filter for queues and exchanges; empty means all
 	node        func() admin.Node
-	totals      func() admin.Totals
+	totals      func() figures.Totals
 	cluster     func() admin.Cluster
 	groups      func() []admin.Group // of which this broker has a copy
 	queues      func() []admin.Queue // that this broker leads
@@ -24,7 +25,7 @@ type snapshot struct {
 func newSnapshot(source admin.Source, vhosts []string) *snapshot {
 	s := &snapshot{
 		vhosts: vhosts, node: sync.OnceValue(source.Node), cluster: sync.OnceValue(source.Cluster),
-		totals:   sync.OnceValue(func() admin.Totals { return source.Totals(nil) }),
+		totals:   sync.OnceValue(func() figures.Totals { return source.Totals(nil) }),
 		bindings: sync.OnceValue(source.Bindings), channels: sync.OnceValue(source.Channels), connections: sync.OnceValue(source.Connections),
 	}
 	s.groups = sync.OnceValue(func() []admin.Group {

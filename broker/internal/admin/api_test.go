@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list with a
@@ -139,7 +141,7 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 	f := newFake()
 	f.queueList = nil
 	for i, ready := range []uint64{5, 30, 7, 100, 7} {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprintf("q%d", i), Ready: ready, Counters: Counters{Publish: 100 - ready}})
+		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprintf("q%d", i), Ready: ready, Counters: figures.Counters{Publish: 100 - ready}})
 	}
 	s := newServer(f)
 	for query, want := range map[string]string{

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // ErrNotFound is returned by a Source when an object does not exist.
@@ -49,7 +51,7 @@ type Source interface {
 
 	Node() Node
 	// Totals returns the broker's totals. The sums over queues cover only the given queues.
-	Totals([]Queue) Totals
+	Totals([]Queue) figures.Totals
 	Log() LogStats
 	Groups() []Group
 	// Cluster returns this broker's view of the members and of leader changes.
@@ -145,78 +147,6 @@ type Listener struct {
 	Address  net.Addr
 }
 
-// Counters count messages since the broker's start.
-type Counters struct {
-	Publish          uint64 // messages published
-	Confirm          uint64 // messages confirmed to their publishers
-	ReturnUnroutable uint64 // mandatory messages returned
-	DropUnroutable   uint64 // unroutable messages that were not mandatory
-	Deliver          uint64 // deliveries to consumers that acknowledge
-	DeliverNoAck     uint64 // deliveries to consumers that do not
-	Get              uint64 // basic.get with acknowledgement
-	GetNoAck         uint64 // basic.get without
-	GetEmpty         uint64 // basic.get that found nothing
-	Redeliver        uint64 // redeliveries among Deliver and Get
-	Ack              uint64 // messages acknowledged
-}
-
-// Add adds other counters to these.
-func (c *Counters) Add(other *Counters) {
-	c.Publish += other.Publish
-	c.Confirm += other.Confirm
-	c.ReturnUnroutable += other.ReturnUnroutable
-	c.DropUnroutable += other.DropUnroutable
-	c.Deliver += other.Deliver
-	c.DeliverNoAck += other.DeliverNoAck
-	c.Get += other.Get
-	c.GetNoAck += other.GetNoAck
-	c.GetEmpty += other.GetEmpty
-	c.Redeliver += other.Redeliver
-	c.Ack += other.Ack
-}
-
-// DeliverGet returns the number of messages sent to clients by any method.
-func (c Counters) DeliverGet() uint64 { return c.Deliver + c.DeliverNoAck + c.Get + c.GetNoAck }
-
-// MessageSizes holds the inclusive upper bounds, in bytes, of the histogram of published body
-// sizes. Larger bodies go into an extra last bucket.
-var MessageSizes = [...]int64{100, 1e3, 1e4, 1e5, 1e6, 1e7, 5e7, 1e8}
-
-// Published holds details about the messages in Counters.Publish.
-type Published struct {
-	Confirmable uint64 // on channels with confirms
-	Routed      uint64 // queues that messages went to
-	Bytes       uint64 // of bodies
-	Sizes       [len(MessageSizes) + 1]uint64
-}
-
-// Add adds other to p.
-func (p *Published) Add(other *Published) {
-	p.Confirmable += other.Confirmable
-	p.Routed += other.Routed
-	p.Bytes += other.Bytes
-	for i, n := range other.Sizes {
-		p.Sizes[i] += n
-	}
-}
-
-// Totals are the counts of the whole broker.
-type Totals struct {
-	Counters
-	Published
-	BytesIn, BytesOut uint64 // of all connections, including closed ones
-
-	Duplicates uint64 // publishes recognised as duplicates
-	TooOld     uint64 // publishes refused because their sequence was too far below the producer's highest
-
-	ConnectionsOpened, ConnectionsClosed          uint64
-	ChannelsOpened, ChannelsClosed                uint64
-	QueuesDeclared, QueuesCreated, QueuesDeleted  uint64
-	Connections, Channels, Consumers              int
-	Vhosts, Exchanges, Queues, Bindings           int
-	MessagesReady, MessagesUnacked, MessagesBytes uint64
-}
-
 // LogStats describe the write-ahead log.
 type LogStats struct {
 	DiskBytes   int64 // bytes of all segments on disk
@@ -244,7 +174,7 @@ type Queue struct {
 	Ready, Unacked           uint64 // messages
 	ReadyBytes, UnackedBytes uint64 // bytes of their bodies and properties
 	Consumers                int
-	Counters
+	figures.Counters
 	// Stale is set if the leader did not answer: the Counters are the last known ones.
 	Stale bool
 	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
@@ -348,5 +278,5 @@ type Channel struct {
 	Uncommitted    uint64 // messages published in the open transaction
 	AcksPending    uint64 // acknowledgements in the open transaction
 	IdleSince      time.Time
-	Counters
+	figures.Counters
 }

@@ -6,7 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // family is a group of metrics that /metrics/detailed selects by name.
@@ -23,7 +24,7 @@ type metric struct {
 	ofObjects  bool // labels say which queue, channel, …
 	largest    bool // aggregate by maximum, because a sum would be meaningless
 	// total returns a counter's aggregate. It includes deleted objects, so that it never falls.
-	total     func(*admin.Totals) uint64
+	total     func(*figures.Totals) uint64
 	each      func(s *snapshot, add func(value float64, labels ...string))
 	histogram func(*snapshot, *prometheus.Desc) prometheus.Metric
 }
@@ -37,7 +38,7 @@ type number interface {
 	int | int64 | uint32 | uint64 | float64
 }
 
-func counted(m metric, total func(*admin.Totals) uint64) metric {
+func counted(m metric, total func(*figures.Totals) uint64) metric {
 	m.total = total
 	return m
 }
@@ -52,8 +53,8 @@ func one[N number](kind prometheus.ValueType, name, help string, get func(*snaps
 	return metric{name: name, help: help, kind: kind, each: func(s *snapshot, add func(float64, ...string)) { add(float64(get(s))) }}
 }
 
-// total returns a metric that reads admin.Totals.
-func total[N number](kind prometheus.ValueType, name, help string, get func(*admin.Totals) N) metric {
+// total returns a metric that reads figures.Totals.
+func total[N number](kind prometheus.ValueType, name, help string, get func(*figures.Totals) N) metric {
 	return one(kind, name, help, func(s *snapshot) N {
 		t := s.totals()
 		return get(&t)

@@ -6,12 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // newMessageStats returns the counters with their rates.
-func newMessageStats(now *Counters, r rate[Counters], points []point) httpapi.MessageStats {
-	counter := func(get func(*Counters) uint64) httpapi.Counter {
+func newMessageStats(now *figures.Counters, r rate[figures.Counters], points []point) httpapi.MessageStats {
+	counter := func(get func(*figures.Counters) uint64) httpapi.Counter {
 		return httpapi.Counter{Total: get(now), Details: detailed(r.of(get), points, true, func(s *queueSample) uint64 { return get(&s.Counters) })}
 	}
 	var stats httpapi.MessageStats
@@ -25,20 +26,20 @@ func newMessageStats(now *Counters, r rate[Counters], points []point) httpapi.Me
 var messageCounters = []struct {
 	name string
 	in   func(*httpapi.MessageStats) *httpapi.Counter
-	get  func(*Counters) uint64
+	get  func(*figures.Counters) uint64
 }{
-	{"ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Ack }, func(c *Counters) uint64 { return c.Ack }},
-	{"confirm", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Confirm }, func(c *Counters) uint64 { return c.Confirm }},
-	{"deliver", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Deliver }, func(c *Counters) uint64 { return c.Deliver }},
-	{"deliver_get", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DeliverGet }, (*Counters).DeliverGet},
-	{"deliver_no_ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DeliverNoAck }, func(c *Counters) uint64 { return c.DeliverNoAck }},
-	{"drop_unroutable", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DropUnroutable }, func(c *Counters) uint64 { return c.DropUnroutable }},
-	{"get", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Get }, func(c *Counters) uint64 { return c.Get }},
-	{"get_empty", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.GetEmpty }, func(c *Counters) uint64 { return c.GetEmpty }},
-	{"get_no_ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.GetNoAck }, func(c *Counters) uint64 { return c.GetNoAck }},
-	{"publish", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Publish }, func(c *Counters) uint64 { return c.Publish }},
-	{"redeliver", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Redeliver }, func(c *Counters) uint64 { return c.Redeliver }},
-	{"return_unroutable", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.ReturnUnroutable }, func(c *Counters) uint64 { return c.ReturnUnroutable }},
+	{"ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Ack }, func(c *figures.Counters) uint64 { return c.Ack }},
+	{"confirm", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Confirm }, func(c *figures.Counters) uint64 { return c.Confirm }},
+	{"deliver", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Deliver }, func(c *figures.Counters) uint64 { return c.Deliver }},
+	{"deliver_get", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DeliverGet }, (*figures.Counters).DeliverGet},
+	{"deliver_no_ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DeliverNoAck }, func(c *figures.Counters) uint64 { return c.DeliverNoAck }},
+	{"drop_unroutable", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.DropUnroutable }, func(c *figures.Counters) uint64 { return c.DropUnroutable }},
+	{"get", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Get }, func(c *figures.Counters) uint64 { return c.Get }},
+	{"get_empty", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.GetEmpty }, func(c *figures.Counters) uint64 { return c.GetEmpty }},
+	{"get_no_ack", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.GetNoAck }, func(c *figures.Counters) uint64 { return c.GetNoAck }},
+	{"publish", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Publish }, func(c *figures.Counters) uint64 { return c.Publish }},
+	{"redeliver", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.Redeliver }, func(c *figures.Counters) uint64 { return c.Redeliver }},
+	{"return_unroutable", func(s *httpapi.MessageStats) *httpapi.Counter { return &s.ReturnUnroutable }, func(c *figures.Counters) uint64 { return c.ReturnUnroutable }},
 }
 
 // rate is two samples of T and the seconds between them.
@@ -95,11 +96,11 @@ type rates struct {
 		at          time.Time
 		tick        int64 // at, in intervals since 1970
 		whole       sampled[queueSample]
-		total       rate[Totals]
+		total       rate[figures.Totals]
 		queues      map[QueueName]*sampled[queueSample]
 		exchanges   map[QueueName]*sampled[exchangeSample]
 		connections map[string]*sampled[traffic]
-		channels    map[string]*sampled[Counters]
+		channels    map[string]*sampled[figures.Counters]
 	}
 }
 
@@ -109,7 +110,7 @@ func newRates(s Source, interval time.Duration) *rates {
 	r.mu.queues = map[QueueName]*sampled[queueSample]{}
 	r.mu.exchanges = map[QueueName]*sampled[exchangeSample]{}
 	r.mu.connections = map[string]*sampled[traffic]{}
-	r.mu.channels = map[string]*sampled[Counters]{}
+	r.mu.channels = map[string]*sampled[figures.Counters]{}
 	return r
 }
 
@@ -154,7 +155,7 @@ func (r *rates) sample(now time.Time) {
 		r.peers.keepOnly(exchanges)
 	}
 	queues := r.source.Queues() // Fetch queues last: waiting for a silent leader would distort the other rates.
-	total.setQueues(r.source.Totals(queues))
+	setQueues(&total, r.source.Totals(queues))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := &r.mu
@@ -198,7 +199,7 @@ func (r *rates) sample(now time.Time) {
 
 // queueSample holds the sampled numbers of a queue.
 type queueSample struct {
-	Counters
+	figures.Counters
 	ready, unacked   uint64
 	bytes, consumers uint64 // not kept in the history
 	oldest           time.Time
@@ -304,7 +305,7 @@ func forget[K comparable, T any](m map[K]*sampled[T], round uint64) {
 	}
 }
 
-func (r *rates) total() rate[Totals] {
+func (r *rates) total() rate[figures.Totals] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.total
@@ -333,7 +334,7 @@ func (r *rates) exchange(vhost, name string) rate[exchangeSample] {
 
 func (r *rates) connection(name string) rate[traffic] { return rateOf(r, r.mu.connections, name) }
 
-func (r *rates) channel(name string) rate[Counters] {
+func (r *rates) channel(name string) rate[figures.Counters] {
 	r.asked.Store(askedRounds)
 	return rateOf(r, r.mu.channels, name)
 }

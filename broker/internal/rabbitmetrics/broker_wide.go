@@ -6,7 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // brokerWide holds the metrics that /metrics and /metrics/per-object serve in addition to families.
@@ -101,8 +102,8 @@ func publishers(s *snapshot) (n int) {
 func sizes(s *snapshot, described *prometheus.Desc) prometheus.Metric {
 	t, buckets, count := s.totals(), make(map[float64]uint64), uint64(0)
 	for i, n := range t.Sizes {
-		if count += n; i < len(admin.MessageSizes) {
-			buckets[float64(admin.MessageSizes[i])] = count
+		if count += n; i < len(figures.MessageSizes) {
+			buckets[float64(figures.MessageSizes[i])] = count
 		}
 	}
 	return prometheus.MustNewConstHistogram(described, count, float64(t.Bytes), buckets, protocol)

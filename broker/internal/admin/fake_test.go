@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
@@ -23,7 +25,7 @@ type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
 	node           Node
-	totals         Totals
+	totals         figures.Totals
 	log            LogStats
 	groups         []Group
 	cluster        Cluster
@@ -101,7 +103,7 @@ func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []Bi
 func (f *fakeSource) Channels() []Channel   { return append([]Channel(nil), f.channelList...) }
 func (f *fakeSource) Consumers() []Consumer { return slices.Clone(f.consumers) }
 
-func (f *fakeSource) Totals([]Queue) Totals {
+func (f *fakeSource) Totals([]Queue) figures.Totals {
 	f.Lock()
 	defer f.Unlock()
 	return f.totals
@@ -182,8 +184,8 @@ func newFake() *fakeSource {
 			DataDirectory: "data",
 			Listeners:     []Listener{{"amqp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672}}},
 		},
-		totals: Totals{
-			Counters: Counters{Publish: 7, Confirm: 6, Deliver: 3, Get: 2, Ack: 4},
+		totals: figures.Totals{
+			Counters: figures.Counters{Publish: 7, Confirm: 6, Deliver: 3, Get: 2, Ack: 4},
 			Queues:   2, Exchanges: 3, Bindings: 1, Connections: 1, Channels: 1, Consumers: 1, MessagesReady: 5, MessagesUnacked: 2,
 		},
 		log: LogStats{DiskBytes: 1000, LiveBytes: 600, Segments: 2, Compactions: 1},
@@ -219,7 +221,7 @@ func newFake() *fakeSource {
 			{Vhost: "/", Name: "q2", State: "running", Node: "b1", Type: "quorum", Durable: true, Members: []string{"b1"}},
 			{
 				Vhost: "/", Name: "a/b c", State: "running", Node: "b1", Type: "classic", Durable: true, Ready: 5, Unacked: 2,
-				Consumers: 1, Arguments: map[string]any{"x-max-length": int32(10)}, Counters: Counters{Publish: 7},
+				Consumers: 1, Arguments: map[string]any{"x-max-length": int32(10)}, Counters: figures.Counters{Publish: 7},
 			},
 		},
 		consumers: []Consumer{{Vhost: "/", Queue: "a/b c", Tag: "c1", Channel: peer + " (1)", ChannelNumber: 1, Connection: peer, User: "guest", Prefetch: 5}},

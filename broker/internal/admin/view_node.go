@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
@@ -66,15 +67,15 @@ func newGroupView(g *Group) httpapi.Group {
 	return httpapi.Group{ID: g.ID, Role: g.Role, Leader: g.Leader, Term: g.Term, Commit: g.Commit, Applied: g.Applied, Last: g.Last}
 }
 
-func newChurnView(t *Totals, r *rate[Totals]) httpapi.ChurnRates {
-	details := func(get func(*Totals) uint64) httpapi.Details { return httpapi.Details{Rate: r.of(get)} }
+func newChurnView(t *figures.Totals, r *rate[figures.Totals]) httpapi.ChurnRates {
+	details := func(get func(*figures.Totals) uint64) httpapi.Details { return httpapi.Details{Rate: r.of(get)} }
 	return httpapi.ChurnRates{
-		ConnectionsOpened: t.ConnectionsOpened, ConnectionsOpenedDetails: details(func(t *Totals) uint64 { return t.ConnectionsOpened }),
-		ConnectionsClosed: t.ConnectionsClosed, ConnectionsClosedDetails: details(func(t *Totals) uint64 { return t.ConnectionsClosed }),
-		ChannelsOpened: t.ChannelsOpened, ChannelsOpenedDetails: details(func(t *Totals) uint64 { return t.ChannelsOpened }),
-		ChannelsClosed: t.ChannelsClosed, ChannelsClosedDetails: details(func(t *Totals) uint64 { return t.ChannelsClosed }),
-		QueuesDeclared: t.QueuesDeclared, QueuesDeclaredDetails: details(func(t *Totals) uint64 { return t.QueuesDeclared }),
-		QueuesCreated: t.QueuesCreated, QueuesCreatedDetails: details(func(t *Totals) uint64 { return t.QueuesCreated }),
-		QueuesDeleted: t.QueuesDeleted, QueuesDeletedDetails: details(func(t *Totals) uint64 { return t.QueuesDeleted }),
+		ConnectionsOpened: t.ConnectionsOpened, ConnectionsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsOpened }),
+		ConnectionsClosed: t.ConnectionsClosed, ConnectionsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ConnectionsClosed }),
+		ChannelsOpened: t.ChannelsOpened, ChannelsOpenedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsOpened }),
+		ChannelsClosed: t.ChannelsClosed, ChannelsClosedDetails: details(func(t *figures.Totals) uint64 { return t.ChannelsClosed }),
+		QueuesDeclared: t.QueuesDeclared, QueuesDeclaredDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeclared }),
+		QueuesCreated: t.QueuesCreated, QueuesCreatedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesCreated }),
+		QueuesDeleted: t.QueuesDeleted, QueuesDeletedDetails: details(func(t *figures.Totals) uint64 { return t.QueuesDeleted }),
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // collector reads the Source at each scrape. It needs no counters of its own, and costs nothing
@@ -37,7 +39,7 @@ type metric struct {
 type (
 	totalMetric struct {
 		metric
-		get func(*Totals) uint64
+		get func(*figures.Totals) uint64
 	}
 	queueMetric struct {
 		metric
@@ -115,31 +117,31 @@ func newCollector(s Source, queueSeries int, version string) *collector {
 
 func totalMetrics() []totalMetric {
 	return []totalMetric{
-		{describe(gauge, "connections", "Open client connections."), func(t *Totals) uint64 { return uint64(t.Connections) }},
-		{describe(gauge, "channels", "Open channels."), func(t *Totals) uint64 { return uint64(t.Channels) }},
-		{describe(gauge, "consumers", "Consumers on all queues."), func(t *Totals) uint64 { return uint64(t.Consumers) }},
-		{describe(gauge, "vhosts", "Virtual hosts."), func(t *Totals) uint64 { return uint64(t.Vhosts) }},
-		{describe(gauge, "exchanges", "Exchanges of all vhosts."), func(t *Totals) uint64 { return uint64(t.Exchanges) }},
-		{describe(gauge, "queues", "Queues of all vhosts."), func(t *Totals) uint64 { return uint64(t.Queues) }},
-		{describe(gauge, "bindings", "Bindings of all vhosts."), func(t *Totals) uint64 { return uint64(t.Bindings) }},
-		{describe(counter, "connections_opened_total", "Client connections opened."), func(t *Totals) uint64 { return t.ConnectionsOpened }},
-		{describe(counter, "connections_closed_total", "Client connections closed."), func(t *Totals) uint64 { return t.ConnectionsClosed }},
-		{describe(counter, "channels_opened_total", "Channels opened."), func(t *Totals) uint64 { return t.ChannelsOpened }},
-		{describe(counter, "channels_closed_total", "Channels closed."), func(t *Totals) uint64 { return t.ChannelsClosed }},
-		{describe(gauge, "messages_ready", "Messages waiting in all queues."), func(t *Totals) uint64 { return t.MessagesReady }},
-		{describe(gauge, "messages_unacked", "Messages delivered and not yet acknowledged."), func(t *Totals) uint64 { return t.MessagesUnacked }},
-		{describe(gauge, "messages_bytes", "Bytes of the messages in all queues."), func(t *Totals) uint64 { return t.MessagesBytes }},
-		{describe(counter, "messages_published_total", "Messages published."), func(t *Totals) uint64 { return t.Publish }},
-		{describe(counter, "messages_confirmed_total", "Messages confirmed to their publishers."), func(t *Totals) uint64 { return t.Confirm }},
-		{describe(counter, "messages_returned_total", "Mandatory messages returned as unroutable."), func(t *Totals) uint64 { return t.ReturnUnroutable }},
-		{describe(counter, "messages_dropped_total", "Messages dropped as unroutable."), func(t *Totals) uint64 { return t.DropUnroutable }},
-		{describe(counter, "messages_duplicate_total", "Duplicate publishes to the groups that this broker leads."), func(t *Totals) uint64 { return t.Duplicates }},
-		{describe(counter, "messages_too_old_total", "Publishes refused by the groups that this broker leads because their sequence was too far below the producer's highest."), func(t *Totals) uint64 { return t.TooOld }},
-		{describe(counter, "messages_delivered_total", "Messages delivered or fetched by basic.get, with or without acknowledgement."), func(t *Totals) uint64 { return t.DeliverGet() }},
-		{describe(counter, "messages_delivered_no_ack_total", "Messages delivered without acknowledgement."), func(t *Totals) uint64 { return t.DeliverNoAck + t.GetNoAck }},
-		{describe(counter, "messages_redelivered_total", "Messages redelivered."), func(t *Totals) uint64 { return t.Redeliver }},
-		{describe(counter, "messages_acked_total", "Messages acknowledged."), func(t *Totals) uint64 { return t.Ack }},
-		{describe(counter, "gets_empty_total", "basic.get that found nothing."), func(t *Totals) uint64 { return t.GetEmpty }},
+		{describe(gauge, "connections", "Open client connections."), func(t *figures.Totals) uint64 { return uint64(t.Connections) }},
+		{describe(gauge, "channels", "Open channels."), func(t *figures.Totals) uint64 { return uint64(t.Channels) }},
+		{describe(gauge, "consumers", "Consumers on all queues."), func(t *figures.Totals) uint64 { return uint64(t.Consumers) }},
+		{describe(gauge, "vhosts", "Virtual hosts."), func(t *figures.Totals) uint64 { return uint64(t.Vhosts) }},
+		{describe(gauge, "exchanges", "Exchanges of all vhosts."), func(t *figures.Totals) uint64 { return uint64(t.Exchanges) }},
+		{describe(gauge, "queues", "Queues of all vhosts."), func(t *figures.Totals) uint64 { return uint64(t.Queues) }},
+		{describe(gauge, "bindings", "Bindings of all vhosts."), func(t *figures.Totals) uint64 { return uint64(t.Bindings) }},
+		{describe(counter, "connections_opened_total", "Client connections opened."), func(t *figures.Totals) uint64 { return t.ConnectionsOpened }},
+		{describe(counter, "connections_closed_total", "Client connections closed."), func(t *figures.Totals) uint64 { return t.ConnectionsClosed }},
+		{describe(counter, "channels_opened_total", "Channels opened."), func(t *figures.Totals) uint64 { return t.ChannelsOpened }},
+		{describe(counter, "channels_closed_total", "Channels closed."), func(t *figures.Totals) uint64 { return t.ChannelsClosed }},
+		{describe(gauge, "messages_ready", "Messages waiting in all queues."), func(t *figures.Totals) uint64 { return t.MessagesReady }},
+		{describe(gauge, "messages_unacked", "Messages delivered and not yet acknowledged."), func(t *figures.Totals) uint64 { return t.MessagesUnacked }},
+		{describe(gauge, "messages_bytes", "Bytes of the messages in all queues."), func(t *figures.Totals) uint64 { return t.MessagesBytes }},
+		{describe(counter, "messages_published_total", "Messages published."), func(t *figures.Totals) uint64 { return t.Publish }},
+		{describe(counter, "messages_confirmed_total", "Messages confirmed to their publishers."), func(t *figures.Totals) uint64 { return t.Confirm }},
+		{describe(counter, "messages_returned_total", "Mandatory messages returned as unroutable."), func(t *figures.Totals) uint64 { return t.ReturnUnroutable }},
+		{describe(counter, "messages_dropped_total", "Messages dropped as unroutable."), func(t *figures.Totals) uint64 { return t.DropUnroutable }},
+		{describe(counter, "messages_duplicate_total", "Duplicate publishes to the groups that this broker leads."), func(t *figures.Totals) uint64 { return t.Duplicates }},
+		{describe(counter, "messages_too_old_total", "Publishes refused by the groups that this broker leads because their sequence was too far below the producer's highest."), func(t *figures.Totals) uint64 { return t.TooOld }},
+		{describe(counter, "messages_delivered_total", "Messages delivered or fetched by basic.get, with or without acknowledgement."), func(t *figures.Totals) uint64 { return t.DeliverGet() }},
+		{describe(counter, "messages_delivered_no_ack_total", "Messages delivered without acknowledgement."), func(t *figures.Totals) uint64 { return t.DeliverNoAck + t.GetNoAck }},
+		{describe(counter, "messages_redelivered_total", "Messages redelivered."), func(t *figures.Totals) uint64 { return t.Redeliver }},
+		{describe(counter, "messages_acked_total", "Messages acknowledged."), func(t *figures.Totals) uint64 { return t.Ack }},
+		{describe(counter, "gets_empty_total", "basic.get that found nothing."), func(t *figures.Totals) uint64 { return t.GetEmpty }},
 	}
 }
 

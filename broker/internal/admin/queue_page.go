@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // manyQueues is the number of queues from which pages are sorted by the last samples, because
@@ -126,7 +128,7 @@ func queueOrder(path []string) *sampleKey {
 }
 
 // counterNamed finds a counter by its name in a message_stats object.
-func counterNamed(name string) func(*Counters) uint64 {
+func counterNamed(name string) func(*figures.Counters) uint64 {
 	for _, c := range messageCounters {
 		if c.name == name {
 			return c.get

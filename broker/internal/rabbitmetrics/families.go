@@ -3,11 +3,12 @@ package rabbitmetrics
 import (
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 type (
-	totals     = admin.Totals
+	totals     = figures.Totals
 	queue      = admin.Queue
 	channel    = admin.Channel
 	connection = admin.Connection

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
 // With many queues, the pages together equal the unpaged list.
@@ -16,7 +18,7 @@ func TestAPageOfManyQueuesIsAPartOfTheList(t *testing.T) {
 	for i := range manyQueues + 234 {
 		f.queueList = append(f.queueList, Queue{
 			Vhost: []string{"/", "other"}[i%2], Name: fmt.Sprintf("q%d", i*7919%2003), Ready: uint64(i % 50), Unacked: uint64(i % 3), Consumers: i % 4,
-			Counters: Counters{Publish: uint64(i % 97)},
+			Counters: figures.Counters{Publish: uint64(i % 97)},
 		})
 	}
 	s.rates.sample(time.Unix(1000, 0))

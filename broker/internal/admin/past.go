@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/history"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -39,7 +40,7 @@ func newPastRow(s *queueSample) pastRow {
 }
 
 func (r *pastRow) sample() queueSample {
-	return queueSample{Counters: Counters{
+	return queueSample{Counters: figures.Counters{
 		Publish: r[0], Confirm: r[1], ReturnUnroutable: r[2], DropUnroutable: r[3], Deliver: r[4], DeliverNoAck: r[5],
 		Get: r[6], GetNoAck: r[7], GetEmpty: r[8], Redeliver: r[9], Ack: r[10],
 	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
@@ -190,8 +191,8 @@ func (r *recent) capacity(now *Queue) float64 {
 }
 
 // stats returns the current counters, given in now, with their rates and history.
-func (r *recent) stats(now *Counters) httpapi.MessageStats {
-	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) Counters { return q.Counters }), r.counted)
+func (r *recent) stats(now *figures.Counters) httpapi.MessageStats {
+	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) figures.Counters { return q.Counters }), r.counted)
 	for _, c := range messageCounters {
 		if r.after.known == noRates || r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm" {
 			c.in(&stats).Rate = httpapi.UnknownRate()

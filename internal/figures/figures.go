@@ -1,0 +1,75 @@
+// Package figures defines the counters of a broker. The AMQP server counts, and the HTTP API and the
+// metrics show the counts.
+package figures
+
+// Counters count messages since the broker's start.
+type Counters struct {
+	Publish          uint64 // messages published
+	Confirm          uint64 // messages confirmed to their publishers
+	ReturnUnroutable uint64 // mandatory messages returned
+	DropUnroutable   uint64 // unroutable messages that were not mandatory
+	Deliver          uint64 // deliveries to consumers that acknowledge
+	DeliverNoAck     uint64 // deliveries to consumers that do not
+	Get              uint64 // basic.get with acknowledgement
+	GetNoAck         uint64 // basic.get without
+	GetEmpty         uint64 // basic.get that found nothing
+	Redeliver        uint64 // redeliveries among Deliver and Get
+	Ack              uint64 // messages acknowledged
+}
+
+// Add adds other counters to these.
+func (c *Counters) Add(other *Counters) {
+	c.Publish += other.Publish
+	c.Confirm += other.Confirm
+	c.ReturnUnroutable += other.ReturnUnroutable
+	c.DropUnroutable += other.DropUnroutable
+	c.Deliver += other.Deliver
+	c.DeliverNoAck += other.DeliverNoAck
+	c.Get += other.Get
+	c.GetNoAck += other.GetNoAck
+	c.GetEmpty += other.GetEmpty
+	c.Redeliver += other.Redeliver
+	c.Ack += other.Ack
+}
+
+// DeliverGet returns the number of messages sent to clients by any method.
+func (c Counters) DeliverGet() uint64 { return c.Deliver + c.DeliverNoAck + c.Get + c.GetNoAck }
+
+// MessageSizes holds the inclusive upper bounds, in bytes, of the histogram of published body
+// sizes. Larger bodies go into an extra last bucket.
+var MessageSizes = [...]int64{100, 1e3, 1e4, 1e5, 1e6, 1e7, 5e7, 1e8}
+
+// Published holds details about the messages in Counters.Publish.
+type Published struct {
+	Confirmable uint64 // on channels with confirms
+	Routed      uint64 // queues that messages went to
+	Bytes       uint64 // of bodies
+	Sizes       [len(MessageSizes) + 1]uint64
+}
+
+// Add adds other to p.
+func (p *Published) Add(other *Published) {
+	p.Confirmable += other.Confirmable
+	p.Routed += other.Routed
+	p.Bytes += other.Bytes
+	for i, n := range other.Sizes {
+		p.Sizes[i] += n
+	}
+}
+
+// Totals are the counts of the whole broker.
+type Totals struct {
+	Counters
+	Published
+	BytesIn, BytesOut uint64 // of all connections, including closed ones
+
+	Duplicates uint64 // publishes recognised as duplicates
+	TooOld     uint64 // publishes refused because their sequence was too far below the producer's highest
+
+	ConnectionsOpened, ConnectionsClosed          uint64
+	ChannelsOpened, ChannelsClosed                uint64
+	QueuesDeclared, QueuesCreated, QueuesDeleted  uint64
+	Connections, Channels, Consumers              int
+	Vhosts, Exchanges, Queues, Bindings           int
+	MessagesReady, MessagesUnacked, MessagesBytes uint64
+}
