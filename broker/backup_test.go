@@ -21,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // backupOf downloads a backup from a broker over HTTP.
@@ -423,7 +424,7 @@ func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 	asked := c.brokers[c.others(leader)[0]]
 	source := admin.Source(asked.management)
 	out := &stopping{stop: func() { c.stop(leader) }}
-	err := source.Backup(t.Context(), admin.BackupSelection{}, out)
+	err := source.Backup(t.Context(), topology.Selection{}, out)
 	if err == nil || !strings.Contains(err.Error(), "read from "+leader) {
 		t.Errorf("the backup ended with %v, want an error that names the stopped broker", err)
 	}
@@ -433,17 +434,17 @@ func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 	}
 	soon, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if err := source.Backup(soon, admin.BackupSelection{}, io.Discard); err == nil {
+	if err := source.Backup(soon, topology.Selection{}, io.Discard); err == nil {
 		t.Error("a backup succeeded while the broker was stopped")
 	}
 	c.start(leader)
-	if err := source.Backup(t.Context(), admin.BackupSelection{}, io.Discard); err != nil {
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err != nil {
 		t.Errorf("backup after the broker's restart: %v", err)
 	}
 
 	c.brokers[leader].alarmed("low on disk")
 	c.eventually("the alarm is known", func() bool { return asked.anyAlarm() != "" })
-	if err := source.Backup(t.Context(), admin.BackupSelection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
 		t.Errorf("a backup during a disk alarm returned %v, want an error that names the alarm", err)
 	}
 	c.brokers[leader].alarmed("")

@@ -17,11 +17,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/management"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/queuemove"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -68,7 +70,7 @@ type Broker struct {
 	given map[string]string
 	// opened holds the backbone settings of a broker that started alone and was then opened to
 	// others.
-	opened atomic.Pointer[admin.Opening]
+	opened atomic.Pointer[httpapi.Opening]
 	// joined is set to cluster once the cluster has started. It is safe to read during startup.
 	joined atomic.Pointer[cluster.Cluster]
 	// keeps limits how much log the groups retain for mirrors: see replicate.Config. Zero means the
@@ -76,7 +78,7 @@ type Broker struct {
 	keeps struct{ live, absent, tail uint64 }
 	// recent limits the memory that all groups use to cache recent entries.
 	recent  *replicate.Budget
-	metrics *admin.Metrics
+	metrics *metrics.Registry
 	http    *admin.Server
 	// management supplies the data for the HTTP API.
 	management *management.Source
@@ -139,7 +141,7 @@ func Start(ctx context.Context, c Config) (*Broker, error) {
 		config: c, given: given, logger: c.Logger, started: time.Now(),
 		session: entry.SessionID(base.RandomID()), boot: base.RandomID(),
 		counters: &queuegroup.Counters{}, recent: recentBudget(c.MemoryLimit), largestMessage: limitMessages(c),
-		metrics:       admin.NewMetrics(admin.MetricsConfig{}),
+		metrics:       metrics.NewRegistry(),
 		failedChannel: make(chan struct{}), failed: make(chan error, 1), hurry: make(chan struct{}, 1), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1),
 	}
 	b.context, b.cancel = context.WithCancel(context.WithoutCancel(ctx))

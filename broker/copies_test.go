@@ -8,11 +8,11 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // outsider is a running broker that has no copy of a group.
@@ -136,7 +136,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 	p.acked(1)
 
 	err := sourceOf(c.brokers[outsider]).Transfer(t.Context(), uint32(firstGroup), outsider)
-	if !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "has no copy") {
+	if !errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), "has no copy") {
 		t.Errorf("transfer to %s returned %v, want a refusal because it has no copy", outsider, err)
 	}
 	var heir string
@@ -149,7 +149,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 		t.Error(err)
 	}
 	for _, g := range (sourceOf(c.brokers[outsider])).Groups() {
-		if g.ID == uint32(firstGroup) && (g.Role != admin.RoleNone || len(g.Members) != 3 || g.Leader != heir) {
+		if g.ID == uint32(firstGroup) && (g.Role != httpapi.RoleNone || len(g.Members) != 3 || g.Leader != heir) {
 			t.Errorf("the group is %+v, want no role, 3 members and the leader %s", g, heir)
 		}
 	}

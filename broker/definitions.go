@@ -33,7 +33,7 @@ func (b *Broker) openDefinitions() *definitions.Store {
 }
 
 // readDefinitions reads the file at path, and returns its hash too.
-func readDefinitions(path string) (d *admin.Definitions, hash string, err error) {
+func readDefinitions(path string) (d *definitions.File, hash string, err error) {
 	text, err := savedtext.ReadFile(path, admin.MaxDefinitions)
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", ErrDefinitions, err)
@@ -65,7 +65,7 @@ func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 	apply := func(ctx context.Context) error { return b.applyDefinitions(ctx, path, d, o) }
 	level := uint64(1)
 	for _, p := range d.Policies {
-		level = max(level, (&topology.Policy{Definition: p.Is.Definition}).FormatLevel())
+		level = max(level, p.Is.FormatLevel())
 	}
 	b.waitsFor("definitions are being applied")
 	for waited := time.Duration(0); b.metadata.FormatLevel() < level; waited += formatInterval {
@@ -83,7 +83,7 @@ func (b *Broker) loadDefinitions(ctx context.Context, madeAdmin bool) error {
 
 // applyDefinitions applies a file. If its hash matches the file applied last, only the transient
 // objects are applied, since a restart removes them.
-func (b *Broker) applyDefinitions(ctx context.Context, path string, d *admin.Definitions, o definitions.Options) error {
+func (b *Broker) applyDefinitions(ctx context.Context, path string, d *definitions.File, o definitions.Options) error {
 	if err := b.metadata.Learn(ctx); err != nil {
 		return err
 	}

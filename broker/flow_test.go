@@ -429,7 +429,7 @@ func TestConnectionsAreListedAndCanBeClosed(t *testing.T) {
 		t.Errorf("the queue's owner is %q, want %q", got, name)
 	}
 	consumers := f.ConsumersOf(b.metadata.Queue("/", "q").ID)
-	if len(consumers) != 1 || consumers[0].Tag != "t" || consumers[0].Connection != name || consumers[0].Prefetch != 7 {
+	if len(consumers) != 1 || consumers[0].Tag != "t" || consumers[0].Channel.ConnectionName != name || consumers[0].Prefetch != 7 {
 		t.Errorf("the consumers are %+v, want one with tag t and prefetch 7", consumers)
 	}
 	if f.CloseConnection("nobody", "x") {

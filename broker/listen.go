@@ -10,8 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/management"
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
-	"github.com/mirrormq/mirrormq/broker/internal/rabbitmetrics"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/internal/sockets"
@@ -95,7 +96,7 @@ func (b *Broker) startHTTP() {
 	access := b.giveAccess()
 	b.http = admin.New(admin.Config{
 		Source: b.management, Authenticator: b.management, Metrics: b.metrics, Version: BuildVersion,
-		OpenMetrics: true, MaxSockets: b.sockets.http, Logger: b.logger, Token: access.Token, Prove: access.Prove,
+		MaxSockets: b.sockets.http, Logger: b.logger, Token: access.Token, Prove: access.Prove,
 	})
 	var listeners []net.Listener
 	for _, l := range []net.Listener{b.httpListener, b.httpsListener} {
@@ -105,7 +106,7 @@ func (b *Broker) startHTTP() {
 	}
 	b.http.Start(listeners...) // Even without listeners it answers other brokers.
 	if b.prometheusListener != nil {
-		b.http.StartOpen(b.prometheusListener, rabbitmetrics.Handler(b.management, BuildVersion))
+		b.http.StartOpen(b.prometheusListener, metrics.RabbitMQHandler(b.management, BuildVersion))
 	}
 }
 
@@ -120,7 +121,7 @@ func (b *Broker) managementConfig() management.Config {
 		listener net.Listener
 	}{{"amqp", b.amqpListener}, {"amqp/ssl", b.amqpsListener}, {"http", b.httpListener}, {"https", b.httpsListener}, {"http/prometheus", b.prometheusListener}} {
 		if l.listener != nil {
-			c.Listeners = append(c.Listeners, admin.Listener{Protocol: l.protocol, Address: l.listener.Addr()})
+			c.Listeners = append(c.Listeners, httpapi.NewListener(b.config.Name, l.protocol, l.listener.Addr()))
 		}
 	}
 	return c

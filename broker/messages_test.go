@@ -12,6 +12,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/messages"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
@@ -293,7 +294,7 @@ func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
 	go func() {
 		defer close(ended)
 		for source := admin.Messages(sourceOf(b)); ctx.Err() == nil; {
-			_, _ = source.MoveMessages(ctx, admin.MessageMove{Vhost: "/", Queue: "from", To: "to"}) // The last call can't complete.
+			_, _ = source.MoveMessages(ctx, messages.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
 		}
 	}()
 	c.eventually("the first of them", func() bool {

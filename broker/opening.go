@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -31,7 +31,7 @@ func (c Config) withOpened() (Config, error) {
 
 // openBackbone lets other brokers join this single broker, and persists the settings for the next
 // start. Clients notice nothing.
-func (b *Broker) openBackbone(ctx context.Context, o admin.Opening) error {
+func (b *Broker) openBackbone(ctx context.Context, o httpapi.Opening) error {
 	host, _, err := net.SplitHostPort(o.Backbone)
 	switch {
 	case err != nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -42,7 +43,7 @@ func TestABrokerAloneBecomesACluster(t *testing.T) {
 	}
 	publish()
 	at := freeAddress(t, nil)
-	if err := admin.Source(sourceOf(c.brokers["b1"])).OpenCluster(t.Context(), admin.Opening{Backbone: at, Secret: secret}); err != nil {
+	if err := admin.Source(sourceOf(c.brokers["b1"])).OpenCluster(t.Context(), httpapi.Opening{Backbone: at, Secret: secret}); err != nil {
 		t.Fatal(err)
 	}
 	publish()
@@ -78,20 +79,20 @@ func TestABrokerIsOpenedOnceAndWhereOthersReachIt(t *testing.T) {
 	taken := listenLoopback(t)
 	defer taken.Close()
 	for _, r := range []struct {
-		o    admin.Opening
+		o    httpapi.Opening
 		says string
 	}{
-		{admin.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
-		{admin.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
-		{admin.Opening{Backbone: at, Secret: "short"}, "needs 16"},
-		{admin.Opening{Backbone: at, Secret: secret, Copies: 99}, "99 copies"},
-		{admin.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
-		{admin.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
-		{admin.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
-		{admin.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
+		{httpapi.Opening{Backbone: "b1", Secret: secret}, "write HOST:PORT"},
+		{httpapi.Opening{Backbone: "0.0.0.0:6222", Secret: secret}, "at which other brokers reach this one"},
+		{httpapi.Opening{Backbone: at, Secret: "short"}, "needs 16"},
+		{httpapi.Opening{Backbone: at, Secret: secret, Copies: 99}, "99 copies"},
+		{httpapi.Opening{Backbone: at, Secret: secret, Groups: 999}, "999 queue groups"},
+		{httpapi.Opening{Backbone: taken.Addr().String(), Secret: secret}, "in use"},
+		{httpapi.Opening{Backbone: at, Secret: secret, Groups: 2, Copies: 1}, ""},
+		{httpapi.Opening{Backbone: at, Secret: secret}, "already in a cluster"},
 	} {
 		err := source.OpenCluster(t.Context(), r.o)
-		if r.says == "" && err != nil || r.says != "" && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), r.says)) {
+		if r.says == "" && err != nil || r.says != "" && (!errors.Is(err, httpapi.ErrRefused) || !strings.Contains(err.Error(), r.says)) {
 			t.Errorf("opening with %+v returned %v, want the refusal %q (empty for none)", r.o, err, r.says)
 		}
 	}
@@ -116,7 +117,7 @@ func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
 	c := startAlone(t)
 	b := c.brokers["b1"]
 	at := freeAddress(t, nil)
-	if err := admin.Source(sourceOf(b)).OpenCluster(t.Context(), admin.Opening{Backbone: at, Secret: "of what was one broker"}); err != nil {
+	if err := admin.Source(sourceOf(b)).OpenCluster(t.Context(), httpapi.Opening{Backbone: at, Secret: "of what was one broker"}); err != nil {
 		t.Fatal(err)
 	}
 	b.readFailed(fmt.Errorf("one message: %w", log.ErrDamaged))

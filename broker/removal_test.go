@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -216,7 +217,7 @@ func TestBrokersAreRemovedBesideOneThatNeverCame(t *testing.T) {
 	c := startMembers(t, 3)
 	c.enter("b4")
 	source := admin.Source(sourceOf(c.brokers["b1"]))
-	if err := source.Drain(t.Context(), "b4"); !errors.Is(err, admin.ErrRefused) {
+	if err := source.Drain(t.Context(), "b4"); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("draining a broker that never started returned %v, want ErrRefused", err)
 	}
 	for _, name := range []string{"b3", "b4"} {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -93,7 +93,7 @@ func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) 
 	c.start(c.away)
 	c.votes()
 	c.serve()
-	if err := (sourceOf(c.brokers[c.leader])).Replace(t.Context(), c.third); !errors.Is(err, admin.ErrRefused) {
+	if err := (sourceOf(c.brokers[c.leader])).Replace(t.Context(), c.third); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("replacing a healthy broker returned %v, want ErrRefused", err)
 	}
 }

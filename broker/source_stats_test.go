@@ -9,6 +9,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 func TestAQueueIsDeclaredWithItsVhostsType(t *testing.T) {
@@ -16,7 +18,7 @@ func TestAQueueIsDeclaredWithItsVhostsType(t *testing.T) {
 	c := deadLetterChannel(t, b)
 	c.declare("before", nil)
 	source := admin.Source(sourceOf(b))
-	_, err := source.PutVhost(t.Context(), admin.Vhost{Name: "/", DefaultQueueType: "quorum"}, "guest")
+	_, err := source.PutVhost(t.Context(), topology.Vhost{Name: "/", DefaultQueueType: "quorum"}, "guest")
 	must(t, err)
 	for name, want := range map[string]string{"before": "classic", "after": "quorum"} {
 		c.declare(name, nil)
@@ -40,7 +42,7 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	deliveries, err := c.Consume("q", "", false, false, false, false, nil)
 	must(t, err)
 	must(t, next(t, deliveries).Nack(false, true))
-	if list := admin.Source(sourceOf(b)).Consumers(); len(list) != 1 || list[0].Vhost != "/" || list[0].Queue != "q" {
+	if list := admin.Source(sourceOf(b)).Consumers(); len(list) != 1 || list[0].Queue.Vhost != "/" || list[0].Queue.Name != "q" {
 		t.Errorf("the consumers are %+v, want one on queue q", list)
 	}
 	for range 4 {
@@ -61,8 +63,8 @@ func TestAQueuesTrafficIsCounted(t *testing.T) {
 	if channels != want {
 		t.Errorf("the channels count %+v, want %+v", channels, want)
 	}
-	i := slices.IndexFunc(source.Exchanges(), func(x admin.Exchange) bool { return x.Name == "" })
-	if x := source.Exchanges()[i]; x.PublishIn != 5 || x.PublishOut != 5 {
+	i := slices.IndexFunc(source.Exchanges(), func(x httpapi.Exchange) bool { return x.Name == "" })
+	if x := source.Exchanges()[i]; x.MessageStats.PublishIn != 5 || x.MessageStats.PublishOut != 5 {
 		t.Errorf("the exchange is %+v, want 5 publishes in and 5 out", x)
 	}
 	must(t, c.Close())

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 func TestQueuesAreCountedInParts(t *testing.T) {
@@ -42,13 +42,13 @@ func TestAGroupOfOneBrokerIsNotTransferred(t *testing.T) {
 	b := memoryBroker(t, 1)
 	b.ready.Store(true)
 	s := sourceOf(b)
-	if err := s.Transfer(t.Context(), 1, b.config.Name); !errors.Is(err, admin.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
+	if err := s.Transfer(t.Context(), 1, b.config.Name); !errors.Is(err, httpapi.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
 		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneCopy", err)
 	}
-	if err := s.Transfer(t.Context(), 7, b.config.Name); !errors.Is(err, admin.ErrNotFound) {
+	if err := s.Transfer(t.Context(), 7, b.config.Name); !errors.Is(err, httpapi.ErrNotFound) {
 		t.Errorf("a transfer of an unknown group returned %v, want ErrNotFound", err)
 	}
-	if err := s.Transfer(t.Context(), 1, "b9"); !errors.Is(err, admin.ErrRefused) {
+	if err := s.Transfer(t.Context(), 1, "b9"); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("a transfer to an unknown broker returned %v, want ErrRefused", err)
 	}
 	// The leader also refuses a gateway that asks it directly.

@@ -44,7 +44,7 @@ func TestTLSAsksForTheClientsCertificate(t *testing.T) {
 		}
 	}
 	list := b.server.ListConnections()
-	if len(list) != 1 || list[0].TLSVersion != "TLS 1.3" || list[0].PeerCertificate != "CN=client" {
+	if len(list) != 1 || !list[0].TLS || *list[0].TLSVersion != "TLS 1.3" || list[0].PeerCertificate == nil || *list[0].PeerCertificate != "CN=client" {
 		t.Errorf("the connections are %+v, want one with TLS 1.3 and CN=client", list)
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -58,7 +58,7 @@ func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
 	b := memoryBroker(t, 1)
 	s := sourceOf(b)
 	b.ready.Store(true)
-	if _, err := s.PutUser(t.Context(), admin.User{Name: "root", PasswordHash: metadata.HashPassword("toor"), Tags: []string{topology.Administrator}}); err != nil {
+	if _, err := s.PutUser(t.Context(), topology.User{Name: "root", PasswordHash: metadata.HashPassword("toor"), Tags: []string{topology.Administrator}}); err != nil {
 		t.Fatal(err)
 	}
 	ended := make(chan error, 2)
@@ -66,7 +66,7 @@ func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
 		go func() { ended <- s.DeleteUser(t.Context(), name) }()
 	}
 	first, second := <-ended, <-ended
-	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), admin.ErrRefused) || len(s.Users()) != 1 {
+	if (first == nil) == (second == nil) || !errors.Is(cmp.Or(first, second), httpapi.ErrRefused) || len(s.Users()) != 1 {
 		t.Errorf("the deletes returned %v and %v, and %d users are left; want one refusal and 1 user", first, second, len(s.Users()))
 	}
 }

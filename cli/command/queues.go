@@ -77,7 +77,7 @@ func queues(ctx context.Context, c *cli.Context, a *api) error {
 		rows = append(rows, []string{
 			printableName(q.Vhost), printableName(q.Name), q.Type, q.State, thousands(q.Ready), thousands(q.Unacked),
 			bytesize.Format(int64(q.Bytes)), fmt.Sprint(q.Consumers),
-			rateCell(q.MessageStats.Publish.Rate), rateCell(q.MessageStats.DeliverGet.Rate), rateCell(q.MessageStats.Ack.Rate), orDash(q.Node),
+			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), orDash(q.Node),
 		})
 	}
 	return table(c.App.Writer,

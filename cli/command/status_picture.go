@@ -159,7 +159,7 @@ func (v *watchedStatus) queuesBlock() block {
 		}
 		b.rows = append(b.rows, []string{
 			name, thousands(q.Ready), thousands(q.Unacked), fmt.Sprint(q.Consumers),
-			rateCell(q.MessageStats.Publish.Rate), rateCell(q.MessageStats.DeliverGet.Rate), orDash(q.Node),
+			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), orDash(q.Node),
 		})
 	}
 	return b

@@ -1,6 +1,9 @@
 package httpapi
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Cluster is the responding broker's view of the cluster.
 type Cluster struct {
@@ -22,7 +25,13 @@ type Cluster struct {
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`
 	PromotionsUnclean uint64 `json:"promotions_unclean"`
+
+	ClusterName string `json:"-"`
+	ID          uint64 `json:"-"` // drawn at random when the cluster was made
 }
+
+// PermanentID returns the ID in the form that RabbitMQ's tools show.
+func (c *Cluster) PermanentID() string { return fmt.Sprintf("mirrormq-cluster-id-%016x", c.ID) }
 
 // Broker is a member of the cluster.
 type Broker struct {
@@ -31,7 +40,7 @@ type Broker struct {
 	Running bool      `json:"running"`
 	Since   time.Time `json:"since"`
 	// Number identifies the broker and is never reused. State is joining, active, draining or
-	// removed. Both are absent while the cluster has brokers of release 0.1.0.
+	// removed. Both are absent at format level 0.
 	Number uint64 `json:"number,omitempty"`
 	State  string `json:"state,omitempty"`
 	// Leaves is set if the broker will be removed once it is drained.
@@ -68,6 +77,9 @@ type ClusterGroup struct {
 	Moves     *Move    `json:"moves,omitempty"`
 	// Fixed says that an operator has chosen the members.
 	Fixed bool `json:"fixed,omitempty"`
+
+	Floor   uint64        `json:"-"` // the index up to which entries are no longer kept
+	Latency time.Duration `json:"-"` // recent latency of the entries that this broker wrote as leader
 }
 
 // Move lists the brokers that are giving up their copy of a queue group, and those getting one.
@@ -79,10 +91,10 @@ type Move struct {
 // Mirror is the leader's view of another copy of a group.
 type Mirror struct {
 	Name   string `json:"name"`
-	Match  uint64 `json:"match"`
+	Match  uint64 `json:"match"` // index up to which its disk has the leader's log
 	Lag    uint64 `json:"lag"`
-	Heard  bool   `json:"heard"`
-	Behind bool   `json:"behind"`
+	Heard  bool   `json:"heard"`  // it responded recently
+	Behind bool   `json:"behind"` // it needs entries that are no longer kept, and waits for a checkpoint
 }
 
 // Promotion is one change of a group's leader.
@@ -93,7 +105,7 @@ type Promotion struct {
 	To         string     `json:"to"`
 	Term       uint64     `json:"term"`
 	Reason     string     `json:"reason"`
-	Clean      bool       `json:"clean"`
+	Clean      bool       `json:"clean"` // false if a confirmed message may have been lost
 	Leaderless float64    `json:"leaderless_ms"`
 	Positions  []Position `json:"positions"` // best first
 }
@@ -103,8 +115,8 @@ type Position struct {
 	Broker  string `json:"broker"`
 	Term    uint64 `json:"term"`
 	Index   uint64 `json:"index"`
-	Promise bool   `json:"promise"`
-	Unfit   bool   `json:"unfit"`
+	Promise bool   `json:"promise"` // it accepts nothing more from older leaders
+	Unfit   bool   `json:"unfit"`   // its log hung, or it was being stopped
 }
 
 // Transferred is the response to POST /api/cluster/transfer. It names the new leader.

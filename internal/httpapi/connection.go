@@ -1,5 +1,7 @@
 package httpapi
 
+import "github.com/mirrormq/mirrormq/internal/figures"
+
 // Connection is a client's connection.
 type Connection struct {
 	Name             string         `json:"name"`
@@ -50,10 +52,11 @@ type Channel struct {
 	Unconfirmed    uint64            `json:"messages_unconfirmed"`
 	Uncommitted    uint64            `json:"messages_uncommitted"`
 	AcksPending    uint64            `json:"acks_uncommitted"`
-	IdleSince      *string           `json:"idle_since,omitempty"`
-	MessageStats   MessageStats      `json:"message_stats"`
+	MessageStats   *MessageStats     `json:"message_stats"`
 	Connection     ConnectionDetails `json:"connection_details"`
 	Details        *[]Consumer       `json:"consumer_details,omitempty"` // of a single channel
+
+	figures.Counters `json:"-"`
 }
 
 // ConnectionDetails names a channel's connection.

@@ -1,7 +1,9 @@
-// Package httpapi defines the JSON objects of the HTTP API. broker/internal/admin writes them, and the
-// command line reads them.
+// Package httpapi defines the objects and errors of the HTTP API. The part of the broker that owns
+// an object fills in its struct. The HTTP server adds rates and derived fields, and converts AMQP
+// tables for JSON. The command line decodes the same struct. Fields tagged `json:"-"` are inputs for
+// rates, health checks and metrics, and never leave the broker.
 //
-// They use RabbitMQ's field names and order, so that its tools work with MirrorMQ and our commands
+// The objects use RabbitMQ's field names and order, so that its tools work with MirrorMQ and our commands
 // work with RabbitMQ. Fields about Erlang's internals (reductions, garbage collection) are omitted,
 // since no client can rely on them. MirrorMQ's extensions are marked, and usually come last. All of
 // cluster.go is an extension.

@@ -13,6 +13,9 @@ type Exchange struct {
 	MessageStats ExchangeStats  `json:"message_stats"`
 }
 
+// Key returns the exchange's vhost and name.
+func (x *Exchange) Key() QueueName { return QueueName{Vhost: x.Vhost, Name: x.Name} }
+
 // ExchangeStats counts an exchange's incoming messages, and those routed to queues and exchanges.
 type ExchangeStats struct {
 	PublishIn  uint64  `json:"publish_in"`
@@ -41,4 +44,9 @@ type Binding struct {
 	RoutingKey      string         `json:"routing_key"`
 	Arguments       map[string]any `json:"arguments"`
 	PropertiesKey   string         `json:"properties_key"`
+	// EncodedArguments orders bindings that differ only in their arguments.
+	EncodedArguments string `json:"-"`
 }
+
+// ToExchange reports whether the destination is an exchange.
+func (b *Binding) ToExchange() bool { return b.DestinationType == "exchange" }

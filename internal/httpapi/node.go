@@ -1,5 +1,7 @@
 package httpapi
 
+import "time"
+
 // Node describes the responding broker.
 type Node struct {
 	Name          string   `json:"name"`
@@ -25,6 +27,10 @@ type Node struct {
 	Log           *Log     `json:"log"`    // MirrorMQ extension
 	Groups        []Group  `json:"groups"` // MirrorMQ extension
 	NodeBasics
+
+	Started         time.Time  `json:"-"`
+	Listeners       []Listener `json:"-"`
+	CertificateEnds time.Time  `json:"-"` // when the first certificate of the listeners expires; zero without TLS
 }
 
 // NodeBasics holds fields that tools require in a node. They are the same for every broker.
@@ -63,10 +69,13 @@ type Log struct {
 	Fsyncs      uint64 `json:"fsyncs"`
 }
 
+// RoleNone is the role of a broker that has no copy of a group.
+const RoleNone = "none"
+
 // Group is one replicated log as the broker sees it; its numbers are raft's terms and indexes.
 type Group struct {
 	ID      uint32 `json:"id"`
-	Role    string `json:"role"`
+	Role    string `json:"role"` // "leader", "follower", "candidate", "learner" or RoleNone
 	Leader  string `json:"leader"`
 	Term    uint64 `json:"term"`
 	Commit  uint64 `json:"commit"`

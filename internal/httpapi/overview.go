@@ -1,5 +1,14 @@
 package httpapi
 
+import (
+	"net"
+	"strconv"
+)
+
+// FollowedRabbitMQ is the RabbitMQ version that this API imitates. Tools use the version to decide
+// which calls to make.
+const FollowedRabbitMQ = "3.13.7"
+
 // Overview is the summary that GET /api/overview returns.
 type Overview struct {
 	ManagementVersion string         `json:"management_version"`
@@ -122,6 +131,13 @@ type Listener struct {
 	Protocol string `json:"protocol"`
 	Address  string `json:"ip_address"`
 	Port     int    `json:"port"`
+}
+
+// NewListener describes a broker's bound TCP listener.
+func NewListener(node, protocol string, address net.Addr) Listener {
+	host, port, _ := net.SplitHostPort(address.String())
+	number, _ := strconv.Atoi(port)
+	return Listener{Node: node, Protocol: protocol, Address: host, Port: number}
 }
 
 // Context is an HTTP listener of RabbitMQ's; MirrorMQ lists none.

@@ -1,6 +1,14 @@
 package httpapi
 
-// Queue is a queue with its counts.
+import (
+	"cmp"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
+)
+
+// Queue is a queue with its counts. The large parts that the HTTP server adds are pointers, because
+// a broker lists all queues for each sample of rates.
 type Queue struct {
 	Name       string         `json:"name"`
 	Vhost      string         `json:"vhost"`
@@ -14,28 +22,27 @@ type Queue struct {
 	Policy     *string        `json:"policy"`
 	Operator   *string        `json:"operator_policy"`
 	Effective  map[string]any `json:"effective_policy_definition"` // both policies merged
-	IdleSince  *string        `json:"idle_since,omitempty"`
 
-	Consumers       int     `json:"consumers"`
-	Messages        uint64  `json:"messages"`
-	MessagesDetails Details `json:"messages_details"`
-	Ready           uint64  `json:"messages_ready"`
-	ReadyDetails    Details `json:"messages_ready_details"`
-	Unacked         uint64  `json:"messages_unacknowledged"`
-	UnackedDetails  Details `json:"messages_unacknowledged_details"`
-	Bytes           uint64  `json:"message_bytes"`
-	BytesReady      uint64  `json:"message_bytes_ready"`
-	BytesUnacked    uint64  `json:"message_bytes_unacknowledged"`
-	QueuePlaces
+	Consumers       int      `json:"consumers"`
+	Messages        uint64   `json:"messages"`
+	MessagesDetails *Details `json:"messages_details"`
+	Ready           uint64   `json:"messages_ready"`
+	ReadyDetails    *Details `json:"messages_ready_details"`
+	Unacked         uint64   `json:"messages_unacknowledged"`
+	UnackedDetails  *Details `json:"messages_unacknowledged_details"`
+	Bytes           uint64   `json:"message_bytes"`
+	BytesReady      uint64   `json:"message_bytes_ready"`
+	BytesUnacked    uint64   `json:"message_bytes_unacknowledged"`
+	*QueueStorage
 	// Capacity is the fraction of time in which consumers could take more. Utilisation is its older
 	// name.
 	Capacity    float64 `json:"consumer_capacity"`
 	Utilisation float64 `json:"consumer_utilisation"`
 
-	MessageStats MessageStats `json:"message_stats"`
-	Owner        *Owner       `json:"owner_pid_details,omitempty"`
-	Leader       string       `json:"leader,omitempty"`
-	Members      []string     `json:"members,omitempty"`
+	MessageStats *MessageStats `json:"message_stats"`
+	Owner        *Owner        `json:"owner_pid_details,omitempty"`
+	Leader       string        `json:"leader,omitempty"`
+	Members      []string      `json:"members,omitempty"`
 	// These two are set only in the response for a single queue. Holders is a MirrorMQ extension.
 	Details *[]Consumer `json:"consumer_details,omitempty"`
 	Holders *[]Holder   `json:"unacknowledged_details,omitempty"`
@@ -45,10 +52,24 @@ type Queue struct {
 	Group     uint32   `json:"group"`
 	OldestAge int64    `json:"oldest_message_age"`  // ms; 0 without messages
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
+
+	figures.Counters `json:"-"`
+	// Oldest is the arrival time of the oldest message. It is zero if the queue is empty or the time unknown.
+	Oldest time.Time `json:"-"`
+	// Stale is set if the leader did not answer: the Counters are the last known ones.
+	Stale bool `json:"-"`
+	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
+	Epoch uint64 `json:"-"`
 }
 
-// QueuePlaces counts a queue's messages that are only in memory, and those on disk.
-type QueuePlaces struct {
+// Stats returns MessageStats, or zeros if there are none. RabbitMQ omits them for an unused queue.
+func (q *Queue) Stats() *MessageStats { return cmp.Or(q.MessageStats, &MessageStats{}) }
+
+// Key returns the queue's vhost and name.
+func (q *Queue) Key() QueueName { return QueueName{Vhost: q.Vhost, Name: q.Name} }
+
+// QueueStorage counts a queue's messages that are only in memory, and those on disk.
+type QueueStorage struct {
 	Memory             uint64 `json:"memory"` // of the queue, in bytes
 	MessagesRAM        uint64 `json:"messages_ram"`
 	ReadyRAM           uint64 `json:"messages_ready_ram"`
@@ -96,8 +117,21 @@ type Holder struct {
 	Age      int64          `json:"age"` // of the oldest delivery, in ms
 }
 
-// QueueName names a consumer's queue.
+// QueueName names a queue or an exchange.
 type QueueName struct {
 	Name  string `json:"name"`
 	Vhost string `json:"vhost"`
+}
+
+// Compare orders names by vhost and name.
+func (n QueueName) Compare(other QueueName) int {
+	return cmp.Or(cmp.Compare(n.Vhost, other.Vhost), cmp.Compare(n.Name, other.Name))
+}
+
+// OrNull returns nil for "", which JSON prints as null.
+func OrNull(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
 }

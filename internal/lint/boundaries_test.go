@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/importer"
@@ -31,6 +32,8 @@ var below = map[string][]string{
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/definitions": {"metadata", "queueargs", "raftgroup"},
 	"broker/internal/management":  {"amqpserver", "backups", "cluster", "definitions", "gateway", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
+	"broker/internal/metrics":     {},
+	"broker/internal/admin":       {"backups", "definitions", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
 
 func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
@@ -56,6 +59,7 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 // methods.
 var values = []string{
 	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
+	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.Peers", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result",
 	"management.Components", "management.Resources", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
@@ -158,6 +162,9 @@ func note(uses map[string]*outsideUse, o types.Object, owner string, s source, i
 		key += owner + "."
 	} else if o.Parent() != o.Pkg().Scope() {
 		return // a parameter, or a member of an unnamed type
+	}
+	if slices.Contains([]string{"admin", "metrics"}, o.Pkg().Name()) && types.IsInterface(o.Pkg().Scope().Lookup(cmp.Or(owner, o.Name())).Type()) {
+		return // These packages call their own interfaces, which package management implements.
 	}
 	use := uses[key+o.Name()]
 	if use == nil {

@@ -23,12 +23,13 @@ var ours = []string{""}
 // over the network imports none of them.
 var brokerRooms = []string{
 	"broker", "queue", "log", "replicate", "elect",
-	"internal/topology", "internal/backbone", "internal/admin", "internal/entry", "internal/backup",
+	"internal/topology", "internal/backbone", "internal/entry", "internal/backup",
 }
 
 var arrows = []forbidden{
 	{[]string{"internal/entry"}, ours, false, "entry is below all"},
 	{[]string{"internal/amqp"}, ours, true, "amqp is a codec and knows no broker"},
+	{[]string{"internal/figures", "internal/httpapi"}, brokerRooms, false, "the command line uses them without a broker"},
 	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "the broker joins them"},
 	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "the broker joins them"},
 	{[]string{"replicate"}, []string{"queue", "log", "elect"}, true, "the broker joins them"},

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -56,7 +58,7 @@ func fetch(t *testing.T, address, path string) (int, string) {
 func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 	f := newFake()
 	for i := range 4000 { // Several MB, more than a socket's buffers hold.
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprint(strings.Repeat("n", 200), i)})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint(strings.Repeat("n", 200), i)})
 	}
 	s, address := started(t, f)
 	open := func(say string) {
@@ -118,7 +120,7 @@ func (s *stuckSource) Connect(addr net.Addr, user string) (net.Conn, error) {
 	return s.fakeSource.Connect(addr, user)
 }
 
-func (s *stuckSource) Import(ctx context.Context, d *Definitions, by string) (httpapi.Imported, error) {
+func (s *stuckSource) Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error) {
 	s.wait()
 	return s.fakeSource.Import(ctx, d, by)
 }
@@ -137,7 +139,7 @@ func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 	}
 	ended := make(chan struct{})
 	source := &stuckSource{newFake(), make(chan struct{}, 2*makersOfMessages+makersOfImports), ended}
-	s := New(Config{Source: source, Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{})})
+	s := New(Config{Source: source, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 	ask := func(method, path, body string) *httptest.ResponseRecorder {
 		r := request(method, path)
 		r.Body = io.NopCloser(strings.NewReader(body))
@@ -177,7 +179,7 @@ func TestNamesAreLookedForByShortExpressions(t *testing.T) {
 func TestLongAnswersAreCompressedForWhoTakesIt(t *testing.T) {
 	f := newFake()
 	for i := range 100 {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprint("more", i)})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint("more", i)})
 	}
 	s := newServer(f)
 	for path, compressed := range map[string]bool{"/api/queues": true, "/api/whoami": false} {

@@ -1,36 +1,15 @@
 package admin
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/http"
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/broker/internal/backups"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
-
-// Backups is the part of a Source that makes and restores backups.
-type Backups interface {
-	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
-	// ErrRefused are returned before anything is written.
-	Backup(ctx context.Context, selected BackupSelection, w io.Writer) error
-	// Restore reads a backup and recreates its contents. It returns ErrInvalid if the input is
-	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
-	// leave a partial restore.
-	Restore(ctx context.Context, from io.Reader, r Restoration) (httpapi.Restored, error)
-}
-
-// BackupSelection selects a vhost, or one queue in it. The zero value selects everything.
-type BackupSelection struct{ Vhost, Queue string }
-
-// Restoration holds the options of a restore.
-type Restoration struct {
-	BackupSelection
-	Append bool   // also restore into queues that are not empty
-	By     string // the user who restores it
-}
 
 const (
 	// streamPatience is the timeout for each read or write on a stream.
@@ -48,9 +27,9 @@ func (s *Server) backupRoutes() []route {
 }
 
 // selectionOf parses the request's selection. On failure it writes the error response.
-func selectionOf(w http.ResponseWriter, r *http.Request) (selected BackupSelection, ok bool) {
+func selectionOf(w http.ResponseWriter, r *http.Request) (selected topology.Selection, ok bool) {
 	query := r.URL.Query()
-	selected = BackupSelection{query.Get("vhost"), query.Get("queue")}
+	selected = topology.Selection{Vhost: query.Get("vhost"), Queue: query.Get("queue")}
 	if selected.Queue != "" && selected.Vhost == "" {
 		badRequest(w, "queue: its vhost is missing")
 		return selected, false
@@ -90,7 +69,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	defer both.close()
 	_ = both.control.EnableFullDuplex() // This fails only for writers in tests.
 	started, by := time.Now(), viewerOf(r).name
-	restored, err := s.config.Source.Restore(r.Context(), both, Restoration{selected, r.URL.Query().Get("append") == "true", by})
+	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamPatience))
 	if err == nil {
 		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))

@@ -17,29 +17,20 @@ const transferTime = 5 * time.Second
 // cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
 // brokers for the mirrors' progress in the groups that they lead.
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
-	asked := make(chan Shares, 1)
-	go func() { asked <- s.config.Source.Shares() }() // Shares may wait for other brokers, and s.groups for local groups.
-	cluster := s.config.Source.Cluster()
-	slices.SortFunc(cluster.Brokers, func(a, b Broker) int { return cmp.Compare(a.Name, b.Name) })
-	slices.Reverse(cluster.Promotions)
+	asked := make(chan httpapi.Cluster, 1)
+	go func() { asked <- s.config.Source.ClusterWithShares() }() // It may wait for other brokers, and s.groups for local groups.
 	groups := s.groups()
 	for i := range groups {
-		slices.SortFunc(groups[i].Mirrors, func(a, b Mirror) int { return cmp.Compare(a.Name, b.Name) })
+		groups[i].Mirrors = notNil(groups[i].Mirrors)
+		slices.SortFunc(groups[i].Mirrors, func(a, b httpapi.Mirror) int { return cmp.Compare(a.Name, b.Name) })
 	}
-	var others []reply
 	if isSet(r, "mirrors") {
-		others = s.elsewhere(w, r, "cluster")
+		addMirrors(groups, s.elsewhere(w, r, "cluster"))
 	}
-	shares := <-asked
-	shown := httpapi.Cluster{
-		Name: s.self(), AckQuorum: cluster.AckQuorum,
-		Brokers: views(cluster.Brokers, func(b *Broker) httpapi.Broker { return newBrokerView(b, shares.Brokers[b.Name]) }), Groups: views(groups, newClusterGroupView),
-		Promotions: views(cluster.Promotions, newPromotionView),
-		Copies:     cluster.Copies, MovesLeft: shares.Moves, QueuesMoving: cluster.QueuesMoving,
-		FormatLevel: cluster.FormatLevel, PromotionsTotal: cluster.PromotionsTotal, PromotionsUnclean: cluster.PromotionsUnclean,
-	}
-	addMirrors(shown.Groups, others)
-	writeJSON(w, shown)
+	cluster := <-asked
+	slices.SortFunc(cluster.Brokers, func(a, b httpapi.Broker) int { return cmp.Compare(a.Name, b.Name) })
+	cluster.Groups, cluster.Promotions = notNil(groups), notNil(cluster.Promotions)
+	writeJSON(w, cluster)
 }
 
 // addMirrors fills in the mirrors of groups that other brokers lead, from those brokers' replies.
@@ -173,8 +164,9 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	err := s.config.Source.OpenCluster(ctx, Opening{Backbone: o.Backbone, Secret: o.Secret, Copies: o.Copies, Groups: o.Groups})
-	done(w, err, httpapi.Opening{Backbone: o.Backbone, Copies: o.Copies, Groups: o.Groups})
+	err := s.config.Source.OpenCluster(ctx, o)
+	o.Secret = ""
+	done(w, err, o)
 }
 
 // done responds with err, or with answer if err is nil.

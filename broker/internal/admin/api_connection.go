@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -13,17 +14,17 @@ import (
 // RabbitMQ's.
 const defaultCloseReason = "Closed via management plugin"
 
-func connectionName(c *Connection) string { return c.Name }
+func connectionName(c *httpapi.Connection) string { return c.Name }
 
-func (s *Server) sortedConnections(wanted func(*Connection) bool) []Connection {
+func (s *Server) sortedConnections(wanted func(*httpapi.Connection) bool) []httpapi.Connection {
 	list := filter(s.config.Source.Connections(), wanted)
-	slices.SortFunc(list, func(a, b Connection) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b httpapi.Connection) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
 func (s *Server) connections(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
-	list := s.sortedConnections(func(c *Connection) bool { return viewer.owns(c.User) })
+	list := s.sortedConnections(func(c *httpapi.Connection) bool { return viewer.owns(c.User) })
 	writeAll(s, w, r, list, connectionName, s.connectionView, "name")
 }
 
@@ -32,14 +33,14 @@ func (s *Server) vhostConnections(w http.ResponseWriter, r *http.Request, args [
 		return
 	}
 	viewer := viewerOf(r)
-	list := s.sortedConnections(func(c *Connection) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
+	list := s.sortedConnections(func(c *httpapi.Connection) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
 	writeAll(s, w, r, list, connectionName, s.connectionView, "name")
 }
 
 // userConnections lists a user's connections.
 func (s *Server) userConnections(w http.ResponseWriter, r *http.Request, args []string) {
 	if mayTouch(w, r, args[0], monitoring) {
-		writeAll(s, w, r, s.sortedConnections(func(c *Connection) bool { return c.User == args[0] }), connectionName, s.connectionView, "name")
+		writeAll(s, w, r, s.sortedConnections(func(c *httpapi.Connection) bool { return c.User == args[0] }), connectionName, s.connectionView, "name")
 	}
 }
 
@@ -49,7 +50,7 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 		return
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
-	for _, c := range s.sortedConnections(func(c *Connection) bool { return c.User == args[0] }) {
+	for _, c := range s.sortedConnections(func(c *httpapi.Connection) bool { return c.User == args[0] }) {
 		_ = s.config.Source.CloseConnection(c.Name, reason) // The connection may already be closed.
 	}
 	s.config.Logger.Info("connections closed over http", "user", args[0], "by", viewerOf(r).name, "reason", reason)
@@ -69,13 +70,13 @@ func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []strin
 
 // shownConnection returns the named connection if the viewer owns it or has the needed right.
 // Otherwise it writes the response, possibly by forwarding the request, and returns false.
-func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (Connection, bool) {
-	list := s.sortedConnections(func(c *Connection) bool { return c.Name == name })
+func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (httpapi.Connection, bool) {
+	list := s.sortedConnections(func(c *httpapi.Connection) bool { return c.Name == name })
 	if len(list) == 0 {
 		if !s.forwarded(w, r) {
 			notFound(w)
 		}
-		return Connection{}, false
+		return httpapi.Connection{}, false
 	}
 	return list[0], mayTouch(w, r, list[0].User, need)
 }
@@ -97,7 +98,7 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
 	switch err := s.config.Source.CloseConnection(args[0], reason); {
-	case errors.Is(err, ErrNotFound):
+	case errors.Is(err, httpapi.ErrNotFound):
 		notFound(w)
 	case err != nil:
 		writeError(w, http.StatusInternalServerError, "Internal Server Error", err.Error())
@@ -107,21 +108,21 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 	}
 }
 
-func (s *Server) sortedChannels(wanted func(*Channel) bool) []Channel {
+func (s *Server) sortedChannels(wanted func(*httpapi.Channel) bool) []httpapi.Channel {
 	list := filter(s.config.Source.Channels(), wanted)
-	slices.SortFunc(list, func(a, b Channel) int {
-		return cmp.Or(cmp.Compare(a.Connection, b.Connection), cmp.Compare(a.Number, b.Number))
+	slices.SortFunc(list, func(a, b httpapi.Channel) int {
+		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
 	})
 	return list
 }
 
 var channelOrder = []string{"connection_details.name", "number", "name"}
 
-func channelName(c *Channel) string { return c.Name }
+func channelName(c *httpapi.Channel) string { return c.Name }
 
 func (s *Server) channels(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
-	writeAll(s, w, r, s.sortedChannels(func(c *Channel) bool { return viewer.owns(c.User) }), channelName, s.channelView, channelOrder...)
+	writeAll(s, w, r, s.sortedChannels(func(c *httpapi.Channel) bool { return viewer.owns(c.User) }), channelName, s.channelView, channelOrder...)
 }
 
 func (s *Server) vhostChannels(w http.ResponseWriter, r *http.Request, args []string) {
@@ -129,7 +130,7 @@ func (s *Server) vhostChannels(w http.ResponseWriter, r *http.Request, args []st
 		return
 	}
 	viewer := viewerOf(r)
-	list := s.sortedChannels(func(c *Channel) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
+	list := s.sortedChannels(func(c *httpapi.Channel) bool { return c.Vhost == args[0] && viewer.owns(c.User) })
 	writeAll(s, w, r, list, channelName, s.channelView, channelOrder...)
 }
 
@@ -137,15 +138,14 @@ func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args
 	if _, ok := s.shownConnection(w, r, args[0], monitoring); !ok {
 		return
 	}
-	list := s.sortedChannels(func(c *Channel) bool { return c.Connection == args[0] })
+	list := s.sortedChannels(func(c *httpapi.Channel) bool { return c.Connection.Name == args[0] })
 	consumers := make(map[string][]httpapi.Consumer)
-	view := s.consumerViewer()
 	for _, c := range s.config.Source.Consumers() {
-		if c.Connection == args[0] {
-			consumers[c.Channel] = append(consumers[c.Channel], view(&c))
+		if c.Channel.ConnectionName == args[0] {
+			consumers[c.Channel.Name] = append(consumers[c.Channel.Name], consumerView(&c))
 		}
 	}
-	writeList(w, r, list, channelName, func(c *Channel) httpapi.Channel {
+	writeList(w, r, list, channelName, func(c *httpapi.Channel) httpapi.Channel {
 		v := s.channelView(c)
 		details := append([]httpapi.Consumer{}, consumers[c.Name]...)
 		v.Details = &details
@@ -154,7 +154,7 @@ func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args
 }
 
 func (s *Server) channel(w http.ResponseWriter, r *http.Request, args []string) {
-	list := s.sortedChannels(func(c *Channel) bool { return c.Name == args[0] })
+	list := s.sortedChannels(func(c *httpapi.Channel) bool { return c.Name == args[0] })
 	if len(list) == 0 {
 		if !s.forwarded(w, r) {
 			notFound(w)
@@ -165,7 +165,25 @@ func (s *Server) channel(w http.ResponseWriter, r *http.Request, args []string) 
 		return
 	}
 	v := s.channelView(&list[0])
-	consumers := views(filter(s.config.Source.Consumers(), func(c *Consumer) bool { return c.Channel == args[0] }), s.consumerViewer())
+	consumers := views(filter(s.config.Source.Consumers(), func(c *httpapi.Consumer) bool { return c.Channel.Name == args[0] }), consumerView)
 	v.Details = &consumers
 	writeObject(w, r, v)
+}
+
+// connectionView adds the rates to a connection.
+func (s *Server) connectionView(c *httpapi.Connection) httpapi.Connection {
+	v, r := *c, s.rates.connection(c.Name)
+	v.BytesInDetails.Rate, v.BytesOutDetails.Rate = trafficRates(&r)
+	v.ClientProperties = jsonTable(c.ClientProperties)
+	if name, ok := v.ClientProperties["connection_name"]; ok {
+		v.UserName = fmt.Sprint(name)
+	}
+	return v
+}
+
+// channelView adds the rates to a channel.
+func (s *Server) channelView(c *httpapi.Channel) httpapi.Channel {
+	v := *c
+	v.MessageStats = newMessageStats(&c.Counters, s.rates.channel(c.Name), nil)
+	return v
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func (s *Server) consumers(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writeConsumers(w, r, func(*Consumer) bool { return true })
+	s.writeConsumers(w, r, func(*httpapi.Consumer) bool { return true })
 }
 
 // consumersOf lists a vhost's consumers. As in RabbitMQ, users need no permissions in the vhost to
@@ -19,20 +19,21 @@ func (s *Server) consumersOf(w http.ResponseWriter, r *http.Request, args []stri
 		notFound(w)
 		return
 	}
-	s.writeConsumers(w, r, func(c *Consumer) bool { return c.Vhost == args[0] })
+	s.writeConsumers(w, r, func(c *httpapi.Consumer) bool { return c.Queue.Vhost == args[0] })
 }
 
 // writeConsumers lists consumers. Users without the monitoring right see only their own.
-func (s *Server) writeConsumers(w http.ResponseWriter, r *http.Request, wanted func(*Consumer) bool) {
+func (s *Server) writeConsumers(w http.ResponseWriter, r *http.Request, wanted func(*httpapi.Consumer) bool) {
 	viewer := viewerOf(r)
-	list := filter(s.config.Source.Consumers(), func(c *Consumer) bool { return viewer.owns(c.User) && wanted(c) })
-	slices.SortFunc(list, func(a, b Consumer) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Channel, b.Channel), cmp.Compare(a.Tag, b.Tag))
+	list := filter(s.config.Source.Consumers(), func(c *httpapi.Consumer) bool { return viewer.owns(c.Channel.User) && wanted(c) })
+	slices.SortFunc(list, func(a, b httpapi.Consumer) int {
+		return cmp.Or(a.Queue.Compare(b.Queue), cmp.Compare(a.Channel.Name, b.Channel.Name), cmp.Compare(a.Tag, b.Tag))
 	})
-	writeAll(s, w, r, list, func(c *Consumer) string { return c.Tag }, s.consumerViewer(), "queue.vhost", "queue.name", "channel_details.name", "consumer_tag")
+	writeAll(s, w, r, list, func(c *httpapi.Consumer) string { return c.Tag }, consumerView, "queue.vhost", "queue.name", "channel_details.name", "consumer_tag")
 }
 
-func (s *Server) consumerViewer() func(*Consumer) httpapi.Consumer {
-	node := s.self()
-	return func(c *Consumer) httpapi.Consumer { return newConsumerView(c, node) }
+func consumerView(c *httpapi.Consumer) httpapi.Consumer {
+	v := *c
+	v.Arguments = jsonTable(c.Arguments)
+	return v
 }

@@ -7,6 +7,8 @@ import (
 	"net/url"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // declaration is the body of a PUT of a queue or an exchange, and of a POST of a binding.
@@ -54,7 +56,7 @@ func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []stri
 		return false
 	}
 	_, _, err := s.config.Source.Queue(args[0], args[1])
-	if errors.Is(err, ErrNotFound) {
+	if errors.Is(err, httpapi.ErrNotFound) {
 		notFound(w)
 		return false
 	}
@@ -112,8 +114,8 @@ func endsOf(args []string, toExchange bool) ends {
 }
 
 // between returns all bindings between two ends.
-func (s *Server) between(e ends) []Binding {
-	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *Binding) bool { return b.Source == e.source })
+func (s *Server) between(e ends) []httpapi.Binding {
+	return filter(s.config.Source.BindingsTo(e.vhost, e.destination, e.toExchange), func(b *httpapi.Binding) bool { return b.Source == e.source })
 }
 
 // bindingRoutes returns the routes for bindings from an exchange to a queue or another exchange.
@@ -133,14 +135,14 @@ func (s *Server) bindingsBetween(w http.ResponseWriter, r *http.Request, e ends)
 	}
 }
 
-func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (Binding, bool) {
+func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (httpapi.Binding, bool) {
 	if !s.entersVhost(w, r, e.vhost) {
-		return Binding{}, false
+		return httpapi.Binding{}, false
 	}
 	b := bindingNamed(s.between(e), e.key)
 	if b == nil {
 		notFound(w)
-		return Binding{}, false
+		return httpapi.Binding{}, false
 	}
 	return *b, true
 }
@@ -174,7 +176,7 @@ func (s *Server) unbind(w http.ResponseWriter, r *http.Request, e ends) {
 	if !ok {
 		return
 	}
-	table := tableOf(b.Arguments)
+	table := tableOf[amqp.Table](b.Arguments)
 	if s.asClient(w, r, e.vhost, func(_ context.Context, ch *amqp.Channel) error {
 		if e.toExchange {
 			return ch.ExchangeUnbind(e.destination, b.RoutingKey, e.source, false, table)

@@ -18,8 +18,8 @@ import (
 // importTime is the timeout for an import. It is shorter than the response's write timeout.
 const importTime = 30 * time.Second
 
-// definitions holds all declared objects, in RabbitMQ's export format.
-type definitions struct {
+// exportFile holds all declared objects, in RabbitMQ's export format.
+type exportFile struct {
 	RabbitVersion   string `json:"rabbit_version"`
 	RabbitMQVersion string `json:"rabbitmq_version"`
 	ProductName     string `json:"product_name"`
@@ -92,8 +92,8 @@ type bindingDefinition struct {
 
 // export writes the definitions of the cluster, or of one vhost. A vhost's export omits its name.
 func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
-	d := definitions{
-		RabbitVersion: FollowedRabbitMQ, RabbitMQVersion: FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,
+	d := exportFile{
+		RabbitVersion: httpapi.FollowedRabbitMQ, RabbitMQVersion: httpapi.FollowedRabbitMQ, ProductName: "MirrorMQ", ProductVersion: s.config.Version,
 		Queues: []queueDefinition{}, Exchanges: []exchangeDefinition{}, Bindings: []bindingDefinition{},
 		Policies: []policyDefinition{}, Parameters: []httpapi.Parameter{},
 	}
@@ -107,18 +107,18 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	} else {
 		s.exportAccess(&d)
 	}
-	queues := filter(s.config.Source.Queues(), func(q *Queue) bool { return in(q.Vhost) && !q.Exclusive })
+	queues := filter(s.config.Source.Queues(), func(q *httpapi.Queue) bool { return in(q.Vhost) && !q.Exclusive })
 	slices.SortFunc(queues, compareQueues)
-	kept := make(map[QueueName]bool)
+	kept := make(map[httpapi.QueueName]bool)
 	for _, q := range queues {
-		kept[QueueName{q.Vhost, q.Name}] = true
+		kept[q.Key()] = true
 		table := jsonTable(q.Arguments)
 		table["x-queue-type"] = q.Type // The vhost's default may have changed since the declaration.
 		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
 	}
-	for _, x := range s.sortedExchanges(func(x *Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
+	for _, x := range s.sortedExchanges(func(x *httpapi.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
 		d.Exchanges = append(d.Exchanges, exchangeDefinition{
-			x.Name, named(x.Vhost), x.Kind, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
+			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
 		})
 	}
 	for _, p := range s.config.Source.Policies() {
@@ -135,7 +135,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	bindings := s.config.Source.Bindings()
 	slices.SortFunc(bindings, compareExported)
 	for _, b := range bindings {
-		if in(b.Vhost) && b.Source != "" && (b.ToExchange || kept[QueueName{b.Vhost, b.Destination}]) {
+		if in(b.Vhost) && b.Source != "" && (b.ToExchange() || kept[httpapi.QueueName{Vhost: b.Vhost, Name: b.Destination}]) {
 			v := newBindingView(&b)
 			d.Bindings = append(d.Bindings, bindingDefinition{v.Source, named(v.Vhost), v.Destination, v.DestinationType, v.RoutingKey, v.Arguments})
 		}
@@ -145,8 +145,8 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 
 // compareExported is the order of bindings in definitions: an exchange's bindings to queues come
 // before its bindings to exchanges.
-func compareExported(a, b Binding) int {
-	if a.ToExchange != b.ToExchange {
+func compareExported(a, b httpapi.Binding) int {
+	if a.ToExchange() != b.ToExchange() {
 		a.Destination, a.RoutingKey = b.Destination, b.RoutingKey
 	}
 	return compareBindings(a, b)
@@ -154,26 +154,18 @@ func compareExported(a, b Binding) int {
 
 func predeclared(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
 
-func (s *Server) exportAccess(d *definitions) {
-	d.GlobalParameters, d.TopicPermissions = []httpapi.GlobalParameter{}, []httpapi.TopicPermission{}
-	for _, u := range s.config.Source.Users() {
-		v := newUserView(&u)
-		d.Users = append(d.Users, userDefinition{u.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: limitsRequest(marshal(v.Limits))}})
+func (s *Server) exportAccess(d *exportFile) {
+	for _, v := range views(s.config.Source.Users(), s.userViewer()) {
+		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: limitsRequest(marshal(v.Limits))}})
 	}
 	for _, v := range s.config.Source.Vhosts() {
 		kind := cmp.Or(v.DefaultQueueType, "classic")
 		says := vhostRequest{Description: v.Description, Tags: tagList{true, notNil(v.Tags)}, QueueType: &kind, Tracing: false}
 		d.Vhosts = append(d.Vhosts, vhostDefinition{v.Name, says, &says})
 	}
-	for _, p := range s.config.Source.Permissions() {
-		d.Permissions = append(d.Permissions, newPermissionView(&p))
-	}
-	for _, p := range s.config.Source.TopicPermissions() {
-		d.TopicPermissions = append(d.TopicPermissions, httpapi.TopicPermission(p))
-	}
-	for _, p := range s.keptGlobalParameters() {
-		d.GlobalParameters = append(d.GlobalParameters, newGlobalParameterView(&p))
-	}
+	d.Permissions = views(s.config.Source.Permissions(), newPermissionView)
+	d.TopicPermissions = views(s.config.Source.TopicPermissions(), newTopicPermissionView)
+	d.GlobalParameters = views(s.keptGlobalParameters(), newGlobalParameterView)
 }
 
 // importing imports definitions atomically.

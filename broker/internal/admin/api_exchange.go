@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -15,30 +14,28 @@ import (
 // defaultExchange stands in paths for the default exchange, whose name is empty.
 const defaultExchange = "amq.default"
 
-func exchangeName(e *Exchange) string { return e.Name }
+func exchangeName(e *httpapi.Exchange) string { return e.Name }
 
-func (s *Server) sortedExchanges(wanted func(*Exchange) bool) []Exchange {
+func (s *Server) sortedExchanges(wanted func(*httpapi.Exchange) bool) []httpapi.Exchange {
 	list := filter(s.config.Source.Exchanges(), wanted)
-	slices.SortFunc(list, func(a, b Exchange) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(list, func(a, b httpapi.Exchange) int { return a.Key().Compare(b.Key()) })
 	return list
 }
 
 func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
 	enters := viewerOf(r).entering()
-	list := s.sortedExchanges(func(e *Exchange) bool { return enters(e.Vhost) })
+	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return enters(e.Vhost) })
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
 // exchangeViewer returns a function that builds an exchange's view with the counters of all
 // brokers. The request may be for one exchange or for a list.
-func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Exchange) httpapi.Exchange {
+func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*httpapi.Exchange) httpapi.Exchange {
 	if ownOnly(r) {
 		return s.exchangeView
 	}
 	s.rates.asked.Store(askedRounds) // Sampling drops the totals of deleted exchanges.
-	others := make(map[QueueName]*httpapi.ExchangeStats)
+	others := make(map[httpapi.QueueName]*httpapi.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
 	replies := s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()})
 	silent := silentOf(replies) != nil
@@ -54,7 +51,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Ex
 			continue
 		}
 		for i := range list {
-			name := QueueName{list[i].Vhost, list[i].Name}
+			name := list[i].Key()
 			s.rates.peers.take(name, a.broker, asked, list[i].MessageStats.Totals())
 			if others[name] == nil {
 				others[name] = &httpapi.ExchangeStats{}
@@ -62,8 +59,8 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*Ex
 			others[name].Add(&list[i].MessageStats)
 		}
 	}
-	return func(e *Exchange) httpapi.Exchange {
-		v, name := s.exchangeView(e), QueueName{e.Vhost, e.Name}
+	return func(e *httpapi.Exchange) httpapi.Exchange {
+		v, name := s.exchangeView(e), e.Key()
 		if more := others[name]; more != nil {
 			v.MessageStats.Add(more)
 		}
@@ -79,7 +76,7 @@ func (s *Server) exchangesOf(w http.ResponseWriter, r *http.Request, args []stri
 	if !s.entersVhost(w, r, args[0]) {
 		return
 	}
-	list := s.sortedExchanges(func(e *Exchange) bool { return e.Vhost == args[0] })
+	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return e.Vhost == args[0] })
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
@@ -92,11 +89,11 @@ func exchangeIn(name string) string {
 }
 
 // findExchange looks up an exchange by the vhost and name in a path.
-func (s *Server) findExchange(vhost, name string) (Exchange, bool) {
+func (s *Server) findExchange(vhost, name string) (httpapi.Exchange, bool) {
 	name = exchangeIn(name)
-	list := s.sortedExchanges(func(e *Exchange) bool { return e.Vhost == vhost && e.Name == name })
+	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return e.Vhost == vhost && e.Name == name })
 	if len(list) == 0 {
-		return Exchange{}, false
+		return httpapi.Exchange{}, false
 	}
 	return list[0], true
 }
@@ -109,9 +106,9 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string)
 
 // shownExchange is like findExchange, but writes an error response if the exchange is missing or
 // the viewer may not see it.
-func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (Exchange, bool) {
+func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (httpapi.Exchange, bool) {
 	if !s.entersVhost(w, r, args[0]) {
-		return Exchange{}, false
+		return httpapi.Exchange{}, false
 	}
 	e, ok := s.findExchange(args[0], args[1])
 	if !ok {
@@ -128,7 +125,7 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 		return
 	}
 	if strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/source") {
-		writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return b.Vhost == e.Vhost && b.Source == e.Name }))
+		writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return b.Vhost == e.Vhost && b.Source == e.Name }))
 	} else {
 		writeBindings(w, r, s.config.Source.BindingsTo(e.Vhost, e.Name, true))
 	}
@@ -136,25 +133,25 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 
 func (s *Server) bindings(w http.ResponseWriter, r *http.Request, _ []string) {
 	enters := viewerOf(r).entering()
-	writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return enters(b.Vhost) }))
+	writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return enters(b.Vhost) }))
 }
 
 func (s *Server) bindingsOf(w http.ResponseWriter, r *http.Request, args []string) {
 	if s.entersVhost(w, r, args[0]) {
-		writeBindings(w, r, s.bindingsWhere(func(b *Binding) bool { return b.Vhost == args[0] }))
+		writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return b.Vhost == args[0] }))
 	}
 }
 
-func (s *Server) bindingsWhere(wanted func(*Binding) bool) []Binding {
+func (s *Server) bindingsWhere(wanted func(*httpapi.Binding) bool) []httpapi.Binding {
 	return filter(s.config.Source.Bindings(), wanted)
 }
 
-func writeBindings(w http.ResponseWriter, r *http.Request, list []Binding) {
-	writeUnsorted(w, r, list, compareBindings, func(b *Binding) string { return b.Destination }, newBindingView)
+func writeBindings(w http.ResponseWriter, r *http.Request, list []httpapi.Binding) {
+	writeUnsorted(w, r, list, compareBindings, func(b *httpapi.Binding) string { return b.Destination }, newBindingView)
 }
 
 // compareBindings orders bindings in lists. Unlike cmp.Or it stops at the first difference.
-func compareBindings(a, b Binding) int {
+func compareBindings(a, b httpapi.Binding) int {
 	switch {
 	case a.Vhost != b.Vhost:
 		return strings.Compare(a.Vhost, b.Vhost)
@@ -164,9 +161,9 @@ func compareBindings(a, b Binding) int {
 		return strings.Compare(a.Destination, b.Destination)
 	case a.RoutingKey != b.RoutingKey:
 		return strings.Compare(a.RoutingKey, b.RoutingKey)
-	case a.ToExchange == b.ToExchange:
+	case a.ToExchange() == b.ToExchange():
 		return strings.Compare(a.EncodedArguments, b.EncodedArguments)
-	case a.ToExchange:
+	case a.ToExchange():
 		return 1
 	}
 	return -1

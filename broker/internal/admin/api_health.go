@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // healthRoutes returns RabbitMQ's health checks, used by load balancers, monitoring and rolling
@@ -80,7 +82,7 @@ func writeCheck(w http.ResponseWriter, answer object) {
 	writeJSON(w, answer)
 }
 
-func (s *Server) checkAlarms(brokers []Broker) object {
+func (s *Server) checkAlarms(brokers []httpapi.Broker) object {
 	alarms := []object{}
 	for _, b := range brokers {
 		for resource := range strings.SplitSeq(strings.TrimPrefix(b.Alarm, "low on "), " & ") {
@@ -97,14 +99,14 @@ func (s *Server) checkAlarms(brokers []Broker) object {
 
 func (s *Server) checkLocalAlarms([]string) object {
 	name := s.self()
-	return s.checkAlarms(slices.DeleteFunc(s.brokers(), func(b Broker) bool { return b.Name != name }))
+	return s.checkAlarms(slices.DeleteFunc(s.brokers(), func(b httpapi.Broker) bool { return b.Name != name }))
 }
 
 func (s *Server) checkPort(args []string) object {
 	wanted, err := strconv.Atoi(args[0])
 	ports := []int{}
 	for _, l := range s.config.Source.Node().Listeners {
-		ports = append(ports, newListenerView("", l).Port)
+		ports = append(ports, l.Port)
 	}
 	if err != nil {
 		return wrongParameter("want a port's number")
@@ -149,7 +151,7 @@ func (s *Server) checkCertificates(args []string) object {
 }
 
 func (s *Server) checkConnections([]string) object {
-	open, limit := s.config.Source.Totals(nil).Connections, s.config.Source.Node().SocketsMax
+	open, limit := s.config.Source.Totals(nil).Connections, s.config.Source.Node().SocketsTotal
 	if limit > 0 && open >= limit {
 		return failed("node connection limit is reached", "connections", open, "limit", limit)
 	}
@@ -160,7 +162,7 @@ func (s *Server) checkConnections([]string) object {
 func (s *Server) checkCritical([]string) object {
 	name, up := s.self(), map[string]bool{}
 	for _, b := range s.brokers() {
-		up[b.Name] = b.Up
+		up[b.Name] = b.Running
 	}
 	if len(up) < 2 {
 		return nil // The check does not apply to a standalone broker.
@@ -187,7 +189,7 @@ func (s *Server) checkCritical([]string) object {
 func (s *Server) checkSize([]string) object {
 	away := []string{}
 	for _, b := range s.brokers() {
-		if !b.Up {
+		if !b.Running {
 			away = append(away, b.Name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // limitNames lists the valid limits of vhosts (false) and of users (true).
@@ -21,10 +22,10 @@ func (s *Server) limitRoutes() []route {
 	changes := func(user bool) map[string]handler {
 		return map[string]handler{
 			http.MethodPut: func(w http.ResponseWriter, r *http.Request, args []string) {
-				s.putLimit(w, r, LimitOf{user, args[0]}, args[1])
+				s.putLimit(w, r, topology.LimitOf{User: user, Name: args[0]}, args[1])
 			},
 			http.MethodDelete: func(w http.ResponseWriter, r *http.Request, args []string) {
-				s.deleteLimit(w, r, LimitOf{user, args[0]}, args[1])
+				s.deleteLimit(w, r, topology.LimitOf{User: user, Name: args[0]}, args[1])
 			},
 		}
 	}
@@ -38,13 +39,19 @@ func (s *Server) limitRoutes() []route {
 	}
 }
 
-// limited returns the limits of all vhosts or users, or only of the one named in args.
-func (s *Server) limited(user bool, args []string, sees func(name string) bool) []Limits {
-	list := filter(s.config.Source.Limits(), func(l *Limits) bool {
-		return l.Of.User == user && (len(args) == 0 || l.Of.Name == args[0]) && sees(l.Of.Name)
+// writeLimits lists the limits of all vhosts or users, or only of the one named in args.
+func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, args []string, sees func(name string) bool) {
+	limits := s.config.Source.Limits()
+	list := filter(slices.Collect(maps.Keys(limits)), func(of *topology.LimitOf) bool {
+		return of.User == user && (len(args) == 0 || of.Name == args[0]) && sees(of.Name)
 	})
-	slices.SortFunc(list, func(a, b Limits) int { return cmp.Compare(a.Of.Name, b.Of.Name) })
-	return list
+	slices.SortFunc(list, func(a, b topology.LimitOf) int { return cmp.Compare(a.Name, b.Name) })
+	writeList(w, r, list, func(of *topology.LimitOf) string { return of.Name }, func(of *topology.LimitOf) any {
+		if user {
+			return httpapi.UserLimits{User: of.Name, Value: limits[*of]}
+		}
+		return httpapi.VhostLimits{Vhost: of.Name, Value: limits[*of]}
+	})
 }
 
 func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []string) {
@@ -58,9 +65,7 @@ func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []stri
 			return
 		}
 	}
-	writeList(w, r, s.limited(false, args, sees), func(l *Limits) string { return l.Of.Name }, func(l *Limits) httpapi.VhostLimits {
-		return httpapi.VhostLimits{Vhost: l.Of.Name, Value: l.Most}
-	})
+	s.writeLimits(w, r, false, args, sees)
 }
 
 func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []string) {
@@ -70,14 +75,11 @@ func (s *Server) userLimits(w http.ResponseWriter, r *http.Request, args []strin
 			return
 		}
 	}
-	all := func(string) bool { return true }
-	writeList(w, r, s.limited(true, args, all), func(l *Limits) string { return l.Of.Name }, func(l *Limits) httpapi.UserLimits {
-		return httpapi.UserLimits{User: l.Of.Name, Value: l.Most}
-	})
+	s.writeLimits(w, r, true, args, func(string) bool { return true })
 }
 
 // parseLimit parses one limit. If it is invalid, problem holds RabbitMQ's error text.
-func parseLimit(of LimitOf, name string, text json.RawMessage) (most int64, problem string) {
+func parseLimit(of topology.LimitOf, name string, text json.RawMessage) (most int64, problem string) {
 	switch {
 	case !slices.Contains(limitNames[of.User], name) && of.User:
 		return 0, fmt.Sprintf("Unrecognised terms [{<<%q>>,%s}] in user-limits", name, text)
@@ -103,7 +105,7 @@ func decodeLimits(text []byte) (values map[string]json.RawMessage, ok bool) {
 }
 
 // parseLimits converts the limits of a vhost or a user to the argument of PutLimits.
-func parseLimits(of LimitOf, values map[string]json.RawMessage) (change map[string]*int64, problem string) {
+func parseLimits(of topology.LimitOf, values map[string]json.RawMessage) (change map[string]*int64, problem string) {
 	change = make(map[string]*int64)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		most, problem := parseLimit(of, name, values[name])
@@ -133,7 +135,7 @@ func decodeValue(w http.ResponseWriter, r *http.Request) (json.RawMessage, bool)
 	return body.Value, true
 }
 
-func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of LimitOf, name string) {
+func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
 	value, ok := decodeValue(w, r)
 	if !ok {
 		return
@@ -145,15 +147,15 @@ func (s *Server) putLimit(w http.ResponseWriter, r *http.Request, of LimitOf, na
 	}
 	s.change(w, r, "limit put over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
 		err := s.config.Source.PutLimits(r.Context(), of, map[string]*int64{name: &most})
-		if of.User && errors.Is(err, ErrNotFound) {
-			err = fmt.Errorf("%w: no_such_user: %s", ErrInvalid, of.Name) // RabbitMQ's code and word.
+		if of.User && errors.Is(err, httpapi.ErrNotFound) {
+			err = fmt.Errorf("%w: no_such_user: %s", httpapi.ErrInvalid, of.Name) // RabbitMQ's code and word.
 		}
 		return false, err
 	})
 }
 
 // deleteLimit removes a limit. A missing limit is not an error.
-func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, of LimitOf, name string) {
+func (s *Server) deleteLimit(w http.ResponseWriter, r *http.Request, of topology.LimitOf, name string) {
 	s.change(w, r, "limit deleted over http", strings.Join([]string{of.Name, name}, " "), func(r *http.Request) (bool, error) {
 		if !slices.Contains(limitNames[of.User], name) {
 			return false, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/figures"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
@@ -26,11 +27,11 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 	queues.Messages, queues.Ready = totals.MessagesReady+totals.MessagesUnacked, totals.MessagesReady
 	queues.Unacked, queues.Bytes = totals.MessagesUnacked, totals.MessagesBytes
 	v := httpapi.Overview{
-		ManagementVersion: FollowedRabbitMQ, RabbitMQVersion: FollowedRabbitMQ,
+		ManagementVersion: httpapi.FollowedRabbitMQ, RabbitMQVersion: httpapi.FollowedRabbitMQ,
 		Runtime: runtime.Version(), RuntimeInFull: runtime.Version(),
 		ProductName: "MirrorMQ", ProductVersion: s.config.Version,
-		ClusterName: source.Cluster().Name, RatesMode: "basic",
-		MessageStats: whole.stats(&totals.Counters), ChurnRates: newChurnView(&totals, &churn), QueueTotals: queues,
+		ClusterName: source.Cluster().ClusterName, RatesMode: "basic",
+		MessageStats: *whole.stats(&totals.Counters), ChurnRates: newChurnView(&totals, &churn), QueueTotals: queues,
 		ObjectTotals: httpapi.ObjectTotals{
 			Channels: totals.Channels, Connections: totals.Connections, Consumers: totals.Consumers,
 			Exchanges: totals.Exchanges, Queues: totals.Queues,
@@ -40,10 +41,8 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request, _ []string) {
 		v.ExchangeTypes = append(v.ExchangeTypes, httpapi.ExchangeType{Name: kind, Enabled: true})
 	}
 	if viewer.has(monitoring) {
-		v.Node, v.Contexts, v.Listeners = node.Name, &[]httpapi.Context{}, &[]httpapi.Listener{}
-		for _, l := range node.Listeners {
-			*v.Listeners = append(*v.Listeners, newListenerView(node.Name, l))
-		}
+		listeners := append([]httpapi.Listener{}, node.Listeners...) // addOthers appends to the list.
+		v.Node, v.Contexts, v.Listeners = node.Name, &[]httpapi.Context{}, &listeners
 	}
 	s.addOthers(w, r, &v)
 	writeObject(w, r, v)
@@ -106,16 +105,16 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.Q
 			totals.Consumers += q.Consumers
 			totals.MessagesReady += q.Ready
 			totals.MessagesUnacked += q.Unacked
-			totals.MessagesBytes += q.ReadyBytes + q.UnackedBytes
+			totals.MessagesBytes += q.BytesReady + q.BytesUnacked
 			v := s.queueView(&q, windows{})
 			rates.MessagesDetails.Rate += v.MessagesDetails.Rate
 			rates.ReadyDetails.Rate += v.ReadyDetails.Rate
 			rates.UnackedDetails.Rate += v.UnackedDetails.Rate
 		}
 	}
-	totals.Exchanges = len(s.sortedExchanges(func(e *Exchange) bool { return enters(e.Vhost) }))
-	totals.Connections = len(s.sortedConnections(func(c *Connection) bool { return viewer.owns(c.User) }))
-	totals.Channels = len(s.sortedChannels(func(c *Channel) bool { return viewer.owns(c.User) }))
+	totals.Exchanges = len(s.sortedExchanges(func(e *httpapi.Exchange) bool { return enters(e.Vhost) }))
+	totals.Connections = len(s.sortedConnections(func(c *httpapi.Connection) bool { return viewer.owns(c.User) }))
+	totals.Channels = len(s.sortedChannels(func(c *httpapi.Channel) bool { return viewer.owns(c.User) }))
 	return rates
 }
 
@@ -127,7 +126,7 @@ func (s *Server) nodes(w http.ResponseWriter, r *http.Request, _ []string) {
 			others[a.broker] = a.body
 		}
 	}
-	writeList(w, r, s.brokers(), func(b *Broker) string { return b.Name }, func(b *Broker) any {
+	writeList(w, r, s.brokers(), func(b *httpapi.Broker) string { return b.Name }, func(b *httpapi.Broker) any {
 		switch {
 		case b.Name == node.Name:
 			return s.nodeView(&node)
@@ -145,7 +144,7 @@ func (s *Server) node(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	brokers := s.brokers()
-	i := slices.IndexFunc(brokers, func(b Broker) bool { return b.Name == args[0] })
+	i := slices.IndexFunc(brokers, func(b httpapi.Broker) bool { return b.Name == args[0] })
 	if i < 0 {
 		notFound(w)
 		return
@@ -170,25 +169,25 @@ func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker stri
 }
 
 // brokers returns all members, including this broker, sorted by name.
-func (s *Server) brokers() []Broker {
+func (s *Server) brokers() []httpapi.Broker {
 	list := s.config.Source.Cluster().Brokers
-	slices.SortFunc(list, func(a, b Broker) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b httpapi.Broker) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
 // groups returns the broker's groups, sorted by id.
-func (s *Server) groups() []Group {
+func (s *Server) groups() []httpapi.ClusterGroup {
 	list := s.config.Source.Groups()
-	slices.SortFunc(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b httpapi.ClusterGroup) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 
 func (s *Server) version(w http.ResponseWriter, _ *http.Request, _ []string) {
-	writeJSON(w, FollowedRabbitMQ)
+	writeJSON(w, httpapi.FollowedRabbitMQ)
 }
 
 func (s *Server) clusterName(w http.ResponseWriter, _ *http.Request, _ []string) {
-	writeJSON(w, object{"name": s.config.Source.Cluster().Name})
+	writeJSON(w, object{"name": s.config.Source.Cluster().ClusterName})
 }
 
 func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []string) {
@@ -201,7 +200,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 		return
 	}
 	s.change(w, r, "cluster named over http", *body.Name, func(r *http.Request) (bool, error) {
-		_, err := s.keepParameter(r.Context(), Parameter{Name: clusterNameParameter, Value: string(marshal(*body.Name))})
+		_, err := s.keepParameter(r.Context(), topology.Parameter{Name: clusterNameParameter, Value: string(marshal(*body.Name))})
 		return false, err
 	})
 }
@@ -248,7 +247,7 @@ func (s *Server) writeMemory(w http.ResponseWriter, r *http.Request, broker stri
 		}
 		memory["other_system"] = used
 		writeJSON(w, object{"memory": memory})
-	case slices.ContainsFunc(s.brokers(), func(b Broker) bool { return b.Name == broker }):
+	case slices.ContainsFunc(s.brokers(), func(b httpapi.Broker) bool { return b.Name == broker }):
 		if !s.forwardedTo(w, r, broker) {
 			writeJSON(w, object{"memory": "not_available"}) // RabbitMQ's response for a node that is down.
 		}

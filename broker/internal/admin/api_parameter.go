@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // These parameter components get special handling. Parameters of other components are only stored.
@@ -46,23 +47,25 @@ func (s *Server) parameterRoutes() []route {
 	}
 }
 
-func newParameterView(p *Parameter) httpapi.Parameter {
+func newParameterView(p *topology.Parameter) httpapi.Parameter {
 	return httpapi.Parameter{Value: json.RawMessage(p.Value), Vhost: p.Vhost, Component: p.Component, Name: p.Name}
 }
 
 // allParameters returns the parameters of all vhosts. As in RabbitMQ, they include limits and
 // operator policies.
-func (s *Server) allParameters() []Parameter {
-	list := filter(s.config.Source.Parameters(), func(p *Parameter) bool { return p.Vhost != "" && p.Component != "" })
-	for _, l := range s.limited(false, nil, func(string) bool { return true }) {
-		list = append(list, Parameter{l.Of.Name, vhostLimits, vhostLimitsName, string(marshal(l.Most))})
+func (s *Server) allParameters() []topology.Parameter {
+	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool { return p.Vhost != "" && p.Component != "" })
+	for of, limits := range s.config.Source.Limits() {
+		if !of.User {
+			list = append(list, topology.Parameter{Vhost: of.Name, Component: vhostLimits, Name: vhostLimitsName, Value: string(marshal(limits))})
+		}
 	}
 	for _, p := range s.config.Source.Policies() {
 		if p.Operator {
-			list = append(list, Parameter{p.Vhost, operatorPolicies, p.Name, string(marshal(newPolicyRequest(&p)))})
+			list = append(list, topology.Parameter{Vhost: p.Vhost, Component: operatorPolicies, Name: p.Name, Value: string(marshal(newPolicyRequest(&p)))})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b Parameter) int {
+	slices.SortStableFunc(list, func(a, b topology.Parameter) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
 	return list
@@ -74,15 +77,17 @@ func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []strin
 		return
 	}
 	enters := viewerOf(r).entering()
-	list := filter(s.allParameters(), func(p *Parameter) bool {
+	list := filter(s.allParameters(), func(p *topology.Parameter) bool {
 		return (len(args) == 0 || p.Component == args[0]) && (len(args) < 2 || p.Vhost == args[1]) && enters(p.Vhost)
 	})
-	writeList(w, r, list, func(p *Parameter) string { return p.Name }, newParameterView)
+	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, newParameterView)
 }
 
-func (s *Server) findParameter(at Parameter) *Parameter {
+func (s *Server) findParameter(at topology.Parameter) *topology.Parameter {
 	list := s.allParameters()
-	i := slices.IndexFunc(list, func(p Parameter) bool { return p.Component == at.Component && p.Vhost == at.Vhost && p.Name == at.Name })
+	i := slices.IndexFunc(list, func(p topology.Parameter) bool {
+		return p.Component == at.Component && p.Vhost == at.Vhost && p.Name == at.Name
+	})
 	if i < 0 {
 		return nil
 	}
@@ -93,7 +98,7 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 	if !s.entersVhost(w, r, args[1]) {
 		return
 	}
-	if p := s.findParameter(Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); p != nil {
+	if p := s.findParameter(topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); p != nil {
 		writeObject(w, r, newParameterView(p))
 	} else {
 		notFound(w)
@@ -102,7 +107,7 @@ func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string
 
 // mayChange reports whether the viewer may change p, and writes the error response if not. Limits
 // and operator policies require an administrator here too, as on their own routes.
-func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p Parameter) bool {
+func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Parameter) bool {
 	if (p.Component == vhostLimits || p.Component == operatorPolicies) && !viewerOf(r).has(administrating) {
 		refuse(w, refusals[administrating])
 		return false
@@ -111,7 +116,7 @@ func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p Parameter) 
 }
 
 func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	p := Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
+	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
 	}
@@ -120,7 +125,7 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 		return
 	}
 	p.Value = string(value)
-	if problem := p.problem(); problem != "" {
+	if problem := parameterProblem(&p); problem != "" {
 		badRequest(w, problem)
 		return
 	}
@@ -129,26 +134,26 @@ func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []str
 	})
 }
 
-// problem returns why the parameter is invalid, or "" if it is valid.
-func (p *Parameter) problem() string {
+// parameterProblem returns why the parameter is invalid, or "" if it is valid.
+func parameterProblem(p *topology.Parameter) string {
 	switch p.Component {
 	case policyComponent:
 		return "policies may not be set using this method" // RabbitMQ's words.
 	case operatorPolicies:
-		_, problem := p.policy()
+		_, problem := parameterPolicy(p)
 		return problem
 	case vhostLimits:
-		_, problem := p.limits()
+		_, problem := parameterLimits(p)
 		return problem
 	case federationUpstreams:
-		return p.upstreamProblem()
+		return upstreamProblem(p)
 	}
 	return ""
 }
 
 // upstreamProblem returns why RabbitMQ would reject a federation upstream, or "". MirrorMQ only
 // stores upstreams.
-func (p *Parameter) upstreamProblem() string {
+func upstreamProblem(p *topology.Parameter) string {
 	var value struct{ URI any }
 	if err := json.Unmarshal([]byte(p.Value), &value); err != nil {
 		return invalid(err.Error())
@@ -167,8 +172,8 @@ func (p *Parameter) upstreamProblem() string {
 	return ""
 }
 
-// policy parses the parameter as an operator policy.
-func (p *Parameter) policy() (wanted Policy, problem string) {
+// parameterPolicy parses the parameter as an operator policy.
+func parameterPolicy(p *topology.Parameter) (wanted topology.Policy, problem string) {
 	var body policyRequest
 	if err := json.Unmarshal([]byte(p.Value), &body); err != nil {
 		return wanted, err.Error()
@@ -178,8 +183,8 @@ func (p *Parameter) policy() (wanted Policy, problem string) {
 	return wanted, problem
 }
 
-// limits parses the parameter as a vhost's limits.
-func (p *Parameter) limits() (change map[string]*int64, problem string) {
+// parameterLimits parses the parameter as a vhost's limits.
+func parameterLimits(p *topology.Parameter) (change map[string]*int64, problem string) {
 	if p.Name != vhostLimitsName {
 		return nil, "the parameter with a vhost's limits is called " + vhostLimitsName
 	}
@@ -187,7 +192,7 @@ func (p *Parameter) limits() (change map[string]*int64, problem string) {
 	if !ok {
 		return nil, invalid("limits not a list " + p.Value)
 	}
-	change, problem = parseLimits(LimitOf{Name: p.Vhost}, values)
+	change, problem = parseLimits(topology.LimitOf{Name: p.Vhost}, values)
 	for _, name := range limitNames[false] { // Omitted limits are removed.
 		if _, named := change[name]; !named && problem == "" {
 			change[name] = nil
@@ -196,35 +201,34 @@ func (p *Parameter) limits() (change map[string]*int64, problem string) {
 	return change, problem
 }
 
-// keepParameter stores p as a policy, as limits or as a plain parameter. REQUIRES: p.problem() is
-// "".
-func (s *Server) keepParameter(ctx context.Context, p Parameter) (created bool, err error) {
+// keepParameter stores p as a policy, as limits or as a plain parameter. REQUIRES: p is valid.
+func (s *Server) keepParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
 	switch p.Component {
 	case operatorPolicies:
-		policy, _ := p.policy()
+		policy, _ := parameterPolicy(&p)
 		return s.config.Source.PutPolicy(ctx, policy)
 	case vhostLimits:
 		created = s.findParameter(p) == nil
-		change, _ := p.limits()
-		return created, s.config.Source.PutLimits(ctx, LimitOf{Name: p.Vhost}, change)
+		change, _ := parameterLimits(&p)
+		return created, s.config.Source.PutLimits(ctx, topology.LimitOf{Name: p.Vhost}, change)
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, []byte(p.Value)); err != nil {
-		return false, fmt.Errorf("%w: value: %w", ErrInvalid, err)
+		return false, fmt.Errorf("%w: value: %w", httpapi.ErrInvalid, err)
 	}
 	p.Value = compact.String()
 	return s.config.Source.PutParameter(ctx, p)
 }
 
 func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	p := Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
+	p := topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}
 	if !s.mayChange(w, r, p) {
 		return
 	}
 	s.change(w, r, "parameter deleted over http", p.Component+" "+p.Name, func(r *http.Request) (bool, error) {
 		switch {
 		case s.findParameter(p) == nil:
-			return false, ErrNotFound
+			return false, httpapi.ErrNotFound
 		case p.Component == operatorPolicies:
 			return false, s.config.Source.DeletePolicy(r.Context(), p.Vhost, p.Name, true)
 		case p.Component == vhostLimits:
@@ -236,7 +240,7 @@ func (s *Server) deleteParameter(w http.ResponseWriter, r *http.Request, args []
 	})
 }
 
-func newGlobalParameterView(p *Parameter) httpapi.GlobalParameter {
+func newGlobalParameterView(p *topology.Parameter) httpapi.GlobalParameter {
 	return httpapi.GlobalParameter{Name: p.Name, Value: json.RawMessage(p.Value)}
 }
 
@@ -244,30 +248,30 @@ func newGlobalParameterView(p *Parameter) httpapi.GlobalParameter {
 const clusterNameParameter, clusterIDParameter = "cluster_name", "internal_cluster_id"
 
 // keptGlobalParameters returns the global parameters that were set explicitly.
-func (s *Server) keptGlobalParameters() []Parameter {
-	return filter(s.config.Source.Parameters(), func(p *Parameter) bool { return p.Vhost == "" })
+func (s *Server) keptGlobalParameters() []topology.Parameter {
+	return filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool { return p.Vhost == "" })
 }
 
-func (s *Server) listGlobalParameters() []Parameter {
+func (s *Server) listGlobalParameters() []topology.Parameter {
 	list, cluster := s.keptGlobalParameters(), s.config.Source.Cluster()
-	for _, p := range []Parameter{
-		{Name: clusterNameParameter, Value: string(marshal(cluster.Name))},
-		{Name: clusterIDParameter, Value: string(marshal(fmt.Sprintf("mirrormq-cluster-id-%016x", cluster.ID)))},
+	for _, p := range []topology.Parameter{
+		{Name: clusterNameParameter, Value: string(marshal(cluster.ClusterName))},
+		{Name: clusterIDParameter, Value: string(marshal(cluster.PermanentID()))},
 	} {
-		if !slices.ContainsFunc(list, func(kept Parameter) bool { return kept.Name == p.Name }) {
+		if !slices.ContainsFunc(list, func(kept topology.Parameter) bool { return kept.Name == p.Name }) {
 			list = append(list, p)
 		}
 	}
-	slices.SortFunc(list, func(a, b Parameter) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b topology.Parameter) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
 func (s *Server) globalParameters(w http.ResponseWriter, r *http.Request, _ []string) {
-	writeList(w, r, s.listGlobalParameters(), func(p *Parameter) string { return p.Name }, newGlobalParameterView)
+	writeList(w, r, s.listGlobalParameters(), func(p *topology.Parameter) string { return p.Name }, newGlobalParameterView)
 }
 
 func (s *Server) globalParameter(w http.ResponseWriter, r *http.Request, args []string) {
-	list := filter(s.listGlobalParameters(), func(p *Parameter) bool { return p.Name == args[0] })
+	list := filter(s.listGlobalParameters(), func(p *topology.Parameter) bool { return p.Name == args[0] })
 	if len(list) == 0 {
 		notFound(w)
 		return
@@ -281,13 +285,13 @@ func (s *Server) putGlobalParameter(w http.ResponseWriter, r *http.Request, args
 		return
 	}
 	s.change(w, r, "global parameter put over http", args[0], func(r *http.Request) (bool, error) {
-		return s.keepParameter(r.Context(), Parameter{Name: args[0], Value: string(value)})
+		return s.keepParameter(r.Context(), topology.Parameter{Name: args[0], Value: string(value)})
 	})
 }
 
 func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
 	s.change(w, r, "global parameter deleted over http", args[0], func(r *http.Request) (bool, error) {
-		return false, s.config.Source.DeleteParameter(r.Context(), Parameter{Name: args[0]})
+		return false, s.config.Source.DeleteParameter(r.Context(), topology.Parameter{Name: args[0]})
 	})
 }
 
@@ -297,13 +301,13 @@ func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) 
 		return
 	}
 	enters := viewerOf(r).entering()
-	list := filter(s.config.Source.Parameters(), func(p *Parameter) bool {
+	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
 		return p.Component == shovels && (len(args) == 0 || p.Vhost == args[0]) && enters(p.Vhost)
 	})
-	writeList(w, r, list, func(p *Parameter) string { return p.Name }, s.shovelView)
+	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, s.shovelView)
 }
 
-func (s *Server) shovelView(p *Parameter) httpapi.Shovel {
+func (s *Server) shovelView(p *topology.Parameter) httpapi.Shovel {
 	return httpapi.Shovel{
 		Node: s.self(), Vhost: p.Vhost, Name: p.Name, Type: "dynamic", State: "terminated", Reason: "MirrorMQ keeps shovels and runs none",
 	}
@@ -313,7 +317,7 @@ func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
 	if !s.entersVhost(w, r, args[0]) {
 		return
 	}
-	if p := s.findParameter(Parameter{Component: shovels, Vhost: args[0], Name: args[1]}); p != nil {
+	if p := s.findParameter(topology.Parameter{Component: shovels, Vhost: args[0], Name: args[1]}); p != nil {
 		writeObject(w, r, s.shovelView(p))
 	} else {
 		notFound(w)

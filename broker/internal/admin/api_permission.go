@@ -8,22 +8,21 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func newPermissionView(p *Permission) httpapi.Permission {
-	return httpapi.Permission{User: p.User, Vhost: p.Vhost, Configure: p.Configure, Write: p.Write, Read: p.Read}
-}
+func newPermissionView(p *topology.Permission) httpapi.Permission { return httpapi.Permission(*p) }
 
-func (s *Server) writePermissions(w http.ResponseWriter, r *http.Request, wanted func(*Permission) bool) {
+func (s *Server) writePermissions(w http.ResponseWriter, r *http.Request, wanted func(*topology.Permission) bool) {
 	list := filter(s.config.Source.Permissions(), wanted)
-	slices.SortFunc(list, func(a, b Permission) int {
+	slices.SortFunc(list, func(a, b topology.Permission) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User))
 	})
-	writeList(w, r, list, func(p *Permission) string { return p.User }, newPermissionView)
+	writeList(w, r, list, func(p *topology.Permission) string { return p.User }, newPermissionView)
 }
 
 func (s *Server) permissions(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writePermissions(w, r, func(*Permission) bool { return true })
+	s.writePermissions(w, r, func(*topology.Permission) bool { return true })
 }
 
 func (s *Server) userPermissions(w http.ResponseWriter, r *http.Request, args []string) {
@@ -31,7 +30,7 @@ func (s *Server) userPermissions(w http.ResponseWriter, r *http.Request, args []
 		notFound(w)
 		return
 	}
-	s.writePermissions(w, r, func(p *Permission) bool { return p.User == args[0] })
+	s.writePermissions(w, r, func(p *topology.Permission) bool { return p.User == args[0] })
 }
 
 func (s *Server) vhostPermissions(w http.ResponseWriter, r *http.Request, args []string) {
@@ -39,12 +38,12 @@ func (s *Server) vhostPermissions(w http.ResponseWriter, r *http.Request, args [
 		notFound(w)
 		return
 	}
-	s.writePermissions(w, r, func(p *Permission) bool { return p.Vhost == args[0] })
+	s.writePermissions(w, r, func(p *topology.Permission) bool { return p.Vhost == args[0] })
 }
 
 func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []string) {
 	list := s.config.Source.Permissions()
-	i := slices.IndexFunc(list, func(p Permission) bool { return p.Vhost == args[0] && p.User == args[1] })
+	i := slices.IndexFunc(list, func(p topology.Permission) bool { return p.Vhost == args[0] && p.User == args[1] })
 	if i < 0 {
 		notFound(w)
 		return
@@ -67,10 +66,10 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 			return
 		}
 	}
-	p := Permission{Vhost: args[0], User: args[1], Configure: *body.Configure, Write: *body.Write, Read: *body.Read}
+	p := topology.Permission{Vhost: args[0], User: args[1], Configure: *body.Configure, Write: *body.Write, Read: *body.Read}
 	s.change(w, r, "permission put over http", p.User, func(r *http.Request) (bool, error) {
 		created, err := s.config.Source.PutPermission(r.Context(), p)
-		if errors.Is(err, ErrNotFound) {
+		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errNoUserOrVhost
 		}
 		return created, err
@@ -78,7 +77,7 @@ func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []st
 }
 
 // errNoUserOrVhost is RabbitMQ's error for a path that names a missing user or vhost.
-var errNoUserOrVhost = fmt.Errorf("%w: vhost_or_user_not_found", ErrInvalid)
+var errNoUserOrVhost = fmt.Errorf("%w: vhost_or_user_not_found", httpapi.ErrInvalid)
 
 func (s *Server) deletePermission(w http.ResponseWriter, r *http.Request, args []string) {
 	s.change(w, r, "permission deleted over http", args[1], func(r *http.Request) (bool, error) {

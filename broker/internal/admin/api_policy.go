@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // policyRoutes returns the routes for policies or for operator policies. Both have the same form.
@@ -42,7 +44,7 @@ type policyPath struct {
 	vhost, name string // "" for all
 }
 
-func (at policyPath) has(p *Policy) bool {
+func (at policyPath) has(p *topology.Policy) bool {
 	return p.Operator == at.operator && (at.vhost == "" || p.Vhost == at.vhost) && (at.name == "" || p.Name == at.name)
 }
 
@@ -54,7 +56,7 @@ func (at policyPath) what() string {
 	return "policy"
 }
 
-func newPolicyView(p *Policy) httpapi.Policy {
+func newPolicyView(p *topology.Policy) httpapi.Policy {
 	return httpapi.Policy{
 		Vhost: p.Vhost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: jsonTable(p.Definition), Priority: p.Priority,
 	}
@@ -62,9 +64,11 @@ func newPolicyView(p *Policy) httpapi.Policy {
 
 func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
 	enters := viewerOf(r).entering()
-	list := filter(s.config.Source.Policies(), func(p *Policy) bool { return at.has(p) && enters(p.Vhost) })
-	slices.SortFunc(list, func(a, b Policy) int { return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name)) })
-	writeList(w, r, list, func(p *Policy) string { return p.Name }, newPolicyView)
+	list := filter(s.config.Source.Policies(), func(p *topology.Policy) bool { return at.has(p) && enters(p.Vhost) })
+	slices.SortFunc(list, func(a, b topology.Policy) int {
+		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
+	})
+	writeList(w, r, list, func(p *topology.Policy) string { return p.Name }, newPolicyView)
 }
 
 func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
@@ -85,13 +89,13 @@ type policyRequest struct {
 }
 
 // newPolicyRequest returns the request that would create p.
-func newPolicyRequest(p *Policy) policyRequest {
-	definition := arguments(tableOf(p.Definition))
+func newPolicyRequest(p *topology.Policy) policyRequest {
+	definition := arguments(p.Definition)
 	return policyRequest{p.Pattern, &definition, p.Priority, &p.ApplyTo}
 }
 
 // policy returns the requested policy. If it is invalid, problem holds RabbitMQ's error text.
-func (p *policyRequest) policy() (wanted Policy, problem string) {
+func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	var missing []string
 	if p.Pattern == nil {
 		missing = append(missing, "{key_missing,pattern}")
@@ -112,7 +116,7 @@ func (p *policyRequest) policy() (wanted Policy, problem string) {
 	case priority != float64(int64(priority)):
 		return wanted, invalid("priority should be an integer, actually was " + shown(p.Priority))
 	}
-	wanted = Policy{Pattern: text, Definition: map[string]any(*p.Definition), Priority: int64(priority), ApplyTo: "all"}
+	wanted = topology.Policy{Pattern: text, Definition: tableOf[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
 	if p.ApplyTo != nil {
 		wanted.ApplyTo = *p.ApplyTo
 	}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -10,11 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-func queueName(q *Queue) string { return q.Name }
+func queueName(q *httpapi.Queue) string { return q.Name }
 
-func compareQueues(a, b Queue) int {
-	return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
-}
+func compareQueues(a, b httpapi.Queue) int { return a.Key().Compare(b.Key()) }
 
 func (s *Server) queues(w http.ResponseWriter, r *http.Request, _ []string) {
 	s.writeQueues(w, r, viewerOf(r).entering())
@@ -30,7 +27,7 @@ func (s *Server) writeQueues(w http.ResponseWriter, r *http.Request, in func(vho
 	if s.writeQueuePage(w, r, in) {
 		return
 	}
-	list := filter(s.config.Source.Queues(), func(q *Queue) bool { return in(q.Vhost) })
+	list := filter(s.config.Source.Queues(), func(q *httpapi.Queue) bool { return in(q.Vhost) })
 	slices.SortFunc(list, compareQueues)
 	if view, ok := s.queueViewer(w, r, shownOf(r, list)); ok {
 		writeList(w, r, list, queueName, view)
@@ -38,7 +35,7 @@ func (s *Server) writeQueues(w http.ResponseWriter, r *http.Request, in func(vho
 }
 
 // shownOf returns an upper bound on the number of queues that the response will contain.
-func shownOf(r *http.Request, list []Queue) int {
+func shownOf(r *http.Request, list []httpapi.Queue) int {
 	query := r.URL.Query()
 	size, err := positive(query.Get("page_size"), defaultPageSize)
 	named, wrong := nameFilter(query.Get("name"), query.Get("use_regex") == "true")
@@ -59,7 +56,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	q, consumers, err := s.config.Source.Queue(args[0], args[1])
-	if errors.Is(err, ErrNotFound) {
+	if errors.Is(err, httpapi.ErrNotFound) {
 		notFound(w)
 		return
 	}
@@ -68,7 +65,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 		return
 	}
 	v := s.queueView(&q, windowsOf(r))
-	list, holders := views(consumers, s.consumerViewer()), views(s.config.Source.Holders(args[0], args[1]), s.holderView)
+	list, holders := views(consumers, consumerView), notNil(s.config.Source.Holders(args[0], args[1]))
 	if q.Consumers > len(list) || q.Unacked > 0 {
 		for _, a := range s.elsewhere(w, r, pathOf(r)) {
 			var there httpapi.Queue

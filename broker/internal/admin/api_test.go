@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list with a
@@ -107,7 +108,7 @@ func TestListsArePagedAndFiltered(t *testing.T) {
 	f := newFake()
 	f.queueList = nil
 	for i := range 25 {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprintf("q%02d", i)})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprintf("q%02d", i)})
 	}
 	s := newServer(f)
 	type pageOf struct {
@@ -141,7 +142,7 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 	f := newFake()
 	f.queueList = nil
 	for i, ready := range []uint64{5, 30, 7, 100, 7} {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprintf("q%d", i), Ready: ready, Counters: figures.Counters{Publish: 100 - ready}})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprintf("q%d", i), Ready: ready, Counters: figures.Counters{Publish: 100 - ready}})
 	}
 	s := newServer(f)
 	for query, want := range map[string]string{
@@ -303,7 +304,7 @@ func TestExchangesBindingsVhostsAndChannels(t *testing.T) {
 
 func TestConsumersAreListedWithTheirQueues(t *testing.T) {
 	f := newFake()
-	f.consumers = append(f.consumers, Consumer{Vhost: "other", Queue: "q", Tag: "c2", User: "admin", NoAck: true})
+	f.consumers = append(f.consumers, httpapi.Consumer{Queue: httpapi.QueueName{Vhost: "other", Name: "q"}, Tag: "c2", Channel: httpapi.ChannelDetails{User: "admin"}})
 	s := newServer(f)
 	all := get[[]object](t, s, "/api/consumers")
 	if len(all) != 2 || all[1]["consumer_tag"] != "c2" || all[1]["ack_required"] != false || fmt.Sprint(all[0]["queue"]) != "map[name:a/b c vhost:/]" {
@@ -368,7 +369,7 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	}
 	f.queueList[0].Ready, f.totals.MessagesReady = 50, 55
 	get[[]object](t, s, "/api/exchanges")
-	f.exchangeList[0].PublishIn, f.exchangeList[0].PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 10, 20, 30, 40
+	f.exchangeList[0].MessageStats.PublishIn, f.exchangeList[0].MessageStats.PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 10, 20, 30, 40
 	s.rates.sample(now.Add(15 * time.Second))
 	f.queueList[0].Ready, f.totals.MessagesReady = 0, 5
 	s.rates.sample(now.Add(20 * time.Second))
@@ -387,7 +388,7 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 			}
 		}
 	}
-	f.exchangeList[0].PublishIn, f.exchangeList[0].PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 20, 40, 60, 80
+	f.exchangeList[0].MessageStats.PublishIn, f.exchangeList[0].MessageStats.PublishOut, f.channelList[0].Ack, f.totals.QueuesDeclared = 20, 40, 60, 80
 	s.rates.sample(now.Add(25 * time.Second))
 	x := get[object](t, s, "/api/exchanges/%2f/amq.default")["message_stats"].(object)
 	c := get[[]object](t, s, "/api/channels")[0]["message_stats"].(object)

@@ -7,9 +7,10 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func newTopicPermissionView(p *TopicPermission) httpapi.TopicPermission {
+func newTopicPermissionView(p *topology.TopicPermission) httpapi.TopicPermission {
 	return httpapi.TopicPermission(*p)
 }
 
@@ -18,17 +19,17 @@ func (s *Server) topicPermissionRoutes() []route {
 	// nothing matches, it responds with 404, as RabbitMQ does.
 	listed := func(vhostAt, userAt int) map[string]handler {
 		return map[string]handler{http.MethodGet: func(w http.ResponseWriter, r *http.Request, args []string) {
-			list := filter(s.config.Source.TopicPermissions(), func(p *TopicPermission) bool {
+			list := filter(s.config.Source.TopicPermissions(), func(p *topology.TopicPermission) bool {
 				return (vhostAt < 0 || p.Vhost == args[vhostAt]) && (userAt < 0 || p.User == args[userAt])
 			})
 			if !s.knows(args, vhostAt, userAt) || len(args) > 1 && len(list) == 0 {
 				notFound(w)
 				return
 			}
-			slices.SortFunc(list, func(a, b TopicPermission) int {
+			slices.SortFunc(list, func(a, b topology.TopicPermission) int {
 				return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.User, b.User), cmp.Compare(a.Exchange, b.Exchange))
 			})
-			writeList(w, r, list, func(p *TopicPermission) string { return p.User }, newTopicPermissionView)
+			writeList(w, r, list, func(p *topology.TopicPermission) string { return p.User }, newTopicPermissionView)
 		}}
 	}
 	of := listed(0, 1)
@@ -73,10 +74,10 @@ func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args
 			return
 		}
 	}
-	p := TopicPermission{Vhost: args[0], User: args[1], Exchange: *body.Exchange, Write: *body.Write, Read: *body.Read}
+	p := topology.TopicPermission{Vhost: args[0], User: args[1], Exchange: *body.Exchange, Write: *body.Write, Read: *body.Read}
 	s.change(w, r, "topic permission put over http", p.User, func(r *http.Request) (bool, error) {
 		created, err := s.config.Source.PutTopicPermission(r.Context(), p)
-		if errors.Is(err, ErrNotFound) {
+		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errNoUserOrVhost
 		}
 		return created, err
@@ -90,7 +91,7 @@ func (s *Server) deleteTopicPermission(w http.ResponseWriter, r *http.Request, a
 	}
 	s.change(w, r, "topic permission deleted over http", args[1], func(r *http.Request) (bool, error) {
 		err := s.config.Source.DeleteTopicPermission(r.Context(), args[1], args[0], exchange)
-		if exchange != nil && errors.Is(err, ErrNotFound) && s.hasTopicPermission(args[1], args[0]) {
+		if exchange != nil && errors.Is(err, httpapi.ErrNotFound) && s.hasTopicPermission(args[1], args[0]) {
 			err = nil // As in RabbitMQ.
 		}
 		return false, err
@@ -98,5 +99,5 @@ func (s *Server) deleteTopicPermission(w http.ResponseWriter, r *http.Request, a
 }
 
 func (s *Server) hasTopicPermission(user, vhost string) bool {
-	return slices.ContainsFunc(s.config.Source.TopicPermissions(), func(p TopicPermission) bool { return p.User == user && p.Vhost == vhost })
+	return slices.ContainsFunc(s.config.Source.TopicPermissions(), func(p topology.TopicPermission) bool { return p.User == user && p.Vhost == vhost })
 }

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // hashingAlgorithm is the prefix of RabbitMQ's names for password hashing algorithms.
@@ -21,13 +23,18 @@ const hashingAlgorithm = "rabbit_password_hashing_"
 const saltedMD5 = 20
 
 // hashings maps the suffix of an algorithm's name to the value of User.Hashing.
-var hashings = map[string]string{"sha256": "", "sha512": "sha512", "md5": "md5"}
+var hashings = map[string]topology.Hashing{"sha256": topology.SHA256, "sha512": topology.SHA512, "md5": topology.MD5}
 
-func newUserView(u *User) httpapi.User {
-	limits := httpapi.Limits{} // No limits must print as {}.
-	maps.Copy(limits, u.Limits)
-	return httpapi.User{
-		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(u.Hashing, "sha256"), Tags: notNil(u.Tags), Limits: limits,
+// userViewer returns a function that builds a user's view. It reads the limits only once.
+func (s *Server) userViewer() func(*topology.User) httpapi.User {
+	limits := s.config.Source.Limits()
+	return func(u *topology.User) httpapi.User {
+		v := httpapi.User{
+			Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
+			Tags: notNil(u.Tags), Limits: httpapi.Limits{}, // No limits must print as {}.
+		}
+		maps.Copy(v.Limits, limits[topology.LimitOf{User: true, Name: u.Name}])
+		return v
 	}
 }
 
@@ -41,13 +48,13 @@ func (s *Server) whoami(w http.ResponseWriter, r *http.Request, _ []string) {
 
 func (s *Server) users(w http.ResponseWriter, r *http.Request, _ []string) {
 	list := s.config.Source.Users()
-	slices.SortFunc(list, func(a, b User) int { return cmp.Compare(a.Name, b.Name) })
-	writeList(w, r, list, func(u *User) string { return u.Name }, newUserView)
+	slices.SortFunc(list, func(a, b topology.User) int { return cmp.Compare(a.Name, b.Name) })
+	writeList(w, r, list, func(u *topology.User) string { return u.Name }, s.userViewer())
 }
 
 func (s *Server) user(w http.ResponseWriter, r *http.Request, args []string) {
 	if u, ok := s.config.Source.User(args[0]); ok {
-		writeObject(w, r, newUserView(&u))
+		writeObject(w, r, s.userViewer()(&u))
 	} else {
 		notFound(w)
 	}
@@ -84,12 +91,12 @@ func (l limitsRequest) parse(user string) (change map[string]*int64, problem str
 	if !ok {
 		return nil, "limits: want an object"
 	}
-	return parseLimits(LimitOf{true, user}, values)
+	return parseLimits(topology.LimitOf{User: true, Name: user}, values)
 }
 
 // user returns the requested user, or the reason why the request is invalid.
-func (u *userRequest) user(name string) (user User, problem string) {
-	user = User{Name: name, Password: u.Password, Tags: u.Tags.tags}
+func (u *userRequest) user(name string) (user definitions.User, problem string) {
+	user.Name, user.Password, user.Tags = name, u.Password, u.Tags.tags
 	if _, problem := u.Limits.parse(name); problem != "" {
 		return user, problem
 	}
@@ -132,10 +139,13 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 }
 
 // putWithLimits stores a user and the user's limits. REQUIRES: the limits are valid.
-func (s *Server) putWithLimits(ctx context.Context, u User, limits limitsRequest) (created bool, err error) {
-	created, err = s.config.Source.PutUser(ctx, u)
+func (s *Server) putWithLimits(ctx context.Context, u definitions.User, limits limitsRequest) (created bool, err error) {
+	if u.Password != nil && *u.Password != "" { // An empty password never works, so treat it as none.
+		u.PasswordHash = s.config.Source.HashPassword(*u.Password)
+	}
+	created, err = s.config.Source.PutUser(ctx, u.User)
 	if change, _ := limits.parse(u.Name); err == nil && len(change) > 0 {
-		err = s.config.Source.PutLimits(ctx, LimitOf{true, u.Name}, change)
+		err = s.config.Source.PutLimits(ctx, topology.LimitOf{User: true, Name: u.Name}, change)
 	}
 	return created, err
 }
@@ -148,11 +158,11 @@ func (s *Server) deleteUser(w http.ResponseWriter, r *http.Request, args []strin
 
 func (s *Server) usersWithoutPermissions(w http.ResponseWriter, r *http.Request, _ []string) {
 	permissions := s.config.Source.Permissions()
-	list := filter(s.config.Source.Users(), func(u *User) bool {
-		return !slices.ContainsFunc(permissions, func(p Permission) bool { return p.User == u.Name })
+	list := filter(s.config.Source.Users(), func(u *topology.User) bool {
+		return !slices.ContainsFunc(permissions, func(p topology.Permission) bool { return p.User == u.Name })
 	})
-	slices.SortFunc(list, func(a, b User) int { return cmp.Compare(a.Name, b.Name) })
-	writeList(w, r, list, func(u *User) string { return u.Name }, newUserView)
+	slices.SortFunc(list, func(a, b topology.User) int { return cmp.Compare(a.Name, b.Name) })
+	writeList(w, r, list, func(u *topology.User) string { return u.Name }, s.userViewer())
 }
 
 // deleteUsers deletes the listed users, ignoring unknown names.
@@ -163,7 +173,7 @@ func (s *Server) deleteUsers(w http.ResponseWriter, r *http.Request, _ []string)
 	}
 	s.change(w, r, "users deleted over http", strings.Join(body.Users, ", "), func(r *http.Request) (bool, error) {
 		for _, name := range body.Users {
-			if err := s.config.Source.DeleteUser(r.Context(), name); err != nil && !errors.Is(err, ErrNotFound) {
+			if err := s.config.Source.DeleteUser(r.Context(), name); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
 				return false, err
 			}
 		}

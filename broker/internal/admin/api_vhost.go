@@ -8,13 +8,14 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 func (s *Server) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
-	list := filter(s.config.Source.Vhosts(), func(v *Vhost) bool { return viewer.has(monitoring) || viewer.enters(v.Name) })
-	slices.SortFunc(list, func(a, b Vhost) int { return cmp.Compare(a.Name, b.Name) })
-	writeList(w, r, list, func(v *Vhost) string { return v.Name }, s.vhostViewer())
+	list := filter(s.config.Source.Vhosts(), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.enters(v.Name) })
+	slices.SortFunc(list, func(a, b topology.Vhost) int { return cmp.Compare(a.Name, b.Name) })
+	writeList(w, r, list, func(v *topology.Vhost) string { return v.Name }, s.vhostViewer())
 }
 
 func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
@@ -25,26 +26,26 @@ func (s *Server) vhost(w http.ResponseWriter, r *http.Request, args []string) {
 	}
 }
 
-func (s *Server) findVhost(name string) (Vhost, bool) {
+func (s *Server) findVhost(name string) (topology.Vhost, bool) {
 	list := s.config.Source.Vhosts()
-	i := slices.IndexFunc(list, func(v Vhost) bool { return v.Name == name })
+	i := slices.IndexFunc(list, func(v topology.Vhost) bool { return v.Name == name })
 	if i < 0 {
-		return Vhost{}, false
+		return topology.Vhost{}, false
 	}
 	return list[i], true
 }
 
 // vhostViewer returns a function that builds a vhost's view. It sums the queues only once.
-func (s *Server) vhostViewer() func(*Vhost) httpapi.Vhost {
+func (s *Server) vhostViewer() func(*topology.Vhost) httpapi.Vhost {
 	sums := s.vhostSums()
 	recents, protected := s.rates.vhosts(), s.protectedVhosts()
 	state := map[string]string{}
 	for _, b := range s.brokers() {
-		if b.Up {
+		if b.Running {
 			state[b.Name] = "running"
 		}
 	}
-	return func(v *Vhost) httpapi.Vhost {
+	return func(v *topology.Vhost) httpapi.Vhost {
 		tags, sum, recently := notNil(v.Tags), sums[v.Name], recent{rate: recents[v.Name]}
 		if sum == nil {
 			sum = &queueSample{}
@@ -53,7 +54,7 @@ func (s *Server) vhostViewer() func(*Vhost) httpapi.Vhost {
 			Name: v.Name, Description: v.Description, Tags: tags, QueueType: cmp.Or(v.DefaultQueueType, "classic"), Metadata: httpapi.VhostMetadata{Description: v.Description, Tags: tags},
 			Messages: sum.ready + sum.unacked, Ready: sum.ready, Unacked: sum.unacked,
 			MessagesDetails: recently.messages(), ReadyDetails: recently.ready(), UnackedDetails: recently.unacked(),
-			MessageStats: recently.stats(&sum.Counters), Protected: protected[v.Name],
+			MessageStats: *recently.stats(&sum.Counters), Protected: protected[v.Name],
 			ClusterState: state,
 		}
 	}
@@ -78,9 +79,9 @@ func (s *Server) vhostSums() map[string]*queueSample {
 }
 
 // notNil replaces a nil list by an empty one, which JSON prints as [].
-func notNil(list []string) []string {
+func notNil[T any](list []T) []T {
 	if list == nil {
-		return []string{}
+		return []T{}
 	}
 	return list
 }
@@ -130,8 +131,8 @@ func (v *vhostRequest) problem() string {
 }
 
 // wantedVhost builds the requested vhost.
-func (s *Server) wantedVhost(name string, r *vhostRequest) Vhost {
-	v := Vhost{Name: name, Description: r.Description, Tags: r.Tags.tags}
+func (s *Server) wantedVhost(name string, r *vhostRequest) topology.Vhost {
+	v := topology.Vhost{Name: name, Description: r.Description, Tags: r.Tags.tags}
 	if r.QueueType != nil {
 		v.DefaultQueueType = *r.QueueType
 	} else if existing, ok := s.findVhost(name); ok { // Keep the existing type, as RabbitMQ does.
@@ -172,7 +173,7 @@ func (s *Server) protectedVhosts() map[string]bool {
 
 // protectVhost protects a vhost from deletion.
 func (s *Server) protectVhost(w http.ResponseWriter, r *http.Request, args []string) {
-	s.setProtection(w, r, args[0], "vhost protected over http", func(ctx context.Context, p Parameter) error {
+	s.setProtection(w, r, args[0], "vhost protected over http", func(ctx context.Context, p topology.Parameter) error {
 		_, err := s.config.Source.PutParameter(ctx, p)
 		return err
 	})
@@ -182,14 +183,14 @@ func (s *Server) unprotectVhost(w http.ResponseWriter, r *http.Request, args []s
 	s.setProtection(w, r, args[0], "vhost's protection ended over http", s.config.Source.DeleteParameter)
 }
 
-func (s *Server) setProtection(w http.ResponseWriter, r *http.Request, vhost, did string, set func(context.Context, Parameter) error) {
+func (s *Server) setProtection(w http.ResponseWriter, r *http.Request, vhost, did string, set func(context.Context, topology.Parameter) error) {
 	if _, there := s.findVhost(vhost); !there {
 		notFound(w)
 		return
 	}
 	s.change(w, r, did, vhost, func(r *http.Request) (bool, error) {
-		err := set(r.Context(), Parameter{Vhost: vhost, Name: protection, Value: "true"})
-		if errors.Is(err, ErrNotFound) { // The vhost was not protected.
+		err := set(r.Context(), topology.Parameter{Vhost: vhost, Name: protection, Value: "true"})
+		if errors.Is(err, httpapi.ErrNotFound) { // The vhost was not protected.
 			err = nil
 		}
 		return false, err

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // attention is a bit set of reasons why a queue may need an operator. Higher bits are more urgent.
@@ -48,7 +49,7 @@ func (s *queueSample) order() float64 {
 }
 
 // attentionOf returns the reasons that follow from a queue's current state, without history.
-func attentionOf(q *Queue, now time.Time) (a attention) {
+func attentionOf(q *httpapi.Queue, now time.Time) (a attention) {
 	if q.State != "running" && q.State != "" {
 		a |= unavailable
 	}
@@ -61,16 +62,16 @@ func attentionOf(q *Queue, now time.Time) (a attention) {
 	if q.Ready > 0 && q.Consumers == 0 {
 		a |= noConsumers
 	}
-	if float64(q.Ready) >= nearness*limitOf(q, "max-length") || float64(q.ReadyBytes) >= nearness*limitOf(q, "max-length-bytes") {
+	if float64(q.Ready) >= nearness*limitOf(q, "max-length") || float64(q.BytesReady) >= nearness*limitOf(q, "max-length-bytes") {
 		a |= nearLimit
 	}
 	return a
 }
 
 // limitOf returns a queue's limit from its arguments and policies, or +Inf if it has none.
-func limitOf(q *Queue, name string) float64 {
+func limitOf(q *httpapi.Queue, name string) float64 {
 	limit := math.Inf(1)
-	for _, value := range []any{q.Arguments["x-"+name], q.Applied.Definition[name]} {
+	for _, value := range []any{q.Arguments["x-"+name], q.Effective[name]} {
 		if n, ok := amqp.Integer(value); ok && n >= 0 {
 			limit = min(limit, float64(n))
 		}

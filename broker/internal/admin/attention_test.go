@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // Queues that need attention sort first, by urgency. A filter selects only these queues.
@@ -12,7 +14,7 @@ func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	start := time.Now().Add(-10 * time.Minute)
-	f.queueList = []Queue{
+	f.queueList = []httpapi.Queue{
 		{Vhost: "/", Name: "busy", State: "running", Ready: 100, Consumers: 1},
 		{Vhost: "/", Name: "down", State: "down"},
 		{Vhost: "/", Name: "empty", State: "running"},
@@ -20,7 +22,7 @@ func TestQueuesThatNeedAttentionComeFirst(t *testing.T) {
 		{Vhost: "/", Name: "full", State: "running", Ready: 95, Consumers: 1, Arguments: map[string]any{"x-max-length": uint32(100)}},
 		{Vhost: "/", Name: "growing", State: "running", Ready: 1, Consumers: 1},
 		{Vhost: "/", Name: "old", State: "running", Ready: 1, Consumers: 1, Oldest: start.Add(-2 * time.Hour)},
-		{Vhost: "/", Name: "policed", State: "running", Ready: 9, ReadyBytes: 950, Consumers: 1, Applied: Applied{Definition: map[string]any{"max-length-bytes": int64(1000)}}},
+		{Vhost: "/", Name: "policed", State: "running", Ready: 9, BytesReady: 950, Consumers: 1, Effective: map[string]any{"max-length-bytes": int64(1000)}},
 	}
 	for i := range 60 {
 		f.queueList[5].Ready++

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // realm appears in the browser's password dialogue.
@@ -20,7 +21,7 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if token, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); given && s.isOperator(r, token) {
 			if err := s.config.Authenticator.Opened(); err != nil {
-				writeError(w, http.StatusServiceUnavailable, "not_ready", because(err, ErrNotReady))
+				writeError(w, http.StatusServiceUnavailable, "not_ready", httpapi.Reason(err))
 				return
 			}
 			next.ServeHTTP(w, s.withOperator(r))
@@ -50,8 +51,8 @@ func (s *Server) authenticated(next http.Handler) http.Handler {
 
 // refuseLogin responds to a failed login.
 func (s *Server) refuseLogin(w http.ResponseWriter, r *http.Request, user string, err error) {
-	if errors.Is(err, ErrNotReady) {
-		writeError(w, http.StatusServiceUnavailable, "not_ready", because(err, ErrNotReady))
+	if errors.Is(err, httpapi.ErrNotReady) {
+		writeError(w, http.StatusServiceUnavailable, "not_ready", httpapi.Reason(err))
 		return
 	}
 	if !base.IsLogged(err) {

@@ -10,7 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/backups"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // fakeBackups writes and reads backups of a fixed text. The selected vhost decides the outcome.
@@ -18,10 +20,10 @@ type fakeBackups struct{ restored string }
 
 var manyBytes = strings.Repeat("0123456789abcdef", 1<<16)
 
-func (*fakeBackups) Backup(_ context.Context, selected BackupSelection, w io.Writer) error {
+func (*fakeBackups) Backup(_ context.Context, selected topology.Selection, w io.Writer) error {
 	switch selected.Vhost {
 	case "none":
-		return fmt.Errorf("%w: there is no vhost", ErrNotFound)
+		return fmt.Errorf("%w: there is no vhost", httpapi.ErrNotFound)
 	case "endless":
 		for {
 			if _, err := io.WriteString(w, manyBytes); err != nil {
@@ -36,12 +38,12 @@ func (*fakeBackups) Backup(_ context.Context, selected BackupSelection, w io.Wri
 	return err
 }
 
-func (f *fakeBackups) Restore(_ context.Context, from io.Reader, r Restoration) (httpapi.Restored, error) {
-	if r.Vhost == "full" {
-		return httpapi.Restored{}, fmt.Errorf("%w: it has messages", ErrRefused)
+func (f *fakeBackups) Restore(_ context.Context, from io.Reader, r backups.Options) (httpapi.Restored, error) {
+	if r.Selected.Vhost == "full" {
+		return httpapi.Restored{}, fmt.Errorf("%w: it has messages", httpapi.ErrRefused)
 	}
 	text, err := io.ReadAll(from)
-	f.restored = fmt.Sprint(len(text), r.Vhost, r.Queue, r.Append, r.By)
+	f.restored = fmt.Sprint(len(text), r.Selected.Vhost, r.Selected.Queue, r.Append, r.By)
 	return httpapi.Restored{Queues: 3}, err
 }
 
@@ -102,7 +104,7 @@ func TestARestoreTakesAStreamAndIsRefusedInTheMiddle(t *testing.T) {
 
 func TestOnlyAdministratorsMakeAndRestoreBackups(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, User{Name: "watcher", Tags: []string{"monitoring"}})
+	f.users = append(f.users, topology.User{Name: "watcher", Tags: []string{"monitoring"}})
 	s := newServer(f)
 	for _, r := range []*http.Request{request("GET", "/api/backup"), request("POST", "/api/restore")} {
 		r.SetBasicAuth("watcher", "secret")

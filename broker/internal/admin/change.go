@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 )
 
@@ -105,24 +106,19 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string
 // writeFailure maps an error from the Source to an HTTP response.
 func writeFailure(w http.ResponseWriter, err error) {
 	switch {
-	case err == ErrNotFound: // The bare sentinel has no details.
+	case err == httpapi.ErrNotFound: // The bare sentinel has no details.
 		notFound(w)
-	case errors.Is(err, ErrNotFound):
-		writeError(w, http.StatusNotFound, "Object Not Found", because(err, ErrNotFound))
-	case errors.Is(err, ErrForbidden):
-		refuse(w, because(err, ErrForbidden))
-	case errors.Is(err, ErrInvalid):
-		badRequest(w, because(err, ErrInvalid))
-	case errors.Is(err, ErrRefused):
-		writeError(w, http.StatusConflict, "refused", because(err, ErrRefused))
+	case errors.Is(err, httpapi.ErrNotFound):
+		writeError(w, http.StatusNotFound, "Object Not Found", httpapi.Reason(err))
+	case errors.Is(err, httpapi.ErrForbidden):
+		refuse(w, httpapi.Reason(err))
+	case errors.Is(err, httpapi.ErrInvalid):
+		badRequest(w, httpapi.Reason(err))
+	case errors.Is(err, httpapi.ErrRefused):
+		writeError(w, http.StatusConflict, "refused", httpapi.Reason(err))
 	default:
 		writeError(w, http.StatusServiceUnavailable, "not_done", err.Error())
 	}
-}
-
-// because returns the text of err without the sentinel's prefix.
-func because(err, sentinel error) string {
-	return strings.TrimPrefix(err.Error(), sentinel.Error()+": ")
 }
 
 var errTags = errors.New("tags: want a list, or text with commas")

@@ -47,8 +47,8 @@ func TestTransfer(t *testing.T) {
 		answer     string
 	}{
 		{"done", `{"group": 0, "to": "b2"}`, nil, 200, `{"group":0,"leader":"b2"}`},
-		{"no group", `{"group": 9, "to": "b2"}`, fmt.Errorf("%w: no group 9", ErrNotFound), 404, `"reason":"no group 9"`},
-		{"refused", `{"group": 1, "to": "b3"}`, fmt.Errorf("%w: b3 is not alive", ErrRefused), 409, `"reason":"b3 is not alive"`},
+		{"no group", `{"group": 9, "to": "b2"}`, fmt.Errorf("%w: no group 9", httpapi.ErrNotFound), 404, `"reason":"no group 9"`},
+		{"refused", `{"group": 1, "to": "b3"}`, fmt.Errorf("%w: b3 is not alive", httpapi.ErrRefused), 409, `"reason":"b3 is not alive"`},
 		{"not in time", `{"group": 1, "to": "b3"}`, errors.New("b3 did not take over"), 503, "b3 did not take over"},
 		{"no JSON", `group 1`, nil, 400, "bad_request"},
 		{"no group given", `{"to": "b3"}`, nil, 400, "NUMBER"},
@@ -77,18 +77,18 @@ func TestChangesOfTheCluster(t *testing.T) {
 		asked      string
 	}{
 		{"replace", b3, nil, 200, `{"broker":"b3"}`, "replace b3"},
-		{"replace", `{"broker": "b9"}`, fmt.Errorf("%w: there is no other broker \"b9\"", ErrNotFound), 404, `there is no other broker`, "replace b9"},
-		{"replace", b3, fmt.Errorf("%w: b3 has its data", ErrRefused), 409, `"reason":"b3 has its data"`, "replace b3"},
+		{"replace", `{"broker": "b9"}`, fmt.Errorf("%w: there is no other broker \"b9\"", httpapi.ErrNotFound), 404, `there is no other broker`, "replace b9"},
+		{"replace", b3, fmt.Errorf("%w: b3 has its data", httpapi.ErrRefused), 409, `"reason":"b3 has its data"`, "replace b3"},
 		{"replace", b3, errors.New("b3 is not a member yet"), 503, "not a member yet", "replace b3"},
 		{"replace", `{}`, nil, 400, "NAME", ""},
 		{"drain", b3, nil, 200, `{"broker":"b3"}`, "drain b3"},
 		{"undrain", b3, nil, 200, `{"broker":"b3"}`, "undrain b3"},
 		{"remove", b3, nil, 200, `{"broker":"b3"}`, "remove b3"},
-		{"remove", b3, fmt.Errorf("%w: it would lose q1", ErrRefused), 409, `"reason":"it would lose q1"`, "remove b3"},
+		{"remove", b3, fmt.Errorf("%w: it would lose q1", httpapi.ErrRefused), 409, `"reason":"it would lose q1"`, "remove b3"},
 		{"remove", "b3", nil, 400, "not_json", ""},
 		{"settings", `{"copies": 3, "groups": 5}`, nil, 200, `{"copies":3,"groups":5}`, "resize 3 5"},
 		{"settings", `{"copies": 3}`, nil, 200, `{"copies":3}`, "resize 3 0"},
-		{"settings", `{"groups": 5}`, fmt.Errorf("%w: 5 queue groups", ErrRefused), 409, `5 queue groups`, "resize 0 5"},
+		{"settings", `{"groups": 5}`, fmt.Errorf("%w: 5 queue groups", httpapi.ErrRefused), 409, `5 queue groups`, "resize 0 5"},
 		{"settings", `{"copies": 3, "groups": 0}`, nil, 400, "the least is 1", ""},
 		{"settings", `{"copies": -1}`, nil, 400, "the least is 1", ""},
 		{"settings", `{"copies": "3"}`, nil, 400, "copies", ""},
@@ -114,8 +114,9 @@ func TestChangesOfTheCluster(t *testing.T) {
 func TestHowFarAChangeOfTheClusterIs(t *testing.T) {
 	f := newFake()
 	f.cluster.Brokers[2].State, f.cluster.Brokers[2].Leaves = "draining", true
-	f.groups[0].MovesFrom, f.groups[0].MovesTo = []string{"b3"}, nil
-	f.shares = Shares{Moves: 4, Brokers: map[string]Share{"b1": {Copies: 2, CopiesAhead: 3, Leads: 1}, "b3": {Copies: 1, MayStop: true}}}
+	f.groups[0].Moves, f.cluster.MovesLeft = &httpapi.Move{From: []string{"b3"}, To: []string{}}, 4
+	first, third := &f.cluster.Brokers[1], &f.cluster.Brokers[2]
+	first.Copies, first.CopiesAhead, first.Leads, third.Copies, third.MayStop = 2, 3, 1, 1, true
 	v := get[httpapi.Cluster](t, newServer(f), "/api/cluster")
 	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Copies != 2 || b1.CopiesAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Copies != 1 || !b3.MayStop || !b3.Leaves {
 		t.Errorf("brokers: %+v, want the fake's shares, with b3 leaving and free to stop", v.Brokers)

@@ -9,8 +9,11 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/savedtext"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // MaxDefinitions bounds a file with definitions, in bytes.
@@ -24,10 +27,12 @@ type definedIn struct {
 }
 
 // ReadDefinitions reads a file as RabbitMQ exports it. An error says what is wrong, and where.
-func ReadDefinitions(text []byte) (*Definitions, error) { return readDefinitions(text, definedIn{}) }
+func ReadDefinitions(text []byte) (*definitions.File, error) {
+	return readDefinitions(text, definedIn{})
+}
 
 // readDefinitions parses definitions. For a single vhost it skips the cluster-wide sections.
-func readDefinitions(text []byte, in definedIn) (*Definitions, error) {
+func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
 	if err := savedtext.Check(text); err != nil {
 		return nil, err
 	}
@@ -39,17 +44,17 @@ func readDefinitions(text []byte, in definedIn) (*Definitions, error) {
 	if !in.only {
 		r.readAccess()
 	}
-	eachDefined(r, "policies", func(p *policyDefinition, at Place) string {
+	eachDefined(r, "policies", func(p *policyDefinition, at definitions.Position) string {
 		policy, problem := p.policy()
 		policy.Vhost, policy.Name = at.Vhost, at.Name
-		r.Policies = append(r.Policies, Defined[Policy]{policy, at})
+		define(&r.Policies, at, policy)
 		return problem
 	})
-	eachDefined(r, "parameters", func(p *httpapi.Parameter, at Place) string {
-		return r.addParameter(Parameter{at.Vhost, p.Component, p.Name, string(p.Value)}, at)
+	eachDefined(r, "parameters", func(p *httpapi.Parameter, at definitions.Position) string {
+		return r.addParameter(topology.Parameter{Vhost: at.Vhost, Component: p.Component, Name: p.Name, Value: string(p.Value)}, at)
 	})
 	r.readObjects()
-	return &r.Definitions, r.err
+	return &r.File, r.err
 }
 
 // notDefinitions returns an error that locates a JSON syntax error, or says that text is not an
@@ -67,14 +72,14 @@ func notDefinitions(text []byte, err error) error {
 
 // definitionsReader reads the sections, and stops at the first error.
 type definitionsReader struct {
-	Definitions
+	definitions.File
 	sections map[string]json.RawMessage
 	in       definedIn
 	err      error
 }
 
 // eachDefined calls fn for each object of a section. fn returns why the object is invalid, or "".
-func eachDefined[T any](r *definitionsReader, section string, fn func(*T, Place) string) {
+func eachDefined[T any](r *definitionsReader, section string, fn func(*T, definitions.Position) string) {
 	text := r.sections[section]
 	if r.err != nil || len(text) == 0 {
 		return
@@ -85,7 +90,7 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, Place)
 		return
 	}
 	for i, object := range objects {
-		at := r.placeOf(section, i, object)
+		at := r.positionOf(section, i, object)
 		var one T
 		problem := ""
 		if err := json.Unmarshal(object, &one); err != nil {
@@ -100,8 +105,8 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, Place)
 	}
 }
 
-// placeOf extracts an object's name and vhost, even if the object is otherwise invalid.
-func (r *definitionsReader) placeOf(section string, i int, object []byte) Place {
+// positionOf extracts an object's name and vhost, even if the object is otherwise invalid.
+func (r *definitionsReader) positionOf(section string, i int, object []byte) definitions.Position {
 	name := "name"
 	switch section {
 	case "permissions", "topic_permissions":
@@ -110,7 +115,7 @@ func (r *definitionsReader) placeOf(section string, i int, object []byte) Place 
 		name = "destination"
 	}
 	found := gjson.GetManyBytes(object, name, "vhost")
-	at := Place{Section: section, Index: i}
+	at := definitions.Position{Section: section, Index: i}
 	if found[0].Type == gjson.String {
 		at.Name = found[0].Str
 	}
@@ -123,7 +128,7 @@ func (r *definitionsReader) placeOf(section string, i int, object []byte) Place 
 }
 
 // missing returns an error text if the object lacks a required name or vhost, else "".
-func (r *definitionsReader) missing(at *Place) string {
+func (r *definitionsReader) missing(at *definitions.Position) string {
 	switch at.Section {
 	case "users", "vhosts", "global_parameters":
 		at.Vhost = ""
@@ -140,7 +145,7 @@ func (r *definitionsReader) missing(at *Place) string {
 
 // readAccess reads the cluster-wide sections: vhosts, users, permissions and global parameters.
 func (r *definitionsReader) readAccess() {
-	eachDefined(r, "vhosts", func(v *vhostDefinition, at Place) string {
+	eachDefined(r, "vhosts", func(v *vhostDefinition, at definitions.Position) string {
 		if more := v.Metadata; more != nil {
 			v.Description = cmp.Or(v.Description, more.Description)
 			if len(v.Tags.tags) == 0 {
@@ -149,32 +154,32 @@ func (r *definitionsReader) readAccess() {
 			v.QueueType = cmp.Or(v.QueueType, more.QueueType)
 		}
 		problem := v.problem()
-		vhost := Vhost{Name: at.Name, Description: v.Description, Tags: v.Tags.tags}
+		vhost := topology.Vhost{Name: at.Name, Description: v.Description, Tags: v.Tags.tags}
 		if v.QueueType != nil {
 			vhost.DefaultQueueType = *v.QueueType
 		}
-		r.Vhosts = append(r.Vhosts, Defined[DefinedVhost]{DefinedVhost{vhost, v.QueueType == nil}, at})
+		define(&r.Vhosts, at, definitions.Vhost{Vhost: vhost, KeepsType: v.QueueType == nil})
 		return problem
 	})
-	eachDefined(r, "users", func(u *userDefinition, at Place) string {
+	eachDefined(r, "users", func(u *userDefinition, at definitions.Position) string {
 		u.Tags.given = true
 		user, problem := u.user(at.Name)
-		r.Users = append(r.Users, Defined[User]{user, at})
+		define(&r.Users, at, user)
 		if most, _ := u.Limits.parse(at.Name); len(most) > 0 {
-			r.Limits = append(r.Limits, Defined[LimitsChange]{LimitsChange{LimitOf{true, at.Name}, most}, at})
+			define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{User: true, Name: at.Name}, Most: most})
 		}
 		return problem
 	})
-	eachDefined(r, "permissions", func(p *permissionDefinition, at Place) string {
-		r.Permissions = append(r.Permissions, Defined[Permission]{Permission{at.Name, at.Vhost, text(p.Configure), text(p.Write), text(p.Read)}, at})
+	eachDefined(r, "permissions", func(p *permissionDefinition, at definitions.Position) string {
+		define(&r.Permissions, at, topology.Permission{User: at.Name, Vhost: at.Vhost, Configure: text(p.Configure), Write: text(p.Write), Read: text(p.Read)})
 		return lacks(map[string]*string{"configure": p.Configure, "write": p.Write, "read": p.Read}, "configure", "write", "read")
 	})
-	eachDefined(r, "topic_permissions", func(p *topicPermissionDefinition, at Place) string {
-		r.TopicPermissions = append(r.TopicPermissions, Defined[TopicPermission]{TopicPermission{at.Name, at.Vhost, text(p.Exchange), text(p.Write), text(p.Read)}, at})
+	eachDefined(r, "topic_permissions", func(p *topicPermissionDefinition, at definitions.Position) string {
+		define(&r.TopicPermissions, at, topology.TopicPermission{User: at.Name, Vhost: at.Vhost, Exchange: text(p.Exchange), Write: text(p.Write), Read: text(p.Read)})
 		return lacks(map[string]*string{"exchange": p.Exchange, "write": p.Write, "read": p.Read}, "exchange", "write", "read")
 	})
-	eachDefined(r, "global_parameters", func(p *httpapi.GlobalParameter, at Place) string {
-		return r.addParameter(Parameter{Name: p.Name, Value: string(p.Value)}, at)
+	eachDefined(r, "global_parameters", func(p *httpapi.GlobalParameter, at definitions.Position) string {
+		return r.addParameter(topology.Parameter{Name: p.Name, Value: string(p.Value)}, at)
 	})
 }
 
@@ -197,44 +202,44 @@ func lacks(fields map[string]*string, names ...string) string {
 }
 
 // addParameter adds a parameter, or the policy or limits that it encodes.
-func (r *definitionsReader) addParameter(p Parameter, at Place) string {
-	if problem := p.problem(); problem != "" {
+func (r *definitionsReader) addParameter(p topology.Parameter, at definitions.Position) string {
+	if problem := parameterProblem(&p); problem != "" {
 		return problem
 	}
 	switch p.Component {
 	case operatorPolicies:
-		policy, _ := p.policy()
-		r.Policies = append(r.Policies, Defined[Policy]{policy, at})
+		policy, _ := parameterPolicy(&p)
+		define(&r.Policies, at, policy)
 	case vhostLimits:
-		most, _ := p.limits()
-		r.Limits = append(r.Limits, Defined[LimitsChange]{LimitsChange{LimitOf{Name: p.Vhost}, most}, at})
+		most, _ := parameterLimits(&p)
+		define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{Name: p.Vhost}, Most: most})
 	default:
 		var compact bytes.Buffer
 		if json.Compact(&compact, []byte(p.Value)) != nil {
 			return "its value is missing"
 		}
 		p.Value = compact.String()
-		r.Parameters = append(r.Parameters, Defined[Parameter]{p, at})
+		define(&r.Parameters, at, p)
 	}
 	return ""
 }
 
 func (r *definitionsReader) readObjects() {
-	eachDefined(r, "exchanges", func(x *exchangeDefinition, at Place) string {
-		r.Exchanges = append(r.Exchanges, Defined[Exchange]{Exchange{
-			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: isTrue(x.Durable, true), AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments,
-		}, at})
+	eachDefined(r, "exchanges", func(x *exchangeDefinition, at definitions.Position) string {
+		define(&r.Exchanges, at, topology.Exchange{
+			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tableOf[amqp.Table](x.Arguments),
+		})
 		return ""
 	})
-	eachDefined(r, "queues", func(q *queueDefinition, at Place) string {
-		r.Queues = append(r.Queues, Defined[DefinedQueue]{DefinedQueue{at.Vhost, at.Name, isTrue(q.Durable, true), q.AutoDelete, q.Arguments}, at})
+	eachDefined(r, "queues", func(q *queueDefinition, at definitions.Position) string {
+		define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: tableOf[amqp.Table](q.Arguments)})
 		return ""
 	})
-	eachDefined(r, "bindings", func(b *bindingDefinition, at Place) string {
-		r.Bindings = append(r.Bindings, Defined[Binding]{Binding{
+	eachDefined(r, "bindings", func(b *bindingDefinition, at definitions.Position) string {
+		define(&r.Bindings, at, topology.Binding{
 			Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
-			RoutingKey: b.RoutingKey, Arguments: b.Arguments,
-		}, at})
+			RoutingKey: b.RoutingKey, Arguments: tableOf[amqp.Table](b.Arguments),
+		})
 		if b.DestinationType != "queue" && b.DestinationType != "exchange" {
 			return fmt.Sprintf("destination_type: want queue or exchange, not %q", b.DestinationType)
 		}
@@ -242,9 +247,7 @@ func (r *definitionsReader) readObjects() {
 	})
 }
 
-func isTrue(given *bool, otherwise bool) bool {
-	if given == nil {
-		return otherwise
-	}
-	return *given
+// define adds an object to a section.
+func define[T any](section *[]definitions.Defined[T], at definitions.Position, object T) {
+	*section = append(*section, definitions.Defined[T]{Is: object, At: at})
 }

@@ -3,27 +3,27 @@
 // management plugin uses, so that its tools work here unchanged.
 //
 // All data comes from a [Source], which the broker implements. The package stores only the samples
-// that rates are computed from, and the totals of other brokers. It sees queues, logs and
-// connections only as the plain structs of source.go.
+// that rates are computed from, and the totals of other brokers. Queues, clients and brokers
+// arrive as the structs of package httpapi. Users, vhosts and policies arrive as the topology stores
+// them. A "view" is such an object, completed for a response.
 //
 // The main files are:
 //
 //	server.go   listens, stops, dispatches: health and metrics beside the API
 //	router.go   the table of API paths: one line for each resource and method
-//	auth.go     HTTP basic authentication in front of everything but health
+//	auth.go     HTTP basic authentication in front of everything but health and metrics
 //	session.go  signed cookies, which browsers send instead of a password
 //	remote.go   the client's address, also behind a proxy
 //	api_*.go    one file for each family of resources
+//	api_move_messages.go  the page's "move messages", and retrying dead letters
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
-//	client.go   requests that run over AMQP, as the requesting user
-//	view_*.go   Source's structs as the JSON objects of internal/httpapi
+//	amqp_client.go  requests that run over AMQP, as the requesting user
+//	view_*.go   add rates and derived fields to objects
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorting lists by a field, and showing some fields only
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"
 //	peer_totals.go  keeps the cluster's totals when other brokers stop
-//	metrics.go  counters and histograms that other components update
-//	collect.go  the Prometheus collector over Source
 //
 // To add a resource to the management API, write a handler and add a line to router.go. The web
-// page is in package page.
+// page is in package page, and the metrics are in package metrics.
 package admin

@@ -1,10 +1,13 @@
 package admin
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/tidwall/gjson"
 )
@@ -114,4 +117,58 @@ func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items
 		}
 		return strings.Join(names, "\n")
 	}, func(i *item) json.RawMessage { return i.raw })
+}
+
+const (
+	// leaderTime is how long a queue's leader may take to move messages.
+	leaderTime = 30 * time.Second
+	// leaderLook is the interval between checks that the leader is still reachable.
+	leaderLook = 500 * time.Millisecond
+)
+
+// askedLeader forwards a request about a queue's messages to the queue's leader, and reports
+// whether it wrote a response. It returns false if this broker must handle the request itself.
+func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
+	q, _, err := s.config.Source.Queue(args[0], args[1])
+	if err != nil {
+		notFound(w)
+		return true
+	}
+	if q.Node == s.self() || ownOnly(r) {
+		return false
+	}
+	path := pathOf(r)
+	if r.URL.RawQuery != "" {
+		path += "?" + r.URL.RawQuery
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() { s.watchLeader(ctx, cancel, q.Node) })
+	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: func(string) string { return path }, to: []string{q.Node}, all: true, body: body, time: leaderTime})
+	cancel()
+	watching.Wait()
+	if len(replies) == 0 || replies[0].status == 0 {
+		writeError(w, http.StatusServiceUnavailable, "no_answer", "no answer from "+q.Node+", the queue's last known leader: try again")
+		return true
+	}
+	writeRaw(w, replies[0].status, replies[0].body)
+	return true
+}
+
+// watchLeader calls lost when the broker becomes unreachable. No reply will come then, and another
+// broker will soon be the leader.
+func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
+	look := time.NewTicker(leaderLook)
+	defer look.Stop()
+	for {
+		select {
+		case <-look.C:
+			if !slices.Contains(s.config.Source.Others(), broker) {
+				lost()
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -16,7 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
@@ -24,37 +27,37 @@ import (
 type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
-	node           Node
+	node           httpapi.Node
 	totals         figures.Totals
-	log            LogStats
-	groups         []Group
-	cluster        Cluster
+	log            httpapi.Log
+	groups         []httpapi.ClusterGroup
+	cluster        httpapi.Cluster
 	transferred    []string
 	changed        []string // the requested changes, with their arguments
 	changeError    error
-	shares         Shares
 	transferError  error
 	fakeAccess
 	fakeRules
 	fakeBackups
 	fakeOthers
-	queueList      []Queue
-	consumers      []Consumer
-	holders        []Holder // of queue "a/b c"
-	browsed        []BrowsedMessage
-	exchangeList   []Exchange
-	bindingList    []Binding
-	connectionList []Connection
-	channelList    []Channel
+	queueList      []httpapi.Queue
+	consumers      []httpapi.Consumer
+	holders        []httpapi.Holder // of queue "a/b c"
+	exchangeList   []httpapi.Exchange
+	bindingList    []httpapi.Binding
+	connectionList []httpapi.Connection
+	channelList    []httpapi.Channel
 	closed         map[string]string // connection name to reason
 }
 
-func (f *fakeSource) Healthy() error  { return f.healthy }
-func (f *fakeSource) Ready() error    { return f.ready }
-func (f *fakeSource) Node() Node      { return f.node }
-func (f *fakeSource) Log() LogStats   { return f.log }
-func (f *fakeSource) Groups() []Group { return append([]Group(nil), f.groups...) }
-func (f *fakeSource) Cluster() Cluster {
+func (f *fakeSource) Healthy() error     { return f.healthy }
+func (f *fakeSource) Ready() error       { return f.ready }
+func (f *fakeSource) Node() httpapi.Node { return f.node }
+func (f *fakeSource) Log() httpapi.Log   { return f.log }
+func (f *fakeSource) Groups() []httpapi.ClusterGroup {
+	return append([]httpapi.ClusterGroup(nil), f.groups...)
+}
+func (f *fakeSource) Cluster() httpapi.Cluster {
 	c := f.cluster
 	c.Brokers, c.Promotions = slices.Clone(c.Brokers), slices.Clone(c.Promotions)
 	return c
@@ -83,57 +86,65 @@ func (f *fakeSource) Place(_ context.Context, group uint32, brokers []string) er
 func (f *fakeSource) MoveQueue(_ context.Context, vhost, queue string, group uint32) error {
 	return f.change("move", vhost, queue, group)
 }
-func (f *fakeSource) OpenCluster(_ context.Context, o Opening) error { return f.change("open", o) }
-func (f *fakeSource) Shares() Shares                                 { return f.shares }
+func (f *fakeSource) OpenCluster(_ context.Context, o httpapi.Opening) error {
+	return f.change("open", o)
+}
+func (f *fakeSource) ClusterWithShares() httpapi.Cluster { return f.Cluster() }
 
 func (f *fakeSource) Connect(net.Addr, string) (net.Conn, error) {
 	return nil, errors.New("no AMQP here")
 }
 
-func (f *fakeSource) Exchanges() []Exchange { return append([]Exchange(nil), f.exchangeList...) }
+func (f *fakeSource) Exchanges() []httpapi.Exchange {
+	return append([]httpapi.Exchange(nil), f.exchangeList...)
+}
 func (f *fakeSource) Route(_, exchange, key string, headers map[string]any) ([]string, error) {
 	return []string{fmt.Sprint(exchange, " ", key, " ", headers)}, nil
 }
-func (f *fakeSource) Bindings() []Binding { return append([]Binding(nil), f.bindingList...) }
-func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []Binding {
-	return filter(f.Bindings(), func(b *Binding) bool {
-		return b.Vhost == vhost && b.Destination == destination && b.ToExchange == toExchange
+func (f *fakeSource) Bindings() []httpapi.Binding {
+	return append([]httpapi.Binding(nil), f.bindingList...)
+}
+func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []httpapi.Binding {
+	return filter(f.Bindings(), func(b *httpapi.Binding) bool {
+		return b.Vhost == vhost && b.Destination == destination && b.ToExchange() == toExchange
 	})
 }
-func (f *fakeSource) Channels() []Channel   { return append([]Channel(nil), f.channelList...) }
-func (f *fakeSource) Consumers() []Consumer { return slices.Clone(f.consumers) }
+func (f *fakeSource) Channels() []httpapi.Channel {
+	return append([]httpapi.Channel(nil), f.channelList...)
+}
+func (f *fakeSource) Consumers() []httpapi.Consumer { return slices.Clone(f.consumers) }
 
-func (f *fakeSource) Totals([]Queue) figures.Totals {
+func (f *fakeSource) Totals([]httpapi.Queue) figures.Totals {
 	f.Lock()
 	defer f.Unlock()
 	return f.totals
 }
 
-func (f *fakeSource) LedQueues() []Queue {
-	return filter(f.Queues(), func(q *Queue) bool { return q.Node == f.node.Name })
+func (f *fakeSource) LedQueues() []httpapi.Queue {
+	return filter(f.Queues(), func(q *httpapi.Queue) bool { return q.Node == f.node.Name })
 }
 
-func (f *fakeSource) Queues() []Queue {
+func (f *fakeSource) Queues() []httpapi.Queue {
 	f.Lock()
 	defer f.Unlock()
-	return append([]Queue(nil), f.queueList...)
+	return append([]httpapi.Queue(nil), f.queueList...)
 }
 
-func (f *fakeSource) Connections() []Connection {
-	return append([]Connection(nil), f.connectionList...)
+func (f *fakeSource) Connections() []httpapi.Connection {
+	return append([]httpapi.Connection(nil), f.connectionList...)
 }
 
-func (f *fakeSource) Queue(vhost, name string) (Queue, []Consumer, error) {
+func (f *fakeSource) Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, error) {
 	for _, q := range f.Queues() {
 		if q.Vhost == vhost && q.Name == name {
 			return q, f.consumers, nil
 		}
 	}
-	return Queue{}, nil, ErrNotFound
+	return httpapi.Queue{}, nil, httpapi.ErrNotFound
 }
 
-func (f *fakeSource) Holders(_, queue string) []Holder {
-	return filter(slices.Clone(f.holders), func(h *Holder) bool { return queue == "a/b c" })
+func (f *fakeSource) Holders(_, queue string) []httpapi.Holder {
+	return filter(slices.Clone(f.holders), func(h *httpapi.Holder) bool { return queue == "a/b c" })
 }
 
 func (f *fakeSource) CloseConnection(name, reason string) error {
@@ -145,7 +156,7 @@ func (f *fakeSource) CloseConnection(name, reason string) error {
 			return nil
 		}
 	}
-	return ErrNotFound
+	return httpapi.ErrNotFound
 }
 
 // guestOnly lets guest in from loopback, and others from anywhere.
@@ -172,6 +183,8 @@ func (guestOnly) SessionKey(context.Context, bool) (string, error) { return "key
 
 func (guestOnly) EndSessions(context.Context, string) error { return nil }
 
+func (guestOnly) SessionEpoch(string) uint64 { return 0 }
+
 func (guestOnly) Opened() error { return nil }
 
 const peer = "127.0.0.1:54084 -> 127.0.0.1:5672"
@@ -179,71 +192,75 @@ const peer = "127.0.0.1:54084 -> 127.0.0.1:5672"
 func newFake() *fakeSource {
 	started := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	return &fakeSource{
-		node: Node{
+		node: httpapi.Node{
 			Name: "b1", Started: started, MemoryUsed: 10, MemoryLimit: 100, DiskFree: 5, DiskFreeLimit: 50, DiskAlarm: true,
 			DataDirectory: "data",
-			Listeners:     []Listener{{"amqp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672}}},
+			Listeners:     []httpapi.Listener{httpapi.NewListener("b1", "amqp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672})},
 		},
 		totals: figures.Totals{
 			Counters: figures.Counters{Publish: 7, Confirm: 6, Deliver: 3, Get: 2, Ack: 4},
 			Queues:   2, Exchanges: 3, Bindings: 1, Connections: 1, Channels: 1, Consumers: 1, MessagesReady: 5, MessagesUnacked: 2,
 		},
-		log: LogStats{DiskBytes: 1000, LiveBytes: 600, Segments: 2, Compactions: 1},
-		groups: []Group{
-			{ID: 1, Role: "follower", Leader: "b2", Preferred: "b2", Term: 4, Commit: 7, Applied: 7, Last: 7, LastTerm: 4, Lag: 3},
+		log: httpapi.Log{DiskBytes: 1000, LiveBytes: 600, Segments: 2, Compactions: 1},
+		groups: []httpapi.ClusterGroup{
+			{Group: httpapi.Group{ID: 1, Role: "follower", Leader: "b2", Term: 4, Commit: 7, Applied: 7, Last: 7}, Kind: "queues", Preferred: "b2", LastTerm: 4, Lag: 3},
 			{
-				ID: 0, Role: "leader", Leader: "b1", Preferred: "b1", Term: 3, Commit: 10, Applied: 9, Last: 11, LastTerm: 3,
-				Mirrors: []Mirror{{Name: "b3", Behind: true, Lag: 11}, {Name: "b2", Match: 10, Lag: 1, Heard: true}},
+				Group: httpapi.Group{ID: 0, Role: "leader", Leader: "b1", Term: 3, Commit: 10, Applied: 9, Last: 11}, Kind: "topology", Preferred: "b1", LastTerm: 3,
+				Mirrors: []httpapi.Mirror{{Name: "b3", Behind: true, Lag: 11}, {Name: "b2", Match: 10, Lag: 1, Heard: true}},
 			},
 		},
-		cluster: Cluster{
-			AckQuorum: "majority",
-			Brokers: []Broker{
-				{Name: "b2", Address: "127.0.0.1:6223", Up: true, Since: started},
-				{Name: "b1", Address: "127.0.0.1:6222", Up: true, Since: started},
+		cluster: httpapi.Cluster{
+			Name: "b1", AckQuorum: "majority",
+			Brokers: []httpapi.Broker{
+				{Name: "b2", Address: "127.0.0.1:6223", Running: true, Since: started},
+				{Name: "b1", Address: "127.0.0.1:6222", Running: true, Since: started},
 				{Name: "b3", Address: "127.0.0.1:6224", Since: started.Add(time.Minute)},
 			},
-			Promotions: []Promotion{
-				{Group: 0, When: started, To: "b1", Term: 1, Reason: "started", Clean: true},
+			Promotions: []httpapi.Promotion{
 				{
-					Group: 1, When: started.Add(time.Minute), From: "b3", To: "b2", Term: 4, Reason: "gone", Leaderless: 12500 * time.Microsecond,
-					Positions: []CandidatePosition{{Broker: "b2", Term: 3, Index: 7, Fenced: true}, {Broker: "b1", Term: 3, Index: 6}},
+					Group: 1, When: started.Add(time.Minute), From: "b3", To: "b2", Term: 4, Reason: "gone", Leaderless: 12.5,
+					Positions: []httpapi.Position{{Broker: "b2", Term: 3, Index: 7, Promise: true}, {Broker: "b1", Term: 3, Index: 6}},
 				},
+				{Group: 0, When: started, To: "b1", Term: 1, Reason: "started", Clean: true},
 			},
 			PromotionsTotal: 2, PromotionsUnclean: 1,
 		},
+		fakeRules: fakeRules{limits: map[topology.LimitOf]httpapi.Limits{}},
 		fakeAccess: fakeAccess{
-			vhosts:      []Vhost{{Name: "other"}, {Name: "/", Description: "Default virtual host"}},
-			users:       []User{{Name: "guest", Tags: []string{"administrator"}}, {Name: "admin", Tags: []string{"management"}}},
-			permissions: []Permission{{"guest", "/", ".*", ".*", ".*"}},
+			vhosts:      []topology.Vhost{{Name: "other"}, {Name: "/", Description: "Default virtual host"}},
+			users:       []topology.User{{Name: "guest", Tags: []string{"administrator"}}, {Name: "admin", Tags: []string{"management"}}},
+			permissions: []topology.Permission{{User: "guest", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"}},
 		},
-		queueList: []Queue{
+		queueList: []httpapi.Queue{
 			{Vhost: "/", Name: "q2", State: "running", Node: "b1", Type: "quorum", Durable: true, Members: []string{"b1"}},
 			{
 				Vhost: "/", Name: "a/b c", State: "running", Node: "b1", Type: "classic", Durable: true, Ready: 5, Unacked: 2,
 				Consumers: 1, Arguments: map[string]any{"x-max-length": int32(10)}, Counters: figures.Counters{Publish: 7},
 			},
 		},
-		consumers: []Consumer{{Vhost: "/", Queue: "a/b c", Tag: "c1", Channel: peer + " (1)", ChannelNumber: 1, Connection: peer, User: "guest", Prefetch: 5}},
-		exchangeList: []Exchange{
-			{Vhost: "/", Name: "", Kind: "direct", Durable: true},
-			{Vhost: "/", Name: "amq.topic", Kind: "topic", Durable: true},
-			{Vhost: "other", Name: "amq.topic", Kind: "topic", Durable: true},
+		consumers: []httpapi.Consumer{{
+			Queue: httpapi.QueueName{Vhost: "/", Name: "a/b c"}, Tag: "c1", AckRequired: true, Active: true, Status: "up", Prefetch: 5,
+			Channel: httpapi.ChannelDetails{Name: peer + " (1)", Number: 1, ConnectionName: peer, Node: "b1", User: "guest"},
+		}},
+		exchangeList: []httpapi.Exchange{
+			{Vhost: "/", Name: "", Type: "direct", Durable: true},
+			{Vhost: "/", Name: "amq.topic", Type: "topic", Durable: true},
+			{Vhost: "other", Name: "amq.topic", Type: "topic", Durable: true},
 		},
-		bindingList: []Binding{{Vhost: "/", Source: "amq.topic", Destination: "q2", RoutingKey: "a.b", Arguments: map[string]any{"x": 1}}},
-		connectionList: []Connection{{
+		bindingList: []httpapi.Binding{{Vhost: "/", Source: "amq.topic", Destination: "q2", DestinationType: "queue", RoutingKey: "a.b", Arguments: map[string]any{"x": 1}}},
+		connectionList: []httpapi.Connection{{
 			Name: peer, Vhost: "/", User: "guest", State: "running", PeerHost: "127.0.0.1", PeerPort: 54084, Host: "127.0.0.1", Port: 5672,
-			ConnectedAt: started, Heartbeat: 10 * time.Second,
+			Node: "b1", Type: "network", Protocol: "AMQP 0-9-1", ConnectedAt: started.UnixMilli(), Timeout: 10,
 			ClientProperties: map[string]any{"connection_name": "me", "capabilities": map[string]any{"basic.nack": true}},
 		}},
-		channelList: []Channel{{Name: peer + " (1)", Number: 1, Connection: peer, Vhost: "/", User: "guest", State: "running", Confirm: true}},
+		channelList: []httpapi.Channel{{Name: peer + " (1)", Number: 1, Node: "b1", Connection: httpapi.ConnectionDetails{Name: peer}, Vhost: "/", User: "guest", State: "running", Confirm: true}},
 		closed:      map[string]string{},
 	}
 }
 
 func newServer(f *fakeSource) *Server {
 	return New(Config{
-		Source: f, Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{}), Version: "1.2.3",
+		Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry(), Version: "1.2.3",
 		Logger: slog.New(slog.DiscardHandler),
 	})
 }

@@ -33,7 +33,7 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"port-listener/x", 400, "bad_request")
 	check(checks+"is-in-service", 200, "ok")
 	check(checks+"below-node-connection-limit", 200, `{"connections":1,"limit":0,"status":"ok"}`)
-	f.node.SocketsMax = 1
+	f.node.SocketsTotal = 1
 	check(checks+"below-node-connection-limit", 503, `{"connections":1,"limit":1,"reason":"`)
 	check("vhost-limits/%2f", 200, "[]")
 	check("vhost-limits/none", 404, "")
@@ -41,7 +41,7 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 
 	// b3 is down, so there is no majority without b1.
 	check(checks+"node-is-quorum-critical", 503, `"queues":[{"members":["b1","b2","b3"],"name":"group 0"}`)
-	f.cluster.Brokers[2].Up = true
+	f.cluster.Brokers[2].Running = true
 	check(checks+"node-is-quorum-critical", 200, "ok")
 
 	f.cluster.Brokers[0].Alarm = "low on memory & disk"

@@ -14,14 +14,6 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Others is the part of a Source that reaches the other brokers.
-type Others interface {
-	// Others returns the names of the brokers that can be queried.
-	Others() []string
-	// Ask sends a question to another broker and returns the result of its Server.Answer.
-	Ask(ctx context.Context, broker string, question []byte) ([]byte, error)
-}
-
 const (
 	// othersTime is the timeout for other brokers' replies. A broker that times out is omitted, and
 	// reads skip it for silentTime, because a waiting request occupies a concurrency slot.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // brokersOf returns b1 and the fakes of three brokers. Each has one connection, all with the same
@@ -19,9 +20,9 @@ func brokersOf() (b1 *Server, fakes []*fakeSource) {
 	for i := range 3 {
 		f := newFake()
 		f.node.Name = fmt.Sprint("b", i+1)
-		f.connectionList = []Connection{{Name: peer, User: "guest", Vhost: "/"}}
+		f.connectionList = []httpapi.Connection{{Name: peer, Node: f.node.Name, User: "guest", Vhost: "/"}}
 		f.totals.Publish, f.totals.Connections, f.totals.Consumers = 10, 1, 2
-		f.exchangeList = []Exchange{{Vhost: "/", Name: "x", Kind: "fanout", PublishIn: 5}}
+		f.exchangeList = []httpapi.Exchange{{Vhost: "/", Name: "x", Type: "fanout", MessageStats: httpapi.ExchangeStats{PublishIn: 5}}}
 		fakes = append(fakes, f)
 		servers[f.node.Name] = newServer(f)
 	}
@@ -85,8 +86,8 @@ func TestOneConnectionIsClosedAtOneBroker(t *testing.T) {
 func TestConsumersAreCountedOnce(t *testing.T) {
 	s, fakes := brokersOf()
 	for _, f := range fakes {
-		f.users = append(f.users, User{Name: "app", Tags: []string{"management"}})
-		f.permissions = append(f.permissions, Permission{User: "app", Vhost: "/"})
+		f.users = append(f.users, topology.User{Name: "app", Tags: []string{"management"}})
+		f.permissions = append(f.permissions, topology.Permission{User: "app", Vhost: "/"})
 	}
 	want := 0
 	for _, q := range fakes[0].queueList {

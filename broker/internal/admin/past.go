@@ -32,10 +32,13 @@ type pastRow [staleColumn + 1]uint64
 const staleColumn = 13
 
 func newPastRow(s *queueSample) pastRow {
-	c := &s.Counters
+	c, stale := &s.Counters, uint64(0)
+	if s.stale {
+		stale = 1
+	}
 	return pastRow{
 		c.Publish, c.Confirm, c.ReturnUnroutable, c.DropUnroutable, c.Deliver, c.DeliverNoAck, c.Get, c.GetNoAck, c.GetEmpty, c.Redeliver, c.Ack,
-		s.ready, s.unacked, uint64(boolean(s.stale)),
+		s.ready, s.unacked, stale,
 	}
 }
 
@@ -71,7 +74,7 @@ func (p *past) add(tick int64, r *rate[queueSample]) {
 }
 
 // trim drops the history of the least recently changed queues if the total exceeds most bytes.
-func trim(queues map[QueueName]*sampled[queueSample], tick int64, most int) {
+func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
 	var kept []*past
 	for _, q := range queues {
@@ -177,7 +180,7 @@ func (r *recent) messages() httpapi.Details {
 
 // capacity estimates how well consumers keep up. It checks the last two samples and the current
 // state, and returns the fraction that had no ready messages.
-func (r *recent) capacity(now *Queue) float64 {
+func (r *recent) capacity(now *httpapi.Queue) float64 {
 	if now.Consumers == 0 {
 		return 0
 	}
@@ -191,11 +194,11 @@ func (r *recent) capacity(now *Queue) float64 {
 }
 
 // stats returns the current counters, given in now, with their rates and history.
-func (r *recent) stats(now *figures.Counters) httpapi.MessageStats {
+func (r *recent) stats(now *figures.Counters) *httpapi.MessageStats {
 	stats := newMessageStats(now, partOf(&r.rate, func(q *queueSample) figures.Counters { return q.Counters }), r.counted)
 	for _, c := range messageCounters {
 		if r.after.known == noRates || r.after.known == replicatedRates && c.name != "publish" && c.name != "confirm" {
-			c.in(&stats).Rate = httpapi.UnknownRate()
+			c.in(stats).Rate = httpapi.UnknownRate()
 		}
 	}
 	return stats

@@ -124,7 +124,7 @@ func TestThePastOfSeveralBrokersIsAddedUp(t *testing.T) {
 func TestAnAnswerHasNotTooMuchPast(t *testing.T) {
 	f := newFake()
 	for i := range 200 {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprint("more", i)})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint("more", i)})
 	}
 	s := newServer(f)
 	const day = "lengths_age=86400&lengths_incr=60&msg_rates_age=86400&msg_rates_incr=60"
@@ -139,7 +139,7 @@ func TestAnAnswerHasNotTooMuchPast(t *testing.T) {
 }
 
 func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
-	queues := make(map[QueueName]*sampled[queueSample])
+	queues := make(map[httpapi.QueueName]*sampled[queueSample])
 	for i := range 100 {
 		q := &sampled[queueSample]{}
 		for tick := range int64(200) {
@@ -150,12 +150,12 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 			}
 			q.add(tick+1, &q.rate)
 		}
-		queues[QueueName{"/", fmt.Sprint(i)}] = q
+		queues[httpapi.QueueName{Vhost: "/", Name: fmt.Sprint(i)}] = q
 	}
 	trim(queues, 200, 1<<20)
 	most := 0
 	for i := range 100 {
-		q := queues[QueueName{"/", fmt.Sprint(i)}]
+		q := queues[httpapi.QueueName{Vhost: "/", Name: fmt.Sprint(i)}]
 		if q.series == nil {
 			t.Fatalf("queue %d has no history, although the limit is not reached", i)
 		}
@@ -164,7 +164,7 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 	trim(queues, 200, most/2)
 	left := 0
 	for i := range 100 {
-		if queues[QueueName{"/", fmt.Sprint(i)}].series != nil {
+		if queues[httpapi.QueueName{Vhost: "/", Name: fmt.Sprint(i)}].series != nil {
 			left++
 		} else if left > 0 {
 			t.Errorf("queue %d lost its history before queues that changed less recently", i)
@@ -183,7 +183,7 @@ func TestASilentLeaderGivesAnIdleQueueNoSeries(t *testing.T) {
 		s.rates.sample(time.Unix(1000+5*int64(i), 0))
 	}
 	samples := get[httpapi.Queue](t, s, "/api/queues/%2f/q2?lengths_age=60&lengths_incr=5").MessagesDetails.Samples
-	if series := s.rates.mu.queues[QueueName{"/", "q2"}].series; series != nil || len(samples) != 4 {
+	if series := s.rates.mu.queues[httpapi.QueueName{Vhost: "/", Name: "q2"}].series; series != nil || len(samples) != 4 {
 		t.Errorf("%d samples from the series %v, want 4 without a series", len(samples), series)
 	}
 }

@@ -4,17 +4,19 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // peerTotals remembers the totals of the other brokers, so that the cluster's totals don't fall when one of them stops
 // or restarts. It holds a record for each broker that has counted something, by exchange or under wholeBroker.
 type peerTotals struct {
 	mu      sync.Mutex
-	records map[QueueName][]peerTotal
+	records map[httpapi.QueueName][]peerTotal
 }
 
 // wholeBroker is the key of the overview's totals. No exchange has it, because every vhost has a name.
-var wholeBroker = QueueName{}
+var wholeBroker = httpapi.QueueName{}
 
 // peerTotal holds numbers in the order of httpapi.Overview.Totals or httpapi.ExchangeStats.Totals.
 type peerTotal struct {
@@ -25,7 +27,7 @@ type peerTotal struct {
 }
 
 // take moves the totals out of a broker's answer into its record. asked is when the request was sent.
-func (p *peerTotals) take(of QueueName, broker string, asked time.Time, totals []*uint64) {
+func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := slices.IndexFunc(p.records[of], func(b peerTotal) bool { return b.broker == broker })
@@ -58,7 +60,7 @@ func (p *peerTotals) take(of QueueName, broker string, asked time.Time, totals [
 }
 
 // addTo adds all recorded totals to this broker's.
-func (p *peerTotals) addTo(of QueueName, totals []*uint64) {
+func (p *peerTotals) addTo(of httpapi.QueueName, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, n := range totals {
@@ -69,12 +71,12 @@ func (p *peerTotals) addTo(of QueueName, totals []*uint64) {
 }
 
 // keepOnly drops the records of deleted exchanges.
-func (p *peerTotals) keepOnly(exchanges []Exchange) {
+func (p *peerTotals) keepOnly(exchanges []httpapi.Exchange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	kept := map[QueueName][]peerTotal{wholeBroker: p.records[wholeBroker]}
+	kept := map[httpapi.QueueName][]peerTotal{wholeBroker: p.records[wholeBroker]}
 	for i := range exchanges {
-		name := QueueName{exchanges[i].Vhost, exchanges[i].Name}
+		name := exchanges[i].Key()
 		if records := p.records[name]; records != nil {
 			kept[name] = records
 		}

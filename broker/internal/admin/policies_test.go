@@ -1,11 +1,15 @@
 package admin
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
 
 func TestWhoMayMakePolicies(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, User{Name: "maker", Tags: []string{"policymaker"}}, User{Name: "looker", Tags: []string{"management"}}, User{Name: "stranger", Tags: []string{"policymaker"}})
-	f.permissions = append(f.permissions, Permission{User: "maker", Vhost: "/"}, Permission{User: "looker", Vhost: "/"})
+	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}}, topology.User{Name: "stranger", Tags: []string{"policymaker"}})
+	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})
 	s := newServer(f)
 	const (
 		body = `{"pattern":"^q","definition":{"max-length":5,"overflow":"drop-head"},"priority":2,"apply-to":"queues"}`

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // manyQueues is the number of queues from which pages are sorted by the last samples, because
@@ -40,7 +41,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	if !ok {
 		return true
 	}
-	all, filtered, enough := 0, make([]QueueName, 0, len(names)), patience(r)
+	all, filtered, enough := 0, make([]httpapi.QueueName, 0, len(names)), patience(r)
 	for i, q := range names {
 		if enough(i) {
 			tooSlow(w)
@@ -69,7 +70,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		slices.Reverse(filtered)
 	}
 	columns := columnsOf(r)
-	items := views(s.config.Source.Describe(filtered[first:last]), func(q *Queue) any {
+	items := views(s.config.Source.Describe(filtered[first:last]), func(q *httpapi.Queue) any {
 		if columns != nil {
 			return narrowed{view(q), columns}
 		}
@@ -82,7 +83,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 // sampleKey is a sort key for queues: a number from the samples, or a text from the name.
 type sampleKey struct {
 	number func(*rate[queueSample]) float64
-	text   func(*QueueName) string
+	text   func(*httpapi.QueueName) string
 }
 
 // queueOrder returns the sort key for a field's path, or nil if samples don't have the field.
@@ -102,7 +103,7 @@ func queueOrder(path []string) *sampleKey {
 	case field == "", field == "vhost":
 		return &sampleKey{} // The names are already in this order.
 	case field == "name":
-		return &sampleKey{text: func(q *QueueName) string { return q.Name }}
+		return &sampleKey{text: func(q *httpapi.QueueName) string { return q.Name }}
 	case field == "attention":
 		return &sampleKey{number: func(r *rate[queueSample]) float64 { return r.after.order() }}
 	case field == "oldest_message_age":
@@ -138,25 +139,25 @@ func counterNamed(name string) func(*figures.Counters) uint64 {
 }
 
 // needing filters queues down to those needing attention.
-func (r *rates) needing(queues []QueueName) []QueueName {
+func (r *rates) needing(queues []httpapi.QueueName) []httpapi.QueueName {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return filter(queues, func(q *QueueName) bool {
+	return filter(queues, func(q *httpapi.QueueName) bool {
 		s := r.mu.queues[*q]
 		return s != nil && s.after.needs != 0
 	})
 }
 
 // sort sorts queues by the key. REQUIRES: queues is sorted by vhost and name.
-func (r *rates) sort(queues []QueueName, by *sampleKey) {
+func (r *rates) sort(queues []httpapi.QueueName, by *sampleKey) {
 	if by.text != nil {
-		slices.SortStableFunc(queues, func(a, b QueueName) int { return cmp.Compare(by.text(&a), by.text(&b)) })
+		slices.SortStableFunc(queues, func(a, b httpapi.QueueName) int { return cmp.Compare(by.text(&a), by.text(&b)) })
 	}
 	if by.number == nil {
 		return
 	}
 	type keyed struct {
-		queue QueueName
+		queue httpapi.QueueName
 		key   float64
 	}
 	list := make([]keyed, len(queues))

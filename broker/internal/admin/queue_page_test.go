@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // With many queues, the pages together equal the unpaged list.
@@ -16,7 +17,7 @@ func TestAPageOfManyQueuesIsAPartOfTheList(t *testing.T) {
 	s := newServer(f)
 	f.queueList = nil
 	for i := range manyQueues + 234 {
-		f.queueList = append(f.queueList, Queue{
+		f.queueList = append(f.queueList, httpapi.Queue{
 			Vhost: []string{"/", "other"}[i%2], Name: fmt.Sprintf("q%d", i*7919%2003), Ready: uint64(i % 50), Unacked: uint64(i % 3), Consumers: i % 4,
 			Counters: figures.Counters{Publish: uint64(i % 97)},
 		})

@@ -11,7 +11,7 @@ import (
 )
 
 // newMessageStats returns the counters with their rates.
-func newMessageStats(now *figures.Counters, r rate[figures.Counters], points []point) httpapi.MessageStats {
+func newMessageStats(now *figures.Counters, r rate[figures.Counters], points []point) *httpapi.MessageStats {
 	counter := func(get func(*figures.Counters) uint64) httpapi.Counter {
 		return httpapi.Counter{Total: get(now), Details: detailed(r.of(get), points, true, func(s *queueSample) uint64 { return get(&s.Counters) })}
 	}
@@ -19,7 +19,7 @@ func newMessageStats(now *figures.Counters, r rate[figures.Counters], points []p
 	for _, c := range messageCounters {
 		*c.in(&stats) = counter(c.get)
 	}
-	return stats
+	return &stats
 }
 
 // messageCounters are the counters of a message_stats object.
@@ -62,11 +62,12 @@ func (r *rate[T]) sample(now T, seconds float64) {
 	r.before, r.after, r.seconds = r.after, now, seconds
 }
 
-// traffic counts the bytes that a connection has received and sent.
+// traffic counts the bytes of a connection, or the messages of an exchange, in each direction.
 type traffic struct{ in, out uint64 }
 
-// exchangeSample holds the sampled counters of an exchange.
-type exchangeSample struct{ in, out uint64 }
+func trafficRates(r *rate[traffic]) (in, out httpapi.Rate) {
+	return r.of(func(t *traffic) uint64 { return t.in }), r.of(func(t *traffic) uint64 { return t.out })
+}
 
 // sampled is a rate with the round of its last sample. An old round means that the object is gone.
 type sampled[T any] struct {
@@ -97,8 +98,8 @@ type rates struct {
 		tick        int64 // at, in intervals since 1970
 		whole       sampled[queueSample]
 		total       rate[figures.Totals]
-		queues      map[QueueName]*sampled[queueSample]
-		exchanges   map[QueueName]*sampled[exchangeSample]
+		queues      map[httpapi.QueueName]*sampled[queueSample]
+		exchanges   map[httpapi.QueueName]*sampled[traffic]
 		connections map[string]*sampled[traffic]
 		channels    map[string]*sampled[figures.Counters]
 	}
@@ -106,9 +107,9 @@ type rates struct {
 
 func newRates(s Source, interval time.Duration) *rates {
 	r := &rates{source: s, interval: interval}
-	r.peers.records = map[QueueName][]peerTotal{}
-	r.mu.queues = map[QueueName]*sampled[queueSample]{}
-	r.mu.exchanges = map[QueueName]*sampled[exchangeSample]{}
+	r.peers.records = map[httpapi.QueueName][]peerTotal{}
+	r.mu.queues = map[httpapi.QueueName]*sampled[queueSample]{}
+	r.mu.exchanges = map[httpapi.QueueName]*sampled[traffic]{}
 	r.mu.connections = map[string]*sampled[traffic]{}
 	r.mu.channels = map[string]*sampled[figures.Counters]{}
 	return r
@@ -147,8 +148,8 @@ func (r *rates) sample(now time.Time) {
 	}
 	r.begun = true
 	total, connections := r.source.Totals(nil), r.source.Connections()
-	var exchanges []Exchange
-	var channels []Channel
+	var exchanges []httpapi.Exchange
+	var channels []httpapi.Channel
 	if r.asked.Load() > 0 {
 		r.asked.Add(-1)
 		exchanges, channels = r.source.Exchanges(), r.source.Channels()
@@ -172,7 +173,7 @@ func (r *rates) sample(now time.Time) {
 		q := &queues[i]
 		sample := newQueueSample(q)
 		sample.needs = attentionOf(q, now)
-		s := sampleInto(m.queues, QueueName{q.Vhost, q.Name}, sample, seconds, m.round)
+		s := sampleInto(m.queues, q.Key(), sample, seconds, m.round)
 		s.after.known = knownRatesOf(&s.rate, m.round == 1 && len(q.Members) > 1 && q.Publish > 0)
 		if s.trend.add(now, q.Ready) {
 			s.after.needs |= growing
@@ -181,7 +182,7 @@ func (r *rates) sample(now time.Time) {
 	}
 	for i := range exchanges {
 		x := &exchanges[i]
-		sampleInto(m.exchanges, QueueName{x.Vhost, x.Name}, exchangeSample{x.PublishIn, x.PublishOut}, seconds, m.round)
+		sampleInto(m.exchanges, x.Key(), traffic{x.MessageStats.PublishIn, x.MessageStats.PublishOut}, seconds, m.round)
 	}
 	for i := range channels {
 		sampleInto(m.channels, channels[i].Name, channels[i].Counters, seconds, m.round)
@@ -263,9 +264,9 @@ func (r *rates) vhosts() map[string]rate[queueSample] {
 	return sums
 }
 
-func newQueueSample(q *Queue) queueSample {
+func newQueueSample(q *httpapi.Queue) queueSample {
 	return queueSample{
-		Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, bytes: q.ReadyBytes + q.UnackedBytes, consumers: uint64(q.Consumers), oldest: q.Oldest,
+		Counters: q.Counters, ready: q.Ready, unacked: q.Unacked, bytes: q.BytesReady + q.BytesUnacked, consumers: uint64(q.Consumers), oldest: q.Oldest,
 		stale: q.Stale, epoch: q.Epoch,
 	}
 }
@@ -311,10 +312,10 @@ func (r *rates) total() rate[figures.Totals] {
 	return r.mu.total
 }
 
-func (r *rates) queue(q *Queue, w windows) recent {
+func (r *rates) queue(q *httpapi.Queue, w windows) recent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := r.mu.queues[QueueName{q.Vhost, q.Name}]
+	s := r.mu.queues[q.Key()]
 	if s == nil { // The queue is not sampled yet: use its current numbers as its history.
 		s = &sampled[queueSample]{rate: rate[queueSample]{after: newQueueSample(q)}, past: past{since: r.mu.tick}}
 	}
@@ -327,9 +328,9 @@ func (r *rates) whole(w windows) recent {
 	return r.recentOf(&r.mu.whole, w)
 }
 
-func (r *rates) exchange(vhost, name string) rate[exchangeSample] {
+func (r *rates) exchange(name httpapi.QueueName) rate[traffic] {
 	r.asked.Store(askedRounds)
-	return rateOf(r, r.mu.exchanges, QueueName{vhost, name})
+	return rateOf(r, r.mu.exchanges, name)
 }
 
 func (r *rates) connection(name string) rate[traffic] { return rateOf(r, r.mu.connections, name) }

@@ -89,14 +89,14 @@ func TestAnExchangesTotalsOutlastOtherBrokers(t *testing.T) {
 	delete(fakes[0].others, "b2")
 	s.rates.sample(time.Unix(1000, 0))
 	check("with b2 down", "", 15, "0")
-	fakes[0].others["b2"], fakes[1].exchangeList[0].PublishIn = b2, 2
+	fakes[0].others["b2"], fakes[1].exchangeList[0].MessageStats.PublishIn = b2, 2
 	check("after b2's restart", "", 17, "0")
 	fakes[0].others["b2"] = nil
 	check("with b2 silent", "", 17, "")
 	check("for b1 alone", "?own=true", 5, "0")
 	fakes[0].exchangeList = nil
 	s.rates.sample(time.Unix(1005, 0))
-	if left := s.rates.peers.records[QueueName{"/", "x"}]; left != nil {
+	if left := s.rates.peers.records[httpapi.QueueName{Vhost: "/", Name: "x"}]; left != nil {
 		t.Errorf("the deleted exchange has the records %v, want none", left)
 	}
 }

@@ -1,14 +1,18 @@
 package admin
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
 
 func TestWhoMayChangeRules(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, User{Name: "maker", Tags: []string{"policymaker"}}, User{Name: "looker", Tags: []string{"management"}})
-	f.vhosts = append(f.vhosts, Vhost{Name: "other"})
-	f.permissions = append(f.permissions, Permission{User: "maker", Vhost: "/"}, Permission{User: "looker", Vhost: "/"})
-	f.users = append(f.users, User{Name: "monitor", Tags: []string{"monitoring"}})
-	f.permissions = append(f.permissions, Permission{User: "monitor", Vhost: "/"})
+	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}})
+	f.vhosts = append(f.vhosts, topology.Vhost{Name: "other"})
+	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})
+	f.users = append(f.users, topology.User{Name: "monitor", Tags: []string{"monitoring"}})
+	f.permissions = append(f.permissions, topology.Permission{User: "monitor", Vhost: "/"})
 	s := newServer(f)
 	const shovel = `{"value":{"src-uri":"amqp://"}}`
 	play(t, s, "guest", []exchange{

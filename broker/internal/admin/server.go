@@ -10,8 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 	webpage "github.com/mirrormq/mirrormq/internal/page"
 )
@@ -26,15 +25,12 @@ type Config struct {
 	Authenticator Authenticator // required
 	// Metrics is required. The caller creates it, because other components start counting before the
 	// Server exists.
-	Metrics *Metrics
+	Metrics *metrics.Registry
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
 	// rates are computed from; 0 is DefaultSampleInterval.
 	SampleInterval time.Duration
-	// OpenMetrics serves /metrics without authentication. Metrics reveal queue names, so use this
-	// only in closed networks.
-	OpenMetrics bool
 	// Token gives clients on this machine administrator rights without a user. "" disables it.
 	Token string
 	// Prove proves the broker's identity to commands before they send the Token. It may be nil.
@@ -80,7 +76,7 @@ func New(c Config) *Server {
 	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), places: newPlaces(), sockets: sockets{most: c.MaxSockets}}
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Cached: Node is slow, and lists need the name often.
 	s.asked = newRouter(s.routes(false))
-	c.Metrics.attach(c.Source, c.Version)
+	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
 	s.http.RegisterOnShutdown(s.streams.stop)
 	return s
@@ -99,21 +95,13 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 	}
 }
 
-// Handler returns the handler for all paths. The API requires authentication; /healthz and /readyz
-// do not.
+// Handler returns the handler for all paths. The API requires authentication; /healthz, /readyz and
+// /metrics do not.
 func (s *Server) Handler() http.Handler {
-	metrics := http.Handler(promhttp.HandlerFor(s.config.Metrics.registry, promhttp.HandlerOpts{
-		ErrorHandling: promhttp.ContinueOnError, // One bad series must not hide the rest.
-		ErrorLog:      slog.NewLogLogger(s.config.Logger.Handler(), slog.LevelWarn),
-	}))
-	metrics = s.places.reads.bounded(metrics)
-	if !s.config.OpenMetrics {
-		metrics = s.authenticated(metrics)
-	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
-	mux.Handle("GET /metrics", metrics)
+	mux.Handle("GET /metrics", s.places.reads.bounded(s.config.Metrics.Handler(s.config.Logger)))
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}

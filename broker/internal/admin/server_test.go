@@ -13,6 +13,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"go.uber.org/goleak"
+
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -42,7 +45,7 @@ func TestProbesNeedNoPassword(t *testing.T) {
 
 func TestAllElseNeedsAPassword(t *testing.T) {
 	s := newServer(newFake())
-	for _, path := range []string{"/", "/metrics", "/api/overview", "/api/nope"} {
+	for _, path := range []string{"/", "/api/overview", "/api/nope"} {
 		r := request("GET", path)
 		r.Header.Del("Authorization")
 		w := serve(s, r)
@@ -73,9 +76,9 @@ func TestAllElseNeedsAPassword(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	f := newFake()
 	for _, name := range []string{"\xff", "\xfe", `"\xfe"`} {
-		f.queueList = append(f.queueList, Queue{Vhost: "/", Name: name, Node: "b1"})
+		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: name, Node: "b1"})
 	}
-	f.queueList = append(f.queueList, Queue{Vhost: "/", Name: "elsewhere", Node: "b2", Ready: 100})
+	f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: "elsewhere", Node: "b2", Ready: 100})
 	s := newServer(f)
 	s.config.Metrics.ObserveFsync(3*time.Millisecond, 4000)
 	s.config.Metrics.ObserveFsync(0, 96) // Nothing was synced.
@@ -109,11 +112,7 @@ func TestMetrics(t *testing.T) {
 		t.Error("a queue that another broker leads has a series")
 	}
 	// Help texts, types and names follow Prometheus's conventions.
-	families, err := s.config.Metrics.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	problems, err := promlint.NewWithMetricFamilies(families).Lint()
+	problems, err := promlint.New(strings.NewReader(text + "\n")).Lint()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,28 +124,28 @@ func TestMetrics(t *testing.T) {
 }
 
 func TestQueueSeriesAreBounded(t *testing.T) {
-	for _, c := range []struct{ bound, shown, omitted int }{{0, 5, 0}, {2, 2, 3}, {-1, 0, 5}} {
+	for _, c := range []struct{ queues, shown, omitted int }{{5, 5, 0}, {1003, 1000, 3}} {
 		f := newFake()
 		f.queueList = nil
-		for i := range 5 {
-			f.queueList = append(f.queueList, Queue{Vhost: "/", Name: fmt.Sprintf("q%d", 4-i), Node: "b1"})
+		for i := range c.queues {
+			f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprintf("q%04d", c.queues-i), Node: "b1"})
 		}
-		s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{QueueSeries: c.bound})})
+		s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 		text := body(serve(s, request("GET", "/metrics")))
 		if got := strings.Count(text, "\nmirrormq_queue_messages_ready{"); got != c.shown {
-			t.Errorf("bound %d: %d queues have series, want %d", c.bound, got, c.shown)
+			t.Errorf("%d queues: %d have series, want %d", c.queues, got, c.shown)
 		}
 		if !strings.Contains(text, fmt.Sprintf("\nmirrormq_queues_without_series %d\n", c.omitted)) {
-			t.Errorf("bound %d: want mirrormq_queues_without_series %d", c.bound, c.omitted)
+			t.Errorf("%d queues: want mirrormq_queues_without_series %d", c.queues, c.omitted)
 		}
-		if c.bound == 2 && !strings.Contains(text, `{queue="q1",`) {
-			t.Error("q1 has no series, want the first queues by name")
+		if !strings.Contains(text, `{queue="q0001",`) {
+			t.Error("q0001 has no series, want the first queues by name")
 		}
 	}
 }
 
-func TestMetricsCanBeOpen(t *testing.T) {
-	s := New(Config{Source: newFake(), Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{}), OpenMetrics: true})
+func TestMetricsNeedNoPassword(t *testing.T) {
+	s := New(Config{Source: newFake(), Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 	r := request("GET", "/metrics")
 	r.Header.Del("Authorization")
 	if w := serve(s, r); w.Code != 200 {
@@ -155,7 +154,7 @@ func TestMetricsCanBeOpen(t *testing.T) {
 }
 
 func TestObservingAnFsyncAllocatesNothing(t *testing.T) {
-	m := NewMetrics(MetricsConfig{})
+	m := metrics.NewRegistry()
 	if n := testing.AllocsPerRun(100, func() { m.ObserveFsync(time.Millisecond, 1) }); n != 0 {
 		t.Fatalf("ObserveFsync makes %v allocations, want 0", n)
 	}
@@ -163,7 +162,7 @@ func TestObservingAnFsyncAllocatesNothing(t *testing.T) {
 
 func TestServerServesUntilItIsClosed(t *testing.T) {
 	f := newFake()
-	s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: NewMetrics(MetricsConfig{}), SampleInterval: time.Millisecond})
+	s := New(Config{Source: f, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry(), SampleInterval: time.Millisecond})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

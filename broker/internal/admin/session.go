@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // A session is a cookie with the user's name, an expiry time and a signature that every broker of
@@ -50,21 +52,21 @@ func setCookie(w http.ResponseWriter, r *http.Request, key, value string, lifeti
 	})
 }
 
-func sign(key string, u *User, ends int64) []byte {
+func sign(key string, u *topology.User, epoch uint64, ends int64) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
 	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
-	if u.SessionEpoch > 0 { // Brokers of release 0.2.0 sign without it.
-		signed = append(signed, u.SessionEpoch)
+	if epoch > 0 { // Brokers of release 0.2.0 sign without it.
+		signed = append(signed, epoch)
 	}
 	mac.Write(marshal(signed))
 	return mac.Sum(nil)
 }
 
 // newSession returns the value of a user's cookie.
-func newSession(key string, u *User, now time.Time) string {
+func newSession(key string, u *topology.User, epoch uint64, now time.Time) string {
 	ends := now.Add(sessionTime).Unix()
 	text := base64.RawURLEncoding.EncodeToString
-	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, ends))
+	return text([]byte(u.Name)) + "." + strconv.FormatInt(ends, 10) + "." + text(sign(key, u, epoch, ends))
 }
 
 // sessionOf returns the user of the request's session, if the session is valid.
@@ -91,7 +93,7 @@ func (s *Server) sessionOf(r *http.Request) (user string, ok bool) {
 		return "", false
 	}
 	u, there := s.config.Source.User(string(name))
-	if !there || !hmac.Equal(signature, sign(key, &u, ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
+	if !there || !hmac.Equal(signature, sign(key, &u, s.config.Authenticator.SessionEpoch(u.Name), ends)) || s.config.Authenticator.Admit(u.Name, remoteAddr(r)) != nil {
 		return "", false
 	}
 	return u.Name, true
@@ -118,6 +120,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u, there := s.config.Source.User(given.Username) // Read the user first, so that a concurrent password change ends the session.
+	epoch := s.config.Authenticator.SessionEpoch(given.Username)
 	if err := s.config.Authenticator.Authenticate(r.Context(), given.Username, given.Password, remoteAddr(r)); err != nil {
 		s.refuseLogin(w, r, given.Username, err)
 		return
@@ -138,7 +141,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 		s.refuseLogin(w, r, given.Username, errors.New("the user was deleted meanwhile"))
 		return
 	}
-	setCookie(w, r, key, newSession(key, &u, time.Now()), sessionTime)
+	setCookie(w, r, key, newSession(key, &u, epoch, time.Now()), sessionTime)
 	s.whoami(w, r, nil)
 }
 

@@ -68,9 +68,9 @@ func TestASessionEnds(t *testing.T) {
 		"other tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },
 		"a deleted user":   func(f *fakeSource, _ *http.Cookie) { f.users = f.users[:1] },
 		"after its time": func(f *fakeSource, c *http.Cookie) {
-			c.Value = newSession("key", &f.users[1], time.Now().Add(-sessionTime))
+			c.Value = newSession("key", &f.users[1], 0, time.Now().Add(-sessionTime))
 		},
-		"with another key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], time.Now()) },
+		"with another key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], 0, time.Now()) },
 		"with a later end":  func(_ *fakeSource, c *http.Cookie) { c.Value = strings.Replace(c.Value, ".1", ".2", 1) },
 		"for somebody else": func(_ *fakeSource, c *http.Cookie) { c.Value = "Z3Vlc3Q" + c.Value[strings.Index(c.Value, "."):] },
 		"without a part":    func(_ *fakeSource, c *http.Cookie) { c.Value = c.Value[:strings.LastIndex(c.Value, ".")] },
@@ -87,7 +87,7 @@ func TestASessionEnds(t *testing.T) {
 		}
 	}
 	f := newFake()
-	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], time.Now())}
+	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], 0, time.Now())}
 	if w := serve(newServer(f), with(guest, "GET", "/api/whoami")); w.Code != 401 {
 		t.Errorf("guest's session from elsewhere: %d, want 401", w.Code)
 	}

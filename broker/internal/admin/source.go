@@ -2,21 +2,16 @@ package admin
 
 import (
 	"context"
-	"errors"
+	"io"
 	"net"
-	"time"
 
-	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/broker/internal/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/messages"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
-
-// ErrNotFound is returned by a Source when an object does not exist.
-var ErrNotFound = errors.New("admin: not found")
-
-// ErrRefused is wrapped by a Source when the current state does not allow an operation.
-var ErrRefused = errors.New("admin: refused")
-
-// ErrNotReady is wrapped by an Authenticator, with a reason, while it can't check logins yet.
-var ErrNotReady = errors.New("admin: not ready")
 
 // Authenticator decides who may use the HTTP side.
 type Authenticator interface {
@@ -32,6 +27,8 @@ type Authenticator interface {
 	// SessionKey returns the key that all brokers sign sessions with. If there is none, it creates
 	// one if create is set, and returns "" otherwise.
 	SessionKey(ctx context.Context, create bool) (string, error)
+	// SessionEpoch returns a number that rises whenever a user's sessions end.
+	SessionEpoch(user string) uint64
 	// EndSessions ends all of a user's sessions, at all brokers.
 	EndSessions(ctx context.Context, user string) error
 	// Opened returns ErrNotReady with a reason until the broker knows its users, and nil afterwards.
@@ -40,8 +37,11 @@ type Authenticator interface {
 
 // Source provides the data and the operations of the HTTP API. Its methods are called concurrently.
 // They must not wait for the disk, and only briefly for other brokers. Returned slices belong to
-// the caller and need not be sorted.
+// the caller and need not be sorted, but the tables and lists in their items must not be modified.
+// The errors named below are in package httpapi.
 type Source interface {
+	metrics.Source
+
 	// Healthy returns nil while the broker works. It returns an error after a permanent failure, such
 	// as a failed disk write, so that a supervisor restarts the broker.
 	Healthy() error
@@ -49,13 +49,6 @@ type Source interface {
 	// for.
 	Ready() error
 
-	Node() Node
-	// Totals returns the broker's totals. The sums over queues cover only the given queues.
-	Totals([]Queue) figures.Totals
-	Log() LogStats
-	Groups() []Group
-	// Cluster returns this broker's view of the members and of leader changes.
-	Cluster() Cluster
 	// Transfer hands a group's leadership to a broker, and returns once that broker leads. It returns
 	// ErrNotFound for an unknown group, and ErrRefused if the transfer is impossible. Any other error
 	// means that the transfer did not finish in time.
@@ -63,8 +56,7 @@ type Source interface {
 	// Replace readmits a broker that has lost its data as a new member, and returns once it has
 	// joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
-	// The next five methods return once the change is committed; Shares shows the progress. Errors
-	// are as for Transfer.
+	// The next five methods return once the change is committed. Errors are as for Transfer.
 	//   - Drain moves copies and leadership off a broker, as far as other brokers can take them.
 	//   - Undrain gives the broker its share again.
 	//   - Remove drains the broker and then removes it from the cluster permanently.
@@ -78,9 +70,10 @@ type Source interface {
 	// MoveQueue moves a queue to another group, and returns once its clients use the new group.
 	MoveQueue(ctx context.Context, vhost, queue string, group uint32) error
 	// OpenCluster lets other brokers join a standalone broker.
-	OpenCluster(ctx context.Context, o Opening) error
-	// Shares returns how the groups are spread over the brokers, and how many copies must still move.
-	Shares() Shares
+	OpenCluster(ctx context.Context, o httpapi.Opening) error
+	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how
+	// much rebalancing is left. It asks the groups' leaders.
+	ClusterWithShares() httpapi.Cluster
 
 	Access
 	Rules
@@ -88,195 +81,122 @@ type Source interface {
 	Backups
 	Others
 	Messages
-	Queues() []Queue // in any order
-	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters start when
-	// the broker became leader; otherwise a rate would spike when leadership comes back. The Counters
-	// of a Stale queue must not be shown.
-	LedQueues() []Queue
-	// QueueNames returns the names of all queues, sorted by vhost and name. The list is shared and
-	// must not be modified.
-	QueueNames() []QueueName
+	Queues() []httpapi.Queue // in any order
 	// Describe returns the named queues in the same order, omitting deleted ones.
-	Describe([]QueueName) []Queue
+	Describe([]httpapi.QueueName) []httpapi.Queue
 	// Queue returns one queue and its consumers.
-	Queue(vhost, name string) (Queue, []Consumer, error)
+	Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, error)
 	// Holders returns this broker's channels that hold unacked messages of a queue.
-	Holders(vhost, queue string) []Holder
-	Exchanges() []Exchange
+	Holders(vhost, queue string) []httpapi.Holder
 	// Route finds the queues that a message would go to, in the order of their names.
 	// It returns an error for a CC or BCC header that is not a list.
 	Route(vhost, exchange, key string, headers map[string]any) ([]string, error)
-	Bindings() []Binding // in any order
 	// BindingsTo returns the bindings to one queue or exchange, in any order.
-	BindingsTo(vhost, destination string, toExchange bool) []Binding
+	BindingsTo(vhost, destination string, toExchange bool) []httpapi.Binding
 	// Connect opens an AMQP connection to the broker for an already authenticated HTTP client.
 	Connect(client net.Addr, user string) (net.Conn, error)
 
-	Connections() []Connection
 	// CloseConnection closes the connection of that name with 320
 	// CONNECTION_FORCED and the reason as its text. ErrNotFound if there is none.
 	CloseConnection(name, reason string) error
-	Channels() []Channel
-	Consumers() []Consumer
+	Consumers() []httpapi.Consumer
 }
 
-// Node is one broker.
-type Node struct {
-	Name      string
-	Started   time.Time
-	Listeners []Listener
+// Access is the part of a Source that manages users, permissions, vhosts and policies. A change
+// returns once every reachable broker has applied it. Without a majority it blocks until ctx ends,
+// and may still take effect later. Errors wrap ErrInvalid or ErrRefused; deleting a missing object
+// returns ErrNotFound.
+type Access interface {
+	Users() []topology.User
+	// User returns one user. It is called for each request.
+	User(name string) (topology.User, bool)
+	// MayEnter reports whether the vhost exists and the user has permissions in it.
+	MayEnter(user, vhost string) bool
+	// PutUser creates a user, or changes a user's password and tags.
+	PutUser(ctx context.Context, u topology.User) (created bool, err error)
+	DeleteUser(ctx context.Context, name string) error
+	// HashPassword returns a value for User.PasswordHash, using SHA-256.
+	HashPassword(password string) []byte
 
-	MemoryUsed    int64 // bytes
-	MemoryLimit   int64 // bytes; 0 is no limit
-	MemoryAlarm   bool
-	DiskFree      int64 // free bytes on the data directory's file system
-	DiskFreeLimit int64 // bytes; 0 is no limit
-	DiskAlarm     bool
-	DataDirectory string
+	Permissions() []topology.Permission
+	// PutPermission sets a user's permissions in a vhost. It returns ErrNotFound if there is no such
+	// user or vhost.
+	PutPermission(ctx context.Context, p topology.Permission) (created bool, err error)
+	DeletePermission(ctx context.Context, user, vhost string) error
 
-	FilesOpen int // file descriptors in use; 0 if unknown
-	FilesMax  int // limit of file descriptors; 0 if unknown
+	Vhosts() []topology.Vhost
+	// PutVhost creates a vhost or updates its metadata. The creator gets full permissions in a new
+	// vhost.
+	PutVhost(ctx context.Context, v topology.Vhost, creator string) (created bool, err error)
+	// DeleteVhost deletes a vhost with all that is in it, and closes its connections.
+	DeleteVhost(ctx context.Context, name string) error
 
-	SocketsMax      int       // connections that clients may have open; 0 if there is no bound
-	CertificateEnds time.Time // when the first certificate of the listeners expires; zero without TLS
+	Policies() []topology.Policy
+	// PutPolicy creates or replaces a policy.
+	PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error)
+	DeletePolicy(ctx context.Context, vhost, name string, operator bool) error
 }
 
-// Listener is an address that the broker accepts connections on.
-type Listener struct {
-	Protocol string // "amqp", "amqp/ssl", "http"
-	Address  net.Addr
+// Rules is the part of a Source that manages limits, parameters and topic permissions. Changes
+// behave as described for Access.
+type Rules interface {
+	// Limits returns the limits of the vhosts and users that have any.
+	Limits() map[topology.LimitOf]httpapi.Limits
+	// PutLimits atomically changes limits of a vhost or a user. A nil value removes a limit. It
+	// returns ErrNotFound if there is no such vhost or user.
+	PutLimits(ctx context.Context, of topology.LimitOf, most map[string]*int64) error
+
+	// Parameters returns all vhost parameters and global parameters.
+	Parameters() []topology.Parameter
+	// PutParameter creates or updates a parameter. It returns ErrNotFound if there is no such vhost.
+	PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error)
+	// DeleteParameter deletes a parameter. It ignores p.Value.
+	DeleteParameter(ctx context.Context, p topology.Parameter) error
+
+	TopicPermissions() []topology.TopicPermission
+	// PutTopicPermission sets the keys that a user may publish and bind with. It returns ErrNotFound
+	// if there is no such user or vhost.
+	PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error)
+	// DeleteTopicPermission removes a user's topic permission for one exchange, or for all exchanges
+	// of the vhost if exchange is nil.
+	DeleteTopicPermission(ctx context.Context, user, vhost string, exchange *string) error
 }
 
-// LogStats describe the write-ahead log.
-type LogStats struct {
-	DiskBytes   int64 // bytes of all segments on disk
-	LiveBytes   int64 // of those, bytes of entries still needed
-	Segments    int
-	Compactions uint64
+// Importer is the part of a Source that imports definitions.
+type Importer interface {
+	// Import applies the definitions atomically. ErrInvalid and ErrRefused name the offending object.
+	// Existing users, permissions, policies, limits and parameters are overwritten; other existing
+	// objects are kept even if they differ. The user named in by gets full permissions in new vhosts.
+	Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error)
 }
 
-// Queue is a queue with its counts.
-type Queue struct {
-	Vhost, Name                    string
-	Durable, Exclusive, AutoDelete bool
-	Arguments                      map[string]any
-	Applied                        Applied
-	Type                           string // "classic" or "quorum", as declared
-	AckQuorum                      string
-	Group                          uint32
-	Node                           string   // the broker that leads it, or holds it in memory
-	Members                        []string // brokers that hold a copy
-	Owner                          string   // connection name of an exclusive queue, else ""
-	State                          string   // "running", …
-	IdleSince                      time.Time
-	Oldest                         time.Time // arrival of the oldest message; zero if the queue is empty or the time unknown
-
-	Ready, Unacked           uint64 // messages
-	ReadyBytes, UnackedBytes uint64 // bytes of their bodies and properties
-	Consumers                int
-	figures.Counters
-	// Stale is set if the leader did not answer: the Counters are the last known ones.
-	Stale bool
-	// Epoch changes with the queue's leader or group. Such a change may leave some deliveries and acks uncounted.
-	Epoch uint64
+// Backups is the part of a Source that makes and restores backups.
+type Backups interface {
+	// Backup writes a backup to w. After an error the backup is incomplete. ErrNotFound and
+	// ErrRefused are returned before anything is written.
+	Backup(ctx context.Context, selected topology.Selection, w io.Writer) error
+	// Restore reads a backup and recreates its contents. It returns ErrInvalid if the input is
+	// damaged or not a backup. After ErrNotFound and ErrRefused nothing has changed; other errors may
+	// leave a partial restore.
+	Restore(ctx context.Context, from io.Reader, o backups.Options) (httpapi.Restored, error)
 }
 
-// Consumer is one consumer of a queue.
-type Consumer struct {
-	Vhost, Queue  string
-	Tag           string
-	Channel       string // name of its channel
-	ChannelNumber int
-	Connection    string // name of its connection
-	Client        string // client-provided connection name, or ""
-	User          string
-	PeerHost      string
-	PeerPort      int
-	NoAck         bool
-	Exclusive     bool
-	Prefetch      uint32
-	Arguments     map[string]any
+// Messages is the part of a Source that handles individual messages. It works on queues that this
+// broker leads, with the permissions of the requesting user.
+//
+// Its methods return ErrNotFound, ErrForbidden, ErrRefused, or an error for an unreachable broker.
+type Messages interface {
+	// Browse returns up to count messages with up to payload bytes of each body, without delivering
+	// them. The user is "" for the local operator.
+	Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error)
+	// MoveMessages moves one batch of the selected messages to other queues.
+	MoveMessages(context.Context, messages.Move) (messages.Moved, error)
 }
 
-// Holder is a channel that holds unacked messages of a queue.
-type Holder struct {
-	Channel       string // its name
-	ChannelNumber int
-	Connection    string // name of its connection
-	Client        string // client-provided connection name, or ""
-	User          string
-	PeerHost      string
-	PeerPort      int
-	Messages      uint64
-	Since         time.Time // approximate delivery time of the oldest message
-}
-
-// QueueName names a queue, or an exchange.
-type QueueName struct{ Vhost, Name string }
-
-// Exchange is an exchange.
-type Exchange struct {
-	Vhost, Name, Kind             string
-	Durable, AutoDelete, Internal bool
-	Arguments                     map[string]any
-	Applied                       Applied
-	PublishIn, PublishOut         uint64 // messages in, and out to queues and exchanges
-}
-
-// Binding leads from an exchange to a queue or to another exchange.
-type Binding struct {
-	Vhost, Source, Destination string
-	ToExchange                 bool
-	RoutingKey                 string
-	Arguments                  map[string]any
-	// EncodedArguments orders bindings that differ only in their arguments.
-	EncodedArguments string
-}
-
-// Connection is a client's connection.
-type Connection struct {
-	Name             string // "127.0.0.1:54084 -> 127.0.0.1:5672"
-	Vhost, User      string
-	AuthMechanism    string // "PLAIN", …
-	State            string // "running", "blocked", "blocking", "closing"
-	Host             string // the broker's end
-	Port             int
-	PeerHost         string // the client's end
-	PeerPort         int
-	TLSVersion       string // "" without TLS
-	TLSCipher        string
-	PeerCertificate  string // subject of the client's certificate, "" if it sent none
-	ConnectedAt      time.Time
-	Heartbeat        time.Duration
-	FrameMax         uint32
-	ChannelMax       int
-	Channels         int
-	ClientProperties map[string]any
-	BytesIn          uint64
-	BytesOut         uint64
-	FramesIn         uint64
-	FramesOut        uint64
-}
-
-// Channel is a channel of a connection.
-type Channel struct {
-	Name           string // "127.0.0.1:54084 -> 127.0.0.1:5672 (1)"
-	Number         int
-	Connection     string // name of its connection
-	Client         string // client-provided connection name, or ""
-	PeerHost       string
-	PeerPort       int
-	Vhost, User    string
-	State          string // "running", "flow", …
-	Confirm        bool
-	Transactional  bool
-	Prefetch       uint32 // for new consumers
-	GlobalPrefetch uint32 // shared by all of the channel's consumers
-	Consumers      int
-	Unacked        uint64 // messages delivered and not yet acknowledged
-	Unconfirmed    uint64 // messages published and not yet confirmed
-	Uncommitted    uint64 // messages published in the open transaction
-	AcksPending    uint64 // acknowledgements in the open transaction
-	IdleSince      time.Time
-	figures.Counters
+// Others is the part of a Source that reaches the other brokers.
+type Others interface {
+	// Others returns the names of the brokers that can be queried.
+	Others() []string
+	// Ask sends a question to another broker and returns the result of its Server.Answer.
+	Ask(ctx context.Context, broker string, question []byte) ([]byte, error)
 }

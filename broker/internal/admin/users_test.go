@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // exchange is a request and its expected response. answer is a substring of the body, or "" for an
@@ -88,7 +91,7 @@ func TestUsersAreManagedAsInRabbitMQ(t *testing.T) {
 
 func TestPermissionsAreManagedAsInRabbitMQ(t *testing.T) {
 	f := newFake()
-	f.users = append(f.users, User{Name: "alice"})
+	f.users = append(f.users, topology.User{Name: "alice"})
 	const all = `{"configure":".*","write":"^a","read":""}`
 	play(t, newServer(f), "guest", []exchange{
 		{"GET", "users/alice/permissions", "", 200, "[]"},
@@ -112,7 +115,7 @@ func TestPermissionsAreManagedAsInRabbitMQ(t *testing.T) {
 		{"DELETE", "permissions/%2f/alice", "", 404, nothing},
 		{"DELETE", "permissions/nope/alice", "", 404, nothing},
 	})
-	f.err = fmt.Errorf("%w: invalid_regexp: read: missing )", ErrInvalid)
+	f.err = fmt.Errorf("%w: invalid_regexp: read: missing )", httpapi.ErrInvalid)
 	play(t, newServer(f), "guest", []exchange{{"PUT", "permissions/%2f/alice", all, 400, `{"error":"bad_request","reason":"invalid_regexp: read: missing )"}`}})
 }
 
@@ -143,10 +146,10 @@ func TestVhostsAreManagedAsInRabbitMQ(t *testing.T) {
 func TestAChangeThatIsNotDoneSaysWhy(t *testing.T) {
 	f := newFake()
 	for err, want := range map[error]string{
-		fmt.Errorf("%w: the last one", ErrRefused):   `409 {"error":"refused","reason":"the last one"}`,
-		fmt.Errorf("%w: too long", ErrInvalid):       `400 {"error":"bad_request","reason":"too long"}`,
-		errors.New("no majority of the brokers"):     `503 {"error":"not_done","reason":"no majority of the brokers"}`,
-		fmt.Errorf("%w: no such thing", ErrNotFound): `404 {"error":"Object Not Found","reason":"no such thing"}`,
+		fmt.Errorf("%w: the last one", httpapi.ErrRefused):   `409 {"error":"refused","reason":"the last one"}`,
+		fmt.Errorf("%w: too long", httpapi.ErrInvalid):       `400 {"error":"bad_request","reason":"too long"}`,
+		errors.New("no majority of the brokers"):             `503 {"error":"not_done","reason":"no majority of the brokers"}`,
+		fmt.Errorf("%w: no such thing", httpapi.ErrNotFound): `404 {"error":"Object Not Found","reason":"no such thing"}`,
 	} {
 		f.err = err
 		w := serve(newServer(f), withBody(request(http.MethodPut, "/api/users/u"), `{"password":"x","tags":""}`))

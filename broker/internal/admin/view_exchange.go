@@ -10,25 +10,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-func (s *Server) exchangeView(e *Exchange) httpapi.Exchange {
-	r := s.rates.exchange(e.Vhost, e.Name)
-	return httpapi.Exchange{
-		Name: e.Name, Vhost: e.Vhost, Type: e.Kind, Durable: e.Durable, AutoDelete: e.AutoDelete,
-		Internal: e.Internal, Arguments: jsonTable(e.Arguments), Policy: nameOrNil(e.Applied.Policy), MessageStats: httpapi.ExchangeStats{
-			PublishIn: e.PublishIn, InDetails: httpapi.Details{Rate: r.of(func(x *exchangeSample) uint64 { return x.in })},
-			PublishOut: e.PublishOut, OutDetails: httpapi.Details{Rate: r.of(func(x *exchangeSample) uint64 { return x.out })},
-		},
-	}
+// exchangeView adds this broker's rates to an exchange.
+func (s *Server) exchangeView(e *httpapi.Exchange) httpapi.Exchange {
+	v, r := *e, s.rates.exchange(e.Key())
+	v.Arguments = jsonTable(e.Arguments)
+	v.MessageStats.InDetails.Rate, v.MessageStats.OutDetails.Rate = trafficRates(&r)
+	return v
 }
 
-func newBindingView(b *Binding) httpapi.Binding {
-	v := httpapi.Binding{
-		Source: b.Source, Vhost: b.Vhost, Destination: b.Destination, DestinationType: "queue",
-		RoutingKey: b.RoutingKey, Arguments: jsonTable(b.Arguments),
-	}
-	if b.ToExchange {
-		v.DestinationType = "exchange"
-	}
+func newBindingView(b *httpapi.Binding) httpapi.Binding {
+	v := *b
+	v.Arguments = jsonTable(b.Arguments)
 	v.PropertiesKey = propertiesKey(v.RoutingKey, v.Arguments)
 	return v
 }
@@ -53,7 +45,7 @@ func propertiesKey(key string, arguments map[string]any) string {
 // bindingNamed returns the binding that has a properties key, or nil. Clients put the key into
 // a path as it is listed, or escape it once more, so name may still be escaped or not. A "+"
 // stands for itself, or else for a blank, as in RabbitMQ's lists.
-func bindingNamed(list []Binding, name string) *Binding {
+func bindingNamed(list []httpapi.Binding, name string) *httpapi.Binding {
 	escaped, hash, _ := strings.Cut(name, "~")
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {
 		key, err := unescape(escaped)

@@ -1,11 +1,15 @@
 package admin
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
 
 func TestWhichBindingAPathNames(t *testing.T) {
-	var list []Binding
+	var list []httpapi.Binding
 	for _, key := range []string{"", "~", "a#", "a%23", "a b", "a+b", "c d", "100%", "e:f", "g%23"} {
-		list = append(list, Binding{RoutingKey: key})
+		list = append(list, httpapi.Binding{RoutingKey: key})
 	}
 	// The router has decoded the path once.
 	for name, want := range map[string]string{

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"net"
 	"os"
 	"runtime"
 	"strconv"
@@ -13,58 +12,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
-// FollowedRabbitMQ is the RabbitMQ version that this API imitates. Tools use the version to decide
-// which calls to make.
-const FollowedRabbitMQ = "3.13.7"
+var nodeBasics = httpapi.NodeBasics{RatesMode: "basic", Plugins: []string{}, Compatible: httpapi.FollowedRabbitMQ}
 
-func newListenerView(node string, l Listener) httpapi.Listener {
-	v := httpapi.Listener{Node: node, Protocol: l.Protocol}
-	if l.Address == nil {
-		return v
-	}
-	host, port, err := net.SplitHostPort(l.Address.String())
-	if err != nil {
-		v.Address = l.Address.String()
-		return v
-	}
-	v.Address = host
-	v.Port, _ = strconv.Atoi(port) // A bound listener's port is a number.
-	return v
-}
-
-var nodeBasics = httpapi.NodeBasics{RatesMode: "basic", Plugins: []string{}, Compatible: FollowedRabbitMQ}
-
-func newPeerView(b *Broker) httpapi.Peer {
+func newPeerView(b *httpapi.Broker) httpapi.Peer {
 	v := httpapi.Peer{
-		Name: b.Name, Type: "disc", Running: b.Up, PID: "0", NodeBasics: nodeBasics,
+		Name: b.Name, Type: "disc", Running: b.Running, PID: "0", NodeBasics: nodeBasics,
 		MemoryAlarm: strings.Contains(b.Alarm, "memory"), DiskAlarm: strings.Contains(b.Alarm, "disk"),
 	}
-	if b.Up {
+	if b.Running {
 		v.Uptime = time.Since(b.Since).Milliseconds()
 	}
 	return v
 }
 
-func (s *Server) nodeView(n *Node) httpapi.Node {
-	totals, stats := s.config.Source.Totals(nil), s.config.Source.Log()
-	v := httpapi.Node{
-		Name: n.Name, Type: "disc", Running: s.config.Source.Healthy() == nil, Processors: processors.Count(),
-		Uptime: time.Since(n.Started).Milliseconds(), PID: strconv.Itoa(os.Getpid()),
-		MemoryUsed: n.MemoryUsed, MemoryLimit: n.MemoryLimit, MemoryAlarm: n.MemoryAlarm,
-		DiskFree: n.DiskFree, DiskFreeLimit: n.DiskFreeLimit, DiskAlarm: n.DiskAlarm,
-		FilesUsed: n.FilesOpen, FilesTotal: n.FilesMax, SocketsUsed: totals.Connections, SocketsTotal: n.SocketsMax,
-		DataDirectory: n.DataDirectory, Partitions: []string{}, Version: s.config.Version, Goroutines: runtime.NumGoroutine(),
-		Log: &httpapi.Log{
-			DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions,
-			Fsyncs: s.config.Metrics.fsyncs.Load(),
-		},
-		Groups: views(s.groups(), newGroupView), NodeBasics: nodeBasics,
-	}
+// nodeView adds the process, the log and the groups to this broker's node.
+func (s *Server) nodeView(n *httpapi.Node) httpapi.Node {
+	v, log := *n, s.config.Source.Log()
+	v.Type, v.NodeBasics, v.Partitions, v.Version = "disc", nodeBasics, []string{}, s.config.Version
+	v.Running, v.Uptime = s.config.Source.Healthy() == nil, time.Since(n.Started).Milliseconds()
+	v.PID, v.Processors, v.Goroutines = strconv.Itoa(os.Getpid()), processors.Count(), runtime.NumGoroutine()
+	v.SocketsUsed = s.config.Source.Totals(nil).Connections
+	log.Fsyncs = s.config.Metrics.Fsyncs()
+	v.Log, v.Groups = &log, views(s.groups(), func(g *httpapi.ClusterGroup) httpapi.Group { return g.Group })
 	return v
-}
-
-func newGroupView(g *Group) httpapi.Group {
-	return httpapi.Group{ID: g.ID, Role: g.Role, Leader: g.Leader, Term: g.Term, Commit: g.Commit, Applied: g.Applied, Last: g.Last}
 }
 
 func newChurnView(t *figures.Totals, r *rate[figures.Totals]) httpapi.ChurnRates {

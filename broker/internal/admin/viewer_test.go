@@ -4,6 +4,9 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // asked is a request and the expected reason for refusing it, or "" if it is allowed.
@@ -24,9 +27,9 @@ func withPeople() *fakeSource {
 	for name, tag := range map[string]string{
 		"none": "", "odd": "odd", "mgmt": "management", "pol": "policymaker", "mon": "monitoring", "adm": "administrator",
 	} {
-		f.users = append(f.users, User{Name: name, Tags: []string{tag}})
+		f.users = append(f.users, topology.User{Name: name, Tags: []string{tag}})
 	}
-	f.permissions = append(f.permissions, Permission{"mgmt", "/", "", "", ""}, Permission{"none", "/", ".*", ".*", ".*"})
+	f.permissions = append(f.permissions, topology.Permission{User: "mgmt", Vhost: "/", Configure: "", Write: "", Read: ""}, topology.Permission{User: "none", Vhost: "/", Configure: ".*", Write: ".*", Read: ".*"})
 	return f
 }
 
@@ -93,8 +96,8 @@ func TestTagsSayWhatIsShown(t *testing.T) {
 
 func TestWhatIsNotTheUsersOwnIsLeftOut(t *testing.T) {
 	f := withPeople()
-	f.queueList = append(f.queueList, Queue{Vhost: "other", Name: "hidden", Ready: 100, Consumers: 1})
-	f.bindingList = append(f.bindingList, Binding{Vhost: "other", Source: "amq.topic", Destination: "hidden"})
+	f.queueList = append(f.queueList, httpapi.Queue{Vhost: "other", Name: "hidden", Ready: 100, Consumers: 1})
+	f.bindingList = append(f.bindingList, httpapi.Binding{Vhost: "other", Source: "amq.topic", Destination: "hidden"})
 	s := newServer(f)
 	count := func(user, path string) int {
 		r := request("GET", "/api/"+path)

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"unique"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -68,7 +68,7 @@ func (x *countedExchanges) forgetDeleted(m Metadata) {
 
 // CountExchanges fills in the exchanges' publish counts for this broker's clients. It is
 // O(exchanges) and blocks no publisher.
-func (s *Server) CountExchanges(exchanges []admin.Exchange) {
+func (s *Server) CountExchanges(exchanges []httpapi.Exchange) {
 	s.exchanges.forgetDeleted(s.metadata)
 	published := make(map[exchangeKey]*exchangeCounts)
 	s.exchanges.counts.Range(func(key, counts any) bool {
@@ -78,7 +78,7 @@ func (s *Server) CountExchanges(exchanges []admin.Exchange) {
 	for i := range exchanges {
 		x := &exchanges[i]
 		if counts := published[exchangeKey{x.Vhost, x.Name}]; counts != nil {
-			x.PublishIn, x.PublishOut = counts.in.Load(), counts.out.Load()
+			x.MessageStats.PublishIn, x.MessageStats.PublishOut = counts.in.Load(), counts.out.Load()
 		}
 	}
 }

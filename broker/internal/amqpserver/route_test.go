@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -116,9 +116,9 @@ func TestCountsOfDeletedExchangesAreForgotten(t *testing.T) {
 	if n := s.exchanges.of(s.metadata, "/", "").in.Load(); n != 3*fewExchanges || size > fewExchanges+3 || int64(size) != s.exchanges.size.Load() {
 		t.Errorf("got %d messages, %d exchanges and a recorded size of %d; want %d messages, at most %d exchanges and a matching size", n, size, s.exchanges.size.Load(), 3*fewExchanges, fewExchanges+3)
 	}
-	list := []admin.Exchange{{Vhost: "/"}, {Vhost: "/", Name: "amq.topic"}}
+	list := []httpapi.Exchange{{Vhost: "/"}, {Vhost: "/", Name: "amq.topic"}}
 	s.CountExchanges(list)
-	if list[0].PublishIn != 3*fewExchanges || list[1].PublishIn != 0 || s.exchanges.size.Load() != 1 {
+	if list[0].MessageStats.PublishIn != 3*fewExchanges || list[1].MessageStats.PublishIn != 0 || s.exchanges.size.Load() != 1 {
 		t.Errorf("the exchanges are %+v, %d with counters; want all publishes on the first, and 1 with counters", list, s.exchanges.size.Load())
 	}
 }

@@ -4,30 +4,32 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // Connections, channels and consumers, as the HTTP API shows them.
 
 // ListConnections returns all open connections.
-func (s *Server) ListConnections() []admin.Connection {
+func (s *Server) ListConnections() []httpapi.Connection {
 	connections := s.connections.list()
-	list := make([]admin.Connection, len(connections))
+	list := make([]httpapi.Connection, len(connections))
 	for i, c := range connections {
 		list[i] = c.describe()
 	}
 	return list
 }
 
-func (c *connection) describe() admin.Connection {
+func (c *connection) describe() httpapi.Connection {
 	s := &c.session
-	d := admin.Connection{
+	d := httpapi.Connection{
 		Name: c.name, Vhost: s.vhost, User: s.user, AuthMechanism: s.mechanism, State: c.outbox.blockState(),
-		ConnectedAt: c.started, Heartbeat: s.heartbeat, FrameMax: s.frameMax, ChannelMax: int(s.channelMax),
+		Node: c.server.config.Name, Type: "network", Protocol: "AMQP 0-9-1",
+		ConnectedAt: c.started.UnixMilli(), Timeout: int64(s.heartbeat.Seconds()), FrameMax: s.frameMax, ChannelMax: int(s.channelMax),
 		Channels: int(c.channelCount.Load() - c.closedChannels.Load()), ClientProperties: s.properties,
 		BytesIn: c.reader.Received(), BytesOut: c.sent.Load(),
 	}
@@ -37,9 +39,9 @@ func (c *connection) describe() admin.Connection {
 	d.Host, d.Port = hostPort(c.socket.LocalAddr())
 	d.PeerHost, d.PeerPort = hostPort(c.socket.RemoteAddr())
 	if s.tls != nil {
-		d.TLSVersion, d.TLSCipher = tls.VersionName(s.tls.Version), tls.CipherSuiteName(s.tls.CipherSuite)
+		d.TLS, d.TLSVersion, d.TLSCipher = true, httpapi.OrNull(tls.VersionName(s.tls.Version)), httpapi.OrNull(tls.CipherSuiteName(s.tls.CipherSuite))
 		if len(s.tls.PeerCertificates) > 0 {
-			d.PeerCertificate = s.tls.PeerCertificates[0].Subject.String()
+			d.PeerCertificate = httpapi.OrNull(s.tls.PeerCertificates[0].Subject.String())
 		}
 	}
 	return d
@@ -63,8 +65,8 @@ func (s *Server) ConnectionNames() map[string]string {
 }
 
 // ListChannels returns the open channels of all connections.
-func (s *Server) ListChannels() []admin.Channel {
-	var list []admin.Channel
+func (s *Server) ListChannels() []httpapi.Channel {
+	var list []httpapi.Channel
 	for _, c := range s.connections.list() {
 		for _, ch := range c.channelList() {
 			list = append(list, ch.describe())
@@ -84,20 +86,24 @@ func (c *connection) channelList() []*channel {
 	return list
 }
 
-func (ch *channel) describe() admin.Channel {
+// details names the channel and its connection.
+func (ch *channel) details() httpapi.ChannelDetails {
 	c := ch.conn
-	d := admin.Channel{
-		Name: fmt.Sprintf("%s (%d)", c.name, ch.number), Number: int(ch.number), Connection: c.name, Client: c.session.givenName(),
-		Vhost: c.vhost, User: c.user, State: "running", Prefetch: ch.prefetch.Load(),
-		GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
+	host, port := hostPort(c.socket.RemoteAddr())
+	return httpapi.ChannelDetails{
+		Name: fmt.Sprintf("%s (%d)", c.name, ch.number), Number: int(ch.number), Node: c.server.config.Name, User: c.user,
+		ConnectionName: c.name, UserName: strings.ToValidUTF8(c.session.givenName(), "\uFFFD"), PeerHost: host, PeerPort: port,
 	}
-	switch ch.mode.Load() {
-	case modeConfirm:
-		d.Confirm = true
-	case modeTx:
-		d.Transactional = true
+}
+
+func (ch *channel) describe() httpapi.Channel {
+	c, id, mode := ch.conn, ch.details(), ch.mode.Load()
+	d := httpapi.Channel{
+		Name: id.Name, Number: id.Number, Node: id.Node, Vhost: c.vhost, User: c.user, State: "running",
+		Connection: httpapi.ConnectionDetails{Name: c.name, PeerHost: id.PeerHost, PeerPort: id.PeerPort, UserName: id.UserName},
+		Confirm:    mode == modeConfirm, Transactional: mode == modeTx,
+		Prefetch: ch.prefetch.Load(), GlobalPrefetch: ch.globalPrefetch.Load(), Unacked: uint64(ch.unacked.len()),
 	}
-	d.PeerHost, d.PeerPort = hostPort(c.socket.RemoteAddr())
 	c.outbox.mu.Lock()
 	d.Consumers = len(ch.tags)
 	confirmed := ch.confirms.total
@@ -111,35 +117,28 @@ func (ch *channel) describe() admin.Channel {
 
 // ConsumersOf returns the consumers of a queue that are connected to this broker. O(all
 // consumers).
-func (s *Server) ConsumersOf(q entry.QueueID) []admin.Consumer {
+func (s *Server) ConsumersOf(q entry.QueueID) []httpapi.Consumer {
 	return s.listConsumers(func(s *consumer) bool { return s.queue.ID == q })
 }
 
 // HoldersOf returns the channels that have unacked messages of a queue. O(all their unacked messages).
-func (s *Server) HoldersOf(q entry.QueueID) (list []admin.Holder) {
+func (s *Server) HoldersOf(q entry.QueueID) (list []httpapi.Holder) {
 	for _, c := range s.connections.list() {
 		for _, ch := range c.channelList() {
-			n, since := ch.unacked.of(q)
-			if n == 0 {
-				continue
+			if n, since := ch.unacked.of(q); n > 0 {
+				list = append(list, httpapi.Holder{Channel: ch.details(), Messages: n, Age: max(time.Since(time.Unix(0, since)), 0).Milliseconds()})
 			}
-			h := admin.Holder{
-				Channel: fmt.Sprintf("%s (%d)", c.name, ch.number), ChannelNumber: int(ch.number), Connection: c.name, Client: c.session.givenName(), User: c.user,
-				Messages: n, Since: time.Unix(0, since),
-			}
-			h.PeerHost, h.PeerPort = hostPort(c.socket.RemoteAddr())
-			list = append(list, h)
 		}
 	}
 	return list
 }
 
 // ListConsumers returns all consumers connected to this broker, except direct reply-to consumers.
-func (s *Server) ListConsumers() []admin.Consumer {
+func (s *Server) ListConsumers() []httpapi.Consumer {
 	return s.listConsumers(func(s *consumer) bool { return !isReplyQueue(s.queue.Name) })
 }
 
-func (s *Server) listConsumers(wanted func(*consumer) bool) (list []admin.Consumer) {
+func (s *Server) listConsumers(wanted func(*consumer) bool) (list []httpapi.Consumer) {
 	for _, c := range s.connections.list() {
 		c.outbox.mu.Lock()
 		for _, s := range c.consumers {
@@ -152,15 +151,11 @@ func (s *Server) listConsumers(wanted func(*consumer) bool) (list []admin.Consum
 	return list
 }
 
-func (s *consumer) describe() admin.Consumer {
-	c := s.channel.conn
-	d := admin.Consumer{
-		Vhost: s.queue.Vhost, Queue: s.queue.Name, Tag: s.tag, Channel: fmt.Sprintf("%s (%d)", c.name, s.channel.number), ChannelNumber: int(s.channel.number),
-		Connection: c.name, Client: c.session.givenName(), User: c.user, NoAck: s.noAck, Exclusive: s.exclusive, Prefetch: s.prefetch,
-		Arguments: s.arguments,
+func (s *consumer) describe() httpapi.Consumer {
+	return httpapi.Consumer{
+		Tag: s.tag, AckRequired: !s.noAck, Active: true, Status: "up", Exclusive: s.exclusive, Prefetch: s.prefetch, Arguments: s.arguments,
+		Channel: s.channel.details(), Queue: httpapi.QueueName{Vhost: s.queue.Vhost, Name: s.queue.Name},
 	}
-	d.PeerHost, d.PeerPort = hostPort(c.socket.RemoteAddr())
-	return d
 }
 
 // Count fills in the totals that come from the broker's connections.

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -14,15 +13,15 @@ import (
 // placeholder matches template variables that were not filled in.
 var placeholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{[^}]*\}\}`)
 
-func (p *plan) warnOfPlaceholder(at admin.Place) {
+func (p *plan) warnOfPlaceholder(at Position) {
 	if placeholder.MatchString(at.Name) {
 		p.warnings = append(p.warnings, at.String()+": the name looks like an unfilled template variable")
 	}
 }
 
-func (p *plan) planUsers(d *admin.Definitions) error {
-	err := each(d.Users, func(u admin.User, at admin.Place) string {
-		wanted := &topology.User{Name: u.Name, PasswordHash: u.PasswordHash, Hashing: topology.Hashing(u.Hashing), Tags: u.Tags}
+func (p *plan) planUsers(d *File) error {
+	err := each(d.Users, func(u User, at Position) string {
+		wanted := &u.User
 		existing := p.users[u.Name]
 		// The default guest's password is only a default, so it may be replaced.
 		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && sameHash(existing, p.first.User(topology.Guest))
@@ -63,23 +62,23 @@ func (p *plan) planUsers(d *admin.Definitions) error {
 }
 
 // ofUser returns a problem if the user or vhost named by at is unknown, and otherwise "".
-func (p *plan) ofUser(at admin.Place) string {
+func (p *plan) ofUser(at Position) string {
 	if p.users[at.Name] == nil {
 		return "no_such_user"
 	}
 	return p.inVhost(at)
 }
 
-func (p *plan) planPermissions(d *admin.Definitions) error {
+func (p *plan) planPermissions(d *File) error {
 	there := make(map[key]topology.Permission)
 	for _, one := range p.now.Permissions() {
 		there[key{one.Vhost, one.User}] = one
 	}
-	return each(d.Permissions, func(one admin.Permission, at admin.Place) string {
+	return each(d.Permissions, func(wanted topology.Permission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
 		}
-		wanted, id := topology.Permission(one), key{one.Vhost, one.User}
+		id := key{wanted.Vhost, wanted.User}
 		if problem := topology.CheckPermission(&wanted); problem != "" {
 			return problem
 		}

@@ -3,10 +3,8 @@ package definitions
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -26,39 +24,6 @@ func reason(refusal *amqp.Error) string {
 	return cmp.Or(text, refusal.Text)
 }
 
-// tableOf converts a map, including nested maps, to the types that the AMQP codec accepts.
-func tableOf(table map[string]any) amqp.Table {
-	if table == nil {
-		return nil
-	}
-	out := make(amqp.Table, len(table))
-	for name, value := range table {
-		out[name] = fieldOf(value)
-	}
-	return out
-}
-
-func fieldOf(value any) any {
-	switch v := reflect.ValueOf(value); v.Kind() {
-	case reflect.Map:
-		out := make(amqp.Table, v.Len())
-		for name, inner := range v.Seq2() {
-			out[name.String()] = fieldOf(inner.Interface())
-		}
-		return out
-	case reflect.Slice:
-		if _, isBytes := value.([]byte); isBytes {
-			return value
-		}
-		out := make([]any, v.Len())
-		for i := range out {
-			out[i] = fieldOf(v.Index(i).Interface())
-		}
-		return out
-	}
-	return value
-}
-
 // checkNew returns why a queue or exchange can't be created, or "". refusal is the result of an
 // earlier check and takes precedence.
 func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
@@ -68,11 +33,10 @@ func checkNew(refusal *amqp.Error, name string, arguments amqp.Table) string {
 	return cmp.Or(topology.CheckName(name), topology.CheckTable(arguments))
 }
 
-func (p *plan) planExchanges(d *admin.Definitions) error {
-	return each(d.Exchanges, func(x admin.Exchange, at admin.Place) string {
-		wanted := &topology.Exchange{
-			Vhost: x.Vhost, Name: topology.StripName(x.Name), Kind: x.Kind, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tableOf(x.Arguments),
-		}
+func (p *plan) planExchanges(d *File) error {
+	return each(d.Exchanges, func(x topology.Exchange, at Position) string {
+		wanted := &x
+		wanted.Name = topology.StripName(x.Name)
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
@@ -109,7 +73,7 @@ func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
 }
 
 // passIfOther counts an existing object as kept, or skips its definition if the two differ.
-func (p *plan) passIfOther(at admin.Place, difference *amqp.Error) {
+func (p *plan) passIfOther(at Position, difference *amqp.Error) {
 	if difference == nil {
 		p.kept++
 		return
@@ -117,14 +81,13 @@ func (p *plan) passIfOther(at admin.Place, difference *amqp.Error) {
 	p.pass(at, "the existing object is kept: "+reason(difference))
 }
 
-func (p *plan) planQueues(d *admin.Definitions) error {
-	return each(d.Queues, func(q admin.DefinedQueue, at admin.Place) string {
+func (p *plan) planQueues(d *File) error {
+	return each(d.Queues, func(q topology.Queue, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
-		wanted := &topology.Queue{
-			Vhost: q.Vhost, Name: topology.StripName(q.Name), Durable: q.Durable, AutoDelete: q.AutoDelete, Arguments: tableOf(q.Arguments), Type: topology.QueueType(q.Arguments),
-		}
+		wanted := &q
+		wanted.Name, wanted.Type = topology.StripName(q.Name), topology.QueueType(q.Arguments)
 		if strings.HasPrefix(wanted.Name, reserved) {
 			p.pass(at, isReserved)
 			return ""
@@ -164,14 +127,13 @@ func (p *plan) queue(vhost, queue string) *topology.Queue {
 	return p.now.Queue(vhost, queue)
 }
 
-func (p *plan) planBindings(d *admin.Definitions) error {
-	return each(d.Bindings, func(b admin.Binding, at admin.Place) string {
+func (p *plan) planBindings(d *File) error {
+	return each(d.Bindings, func(b topology.Binding, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
-		wanted := topology.Binding{
-			Vhost: b.Vhost, Source: topology.StripName(b.Source), ToExchange: b.ToExchange, Destination: topology.StripName(b.Destination), RoutingKey: b.RoutingKey, Arguments: tableOf(b.Arguments),
-		}
+		wanted := b
+		wanted.Source, wanted.Destination = topology.StripName(b.Source), topology.StripName(b.Destination)
 		from := p.exchange(b.Vhost, wanted.Source)
 		switch {
 		case wanted.Source == "":

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -45,7 +44,7 @@ type key struct{ vhost, name string }
 
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
-func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (*plan, error) {
+func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error) {
 	p := &plan{now: now, options: o, copies: copies, first: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
@@ -55,7 +54,7 @@ func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (
 		p.users[u.Name] = u
 	}
 	defer func() { p.now = nil }() // The state is valid only under the caller's lock.
-	for _, step := range []func(*admin.Definitions) error{
+	for _, step := range []func(*File) error{
 		p.planVhosts, p.planUsers, p.planPermissions, p.planPolicies, p.planExchanges, p.planQueues, p.planBindings, p.planRules, p.checkRoom,
 	} {
 		if err := step(d); err != nil {
@@ -66,7 +65,7 @@ func newPlan(now *topology.State, d *admin.Definitions, o Options, copies int) (
 }
 
 // each calls fn for each object of a section, until fn returns a problem instead of "".
-func each[T any](section []admin.Defined[T], fn func(T, admin.Place) string) error {
+func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
 		if problem := fn(one.Is, one.At); problem != "" {
 			return fmt.Errorf("%w: %s: %s", ErrInvalid, one.At, problem)
@@ -76,7 +75,7 @@ func each[T any](section []admin.Defined[T], fn func(T, admin.Place) string) err
 }
 
 // inVhost returns a problem if the vhost named by at is unknown, and otherwise "".
-func (p *plan) inVhost(at admin.Place) string {
+func (p *plan) inVhost(at Position) string {
 	if _, there := p.vhosts[at.Vhost]; !there {
 		return "no_such_vhost: " + at.Vhost
 	}
@@ -93,11 +92,11 @@ func (p *plan) keep(same bool) bool {
 	return same
 }
 
-func (p *plan) pass(at admin.Place, why string) { p.passed = append(p.passed, at.String()+": "+why) }
+func (p *plan) pass(at Position, why string) { p.passed = append(p.passed, at.String()+": "+why) }
 
-func (p *plan) planVhosts(d *admin.Definitions) error {
-	return each(d.Vhosts, func(v admin.DefinedVhost, at admin.Place) string {
-		wanted := topology.Vhost(v.Vhost)
+func (p *plan) planVhosts(d *File) error {
+	return each(d.Vhosts, func(v Vhost, at Position) string {
+		wanted := v.Vhost
 		existing, there := p.vhosts[v.Name]
 		if v.KeepsType {
 			wanted.DefaultQueueType = existing.DefaultQueueType
@@ -124,7 +123,7 @@ func (p *plan) planVhosts(d *admin.Definitions) error {
 	})
 }
 
-func (p *plan) planPolicies(d *admin.Definitions) error {
+func (p *plan) planPolicies(d *File) error {
 	type policyKey struct {
 		key
 		operator bool
@@ -133,20 +132,17 @@ func (p *plan) planPolicies(d *admin.Definitions) error {
 	for _, one := range p.now.Policies() {
 		there[policyKey{key{one.Vhost, one.Name}, one.Operator}] = one
 	}
-	return each(d.Policies, func(one admin.Policy, at admin.Place) string {
-		wanted := topology.Policy{
-			Vhost: one.Vhost, Name: one.Name, Operator: one.Operator, Pattern: one.Pattern, ApplyTo: one.ApplyTo, Priority: one.Priority, Definition: tableOf(one.Definition),
-		}
+	return each(d.Policies, func(wanted topology.Policy, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
 		if problem := topology.CheckPolicy(&wanted); problem != "" {
 			return "Validation failed: " + problem
 		}
-		if problem := topology.CheckName(one.Name); problem != "" {
+		if problem := topology.CheckName(wanted.Name); problem != "" {
 			return problem
 		}
-		id := policyKey{key{one.Vhost, one.Name}, one.Operator}
+		id := policyKey{key{wanted.Vhost, wanted.Name}, wanted.Operator}
 		if p.keep(reflect.DeepEqual(there[id], wanted)) {
 			return ""
 		}
@@ -221,7 +217,7 @@ func (p *plan) isNew() bool {
 
 // checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too. In
 // the exported vhost, the queues may have existed before the limit was set.
-func (p *plan) checkRoom(*admin.Definitions) error {
+func (p *plan) checkRoom(*File) error {
 	more := make(map[string]int)
 	for _, q := range p.queues {
 		more[q.Vhost]++

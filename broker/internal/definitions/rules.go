@@ -5,40 +5,34 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // rules are limits, parameters and topic permissions.
 type rules struct {
-	limits     []topologyLimits
-	lifted     []topologyLimits // limits suspended during the import
+	limits     []Limits
+	lifted     []Limits // limits suspended during the import
 	parameters []topology.Parameter
 	topics     []topology.TopicPermission
-}
-
-type topologyLimits struct {
-	of   topology.LimitOf
-	most map[string]*int64 // nil removes a limit
 }
 
 func (r *rules) any() bool { return len(r.limits)+len(r.lifted)+len(r.parameters)+len(r.topics) > 0 }
 
 // sets reports whether the definitions set the given limit.
 func (r *rules) sets(of topology.LimitOf, limit string) bool {
-	return slices.ContainsFunc(r.limits, func(l topologyLimits) bool {
-		_, named := l.most[limit]
-		return l.of == of && named
+	return slices.ContainsFunc(r.limits, func(l Limits) bool {
+		_, named := l.Most[limit]
+		return l.Of == of && named
 	})
 }
 
 // lift suspends a vhost's queue limit during the import. The limit is restored afterwards, unless
 // the definitions set it.
 func (r *rules) lift(of topology.LimitOf, now topology.Limits) {
-	r.lifted = append(r.lifted, topologyLimits{of, map[string]*int64{topology.MaxQueues: nil}})
+	r.lifted = append(r.lifted, Limits{of, map[string]*int64{topology.MaxQueues: nil}})
 	if !r.sets(of, topology.MaxQueues) {
 		most := now[topology.MaxQueues]
-		r.limits = append(r.limits, topologyLimits{of, map[string]*int64{topology.MaxQueues: &most}})
+		r.limits = append(r.limits, Limits{of, map[string]*int64{topology.MaxQueues: &most}})
 	}
 }
 
@@ -55,20 +49,20 @@ func (r *rules) append(b []byte) []byte {
 	return b
 }
 
-func appendLimits(b []byte, list []topologyLimits) []byte {
+func appendLimits(b []byte, list []Limits) []byte {
 	for _, l := range list {
-		for _, name := range slices.Sorted(maps.Keys(l.most)) {
-			if most := l.most[name]; most != nil {
-				b = topology.AppendPutLimit(b, l.of, name, *most)
+		for _, name := range slices.Sorted(maps.Keys(l.Most)) {
+			if most := l.Most[name]; most != nil {
+				b = topology.AppendPutLimit(b, l.Of, name, *most)
 			} else {
-				b = topology.AppendDeleteLimit(b, l.of, name)
+				b = topology.AppendDeleteLimit(b, l.Of, name)
 			}
 		}
 	}
 	return b
 }
 
-func (p *plan) planRules(d *admin.Definitions) error {
+func (p *plan) planRules(d *File) error {
 	if err := each(d.Limits, p.planLimits); err != nil {
 		return err
 	}
@@ -78,13 +72,13 @@ func (p *plan) planRules(d *admin.Definitions) error {
 		one.Value = ""
 		values[one] = value
 	}
-	if err := each(d.Parameters, func(one admin.Parameter, at admin.Place) string {
+	if err := each(d.Parameters, func(one topology.Parameter, at Position) string {
 		if one.Vhost != "" {
 			if problem := p.inVhost(at); problem != "" {
 				return problem
 			}
 		}
-		if problem := topology.CheckParameter(topology.Parameter(one)); problem != "" {
+		if problem := topology.CheckParameter(one); problem != "" {
 			return problem
 		}
 		id := topology.Parameter{Vhost: one.Vhost, Component: one.Component, Name: one.Name}
@@ -95,7 +89,7 @@ func (p *plan) planRules(d *admin.Definitions) error {
 		if one.Component != "" {
 			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run", at, one.Component))
 		}
-		p.rules.parameters = append(p.rules.parameters, topology.Parameter(one))
+		p.rules.parameters = append(p.rules.parameters, one)
 		return ""
 	}); err != nil {
 		return err
@@ -108,11 +102,10 @@ func (p *plan) planRules(d *admin.Definitions) error {
 	for _, one := range p.now.TopicPermissions() {
 		there[keyOf(one)] = one
 	}
-	return each(d.TopicPermissions, func(one admin.TopicPermission, at admin.Place) string {
+	return each(d.TopicPermissions, func(wanted topology.TopicPermission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
 		}
-		wanted := topology.TopicPermission(one)
 		if problem := topology.CheckTopicPermission(&wanted); problem != "" {
 			return problem
 		}
@@ -124,19 +117,18 @@ func (p *plan) planRules(d *admin.Definitions) error {
 	})
 }
 
-func (p *plan) planLimits(l admin.LimitsChange, at admin.Place) string {
-	of := topology.LimitOf(l.Of)
-	if !of.User {
+func (p *plan) planLimits(l Limits, at Position) string {
+	if !l.Of.User {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
 		}
 	}
-	there, same := p.now.LimitsOf(of), true
+	there, same := p.now.LimitsOf(l.Of), true
 	for name, most := range l.Most {
 		now, is := there[name]
 		same = same && (most == nil && !is || most != nil && is && now == *most)
 	}
 	p.keep(same)
-	p.rules.limits = append(p.rules.limits, topologyLimits{of, l.Most}) // Include unchanged limits: see plan.checkRoom.
+	p.rules.limits = append(p.rules.limits, l) // Include unchanged limits: see plan.checkRoom.
 	return ""
 }

@@ -16,7 +16,6 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
@@ -66,7 +65,7 @@ type Options struct {
 
 // Import applies the definitions atomically. After an error other than ErrInvalid or ErrRefused,
 // the import may still take effect later.
-func (s *Store) Import(ctx context.Context, d *admin.Definitions, o Options) (done httpapi.Imported, err error) {
+func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Imported, err error) {
 	if err := s.Metadata.Learn(ctx); err != nil {
 		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/backups"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
@@ -14,23 +13,23 @@ import (
 )
 
 // Backup implements admin.Backups.
-func (s *Source) Backup(ctx context.Context, selected admin.BackupSelection, w io.Writer) error {
+func (s *Source) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
 	if err := s.notServing(); err != nil {
 		return err
 	}
 	ctx, stop := s.untilStopped(ctx)
 	defer stop()
-	return backupError(s.Backups.Backup(ctx, topology.Selection(selected), w))
+	return backupError(s.Backups.Backup(ctx, selected, w))
 }
 
 // Restore implements admin.Backups.
-func (s *Source) Restore(ctx context.Context, from io.Reader, r admin.Restoration) (httpapi.Restored, error) {
+func (s *Source) Restore(ctx context.Context, from io.Reader, o backups.Options) (httpapi.Restored, error) {
 	if err := s.notServing(); err != nil {
 		return httpapi.Restored{}, err
 	}
 	ctx, stop := s.untilStopped(ctx)
 	defer stop()
-	done, err := s.Backups.Restore(ctx, from, backups.Options{Selected: topology.Selection(r.BackupSelection), Append: r.Append, By: r.By})
+	done, err := s.Backups.Restore(ctx, from, o)
 	return done, backupError(err)
 }
 
@@ -49,7 +48,7 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 // backupError maps errors of package backups to errors of package admin.
 func backupError(err error) error {
 	for _, known := range []struct{ from, to error }{
-		{backups.ErrStopped, nil}, {backups.ErrNotFound, admin.ErrNotFound}, {backups.ErrRefused, admin.ErrRefused},
+		{backups.ErrStopped, nil}, {backups.ErrNotFound, httpapi.ErrNotFound}, {backups.ErrRefused, httpapi.ErrRefused},
 	} {
 		if errors.Is(err, known.from) {
 			text := err.Error()[len(known.from.Error())+len(": "):]
@@ -57,13 +56,13 @@ func backupError(err error) error {
 			case known.to != nil:
 				return fmt.Errorf("%w: %s", known.to, text)
 			case backup.IsFault(err):
-				return fmt.Errorf("%w: %s", admin.ErrInvalid, text)
+				return fmt.Errorf("%w: %s", httpapi.ErrInvalid, text)
 			}
 			return errors.New(text)
 		}
 	}
 	if backup.IsFault(err) {
-		return fmt.Errorf("%w: %w", admin.ErrInvalid, err)
+		return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
 	return err
 }

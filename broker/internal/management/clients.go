@@ -1,19 +1,20 @@
 package management
 
 import (
+	"maps"
 	"net"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (names []string, err error) {
-	table := tableOf(headers)
+	table := amqp.Table(maps.Clone(headers))
 	more, _, err := queueargs.TakeKeys(table)
 	if err != nil {
 		return nil, err
@@ -28,16 +29,7 @@ func (s *Source) Route(vhost, exchange, key string, headers map[string]any) (nam
 	return names, nil
 }
 
-// tableOf makes a shallow copy of headers from an HTTP request as an AMQP table.
-func tableOf(headers map[string]any) amqp.Table {
-	table := make(amqp.Table, len(headers))
-	for name, value := range headers {
-		table[name] = value
-	}
-	return table
-}
-
-func (s *Source) Totals(queues []admin.Queue) figures.Totals {
+func (s *Source) Totals(queues []httpapi.Queue) figures.Totals {
 	totals := figures.Totals{}
 	if !s.hasServer.Load() { // A broker that is stopping keeps its totals.
 		return totals
@@ -46,7 +38,7 @@ func (s *Source) Totals(queues []admin.Queue) figures.Totals {
 		q := &queues[i]
 		totals.MessagesReady += q.Ready
 		totals.MessagesUnacked += q.Unacked
-		totals.MessagesBytes += q.ReadyBytes + q.UnackedBytes
+		totals.MessagesBytes += q.BytesReady + q.BytesUnacked
 	}
 	totals.Queues = len(queues)
 	s.topology(func(state *topology.State) {
@@ -58,21 +50,21 @@ func (s *Source) Totals(queues []admin.Queue) figures.Totals {
 	return totals
 }
 
-func (s *Source) Connections() []admin.Connection {
+func (s *Source) Connections() []httpapi.Connection {
 	if !s.IsReady() {
 		return nil
 	}
 	return s.server.ListConnections()
 }
 
-func (s *Source) Channels() []admin.Channel {
+func (s *Source) Channels() []httpapi.Channel {
 	if !s.IsReady() {
 		return nil
 	}
 	return s.server.ListChannels()
 }
 
-func (s *Source) Consumers() []admin.Consumer {
+func (s *Source) Consumers() []httpapi.Consumer {
 	if !s.IsReady() {
 		return nil
 	}
@@ -88,7 +80,7 @@ func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
 
 func (s *Source) CloseConnection(name, reason string) error {
 	if !s.IsReady() || !s.server.CloseConnection(name, reason) {
-		return admin.ErrNotFound
+		return httpapi.ErrNotFound
 	}
 	return nil
 }

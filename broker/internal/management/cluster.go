@@ -10,23 +10,23 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // Groups queries all groups concurrently. It omits a group whose loop does not answer.
-func (s *Source) Groups() []admin.Group {
+func (s *Source) Groups() []httpapi.ClusterGroup {
 	if !s.isOpen.Load() {
 		return nil
 	}
 	copies := maps.Collect(s.QueueGroups.All())
-	answers := make(chan admin.Group, len(copies)+1)
+	answers := make(chan httpapi.ClusterGroup, len(copies)+1)
 	waiting := 0
 	ask := func(l *raftgroup.Loop, id entry.GroupID, node *replicate.Node) {
 		if l.Call(func() { answers <- s.describeGroup(id, l, node) }) {
@@ -39,20 +39,11 @@ func (s *Source) Groups() []admin.Group {
 			ask(g.Loop(), id, g.Node())
 		}
 	}
-	groups := make([]admin.Group, 0, s.Layout.Groups()+1)
-	defer func() {
-		for i := range groups {
-			g := entry.GroupID(groups[i].ID)
-			groups[i].MovesFrom, groups[i].MovesTo = s.moveOf(g)
-			groups[i].Fixed = s.isFixed(g)
-		}
-	}()
+	groups := make([]httpapi.ClusterGroup, 0, s.Layout.Groups()+1)
 	for id := range s.Layout.QueueGroups() {
 		if copies[id] == nil {
 			leader, term := s.Gateways.Get(id).Known()
-			groups = append(groups, admin.Group{
-				ID: uint32(id), Role: admin.RoleNone, Leader: leader, Term: term, Preferred: s.Layout.BrokersOf(id)[0], Members: s.Layout.BrokersOf(id),
-			})
+			groups = append(groups, s.withPlacement(httpapi.Group{ID: uint32(id), Role: httpapi.RoleNone, Leader: leader, Term: term}))
 		}
 	}
 	timeout := time.NewTimer(answerTime)
@@ -69,16 +60,16 @@ func (s *Source) Groups() []admin.Group {
 }
 
 // describeGroup is called on the group's loop.
-func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *replicate.Node) admin.Group {
+func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *replicate.Node) httpapi.ClusterGroup {
 	status := node.Status()
-	g := admin.Group{
-		ID: uint32(id), Role: status.Role.String(), Leader: s.Layout.Name(status.Leader), Preferred: s.Layout.BrokersOf(id)[0], Members: s.Layout.BrokersOf(id),
-		Term: status.Term, Commit: status.Commit, Applied: status.Applied.Index,
-		Last: status.Last.Index, LastTerm: status.Last.Term, Floor: status.Floor, Latency: loop.Latency(),
-	}
+	g := s.withPlacement(httpapi.Group{
+		ID: uint32(id), Role: status.Role.String(), Leader: s.Layout.Name(status.Leader),
+		Term: status.Term, Commit: status.Commit, Applied: status.Applied.Index, Last: status.Last.Index,
+	})
+	g.LastTerm, g.Floor, g.Latency = status.Last.Term, status.Floor, loop.Latency()
 	if status.Role == replicate.Leader {
 		for _, m := range node.Mirrors(nil) {
-			g.Mirrors = append(g.Mirrors, admin.Mirror{
+			g.Mirrors = append(g.Mirrors, httpapi.Mirror{
 				Name: s.Layout.Name(m.ID), Match: m.Match, Lag: lag(m.Match, status.Last.Index), Heard: m.Heard, Behind: m.NeedsSnapshot,
 			})
 		}
@@ -89,24 +80,19 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 }
 
 // lag returns the number of entries from index to target, or 0 if index is ahead.
-func lag(index, target uint64) uint64 {
-	if target <= index {
-		return 0
-	}
-	return target - index
-}
+func lag(index, target uint64) uint64 { return target - min(index, target) }
 
 // Cluster implements admin.Source.
-func (s *Source) Cluster() admin.Cluster {
-	v := admin.Cluster{Name: s.Name, AckQuorum: s.AckQuorum}
-	self := admin.Broker{Name: s.Name, Address: s.addressOf(s.Name), Up: s.Healthy() == nil, Since: s.Started, Alarm: s.Resources().Alarm}
+func (s *Source) Cluster() httpapi.Cluster {
+	v := httpapi.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum}
+	self := httpapi.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Resources().Alarm}
 	v.Brokers = append(v.Brokers, self)
 	if !s.isOpen.Load() {
 		return v
 	}
 	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
 	s.topology(func(state *topology.State) {
-		v.QueuesMoving, v.Name = len(state.Moving()), cmp.Or(state.ClusterName(), s.Name)
+		v.QueuesMoving, v.ClusterName = len(state.Moving()), cmp.Or(state.ClusterName(), s.Name)
 	})
 	members := s.Metadata.Members()
 	if members != nil {
@@ -121,20 +107,20 @@ func (s *Source) Cluster() admin.Cluster {
 			p.Since = s.Started // The peer has been down since this broker started.
 		}
 		number, state, leaves := memberOf(members, p.Name)
-		v.Brokers = append(v.Brokers, admin.Broker{
-			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Up: p.Up, Since: p.Since, DataLost: p.Wiped, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
+		v.Brokers = append(v.Brokers, httpapi.Broker{
+			Name: p.Name, Number: number, State: state, Leaves: leaves, Address: s.addressOf(p.Name), Running: p.Up, Since: p.Since, DataLost: p.Wiped, DeadLink: p.DeadLink, Detour: p.Detour, Alarm: p.Alarm,
 		})
 	}
 	var promotions []elect.Promotion
 	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions()
-	for _, p := range promotions {
-		shown := admin.Promotion{
+	for _, p := range slices.Backward(promotions) {
+		shown := httpapi.Promotion{
 			Group: uint32(p.Group), When: p.When, From: p.From, To: p.To, Term: p.Term,
-			Reason: p.Reason.String(), Clean: p.Clean, Leaderless: p.Leaderless,
+			Reason: p.Reason.String(), Clean: p.Clean, Leaderless: float64(p.Leaderless.Microseconds()) / 1000, Positions: []httpapi.Position{},
 		}
 		for _, at := range p.Positions {
-			shown.Positions = append(shown.Positions, admin.CandidatePosition{
-				Broker: at.Broker, Term: at.Position.Term, Index: at.Position.Index, Fenced: at.Fenced, Ineligible: at.Unfit,
+			shown.Positions = append(shown.Positions, httpapi.Position{
+				Broker: at.Broker, Term: at.Position.Term, Index: at.Position.Index, Promise: at.Fenced, Unfit: at.Unfit,
 			})
 		}
 		v.Promotions = append(v.Promotions, shown)
@@ -171,19 +157,19 @@ func (s *Source) Transfer(ctx context.Context, group uint32, to string) error {
 	w := s.Gateways.Get(entry.GroupID(group))
 	switch {
 	case w == nil:
-		return fmt.Errorf("%w: no group %d", admin.ErrNotFound, group)
+		return fmt.Errorf("%w: no group %d", httpapi.ErrNotFound, group)
 	case !slices.Contains(s.Layout.Names(), to):
-		return fmt.Errorf("%w: no broker %q; there are %q", admin.ErrRefused, to, s.Layout.Names())
+		return fmt.Errorf("%w: no broker %q; there are %q", httpapi.ErrRefused, to, s.Layout.Names())
 	case len(s.Layout.BrokersOf(w.Group)) == 1:
-		return fmt.Errorf("%w: %w", admin.ErrRefused, gateway.ErrOneCopy)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, gateway.ErrOneCopy)
 	case !s.Layout.HasCopy(to, w.Group):
-		return fmt.Errorf("%w: %s has no copy of group %d; %s do", admin.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
+		return fmt.Errorf("%w: %s has no copy of group %d; %s do", httpapi.ErrRefused, to, group, strings.Join(s.Layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
 	var refusal gateway.RemoteError
 	switch {
 	case errors.As(err, &refusal):
-		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	case err != nil:
 		return fmt.Errorf("%s did not take over group %d in time (last known leader: %s): %w", to, group, w.Leader(), err)
 	}
@@ -197,21 +183,21 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 		return err
 	}
 	if s.Membership == nil || name == s.Name || !slices.Contains(s.Layout.Names(), name) {
-		return fmt.Errorf("%w: there is no other broker %q", admin.ErrNotFound, name)
+		return fmt.Errorf("%w: there is no other broker %q", httpapi.ErrNotFound, name)
 	}
 	c := s.Membership
 	id := c.Incarnation(name)
 	switch {
 	case id == 0:
-		return fmt.Errorf("%w: %s can't be reached: start it first, with an empty data directory", admin.ErrRefused, name)
+		return fmt.Errorf("%w: %s can't be reached: start it first, with an empty data directory", httpapi.ErrRefused, name)
 	case !cluster.IsReplacement(id) && c.Trusted(name):
-		return fmt.Errorf("%w: %s has its data and takes part", admin.ErrRefused, name)
+		return fmt.Errorf("%w: %s has its data and takes part", httpapi.ErrRefused, name)
 	case !cluster.IsReplacement(id):
-		return fmt.Errorf("%w: %s has data of its own, or has only just started", admin.ErrRefused, name)
+		return fmt.Errorf("%w: %s has data of its own, or has only just started", httpapi.ErrRefused, name)
 	}
 	for g, w := range s.Gateways.All() {
 		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && s.Layout.HasCopy(name, g) {
-			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", admin.ErrRefused, g, name)
+			return fmt.Errorf("%w: group %d, which %s had a copy of, has no leader: start the brokers with its other copies first", httpapi.ErrRefused, g, name)
 		}
 	}
 	c.Replace(name, id)

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // Import implements admin.Importer.
-func (s *Source) Import(ctx context.Context, d *admin.Definitions, by string) (httpapi.Imported, error) {
+func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (httpapi.Imported, error) {
 	if err := s.notServing(); err != nil {
 		return httpapi.Imported{}, err
 	}
@@ -22,11 +21,11 @@ func (s *Source) Import(ctx context.Context, d *admin.Definitions, by string) (h
 	var full *amqp.Error
 	switch {
 	case errors.Is(err, definitions.ErrInvalid):
-		err = fmt.Errorf("%w: %s", admin.ErrInvalid, definitions.Reason(err))
+		err = fmt.Errorf("%w: %s", httpapi.ErrInvalid, definitions.Reason(err))
 	case errors.Is(err, definitions.ErrRefused):
-		err = fmt.Errorf("%w: %s", admin.ErrRefused, definitions.Reason(err))
+		err = fmt.Errorf("%w: %s", httpapi.ErrRefused, definitions.Reason(err))
 	case errors.As(err, &full):
-		err = fmt.Errorf("%w: %s", admin.ErrRefused, full.Text)
+		err = fmt.Errorf("%w: %s", httpapi.ErrRefused, full.Text)
 	case err != nil && ctx.Err() != nil:
 		err = fmt.Errorf("no majority of the brokers has stored the change yet, and it may take effect later: %w", context.Cause(ctx))
 	}

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -57,35 +57,35 @@ func (s *Source) MoveQueue(ctx context.Context, vhost, name string, group uint32
 	q, to := s.Metadata.Queue(vhost, name), entry.GroupID(group)
 	switch {
 	case q == nil:
-		return fmt.Errorf("%w: no queue %q in vhost %q", admin.ErrNotFound, name, vhost)
+		return fmt.Errorf("%w: no queue %q in vhost %q", httpapi.ErrNotFound, name, vhost)
 	case q.Group >= entry.Volatile:
-		return fmt.Errorf("%w: queue %q is in the memory of one broker", admin.ErrRefused, name)
+		return fmt.Errorf("%w: queue %q is in the memory of one broker", httpapi.ErrRefused, name)
 	case !slices.Contains(slices.Collect(s.Layout.QueueGroups()), to):
-		return fmt.Errorf("%w: %w", admin.ErrNotFound, cluster.ErrNoGroup)
+		return fmt.Errorf("%w: %w", httpapi.ErrNotFound, cluster.ErrNoGroup)
 	case q.Group == to:
 		return nil
 	case !q.Home().IsSettled():
-		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", admin.ErrRefused, name, q.Former, q.Group)
+		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", httpapi.ErrRefused, name, q.Former, q.Group)
 	}
 	moved, err := s.Metadata.MoveQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
 	case errors.Is(err, metadata.ErrNotNow), errors.Is(err, metadata.ErrNoMembers):
-		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	case err == nil && len(moved) == 0:
-		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", admin.ErrRefused, name)
+		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", httpapi.ErrRefused, name)
 	}
 	return err
 }
 
 // OpenCluster implements admin.Source.
-func (s *Source) OpenCluster(ctx context.Context, o admin.Opening) error {
+func (s *Source) OpenCluster(ctx context.Context, o httpapi.Opening) error {
 	if err := s.notServing(); err != nil {
 		return err
 	}
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
 	if err := s.OpenBackbone(ctx, o); err != nil {
-		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	return nil
 }
@@ -111,9 +111,9 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	})
 	switch {
 	case errors.Is(refusal, cluster.ErrNoMember), errors.Is(refusal, cluster.ErrNoGroup):
-		return fmt.Errorf("%w: %w", admin.ErrNotFound, refusal)
+		return fmt.Errorf("%w: %w", httpapi.ErrNotFound, refusal)
 	case refusal != nil, errors.Is(err, metadata.ErrNoMembers):
-		return fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("the brokers have not committed the change yet: %w", context.Cause(ctx))
 	}

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -28,47 +25,28 @@ func (s *Source) readable(user, vhost, name string) (q *topology.Queue, err erro
 	})
 	switch {
 	case refusal != nil:
-		return nil, fmt.Errorf("%w: %s", admin.ErrForbidden, refusal.Text)
+		return nil, fmt.Errorf("%w: %s", httpapi.ErrForbidden, refusal.Text)
 	case q == nil:
-		return nil, admin.ErrNotFound
+		return nil, httpapi.ErrNotFound
 	}
 	return q, nil
 }
 
 // Browse implements admin.Messages.
-func (s *Source) Browse(ctx context.Context, b admin.Browsing) (found admin.Browsed, err error) {
-	q, err := s.readable(b.User, b.Vhost, b.Queue)
+func (s *Source) Browse(ctx context.Context, user string, queue httpapi.QueueName, selected messages.Selection, count, payload int) ([]messages.Message, messages.Part, error) {
+	q, err := s.readable(user, queue.Vhost, queue.Name)
 	if err != nil {
-		return found, err
+		return nil, messages.Part{}, err
 	}
-	selection := messages.Selection{After: entry.MessageID(b.After), Match: b.Match}
-	list, part, err := s.Components.Messages.Browse(ctx, q, selection, b.Most, b.Payload)
-	if err != nil {
-		return found, messagesError(err)
-	}
-	found.Looked, found.Next = part.Looked, uint64(part.Next)
-	for i := range list {
-		m := &list[i]
-		one := admin.BrowsedMessage{
-			ID: uint64(m.ID), Unacked: m.Unacked, Redelivered: m.Redelivered, Deliveries: m.Deliveries,
-			Exchange: string(m.Exchange), RoutingKey: string(m.RoutingKey), Size: m.Size, Body: m.Body,
-		}
-		if m.CameAt > 0 {
-			one.Came = time.Unix(0, m.CameAt)
-		}
-		if err := one.Properties.Parse(m.Content.Properties); err != nil {
-			return found, fmt.Errorf("message %d: %w", m.ID, err)
-		}
-		found.Messages = append(found.Messages, one)
-	}
-	return found, nil
+	list, part, err := s.Messages.Browse(ctx, q, selected, count, payload)
+	return list, part, messagesError(err)
 }
 
 // MoveMessages implements admin.Messages. Like an AMQP client, the user needs permission to read
 // from the queue and to write to the default exchange. Package messages checks the exchange and the
 // key of each retried message.
-func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved admin.MovedMessages, err error) {
-	_, err = s.readable(m.User, m.Vhost, m.Queue)
+func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messages.Moved, err error) {
+	_, err = s.readable(m.User, m.Vhost, m.From)
 	if err == nil {
 		err = s.knowsNew()
 	}
@@ -83,27 +61,18 @@ func (s *Source) MoveMessages(ctx context.Context, m admin.MessageMove) (moved a
 	})
 	switch {
 	case refusal != nil:
-		return moved, fmt.Errorf("%w: %s", admin.ErrForbidden, refusal.Text)
-	case m.To == m.Queue:
-		return moved, fmt.Errorf("%w: the messages are in queue '%s' already", admin.ErrInvalid, m.To)
+		return moved, fmt.Errorf("%w: %s", httpapi.ErrForbidden, refusal.Text)
+	case m.To == m.From:
+		return moved, fmt.Errorf("%w: the messages are in queue '%s' already", httpapi.ErrInvalid, m.To)
 	}
-	move := messages.Move{
-		User: m.User, Vhost: m.Vhost, From: m.Queue, To: m.To,
-		Selection: messages.Selection{After: entry.MessageID(m.After), Match: m.Match}, Until: entry.MessageID(m.Until),
-	}
-	for _, id := range slices.Sorted(slices.Values(m.IDs)) {
-		move.IDs = append(move.IDs, entry.MessageID(id))
-	}
-	done, err := s.Components.Messages.Move(ctx, move)
-	return admin.MovedMessages{
-		Moved: done.Moved, Homeless: done.Homeless, Refused: done.Refused, Looked: done.Looked, Next: uint64(done.Next), Until: uint64(done.Until),
-	}, messagesError(err)
+	moved, err = s.Messages.Move(ctx, m)
+	return moved, messagesError(err)
 }
 
 // messagesError maps errors of package messages to errors of package admin.
 func messagesError(err error) error {
 	for _, known := range []struct{ from, to error }{
-		{messages.ErrNotFound, admin.ErrNotFound}, {messages.ErrRefused, admin.ErrRefused}, {messages.ErrForbidden, admin.ErrForbidden},
+		{messages.ErrNotFound, httpapi.ErrNotFound}, {messages.ErrRefused, httpapi.ErrRefused}, {messages.ErrForbidden, httpapi.ErrForbidden},
 	} {
 		if errors.Is(err, known.from) {
 			return fmt.Errorf("%w: %s", known.to, err.Error()[len(known.from.Error())+len(": "):])

@@ -7,21 +7,20 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // Queues returns the queues unsorted. Sorting under the topology's lock would block changes, and
 // the publishers that wait behind them.
-func (s *Source) Queues() []admin.Queue {
-	var records []*topology.Queue
-	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
+func (s *Source) Queues() []httpapi.Queue {
+	records := read(s, (*topology.State).UnsortedQueues)
 	if s.IsReady() {
 		s.Counters.Totals.KeepOnly(records)
 	}
@@ -29,9 +28,8 @@ func (s *Source) Queues() []admin.Queue {
 }
 
 // LedQueues implements admin.Source.
-func (s *Source) LedQueues() []admin.Queue {
-	var records []*topology.Queue
-	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
+func (s *Source) LedQueues() []httpapi.Queue {
+	records := read(s, (*topology.State).UnsortedQueues)
 	leads := make(map[entry.GroupID]bool)
 	records = slices.DeleteFunc(amqpserver.WithoutReplyQueues(records), func(q *topology.Queue) bool {
 		if _, known := leads[q.Group]; !known {
@@ -48,10 +46,10 @@ func (s *Source) LedQueues() []admin.Queue {
 // queueNames caches the sorted queue names for one version of the topology.
 type queueNames struct {
 	version uint64
-	list    []admin.QueueName
+	list    []httpapi.QueueName
 }
 
-func (s *Source) QueueNames() []admin.QueueName {
+func (s *Source) QueueNames() []httpapi.QueueName {
 	if !s.isOpen.Load() {
 		return nil
 	}
@@ -59,21 +57,18 @@ func (s *Source) QueueNames() []admin.QueueName {
 	if known := s.names.Load(); known != nil && known.version == version {
 		return known.list
 	}
-	var records []*topology.Queue
-	s.topology(func(state *topology.State) { records = state.UnsortedQueues() })
+	records := read(s, (*topology.State).UnsortedQueues)
 	records = amqpserver.WithoutReplyQueues(records)
-	names := &queueNames{version, make([]admin.QueueName, len(records))}
+	names := &queueNames{version, make([]httpapi.QueueName, len(records))}
 	for i, q := range records {
-		names.list[i] = admin.QueueName{Vhost: q.Vhost, Name: q.Name}
+		names.list[i] = httpapi.QueueName{Vhost: q.Vhost, Name: q.Name}
 	}
-	slices.SortFunc(names.list, func(a, b admin.QueueName) int {
-		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(names.list, httpapi.QueueName.Compare)
 	s.names.Store(names)
 	return names.list
 }
 
-func (s *Source) Describe(names []admin.QueueName) []admin.Queue {
+func (s *Source) Describe(names []httpapi.QueueName) []httpapi.Queue {
 	records := make([]*topology.Queue, 0, len(names))
 	s.topology(func(state *topology.State) {
 		for _, q := range names {
@@ -85,20 +80,20 @@ func (s *Source) Describe(names []admin.QueueName) []admin.Queue {
 	return s.describe(records)
 }
 
-func (s *Source) Queue(vhost, name string) (admin.Queue, []admin.Consumer, error) {
+func (s *Source) Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, error) {
 	var record *topology.Queue
 	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
 	if record == nil {
-		return admin.Queue{}, nil, admin.ErrNotFound
+		return httpapi.Queue{}, nil, httpapi.ErrNotFound
 	}
-	var consumers []admin.Consumer
+	var consumers []httpapi.Consumer
 	if s.IsReady() {
 		consumers = s.server.ConsumersOf(record.ID)
 	}
 	return s.describe([]*topology.Queue{record})[0], consumers, nil
 }
 
-func (s *Source) Holders(vhost, name string) []admin.Holder {
+func (s *Source) Holders(vhost, name string) []httpapi.Holder {
 	var record *topology.Queue
 	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
 	if record == nil || !s.IsReady() {
@@ -108,7 +103,7 @@ func (s *Source) Holders(vhost, name string) []admin.Holder {
 }
 
 // describe returns the queues with their counts. The totals carry over leader changes.
-func (s *Source) describe(records []*topology.Queue) []admin.Queue {
+func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Living())
 		for i, q := range ids {
@@ -119,11 +114,11 @@ func (s *Source) describe(records []*topology.Queue) []admin.Queue {
 }
 
 // describeWith is like describe. It calls count once per group, concurrently.
-func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []admin.Queue {
+func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []httpapi.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
 	}
-	queues := make([]admin.Queue, len(records))
+	queues := make([]httpapi.Queue, len(records))
 	byGroup := make(map[entry.GroupID][]int)
 	var owners map[string]string
 	for i, q := range records {
@@ -131,10 +126,15 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			owners = s.server.ConnectionNames()
 		}
 		byGroup[q.Group] = append(byGroup[q.Group], i)
-		queues[i] = admin.Queue{
+		queues[i] = httpapi.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
-			Arguments: q.Arguments, Applied: policiesOf(q.Policies()), Type: q.Type, AckQuorum: q.AckQuorum, Group: uint32(q.Group),
-			Owner: cmp.Or(owners[q.Owner], q.Owner), // A connection at another broker is shown by its id.
+			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum, Group: uint32(q.Group),
+		}
+		if applied := q.Policies(); applied != nil {
+			queues[i].Policy, queues[i].Operator, queues[i].Effective = httpapi.OrNull(applied.Policy), httpapi.OrNull(applied.Operator), applied.Definition
+		}
+		if q.Owner != "" { // A connection at another broker is shown by its id.
+			queues[i].Owner = &httpapi.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
 		}
 	}
 	living := s.Living()
@@ -154,9 +154,8 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			for i, c := range counts {
 				q := &queues[places[i]]
 				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
-				q.Ready, q.Unacked, q.Consumers = c.Ready, c.Unacked, c.Consumers
-				q.ReadyBytes, q.UnackedBytes = splitBytes(c)
-				q.Oldest = older(q.Oldest, c.Oldest)
+				q.Consumers = c.Consumers
+				addMessages(q, &c)
 				q.Counters = figures.Counters{
 					Publish: c.Published, Confirm: c.Published, Deliver: c.Delivered, DeliverNoAck: c.DeliveredNoAck,
 					Redeliver: c.Redelivered, Get: c.Got, GetNoAck: c.GotNoAck, Ack: c.Acked,
@@ -170,7 +169,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 }
 
 // addLeft adds the messages that moving queues still have in their former groups.
-func (s *Source) addLeft(records []*topology.Queue, queues []admin.Queue) {
+func (s *Source) addLeft(records []*topology.Queue, queues []httpapi.Queue) {
 	places := make(map[entry.GroupID][]int)
 	for i, q := range records {
 		if q.Former != 0 {
@@ -185,20 +184,22 @@ func (s *Source) addLeft(records []*topology.Queue, queues []admin.Queue) {
 		}
 		counts, _ := s.counts(id, ids, living)
 		for i, c := range counts {
-			q := &queues[in[i]]
-			ready, unacked := splitBytes(c)
-			q.Ready, q.Unacked, q.ReadyBytes, q.UnackedBytes = q.Ready+c.Ready, q.Unacked+c.Unacked, q.ReadyBytes+ready, q.UnackedBytes+unacked
-			q.Oldest = older(q.Oldest, c.Oldest)
+			addMessages(&queues[in[i]], &c)
 		}
 	}
 }
 
-// older returns the earlier of t and other, which is in Unix nanoseconds. It ignores zero values.
-func older(t time.Time, other int64) time.Time {
-	if at := time.Unix(0, other); other > 0 && (t.IsZero() || at.Before(t)) {
-		return at
+// addMessages adds the messages that a group has counted to a queue. It divides their bytes in
+// proportion to the ready and unacked counts, because their sizes are not tracked separately.
+func addMessages(q *httpapi.Queue, c *gateway.QueueCounts) {
+	if all := c.Ready + c.Unacked; all > 0 {
+		readyBytes := uint64(float64(c.Bytes) * float64(c.Ready) / float64(all))
+		q.Ready, q.BytesReady = q.Ready+c.Ready, q.BytesReady+readyBytes
+		q.Unacked, q.BytesUnacked = q.Unacked+c.Unacked, q.BytesUnacked+c.Bytes-readyBytes
 	}
-	return t
+	if at := time.Unix(0, c.Oldest); c.Oldest > 0 && (q.Oldest.IsZero() || at.Before(q.Oldest)) {
+		q.Oldest = at
+	}
 }
 
 // home returns a group's current or last known leader, and the brokers that have a copy.
@@ -275,14 +276,4 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*qu
 		return make([]gateway.QueueCounts, len(ids)), 0
 	}
 	return own.counts, own.term
-}
-
-// splitBytes divides a queue's bytes in proportion to its ready and unacked counts, because their
-// sizes are not tracked separately.
-func splitBytes(c gateway.QueueCounts) (ready, unacked uint64) {
-	if c.Ready+c.Unacked == 0 {
-		return 0, 0
-	}
-	ready = uint64(float64(c.Bytes) * float64(c.Ready) / float64(c.Ready+c.Unacked))
-	return ready, c.Bytes - ready
 }

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -22,24 +22,25 @@ func (s *Source) orderNew(ctx context.Context, makes bool, ops []byte) error {
 	return s.order(ctx, makes, ops, nil)
 }
 
-func (s *Source) Limits() (limits []admin.Limits) {
+func (s *Source) Limits() map[topology.LimitOf]httpapi.Limits {
+	limits := make(map[topology.LimitOf]httpapi.Limits)
 	s.topology(func(state *topology.State) {
 		for _, of := range state.Limited() {
-			limits = append(limits, admin.Limits{Of: admin.LimitOf(of), Most: maps.Clone(state.LimitsOf(of))})
+			limits[of] = httpapi.Limits(maps.Clone(state.LimitsOf(of)))
 		}
 	})
 	return limits
 }
 
-func (s *Source) PutLimits(ctx context.Context, of admin.LimitOf, most map[string]*int64) error {
+func (s *Source) PutLimits(ctx context.Context, of topology.LimitOf, most map[string]*int64) error {
 	ops, known := raftgroup.TakeOps(), true
 	s.topology(func(state *topology.State) {
-		there := state.LimitsOf(topology.LimitOf(of))
+		there := state.LimitsOf(of)
 		for _, name := range slices.Sorted(maps.Keys(most)) {
 			if value := most[name]; value != nil {
-				ops = topology.AppendPutLimit(ops, topology.LimitOf(of), name, *value)
+				ops = topology.AppendPutLimit(ops, of, name, *value)
 			} else if _, is := there[name]; is {
-				ops = topology.AppendDeleteLimit(ops, topology.LimitOf(of), name)
+				ops = topology.AppendDeleteLimit(ops, of, name)
 			}
 		}
 		if _, is := state.Vhost(of.Name); !of.User {
@@ -53,26 +54,12 @@ func (s *Source) PutLimits(ctx context.Context, of admin.LimitOf, most map[strin
 	}
 	raftgroup.GiveOps(ops)
 	if !known {
-		return admin.ErrNotFound
+		return httpapi.ErrNotFound
 	}
 	return nil
 }
 
-func (s *Source) Parameters() (parameters []admin.Parameter) {
-	s.topology(func(state *topology.State) {
-		for _, p := range state.Parameters() {
-			parameters = append(parameters, admin.Parameter(p))
-		}
-	})
-	return parameters
-}
-
-func (s *Source) CheckParameter(p admin.Parameter) error {
-	if problem := topology.CheckParameter(topology.Parameter(p)); problem != "" {
-		return fmt.Errorf("%w: parameter %q: %s", admin.ErrInvalid, p.Name, problem)
-	}
-	return s.knowsNew()
-}
+func (s *Source) Parameters() []topology.Parameter { return read(s, (*topology.State).Parameters) }
 
 // knowsNew returns errOldRelease below format level 1.
 func (s *Source) knowsNew() error {
@@ -82,50 +69,37 @@ func (s *Source) knowsNew() error {
 	return nil
 }
 
-func (s *Source) PutParameter(ctx context.Context, p admin.Parameter) (created bool, err error) {
-	if err := s.CheckParameter(p); err != nil {
-		return false, err
+func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
+	if problem := topology.CheckParameter(p); problem != "" {
+		return false, fmt.Errorf("%w: parameter %q: %s", httpapi.ErrInvalid, p.Name, problem)
 	}
-	exists := slices.ContainsFunc(s.Parameters(), func(old admin.Parameter) bool {
+	exists := slices.ContainsFunc(s.Parameters(), func(old topology.Parameter) bool {
 		return old.Vhost == p.Vhost && old.Component == p.Component && old.Name == p.Name
 	})
-	err = s.orderNew(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), topology.Parameter(p)))
+	err = s.orderNew(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p))
 	if err == nil && p.Component != "" {
 		s.Metadata.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
 	return !exists, err
 }
 
-func (s *Source) DeleteParameter(ctx context.Context, p admin.Parameter) error {
+func (s *Source) DeleteParameter(ctx context.Context, p topology.Parameter) error {
 	p.Value = ""
-	return s.orderNew(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), topology.Parameter(p)))
+	return s.orderNew(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), p))
 }
 
-func (s *Source) TopicPermissions() (permissions []admin.TopicPermission) {
-	s.topology(func(state *topology.State) {
-		for _, p := range state.TopicPermissions() {
-			permissions = append(permissions, admin.TopicPermission(p))
-		}
-	})
-	return permissions
+func (s *Source) TopicPermissions() []topology.TopicPermission {
+	return read(s, (*topology.State).TopicPermissions)
 }
 
-func (s *Source) CheckTopicPermission(p admin.TopicPermission) error {
-	wanted := topology.TopicPermission(p)
-	if problem := topology.CheckTopicPermission(&wanted); problem != "" {
-		return fmt.Errorf("%w: %s", admin.ErrInvalid, problem)
+func (s *Source) PutTopicPermission(ctx context.Context, p topology.TopicPermission) (created bool, err error) {
+	if problem := topology.CheckTopicPermission(&p); problem != "" {
+		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, problem)
 	}
-	return s.knowsNew()
-}
-
-func (s *Source) PutTopicPermission(ctx context.Context, p admin.TopicPermission) (created bool, err error) {
-	if err := s.CheckTopicPermission(p); err != nil {
-		return false, err
-	}
-	exists := slices.ContainsFunc(s.TopicPermissions(), func(old admin.TopicPermission) bool {
+	exists := slices.ContainsFunc(s.TopicPermissions(), func(old topology.TopicPermission) bool {
 		return old.User == p.User && old.Vhost == p.Vhost && old.Exchange == p.Exchange
 	})
-	err = s.orderNew(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), topology.TopicPermission(p)))
+	err = s.orderNew(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), p))
 	return !exists, err
 }
 

@@ -38,7 +38,10 @@ func (s *Source) EndSessions(ctx context.Context, user string) error {
 	if s.Metadata.FormatLevel() < topology.SessionEpochLevel {
 		return nil
 	}
-	var epoch uint64
-	s.topology(func(state *topology.State) { epoch = state.SessionEpoch(user) })
-	return s.order(ctx, false, topology.AppendRaiseSessionEpoch(raftgroup.TakeOps(), user, epoch+1), nil)
+	return s.order(ctx, false, topology.AppendRaiseSessionEpoch(raftgroup.TakeOps(), user, s.SessionEpoch(user)+1), nil)
+}
+
+// SessionEpoch implements admin.Authenticator.
+func (s *Source) SessionEpoch(user string) uint64 {
+	return read(s, func(state *topology.State) uint64 { return state.SessionEpoch(user) })
 }

@@ -5,32 +5,34 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Shares implements admin.Source. It asks the leaders of all groups at once.
-func (s *Source) Shares() admin.Shares {
-	shares := admin.Shares{Brokers: make(map[string]admin.Share)}
+// ClusterWithShares implements admin.Source. It asks the leaders of all groups at once.
+func (s *Source) ClusterWithShares() httpapi.Cluster {
+	v := s.Cluster()
 	if !s.isOpen.Load() {
-		return shares
+		return v
 	}
 	members := s.Layout.Members()
 	reaches := func(uint64) bool { return true }
 	if s.Membership != nil {
 		reaches = s.Membership.Reaches
 	}
-	then, moves := cluster.Ahead(members, reaches)
-	shares.Moves = moves
+	then, steps := cluster.Ahead(members, reaches)
+	v.MovesLeft = steps
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		if b.State == topology.Removed {
+		at := slices.IndexFunc(v.Brokers, func(shown httpapi.Broker) bool { return shown.Name == b.Name })
+		if at < 0 || b.State == topology.Removed {
 			continue
 		}
-		share := admin.Share{Copies: copiesOn(members, b.Number), CopiesAhead: copiesOn(then, b.Number), MayStop: true}
+		share := &v.Brokers[at]
+		share.Copies, share.CopiesAhead, share.MayStop = copiesOn(members, b.Number), copiesOn(then, b.Number), true
 		for g, p := range members.Groups {
 			if leaders[g] == b.Name {
 				share.Leads++
@@ -39,9 +41,8 @@ func (s *Source) Shares() admin.Shares {
 				share.MayStop = false
 			}
 		}
-		shares.Brokers[b.Name] = share
 	}
-	return shares
+	return v
 }
 
 // needed returns each group's leader, and the brokers that the group can't do without. A group's
@@ -91,26 +92,32 @@ func copiesOn(m *topology.Members, number uint64) (copies int) {
 	return copies
 }
 
-// moveOf returns the brokers that are giving up their copy of a group, and those getting one.
-func (s *Source) moveOf(g entry.GroupID) (from, to []string) {
-	members := s.Layout.Members()
-	if int(g) >= len(members.Groups) || len(members.Groups[g].Before) == 0 {
-		return nil, nil
+// withPlacement adds the brokers that have a copy of the group, and those that gain or lose one.
+func (s *Source) withPlacement(group httpapi.Group) httpapi.ClusterGroup {
+	id, members := entry.GroupID(group.ID), s.Layout.Members()
+	brokers := s.Layout.BrokersOf(id)
+	g := httpapi.ClusterGroup{Group: group, Kind: "queues", Preferred: brokers[0], Members: brokers}
+	if id == entry.Topology {
+		g.Kind = "topology"
 	}
-	p := members.Groups[g]
+	if int(id) >= len(members.Groups) {
+		return g
+	}
+	p, change := members.Groups[id], httpapi.Move{From: []string{}, To: []string{}}
+	g.Fixed = p.Fixed
+	if len(p.Before) == 0 {
+		return g
+	}
 	for _, number := range p.Copies() {
 		switch name := members.Member(number).Name; {
 		case !slices.Contains(p.Brokers, number):
-			from = append(from, name)
+			change.From = append(change.From, name)
 		case !slices.Contains(p.Before, number):
-			to = append(to, name)
+			change.To = append(change.To, name)
 		}
 	}
-	return from, to
-}
-
-// isFixed reports whether an operator has chosen the brokers of a group.
-func (s *Source) isFixed(g entry.GroupID) bool {
-	members := s.Layout.Members()
-	return int(g) < len(members.Groups) && members.Groups[g].Fixed
+	if len(change.From)+len(change.To) > 0 {
+		g.Moves = &change
+	}
+	return g
 }

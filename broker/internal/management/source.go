@@ -19,13 +19,12 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/log"
-
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/machine"
 	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 // answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If
@@ -40,7 +39,7 @@ type Config struct {
 	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
-	Listeners []admin.Listener
+	Listeners []httpapi.Listener
 	// Resources returns the current memory and disk usage.
 	Resources func() Resources
 	Store     *log.Log
@@ -59,7 +58,7 @@ type Config struct {
 	CertificateEnds func() time.Time
 	// OpenBackbone lets other brokers join a standalone broker. It is called while clients are
 	// served.
-	OpenBackbone func(context.Context, admin.Opening) error
+	OpenBackbone func(context.Context, httpapi.Opening) error
 	// Context ends when the broker stops.
 	Context context.Context
 }
@@ -119,7 +118,7 @@ func (s *Source) Serve(server *amqpserver.Server) {
 // Opened implements admin.Authenticator.
 func (s *Source) Opened() error {
 	if !s.isOpen.Load() {
-		return fmt.Errorf("%w: %w", admin.ErrNotReady, cmp.Or(s.Readiness(), errStarting))
+		return fmt.Errorf("%w: %w", httpapi.ErrNotReady, cmp.Or(s.Readiness(), errStarting))
 	}
 	return nil
 }
@@ -131,7 +130,7 @@ func (s *Source) Authenticate(ctx context.Context, user, password string, remote
 	}
 	err := s.Metadata.Authenticate(ctx, user, password, remote)
 	if err != nil && s.notServing() != nil { // This broker's copy of the users may be outdated.
-		return fmt.Errorf("%w: %w", admin.ErrNotReady, cmp.Or(s.notServing(), err))
+		return fmt.Errorf("%w: %w", httpapi.ErrNotReady, cmp.Or(s.notServing(), err))
 	}
 	return err
 }
@@ -156,24 +155,24 @@ func (s *Source) Ready() error {
 	return s.Readiness()
 }
 
-func (s *Source) Node() admin.Node {
+func (s *Source) Node() httpapi.Node {
 	r := s.Resources()
-	node := admin.Node{
+	node := httpapi.Node{
 		Name: s.Name, Started: s.Started, DataDirectory: s.Data, Listeners: s.Listeners,
 		MemoryUsed: r.MemoryUsed, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
 		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
-		SocketsMax: s.MaxConnections, CertificateEnds: s.CertificateEnds(),
+		SocketsTotal: s.MaxConnections, CertificateEnds: s.CertificateEnds(),
 	}
 	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
-		node.FilesOpen = len(open)
+		node.FilesUsed = len(open)
 	}
-	node.FilesMax = int(machine.FileLimit())
+	node.FilesTotal = int(machine.FileLimit())
 	return node
 }
 
-func (s *Source) Log() admin.LogStats {
+func (s *Source) Log() httpapi.Log {
 	stats := s.Store.Stats()
-	return admin.LogStats{
+	return httpapi.Log{
 		DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions,
 	}
 }
@@ -184,14 +183,21 @@ func (s *Source) topology(f func(*topology.State)) {
 	}
 }
 
-func (s *Source) Exchanges() (exchanges []admin.Exchange) {
+// read returns the result of get, or the zero value while the broker starts.
+func read[T any](s *Source, get func(*topology.State) T) (result T) {
+	s.topology(func(state *topology.State) { result = get(state) })
+	return result
+}
+
+func (s *Source) Exchanges() (exchanges []httpapi.Exchange) {
 	s.topology(func(state *topology.State) {
 		for _, v := range state.Vhosts() {
 			for _, x := range state.Exchanges(v.Name) {
-				exchanges = append(exchanges, admin.Exchange{
-					Vhost: x.Vhost, Name: x.Name, Kind: x.Kind, Durable: x.Durable,
-					AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments, Applied: policiesOf(state.ExchangePolicies(x.Vhost, x.Name)),
-				})
+				shown := httpapi.Exchange{Vhost: x.Vhost, Name: x.Name, Type: x.Kind, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments}
+				if applied := state.ExchangePolicies(x.Vhost, x.Name); applied != nil {
+					shown.Policy = httpapi.OrNull(applied.Policy)
+				}
+				exchanges = append(exchanges, shown)
 			}
 		}
 	})

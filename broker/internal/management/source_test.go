@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -54,12 +54,12 @@ func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
 		want  error
 	}{
 		{"a permission", foundPermission("u", "/"), nil},
-		{"an unknown user's permission", foundPermission("nobody", "/"), admin.ErrNotFound},
-		{"a permission in an unknown vhost", foundPermission("u", "nowhere"), admin.ErrNotFound},
+		{"an unknown user's permission", foundPermission("nobody", "/"), httpapi.ErrNotFound},
+		{"a permission in an unknown vhost", foundPermission("u", "nowhere"), httpapi.ErrNotFound},
 		{"a deleted user", foundDeleted("nobody"), nil},
-		{"the last administrator", foundDeleted("guest"), admin.ErrRefused},
+		{"the last administrator", foundDeleted("guest"), httpapi.ErrRefused},
 		{"a changed user", foundUser(&topology.User{Name: "u"}), nil},
-		{"the last administrator's tags", foundUser(&topology.User{Name: "guest"}), admin.ErrRefused},
+		{"the last administrator's tags", foundUser(&topology.User{Name: "guest"}), httpapi.ErrRefused},
 		{"no function to derive the result", nil, nil},
 	} {
 		if err := s.failure(nil, c.found); !errors.Is(err, c.want) || c.want == nil && err != nil {

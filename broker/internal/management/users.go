@@ -6,36 +6,29 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // errLastAdministrator is returned for a change that would leave no administrator to undo it.
 var errLastAdministrator = errors.New("nobody would be left who may manage users: this is the last administrator with a password")
 
-func describeUser(state *topology.State, u *topology.User) admin.User {
-	return admin.User{
-		Name: u.Name, PasswordHash: slices.Clone(u.PasswordHash), Hashing: string(u.Hashing), Tags: slices.Clone(u.Tags), Limits: state.LimitsOf(topology.LimitOf{User: true, Name: u.Name}),
-		SessionEpoch: state.SessionEpoch(u.Name),
-	}
-}
-
-func (s *Source) Users() (users []admin.User) {
+func (s *Source) Users() (users []topology.User) {
 	s.topology(func(state *topology.State) {
 		for _, u := range state.Users() {
-			users = append(users, describeUser(state, u))
+			users = append(users, *u)
 		}
 	})
 	return users
 }
 
-func (s *Source) User(name string) (found admin.User, ok bool) {
+func (s *Source) User(name string) (found topology.User, ok bool) {
 	s.topology(func(state *topology.State) {
 		if u := state.User(name); u != nil {
-			found, ok = describeUser(state, u), true
+			found, ok = *u, true
 		}
 	})
 	return found, ok
@@ -46,25 +39,9 @@ func (s *Source) MayEnter(user, vhost string) (may bool) {
 	return may
 }
 
-func (s *Source) Permissions() (permissions []admin.Permission) {
-	s.topology(func(state *topology.State) {
-		for _, p := range state.Permissions() {
-			permissions = append(permissions, admin.Permission(p))
-		}
-	})
-	return permissions
-}
+func (s *Source) Permissions() []topology.Permission { return read(s, (*topology.State).Permissions) }
 
-func (s *Source) Vhosts() (vhosts []admin.Vhost) {
-	s.topology(func(state *topology.State) {
-		for _, v := range state.Vhosts() {
-			vhosts = append(vhosts, admin.Vhost{
-				Name: v.Name, Description: v.Description, Tags: slices.Clone(v.Tags), DefaultQueueType: v.DefaultQueueType,
-			})
-		}
-	})
-	return vhosts
-}
+func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
 // order proposes ops to the topology, and returns the error of the first op. Set makes if the ops
 // create an object, so that the topology's size limit applies. If the ops were applied but their
@@ -83,7 +60,7 @@ func (s *Source) order(ctx context.Context, makes bool, ops []byte, found func(*
 	results, err := propose(ctx, ops)
 	var full *amqp.Error
 	if errors.As(err, &full) {
-		return fmt.Errorf("%w: %s", admin.ErrRefused, full.Text)
+		return fmt.Errorf("%w: %s", httpapi.ErrRefused, full.Text)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -105,28 +82,24 @@ func (s *Source) failure(results []topology.OpResult, found func(*topology.State
 	}
 	switch r.Code {
 	case topology.Missing, topology.NoUser, topology.NoVhost:
-		return admin.ErrNotFound
+		return httpapi.ErrNotFound
 	case topology.Refused:
-		return fmt.Errorf("%w: %w", admin.ErrRefused, errLastAdministrator)
+		return fmt.Errorf("%w: %w", httpapi.ErrRefused, errLastAdministrator)
 	case topology.Invalid:
-		return fmt.Errorf("%w: %q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm", admin.ErrInvalid, r.Name)
+		return fmt.Errorf("%w: %q: names have up to 255 bytes, and a password hash must be a salt followed by a hash of its algorithm", httpapi.ErrInvalid, r.Name)
 	default:
 		return nil
 	}
 }
 
-func (s *Source) PutUser(ctx context.Context, u admin.User) (created bool, err error) {
-	if u.Password != nil && *u.Password != "" { // An empty password never works, so treat it as none.
-		u.PasswordHash, u.Hashing = metadata.HashPassword(*u.Password), ""
-	}
+func (s *Source) PutUser(ctx context.Context, u topology.User) (created bool, err error) {
 	_, exists := s.User(u.Name)
-	made := topology.User{Name: u.Name, PasswordHash: u.PasswordHash, Hashing: topology.Hashing(u.Hashing), Tags: u.Tags}
-	if made.Hashing != topology.SHA256 {
+	if u.Hashing != topology.SHA256 {
 		if err := s.knowsNew(); err != nil {
 			return false, err
 		}
 	}
-	err = s.order(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), made), foundUser(&made))
+	err = s.order(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), u), foundUser(&u))
 	return !exists, err
 }
 
@@ -169,16 +142,15 @@ func foundPermission(user, vhost string) func(*topology.State) topology.OpResult
 	}
 }
 
-func (s *Source) PutPermission(ctx context.Context, p admin.Permission) (created bool, err error) {
-	wanted := topology.Permission(p)
-	if problem := topology.CheckPermission(&wanted); problem != "" {
-		return false, fmt.Errorf("%w: %s", admin.ErrInvalid, problem)
+func (s *Source) PutPermission(ctx context.Context, p topology.Permission) (created bool, err error) {
+	if problem := topology.CheckPermission(&p); problem != "" {
+		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, problem)
 	}
 	if s.Metadata.FormatLevel() < 1 && slices.ContainsFunc([]string{p.Configure, p.Write, p.Read}, topology.HasLookahead) {
 		return false, errOldRelease
 	}
 	exists := s.MayEnter(p.User, p.Vhost)
-	err = s.order(ctx, !exists, topology.AppendPutPermission(raftgroup.TakeOps(), wanted), foundPermission(p.User, p.Vhost))
+	err = s.order(ctx, !exists, topology.AppendPutPermission(raftgroup.TakeOps(), p), foundPermission(p.User, p.Vhost))
 	return !exists, err
 }
 
@@ -186,10 +158,10 @@ func (s *Source) DeletePermission(ctx context.Context, user, vhost string) error
 	return s.order(ctx, false, topology.AppendDeletePermission(raftgroup.TakeOps(), user, vhost), nil)
 }
 
-func (s *Source) PutVhost(ctx context.Context, v admin.Vhost, creator string) (created bool, err error) {
+func (s *Source) PutVhost(ctx context.Context, v topology.Vhost, creator string) (created bool, err error) {
 	exists := false
 	s.topology(func(state *topology.State) { _, exists = state.Vhost(v.Name) })
-	ops := topology.AppendPutVhost(raftgroup.TakeOps(), topology.Vhost(v))
+	ops := topology.AppendPutVhost(raftgroup.TakeOps(), v)
 	if !exists && creator != "" {
 		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}

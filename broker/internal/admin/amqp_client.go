@@ -8,12 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"reflect"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 // Requests that change queues, exchanges and bindings, or that publish or get messages, run over an
@@ -80,7 +81,7 @@ func (s *Server) alarm() string {
 func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) error {
 	user := viewerOf(r).name
 	if user == "" { // The AMQP side would count this as a wrong password.
-		return fmt.Errorf("%w: this needs a user with permissions in the virtual host: the data directory's token has none", ErrForbidden)
+		return fmt.Errorf("%w: this needs a user with permissions in the virtual host: the data directory's token has none", httpapi.ErrForbidden)
 	}
 	socket, err := s.config.Source.Connect(remoteAddr(r), user)
 	if err != nil {
@@ -105,7 +106,7 @@ func (s *Server) overAMQP(ctx context.Context, r *http.Request, vhost string, do
 	if err == nil || errors.As(err, &refusal) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrInvalid, err) // AMQP can't encode the request, such as a name of 256 bytes.
+	return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err) // AMQP can't encode the request, such as a name of 256 bytes.
 }
 
 // created responds with 201, or with 204 if the object already existed.
@@ -131,20 +132,21 @@ func (a *arguments) UnmarshalJSON(text []byte) error {
 		}
 		return errors.New("arguments, headers and definitions: want an object")
 	}
-	*a = arguments(tableOf(table))
+	*a = arguments(tableOf[amqp.Table](table))
 	return nil
 }
 
-func tableOf(table map[string]any) amqp.Table {
-	out := make(amqp.Table, len(table))
+// tableOf copies a table from JSON or from the broker. All nested tables get the type T, because
+// amqp091-go and the broker's codec each accept only their own type.
+func tableOf[T ~map[string]any](table map[string]any) T {
+	out := make(T, len(table))
 	for name, value := range table {
-		out[name] = fieldOf(value)
+		out[name] = fieldOf[T](value)
 	}
 	return out
 }
 
-// fieldOf converts a value from JSON or from the broker's tables to a type that amqp091-go accepts.
-func fieldOf(value any) any {
+func fieldOf[T ~map[string]any](value any) any {
 	switch value := value.(type) {
 	case json.Number:
 		if n, err := value.Int64(); err == nil {
@@ -157,17 +159,15 @@ func fieldOf(value any) any {
 	}
 	switch v := reflect.ValueOf(value); v.Kind() {
 	case reflect.Map:
-		return tableOf(maps.Collect(func(yield func(string, any) bool) {
-			for key, value := range v.Seq2() {
-				if !yield(fmt.Sprint(key), value.Interface()) {
-					return
-				}
-			}
-		}))
+		out := make(T, v.Len())
+		for name, inner := range v.Seq2() {
+			out[name.String()] = fieldOf[T](inner.Interface())
+		}
+		return out
 	case reflect.Slice:
 		list := make([]any, v.Len())
 		for i := range list {
-			list[i] = fieldOf(v.Index(i).Interface())
+			list[i] = fieldOf[T](v.Index(i).Interface())
 		}
 		return list
 	}

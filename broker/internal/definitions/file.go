@@ -1,0 +1,95 @@
+package definitions
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// File holds the objects to import.
+type File struct {
+	Vhosts           []Defined[Vhost]
+	Users            []Defined[User]
+	Permissions      []Defined[topology.Permission]
+	TopicPermissions []Defined[topology.TopicPermission]
+	Policies         []Defined[topology.Policy]
+	Limits           []Defined[Limits]
+	Parameters       []Defined[topology.Parameter]
+	Queues           []Defined[topology.Queue]
+	Exchanges        []Defined[topology.Exchange]
+	Bindings         []Defined[topology.Binding]
+}
+
+// Defined is an object to import, with its position in the file.
+type Defined[T any] struct {
+	Is T
+	At Position
+}
+
+// Vhost is a vhost to import. An existing vhost keeps the settings that the file omits.
+type Vhost struct {
+	topology.Vhost
+	KeepsType bool
+}
+
+// User is a user to create or change.
+type User struct {
+	topology.User
+	Password *string // if set, it is hashed and replaces PasswordHash
+}
+
+// Limits changes limits of a vhost or a user. A nil value removes a limit.
+type Limits struct {
+	Of   topology.LimitOf
+	Most map[string]*int64
+}
+
+// Position identifies an object in a definitions file by index and name.
+type Position struct {
+	Section string // "queues"
+	Index   int
+	Name    string
+	Vhost   string // "" if it has none
+}
+
+// String returns "queues[3] 'seed' in 's09'".
+func (p Position) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s[%d]", p.Section, p.Index)
+	if p.Name != "" {
+		fmt.Fprintf(&b, " '%s'", p.Name)
+	}
+	if p.Vhost != "" {
+		fmt.Fprintf(&b, " in '%s'", p.Vhost)
+	}
+	return b.String()
+}
+
+// Transient returns the queues and exchanges of the selected vhosts that don't survive a restart,
+// with their bindings.
+func (d *File) Transient(vhosts func(name string) bool) *File {
+	type object struct {
+		vhost, name string
+		exchange    bool
+	}
+	is, part := make(map[object]bool), &File{}
+	for _, q := range d.Queues {
+		if (!q.Is.Durable || q.Is.AutoDelete) && vhosts(q.Is.Vhost) {
+			is[object{q.Is.Vhost, q.Is.Name, false}] = true
+			part.Queues = append(part.Queues, q)
+		}
+	}
+	for _, x := range d.Exchanges {
+		if !x.Is.Durable && vhosts(x.Is.Vhost) {
+			is[object{x.Is.Vhost, x.Is.Name, true}] = true
+			part.Exchanges = append(part.Exchanges, x)
+		}
+	}
+	for _, b := range d.Bindings {
+		if is[object{b.Is.Vhost, b.Is.Source, true}] || is[object{b.Is.Vhost, b.Is.Destination, b.Is.ToExchange}] {
+			part.Bindings = append(part.Bindings, b)
+		}
+	}
+	return part
+}

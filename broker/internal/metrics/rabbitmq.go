@@ -1,0 +1,56 @@
+package metrics
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is the MirrorMQ version.
+func RabbitMQHandler(source Source, version string) http.Handler {
+	mux := http.NewServeMux()
+	// prefixes holds the scopes that a path serves, each with the prefix of its metrics' names.
+	serve := func(path, endpoint string, prefixes map[scope]string) {
+		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
+		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
+			s := newSnapshot(source, version, r.URL.Query()["vhost"])
+			s.endpoint = endpoint
+			registry := prometheus.NewRegistry()
+			registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
+			// OpenMetrics formats histogram bounds in the way that the dashboards query them.
+			promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
+		})
+	}
+	usual := map[scope]string{standard: "rabbitmq_", brokerWide: "rabbitmq_", perProtocol: "rabbitmq_"}
+	serve("/metrics", "aggregated", usual)
+	serve("/metrics/per-object", "per-object", usual)
+	serve("/metrics/detailed", "detailed", map[scope]string{standard: "rabbitmq_detailed_", clusterWide: "rabbitmq_cluster_"})
+	serve("/metrics/memory-breakdown", "memory-breakdown", map[scope]string{memory: "rabbitmq_"})
+	return mux
+}
+
+// collectRabbitMQ sends the metrics of one endpoint. selected names the families for "detailed".
+func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[scope]string, selected []string) {
+	for _, f := range table {
+		prefix := prefixes[f.scope]
+		isSelected := f.names == "" || slices.ContainsFunc(strings.Fields(f.names), func(name string) bool { return slices.Contains(selected, name) })
+		if prefix == "" || s.endpoint == "detailed" && !isSelected {
+			continue
+		}
+		var labels prometheus.Labels
+		if f.scope == perProtocol {
+			labels = prometheus.Labels{"protocol": "amqp091"}
+		}
+		for _, row := range f.metrics {
+			if s.endpoint == "aggregated" && row.aggregate != nil {
+				row.reading = one(row.aggregate)
+			}
+			for name := range strings.FieldsSeq(row.rabbitMQ) {
+				row.send(out, s, prefix+name, labels)
+			}
+		}
+	}
+}

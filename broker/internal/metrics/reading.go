@@ -1,0 +1,201 @@
+package metrics
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// These names keep the table's rows short.
+type (
+	totals     = figures.Totals
+	counters   = figures.Counters
+	node       = httpapi.Node
+	queue      = httpapi.Queue
+	channel    = httpapi.Channel
+	connection = httpapi.Connection
+	group      = httpapi.ClusterGroup
+	exchange   = httpapi.Exchange
+)
+
+// reading gets a metric's values from a snapshot. It has either series or histogram.
+type reading struct {
+	labels    []string
+	series    func(*snapshot, addSeries)
+	histogram func(*snapshot, *prometheus.Desc) prometheus.Metric
+	// aggregate, if set, replaces the series at RabbitMQ's /metrics.
+	aggregate func(*snapshot) float64
+}
+
+type addSeries func(value float64, labels ...string)
+
+type number interface {
+	int | int64 | uint32 | uint64 | float64
+}
+
+// labelled returns a reading that is never aggregated.
+func labelled(series func(*snapshot, addSeries), labels ...string) reading {
+	return reading{labels: labels, series: series}
+}
+
+// one reads a single value for the broker.
+func one[N number](get func(*snapshot) N) reading {
+	return labelled(func(s *snapshot, add addSeries) { add(float64(get(s))) })
+}
+
+// total reads one of the broker's totals.
+func total[N number](get func(totals) N) reading {
+	return one(func(s *snapshot) N { return get(s.totals()) })
+}
+
+// objects describes how to list and label the objects of one kind.
+type objects[T any] struct {
+	labels []string
+	list   func(*snapshot) []T
+	values func(*T) []string // of the labels
+	skip   func(*T) bool     // may be nil
+}
+
+func (o objects[T]) without(skip func(*T) bool) objects[T] {
+	o.skip = skip
+	return o
+}
+
+var (
+	queues = objects[queue]{
+		labels: []string{"vhost", "queue"}, list: func(s *snapshot) []queue { return s.queues() },
+		values: func(q *queue) []string { return []string{label(q.Vhost), label(q.Name)} },
+	}
+	exchanges = objects[exchange]{
+		labels: []string{"vhost", "exchange"}, list: func(s *snapshot) []exchange { return s.exchanges() },
+		values: func(x *exchange) []string { return []string{label(x.Vhost), label(x.Name)} },
+	}
+	channels = objects[channel]{
+		labels: []string{"channel"}, list: func(s *snapshot) []channel { return s.channels() },
+		values: func(c *channel) []string { return []string{c.Name} },
+	}
+	connections = objects[connection]{
+		labels: []string{"connection"}, list: func(s *snapshot) []connection { return s.connections() },
+		values: func(c *connection) []string { return []string{c.Name} },
+	}
+	groups = objects[group]{
+		labels: []string{"group"}, list: func(s *snapshot) []group { return s.groups() },
+		values: func(g *group) []string { return []string{fmt.Sprint(g.ID)} },
+	}
+	brokers = objects[httpapi.Broker]{
+		labels: []string{"broker"}, list: func(s *snapshot) []httpapi.Broker { return s.cluster().Brokers },
+		values: func(b *httpapi.Broker) []string { return []string{b.Name} },
+	}
+	namedExchanges = objects[exchange]{
+		labels: []string{"vhost", "exchange", "type"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name == "" },
+		values: func(x *exchange) []string { return append(exchanges.values(x), x.Type) },
+	}
+	// vhosts lists the default exchanges: each vhost has one.
+	vhosts = objects[exchange]{
+		labels: []string{"vhost"}, list: exchanges.list, skip: func(x *exchange) bool { return x.Name != "" },
+		values: func(x *exchange) []string { return []string{label(x.Vhost)} },
+	}
+	// copies lists the groups that this broker has a copy of.
+	copies = groups.without(func(g *group) bool { return g.Role == httpapi.RoleNone })
+	// countedQueues lists the queues whose counters could be read.
+	countedQueues = queues.without(func(q *queue) bool { return q.Stale })
+)
+
+// each reads one series per object. Their aggregate is the sum.
+func each[T any, N number](of objects[T], get func(*T) N) reading {
+	return labelled(func(s *snapshot, add addSeries) {
+		list := of.list(s)
+		for i := range list {
+			if of.skip == nil || !of.skip(&list[i]) {
+				add(float64(get(&list[i])), of.values(&list[i])...)
+			}
+		}
+	}, of.labels...).aggregatedBy(func(a, b float64) float64 { return a + b })
+}
+
+func (r reading) aggregatedBy(combine func(a, b float64) float64) reading {
+	r.aggregate = func(s *snapshot) (result float64) {
+		r.series(s, func(value float64, _ ...string) { result = combine(result, value) })
+		return result
+	}
+	return r
+}
+
+// withTotal takes a counter's aggregate from the totals. They include deleted objects, so it never
+// falls.
+func (r reading) withTotal(get func(totals) uint64) reading {
+	r.aggregate = func(s *snapshot) float64 { return float64(get(s.totals())) }
+	return r
+}
+
+// count reads the number of objects that match.
+func count[T any](of objects[T], match func(*T) bool) reading {
+	return one(each(of, func(object *T) float64 { return boolean(match(object)) }).aggregate)
+}
+
+func channelCounter(get func(*counters) uint64) reading {
+	return each(channels, func(c *channel) uint64 { return get(&c.Counters) }).withTotal(func(t totals) uint64 { return get(&t.Counters) })
+}
+
+func queueCounter(get func(*counters) uint64) reading {
+	return each(countedQueues, func(q *queue) uint64 { return get(&q.Counters) }).withTotal(func(t totals) uint64 { return get(&t.Counters) })
+}
+
+func eachMirror[N number](get func(*httpapi.Mirror) N) reading {
+	return labelled(func(s *snapshot, add addSeries) {
+		for _, g := range s.groups() {
+			for _, m := range g.Mirrors {
+				add(float64(get(&m)), fmt.Sprint(g.ID), m.Name)
+			}
+		}
+	}, "group", "mirror")
+}
+
+func bindingCounts(s *snapshot, add addSeries) {
+	counts := make(map[httpapi.QueueName]int)
+	for _, b := range s.source.Bindings() {
+		counts[httpapi.QueueName{Vhost: b.Vhost, Name: b.Source}]++
+	}
+	each(namedExchanges, func(x *exchange) int { return counts[x.Key()] }).series(s, add)
+}
+
+// linkStates reports the links between brokers as Erlang distribution links, which alerts watch.
+func linkStates(s *snapshot, add addSeries) {
+	for _, b := range s.cluster().Brokers {
+		if b.Name != s.node().Name {
+			add(1+2*boolean(b.Running), b.Name)
+		}
+	}
+}
+
+func messageSizes(s *snapshot, desc *prometheus.Desc) prometheus.Metric {
+	t, buckets, sum := s.totals(), make(map[float64]uint64), uint64(0)
+	for i, n := range t.Sizes {
+		if sum += n; i < len(figures.MessageSizes) {
+			buckets[float64(figures.MessageSizes[i])] = sum
+		}
+	}
+	return prometheus.MustNewConstHistogram(desc, sum, float64(t.Bytes), buckets)
+}
+
+func boolean(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// label converts a name to a label value, which must be UTF-8. It quotes names that are not UTF-8.
+// It also quotes names that begin with a quote, so that distinct names stay distinct.
+func label(name string) string {
+	if utf8.ValidString(name) && !strings.HasPrefix(name, `"`) {
+		return name
+	}
+	return strconv.Quote(name)
+}

@@ -1,0 +1,87 @@
+package metrics
+
+import (
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+// maxQueueSeries limits how many queues get their own series. The first queues by vhost and name are
+// chosen, so that the choice is stable. The rest appear in the totals and in
+// mirrormq_queues_without_series.
+const maxQueueSeries = 1000
+
+// Registry holds the broker's Prometheus registry and the metrics that other components update
+// directly. It is created before the HTTP server, since the log is opened first. It is safe for
+// concurrent use.
+type Registry struct {
+	registry *prometheus.Registry
+
+	fsyncDuration prometheus.Histogram
+	writtenBytes  prometheus.Counter
+	fsyncs        atomic.Uint64
+}
+
+// NewRegistry creates a private registry with the Go and process collectors.
+func NewRegistry() *Registry {
+	m := &Registry{
+		registry: prometheus.NewRegistry(),
+		fsyncDuration: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "mirrormq_log_fsync_duration_seconds",
+			Help: "Time that an fsync of the write-ahead log took; its count is the number of fsyncs.",
+			// 100 µs to 3.3 s: from a fast disk cache to a hanging disk.
+			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
+		}),
+		writtenBytes: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "mirrormq_log_written_bytes_total",
+			Help: "Bytes written to the write-ahead log, compaction's included.",
+		}),
+	}
+	m.registry.MustRegister(
+		m.fsyncDuration, m.writtenBytes,
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	return m
+}
+
+// ObserveFsync records the bytes of a log write and the duration of its fsync; 0 means no fsync. It
+// does not allocate. Pass it as log.Options.Observe.
+func (m *Registry) ObserveFsync(took time.Duration, bytes int) {
+	if took > 0 {
+		m.fsyncs.Add(1)
+		m.fsyncDuration.Observe(took.Seconds())
+	}
+	m.writtenBytes.Add(float64(bytes))
+}
+
+// Fsyncs returns the number of observed fsyncs.
+func (m *Registry) Fsyncs() uint64 { return m.fsyncs.Load() }
+
+// Attach adds the table's metrics, which are read from source. Call it once.
+func (m *Registry) Attach(source Source, version string) {
+	m.registry.MustRegister(collector(func(out chan<- prometheus.Metric) {
+		s := newSnapshot(source, version, nil)
+		s.limitQueues(maxQueueSeries)
+		for _, f := range table {
+			for _, row := range f.metrics {
+				if row.own != "" {
+					row.send(out, s, "mirrormq_"+row.own, nil)
+				}
+			}
+		}
+	}))
+}
+
+// Handler serves the metrics under MirrorMQ's names.
+func (m *Registry) Handler(logger *slog.Logger) http.Handler {
+	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+		ErrorHandling: promhttp.ContinueOnError, // One bad series must not hide the rest.
+		ErrorLog:      slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
+	})
+}

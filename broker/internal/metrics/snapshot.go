@@ -1,0 +1,76 @@
+package metrics
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/mirrormq/mirrormq/internal/figures"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// Source provides the data of the metrics. Its methods are called concurrently. Returned slices
+// belong to the caller and need not be sorted.
+type Source interface {
+	Node() httpapi.Node
+	// Totals returns the broker's totals. The sums over queues cover only the given queues.
+	Totals([]httpapi.Queue) figures.Totals
+	Log() httpapi.Log
+	Groups() []httpapi.ClusterGroup
+	// Cluster returns this broker's view of the members and of leader changes, without Groups.
+	Cluster() httpapi.Cluster
+	// LedQueues returns the queues that this broker leads, for Prometheus. Their Counters start when
+	// the broker became leader; otherwise a rate would spike when leadership comes back. The Counters
+	// of a Stale queue must not be shown.
+	LedQueues() []httpapi.Queue
+	// QueueNames returns the names of all queues, sorted by vhost and name. The list is shared and
+	// must not be modified.
+	QueueNames() []httpapi.QueueName
+	Exchanges() []httpapi.Exchange
+	Bindings() []httpapi.Binding // in any order
+	Connections() []httpapi.Connection
+	Channels() []httpapi.Channel
+}
+
+// snapshot holds the broker's data for one scrape. Each part is fetched lazily, at most once.
+type snapshot struct {
+	source            Source
+	version, endpoint string
+	omittedQueues     int // see limitQueues
+
+	node        func() node
+	log         func() httpapi.Log
+	totals      func() totals
+	cluster     func() httpapi.Cluster
+	groups      func() []group
+	queues      func() []queue // that this broker leads
+	exchanges   func() []exchange
+	channels    func() []channel
+	connections func() []connection
+}
+
+// newSnapshot returns a snapshot with the queues and exchanges of the given vhosts, or of all.
+func newSnapshot(source Source, version string, vhosts []string) *snapshot {
+	unwanted := func(vhost string) bool { return len(vhosts) > 0 && !slices.Contains(vhosts, vhost) }
+	return &snapshot{
+		source: source, version: version,
+		node: sync.OnceValue(source.Node), log: sync.OnceValue(source.Log), cluster: sync.OnceValue(source.Cluster),
+		groups: sync.OnceValue(source.Groups), channels: sync.OnceValue(source.Channels), connections: sync.OnceValue(source.Connections),
+		totals: sync.OnceValue(func() totals { return source.Totals(nil) }),
+		queues: sync.OnceValue(func() []queue {
+			return slices.DeleteFunc(source.LedQueues(), func(q queue) bool { return unwanted(q.Vhost) })
+		}),
+		exchanges: sync.OnceValue(func() []exchange {
+			return slices.DeleteFunc(source.Exchanges(), func(x exchange) bool { return unwanted(x.Vhost) })
+		}),
+	}
+}
+
+// limitQueues sums all queues into the totals, and keeps only the first ones for their own series.
+// It costs O(queues · log queues).
+func (s *snapshot) limitQueues(limit int) {
+	all := s.queues()
+	slices.SortFunc(all, func(a, b queue) int { return a.Key().Compare(b.Key()) })
+	s.omittedQueues = max(len(all)-limit, 0)
+	s.totals = sync.OnceValue(func() totals { return s.source.Totals(all) })
+	s.queues = func() []queue { return all[:min(len(all), limit)] }
+}
