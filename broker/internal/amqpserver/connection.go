@@ -81,7 +81,6 @@ type connection struct {
 	closedChannels atomic.Int32  // closed, and still in channels
 	heartbeat      heartbeat
 	holding        holding
-	interruption   interruption
 	dropsQueues    atomic.Bool // its exclusive queues are being deleted
 }
 

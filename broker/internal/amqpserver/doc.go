@@ -99,7 +99,7 @@
 //	                         (held.go)
 //
 // Deliveries are bounded by consumer.maxUnwritten: the group stops delivering. The writer
-// waits for memory before it reads a large body (writer.awaitBodies). A connection that is
+// waits for memory before it reads a large body (writer_large.go). A connection that is
 // being closed never waits.
 //
 // The socket is not read while the reader waits, so a timer checks whether the client has closed it

@@ -31,22 +31,10 @@ const (
 	// don't keep a reservation.
 	leastProgress = 4 << 10
 	progressParts = 128
-	// bodyTime is how long a client may pause reading a large message while other connections wait
-	// for its memory. The writer then frees the body and waits behind them. The time doubles on each
-	// attempt, up to maxBodyTime, because each attempt loads the body again.
-	bodyTime    = 50 * time.Millisecond
-	maxBodyTime = time.Second
-	// deafTime replaces bodyTime if a write can't be interrupted, as with TLS and on Windows. When it
-	// expires, the connection is closed.
-	deafTime = 30 * time.Second
 )
 
-var (
-	// errDeaf ends a connection after deafTime.
-	errDeaf = errors.New("client stopped reading a large message while other connections wait for memory")
-	// errUnread ends a connection whose client doesn't read, if its memory is needed.
-	errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
-)
+// errUnread ends a connection whose client doesn't read, if its memory is needed.
+var errUnread = errors.New("client does not read confirms and returns, and their memory is needed")
 
 // heldMemory counts client data that can't be submitted until the client sends more: partly
 // received contents and open transactions. No group's window counts this memory yet. An alarm can't
@@ -59,11 +47,8 @@ type heldMemory struct {
 	most     int64 // Config.MaxHeld
 	bytes    atomic.Int64
 	contents sharedWindow
-	// bodies counts the large bodies being written to clients. Its budget is another MaxHeld.
-	bodies  sharedWindow
-	awaited atomic.Int64 // connections that wait for room in bodies
-	watched atomic.Bool  // interruptBodies is about to be called
-	closing struct {
+	bodies   bodyMemory // outgoing; its budget is another MaxHeld
+	closing  struct {
 		sync.Mutex
 		looked time.Time // when closeQuietHolders last ran
 	}
@@ -91,11 +76,9 @@ type holding struct {
 	moved    atomic.Int64  // when goesOn was called, since processStart
 	contents atomic.Int64  // announced sizes of the large contents being received
 	reserved atomic.Int64  // the part of contents that has a reservation
-	body     atomic.Int64  // size of the large body being written
 	arrived  atomic.Uint64 // bytes of large contents received so far
 
-	// Guarded by heldMemory.closing.
-	receives, takes progress
+	receives progress // of arrived; guarded by heldMemory.closing
 }
 
 // processStart is the origin of holding.moved, which must not depend on the wall clock.
@@ -213,84 +196,10 @@ func (c *connection) freeContents(size int, reserved bool) {
 	contents.wakeNext()
 }
 
-// awaitBodies waits for room to load a large body for delivery, and counts it. Only the writer
-// writes to the socket, so awaitBodies sends heartbeats while it waits.
-func (w *writer) awaitBodies(size int) error {
-	c, bodies := w.conn, &w.conn.server.held.bodies
-	count := func() {
-		if more := int64(size) - c.holding.body.Load(); more > 0 {
-			c.holding.body.Add(more)
-			bodies.bytes.Add(more)
-		}
-	}
-	if c.holding.body.Load() > 0 || bodies.hasRoom() {
-		count()
-		return nil
-	}
-	c.server.held.awaited.Add(1)
-	defer c.server.held.awaited.Add(-1)
-	c.server.watchBodies()
-	place := &waiter{out: &c.outbox}
-	for {
-		counted := false
-		c.wait(&w.slot, func() { counted = c.outbox.awaitRoom(place, bodies, c.heartbeat.period, count) })
-		if counted {
-			return nil
-		}
-		w.buffer = amqp.AppendHeartbeat(w.buffer)
-		if err := w.flush(); err != nil {
-			bodies.leave(place)
-			return err
-		}
-	}
-}
-
-// watchBodies runs interruptBodies every bodyTime while a writer waits for room.
-func (s *Server) watchBodies() {
-	if s.held.watched.CompareAndSwap(false, true) {
-		time.AfterFunc(bodyTime, s.interruptBodies)
-	}
-}
-
-// interruptBodies interrupts the writers of large bodies whose clients have read nothing for too
-// long. Each frees its body, and waits behind the other writers before it sends the rest.
-func (s *Server) interruptBodies() {
-	s.held.watched.Store(false)
-	if s.held.awaited.Load() == 0 {
-		return
-	}
-	defer s.watchBodies()
-	if s.held.bodies.hasRoom() {
-		return
-	}
-	s.held.closing.Lock()
-	defer s.held.closing.Unlock()
-	now := time.Now()
-	for _, c := range s.connections.unsorted() {
-		if c.holding.takes.standsFor(c.taken(), 1, now, c.holding.body.Load() > 0) >= c.interruption.patience() {
-			c.interruption.interrupt(c)
-		}
-	}
-}
-
-// freeBodies releases the writer's reservation once it no longer holds a body.
-func (w *writer) freeBodies() {
-	if w.conn.holding.body.Load() == 0 {
-		return
-	}
-	if n := w.conn.holding.body.Swap(0); n > 0 {
-		bodies := &w.conn.server.held.bodies
-		bodies.bytes.Add(-n)
-		bodies.wakeNext()
-	}
-}
-
-// closeQuietHolders closes connections that are stuck in a large message: the client has sent
-// almost nothing for quietTime, or read nothing for deafTime. Stalled connections call it
-// periodically.
+// closeQuietHolders closes connections whose clients have sent almost nothing of a large message for
+// quietTime, if memory is short. Stalled connections call it periodically.
 func (s *Server) closeQuietHolders() {
-	arriving, leaving := !s.held.contents.hasRoom(), !s.held.bodies.hasRoom()
-	if !arriving && !leaving {
+	if s.held.contents.hasRoom() {
 		return
 	}
 	s.held.closing.Lock()
@@ -304,11 +213,8 @@ func (s *Server) closeQuietHolders() {
 		h := &c.holding
 		contents := h.contents.Load()
 		least := max(leastProgress, uint64(contents)/progressParts)
-		if h.receives.standsFor(h.arrived.Load(), least, now, arriving && contents > 0 && !c.stalls.now()) >= quietTime {
+		if h.receives.standsFor(h.arrived.Load(), least, now, contents > 0 && !c.stalls.now()) >= quietTime {
 			c.fail(amqp.ResourceError("client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
-		}
-		if h.takes.standsFor(c.taken(), 1, now, leaving && h.body.Load() > 0) >= deafTime {
-			c.abort(errDeaf)
 		}
 	}
 }

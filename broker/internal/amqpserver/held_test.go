@@ -234,14 +234,15 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 		writers, waits := make([]*writer, 3), make([]bool, 3)
 		for i := range writers {
 			_, socket := net.Pipe()
+			defer socket.Close()
 			c := &connection{server: s, socket: socket, id: generatedName(""), name: string(rune('a' + i)), reader: amqp.NewReader(socket, 0)}
 			c.outbox.init()
 			s.connections.add(c)
-			writers[i] = &writer{conn: c}
+			writers[i] = newWriter(t.Context(), c)
 			go func() {
 				waits[i] = true
-				_ = writers[i].awaitBodies(100_000)
-				_ = writers[i].awaitBodies(200_000) // A writer that already holds a body doesn't wait.
+				_ = writers[i].reserveBody(100_000)
+				_ = writers[i].reserveBody(200_000) // A writer that already holds a body doesn't wait.
 				waits[i] = false
 			}()
 			synctest.Wait()
@@ -249,19 +250,18 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 		if waits[0] || !waits[1] || !waits[2] {
 			t.Errorf("the writers wait: %v, want all but the first", waits)
 		}
-		writers[0].freeBodies()
+		writers[0].freeBody()
 		synctest.Wait()
 		if waits[1] || !waits[2] {
 			t.Errorf("after the first body is written the writers wait: %v, want only the third", waits)
 		}
-		start := time.Now()
-		for !(writers[1].conn.state.Load() == connEnded) {
-			<-time.After(watchInterval)
+		writers[1].buffer, writers[1].large.timeout = []byte("never read"), bodyTime
+		go writers[1].flush()
+		<-time.After(bodyTime / 2)
+		if n := s.held.bodies.awaited.Load(); n != 1 {
+			t.Errorf("%d writers wait before a write has blocked for bodyTime, want 1", n)
 		}
-		if after := time.Since(start); after < deafTime || after > deafTime+3*watchInterval {
-			t.Errorf("a client that doesn't read was closed after %v, want just over %v", after, deafTime)
-		}
-		writers[1].freeBodies()
+		<-time.After(2 * bodyTime)
 		synctest.Wait()
 		if waits[2] {
 			t.Error("the last writer still waits")

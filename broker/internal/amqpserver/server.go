@@ -109,6 +109,7 @@ func New(metadata Metadata, config Config) *Server {
 	s.SetCopies(config.Copies)
 	s.held.most = cmp.Or(config.MaxHeld, defaultMaxHeld)
 	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.most/2, s.held.most
+	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	s.closingSockets = newClosingSockets(s.slots, config.Sockets)
 	s.mu.listeners = make(map[net.Listener]struct{})
 	s.mu.sockets = make(map[net.Conn]struct{})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 
@@ -34,9 +33,9 @@ type writer struct {
 	bodies  Bodies
 	slot    slots.Slot
 	sink    *amqp.Sink
-	buffer  []byte      // frames that are not written yet
-	encoded []encoded   // the deliveries in buffer
-	large   net.Buffers // scratch space for largeContent
+	buffer  []byte    // frames that are not written yet
+	encoded []encoded // the deliveries in buffer
+	large   loadedBody
 
 	credited []*consumer // with deliveries that are written and not credited yet
 
@@ -111,7 +110,7 @@ func (w *writer) write(out *outgoing) error {
 	if len(out.deliveries) > 0 {
 		w.bodies.Rest()
 	}
-	w.freeBodies()
+	w.freeBody()
 	if cap(w.encoded) > idleDeliveries {
 		w.encoded = nil
 	}
@@ -161,10 +160,10 @@ func (w *writer) encode(d *delivery) error {
 		return nil
 	}
 	if d.ref.Size >= largeBody {
-		if err := w.flush(); err != nil { // Flush first: awaitBodies may block for long.
+		if err := w.flush(); err != nil { // Flush first: reserveBody may block for long.
 			return err
 		}
-		if err := w.awaitBodies(int(d.ref.Size)); err != nil {
+		if err := w.reserveBody(int(d.ref.Size)); err != nil {
 			return err
 		}
 		if !channel.isOpen() || w.conn.state.Load() != connRunning {
@@ -180,6 +179,7 @@ func (w *writer) encode(d *delivery) error {
 	}
 	if len(content.Body) >= largeBody {
 		// A large body is written at once and can't be held back later, so check one last time.
+		// The buffer is empty, so flush only reads the epoch.
 		if err := w.flush(); err != nil || d.epoch != w.epoch && !w.stillOwned(d) {
 			return err
 		}
@@ -257,14 +257,14 @@ func (w *writer) flushFull() error {
 }
 
 // flush writes the buffer, without the deliveries that have become stale since they were
-// encoded.
+// encoded. A content that was read before is invalid after a write: see writer_large.go.
 func (w *writer) flush() error {
 	if epoch := w.conn.server.config.Pause.Epoch(); epoch != w.epoch {
 		w.epoch = epoch
 		w.removeStale()
 	}
 	if len(w.buffer) > 0 {
-		n, err := w.sink.Write(w.buffer)
+		n, err := w.writeBuffer()
 		w.conn.sent.Add(uint64(n))
 		if err != nil {
 			return err

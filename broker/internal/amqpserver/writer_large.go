@@ -1,150 +1,175 @@
 package amqpserver
 
 import (
-	"encoding/binary"
-	"net"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
+// A writer reserves memory before it loads a large body, and copies the body to its buffer piece by
+// piece. A write to the socket uses only that buffer. So if a write blocks while other writers wait
+// for memory, the body can be freed, and the slow client holds nothing but the buffer. When the
+// write returns, the writer waits for its turn and loads the body again.
+//
+// Writing straight from the body would save a copy, but a blocked write would pin the whole body.
+
 const (
-	// Bodies of at least largeBody bytes are written without being copied.
+	// Bodies of at least largeBody bytes need a reservation.
 	largeBody = 64 << 10
-	// bodyFrames is how many frames of a large body are written at a time.
-	bodyFrames = 8
-	// An interrupted write continues if the client accepted at least leastTaken bytes of it.
-	leastTaken = 64 << 10
-	// frameHead is the size of a frame's header. One end byte follows the payload.
-	frameHead = 7
+	// maxBodyFrame bounds the frames of a large body, and so the buffer, even if frame_max is higher.
+	maxBodyFrame = 128 << 10
+	// bodyTime is how long a write may block before its body is freed for other writers. The time
+	// doubles whenever a body is loaded again, up to maxBodyTime.
+	bodyTime    = 50 * time.Millisecond
+	maxBodyTime = time.Second
 )
 
-// largeContent writes the buffer and a large content. The body isn't copied if the socket supports
-// vectored writes.
+// bodyMemory counts the large bodies that writers have loaded. Safe from any goroutine.
+type bodyMemory struct {
+	sharedWindow
+	awaited atomic.Int64 // writers that wait for room
+	watched atomic.Bool  // reclaim is scheduled
+	// writes lists the writers that have a reservation and are writing to their sockets. While a
+	// writer is listed, this mutex guards its fields large and bodies.
+	writes struct {
+		sync.Mutex
+		deadlines map[*writer]time.Time
+	}
+}
+
+// loadedBody is a writer's part of bodyMemory.
+type loadedBody struct {
+	reserved int           // bytes counted in bodyMemory
+	bytes    []byte        // the body being written; nil once it is freed
+	timeout  time.Duration // for one write: see bodyTime
+}
+
+// largeContent appends a large content to the buffer, and writes the buffer whenever it is full.
 func (w *writer) largeContent(d *delivery, properties, body []byte) error {
 	channel, size := d.to.channel.number, len(body)
+	limit := amqp.MaxBody(min(w.conn.frameMax, maxBodyFrame))
 	w.buffer = amqp.AppendHeader(w.buffer, channel, uint64(size), properties)
-	limit := amqp.MaxBody(w.conn.frameMax)
-	write := w.gather
-	if _, gathers := w.conn.socket.(*net.TCPConn); !gathers || limit < writeBytes {
-		write = w.copyFrames
-	}
-	w.conn.interruption.gaveWay.Store(0)
-	for len(body) > 0 {
-		interrupted, err := write(channel, limit, &body)
-		if interrupted {
-			body, err = w.resumeBody(d, size, len(body))
+	w.large.bytes, w.large.timeout = body, bodyTime
+	for from := 0; from < size; from += limit {
+		if size-from >= writeBytes { // A short end isn't worth a write of its own.
+			if err := w.flushFull(); err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
+		if w.large.bytes == nil {
+			if err := w.reloadBody(d); err != nil {
+				return err // The client has part of the message, so the connection can't continue.
+			}
 		}
+		w.buffer = amqp.AppendFrame(w.buffer, amqp.FrameBody, channel, w.large.bytes[from:min(from+limit, size)])
 	}
+	w.large.bytes = nil
 	return nil
 }
 
-// copyFrames appends frames of a body to the buffer, and writes it when it is full. If that was
-// interrupted the rest stays in the buffer.
-func (w *writer) copyFrames(channel uint16, limit int, body *[]byte) (interrupted bool, err error) {
-	for len(*body) > 0 && len(w.buffer) < writeBytes {
-		n := min(len(*body), limit)
-		w.buffer = amqp.AppendFrame(w.buffer, amqp.FrameBody, channel, (*body)[:n])
-		*body = (*body)[n:]
-	}
-	if len(w.buffer) < writeBytes {
-		return false, nil
-	}
-	if _, plain := w.conn.socket.(*net.TCPConn); !plain {
-		return false, w.flush() // TLS can't resume after a partial write.
-	}
-	w.large = append(w.large[:0], w.buffer)
-	rest, err := w.writeLarge()
-	w.buffer = w.buffer[:0]
-	if len(rest) > 0 && err == nil {
-		w.buffer, interrupted = append(w.buffer, rest[0]...), true
-	}
-	return interrupted, err
-}
-
-// gather writes the buffer and up to bodyFrames frames of a body in one call. If the write is
-// interrupted, the buffer holds the rest of the current frame, and body starts after that frame.
-func (w *writer) gather(channel uint16, limit int, body *[]byte) (interrupted bool, err error) {
-	// The appends below must not reallocate the buffer, because w.large holds slices of it.
-	if need := len(w.buffer) + bodyFrames*(frameHead+1); cap(w.buffer) < need {
-		w.buffer = append(make([]byte, 0, need), w.buffer...)
-	}
-	w.large = w.large[:0]
-	start, whole := 0, *body
-	for frames := 0; frames < bodyFrames && len(*body) > 0; frames++ {
-		n := min(len(*body), limit)
-		w.buffer = append(w.buffer, amqp.FrameBody, byte(channel>>8), byte(channel))
-		w.buffer = binary.BigEndian.AppendUint32(w.buffer, uint32(n))
-		w.large = append(w.large, w.buffer[start:], (*body)[:n])
-		start = len(w.buffer)
-		w.buffer = append(w.buffer, amqp.FrameEnd)
-		*body = (*body)[n:]
-	}
-	w.large = append(w.large, w.buffer[start:])
-	rest, err := w.writeLarge()
-	w.buffer = w.buffer[:0]
-	if len(rest) > 0 && err == nil {
-		frames := w.keepFrame(rest, len(w.large)-len(rest))
-		*body, interrupted = whole[min(frames*limit, len(whole)):], true
-	}
-	clear(w.large)
-	return interrupted, err
-}
-
-// keepFrame copies the unwritten part of the current frame to the buffer. gather's slices alternate
-// between frame headers, which are in the buffer, and payloads. rest holds the unwritten slices,
-// and at is the number of fully written ones. keepFrame returns the number of frames that are now
-// written or copied.
-func (w *writer) keepFrame(rest net.Buffers, at int) (frames int) {
-	if at%2 == 0 {
-		w.buffer = append(w.buffer, rest[0]...) // The end of a frame, and the next one's head, if there is one.
-		rest, at = rest[1:], at+1
-	}
-	if len(rest) > 0 {
-		w.buffer = append(append(w.buffer, rest[0]...), amqp.FrameEnd)
-		at++
-	}
-	return at / 2
-}
-
-// writeLarge writes w.large, and returns the unwritten rest if it is interrupted. It ignores an
-// interruption if the client accepted at least leastTaken bytes in that write.
-func (w *writer) writeLarge() (left net.Buffers, err error) {
-	left = w.large // WriteTo consumes its receiver.
-	w.slot.End()
-	defer w.slot.Begin()
-	for {
-		w.conn.interruption.begin()
-		n, err := left.WriteTo(w.conn.socket)
-		interrupted := w.conn.interruption.end(w.conn)
-		w.conn.sent.Add(uint64(n))
-		if !interrupted {
-			return nil, err
-		}
-		if len(left) == 0 || n < leastTaken {
-			return left, nil // If there is another error, the next write returns it too.
-		}
-	}
-}
-
-// resumeBody handles an interrupted write to a slow client. It frees the body's memory and finishes
-// the current frame, however long that takes. It then waits for memory, loads the body again, and
-// returns its last rest bytes.
-func (w *writer) resumeBody(d *delivery, size, rest int) (body []byte, err error) {
-	w.conn.interruption.gaveWay.Add(1)
-	w.bodies.Rest()
-	w.freeBodies()
-	if err := w.flush(); err != nil || rest == 0 {
-		return nil, err
-	}
-	if err := w.awaitBodies(size); err != nil {
-		return nil, err
+// reloadBody loads a body again that was freed during a write.
+func (w *writer) reloadBody(d *delivery) error {
+	if err := w.reserveBody(int(d.ref.Size)); err != nil {
+		return err
 	}
 	content, err := w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
-	if err != nil {
-		return nil, err // The client has part of the message, so the connection can't continue.
+	w.large.bytes, w.large.timeout = content.Body, min(2*w.large.timeout, maxBodyTime)
+	return err
+}
+
+// reserveBody waits for room to load a large body, and counts it. Only the writer writes to the
+// socket, so reserveBody sends heartbeats while it waits.
+func (w *writer) reserveBody(size int) error {
+	c, memory := w.conn, &w.conn.server.held.bodies
+	count := func() {
+		if more := size - w.large.reserved; more > 0 {
+			w.large.reserved = size
+			memory.bytes.Add(int64(more))
+		}
 	}
-	return content.Body[size-rest:], nil
+	if w.large.reserved > 0 || memory.hasRoom() {
+		count()
+		return nil
+	}
+	memory.awaited.Add(1)
+	defer memory.awaited.Add(-1)
+	memory.watch()
+	place := &waiter{out: &c.outbox}
+	for {
+		counted := false
+		c.wait(&w.slot, func() { counted = c.outbox.awaitRoom(place, &memory.sharedWindow, c.heartbeat.period, count) })
+		if counted {
+			return nil
+		}
+		w.buffer = amqp.AppendHeartbeat(w.buffer)
+		if err := w.flush(); err != nil {
+			memory.leave(place)
+			return err
+		}
+	}
+}
+
+// freeBody frees the writer's large body and its reservation, if it has one.
+func (w *writer) freeBody() {
+	if w.large.reserved == 0 {
+		return
+	}
+	memory := &w.conn.server.held.bodies
+	w.bodies.Rest()
+	memory.bytes.Add(-int64(w.large.reserved))
+	w.large.reserved, w.large.bytes = 0, nil
+	memory.wakeNext()
+}
+
+// writeBuffer writes the buffer to the socket. The writer's large body may be freed meanwhile.
+func (w *writer) writeBuffer() (int, error) {
+	if w.large.reserved > 0 {
+		memory := &w.conn.server.held.bodies
+		memory.beginWrite(w)
+		defer memory.endWrite(w)
+	}
+	return w.sink.Write(w.buffer)
+}
+
+func (m *bodyMemory) beginWrite(w *writer) {
+	m.writes.Lock()
+	defer m.writes.Unlock()
+	m.writes.deadlines[w] = time.Now().Add(w.large.timeout)
+}
+
+func (m *bodyMemory) endWrite(w *writer) {
+	m.writes.Lock()
+	defer m.writes.Unlock()
+	delete(m.writes.deadlines, w)
+}
+
+// watch runs reclaim every bodyTime while a writer waits for room.
+func (m *bodyMemory) watch() {
+	if m.watched.CompareAndSwap(false, true) {
+		time.AfterFunc(bodyTime, m.reclaim)
+	}
+}
+
+// reclaim frees the bodies of the writers that are blocked past their deadlines.
+func (m *bodyMemory) reclaim() {
+	m.watched.Store(false)
+	if m.awaited.Load() == 0 {
+		return
+	}
+	defer m.watch()
+	if m.hasRoom() {
+		m.wakeNext() // The writer that was woken last may be blocked in a heartbeat.
+		return
+	}
+	m.writes.Lock()
+	defer m.writes.Unlock()
+	now := time.Now()
+	for w, deadline := range m.writes.deadlines {
+		if !now.Before(deadline) {
+			w.freeBody()
+			delete(m.writes.deadlines, w)
+		}
+	}
 }

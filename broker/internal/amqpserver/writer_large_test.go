@@ -31,8 +31,8 @@ func (b *oneBody) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 // buffers is the size of the socket buffers, which fill even if the client doesn't read.
 const buffers = 32 << 10
 
-// writeLargeMessage writes a message to a new client, and reports the result on done.
-func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint32) (client net.Conn, done chan error) {
+// tcpPair returns both ends of a TCP connection.
+func tcpPair(t *testing.T) (client, socket net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -43,7 +43,7 @@ func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint3
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	socket, err := l.Accept()
+	socket, err = l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,6 +51,19 @@ func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint3
 	if err := errors.Join(client.(*net.TCPConn).SetReadBuffer(buffers), socket.(*net.TCPConn).SetWriteBuffer(buffers)); err != nil {
 		t.Fatal(err)
 	}
+	return client, socket
+}
+
+// pipePair returns both ends of a stream that, like TLS, has no file descriptor to write to.
+func pipePair(*testing.T) (client, socket net.Conn) { return net.Pipe() }
+
+// socketPair is tcpPair or pipePair.
+type socketPair func(*testing.T) (client, socket net.Conn)
+
+// writeLargeMessage writes a message to a new client, and reports the result on done.
+func writeLargeMessage(t *testing.T, s *Server, message *oneBody, connect socketPair, frameMax uint32) (client net.Conn, done chan error) {
+	t.Helper()
+	client, socket := connect(t)
 	c := &connection{server: s, socket: socket, id: generatedName(""), log: slog.New(slog.DiscardHandler), frameMax: frameMax}
 	c.state.Store(connRunning)
 	c.outbox.init()
@@ -68,7 +81,10 @@ func writeLargeMessage(t *testing.T, s *Server, message *oneBody, frameMax uint3
 		if err == nil {
 			err = w.flush()
 		}
-		w.freeBodies()
+		w.freeBody()
+		if cap(w.buffer) > maxPooledWrite {
+			t.Errorf("the writer's buffer has %d bytes, want at most %d", cap(w.buffer), maxPooledWrite)
+		}
 		done <- err
 	}()
 	return client, done
@@ -99,8 +115,16 @@ func readBody(t *testing.T, from net.Conn) (body []byte) {
 
 // Regression test: clients that didn't read their large messages used up the memory for bodies.
 // Each batch of them delayed other clients' large messages by half a minute.
-func TestNobodyWaitsForWhoTakesNothingOfALargeMessage(t *testing.T) {
-	for name, frameMax := range map[string]uint32{"frames of 128 KiB": 128 << 10, "frames of 4 KiB": 4 << 10} {
+func TestAClientThatDoesNotReadDelaysNoOther(t *testing.T) {
+	for name, c := range map[string]struct {
+		connect  socketPair
+		frameMax uint32
+	}{
+		"frames of 128 KiB": {tcpPair, 128 << 10},
+		"frames of 4 KiB":   {tcpPair, 4 << 10},
+		"frames of 8 MiB":   {tcpPair, 8 << 20},
+		"not plain TCP":     {pipePair, 128 << 10},
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestServer(nil, nil)
 			s.held.bodies.maxBytes = 1 // room for one body at a time
@@ -111,10 +135,10 @@ func TestNobodyWaitsForWhoTakesNothingOfALargeMessage(t *testing.T) {
 			var deaf []net.Conn
 			var written []chan error
 			for range 3 {
-				client, done := writeLargeMessage(t, s, message, frameMax)
+				client, done := writeLargeMessage(t, s, message, c.connect, c.frameMax)
 				deaf, written = append(deaf, client), append(written, done)
 			}
-			client, done := writeLargeMessage(t, s, message, frameMax)
+			client, done := writeLargeMessage(t, s, message, c.connect, c.frameMax)
 			if !bytes.Equal(readBody(t, client), body) {
 				t.Error("the client that reads at once got a wrong body")
 			}
@@ -144,14 +168,14 @@ func (c slowClient) Read(b []byte) (int, error) {
 	return c.Conn.Read(b[:min(len(b), 4000)])
 }
 
-// Each interrupted write means that the body has to be loaded again.
+// A body that is freed during a write has to be loaded again.
 func TestSlowClientsHaveALargeMessageReadAFewTimesOnly(t *testing.T) {
 	s := newTestServer(nil, nil)
 	s.held.bodies.maxBytes = 1
 	message, start := &oneBody{body: make([]byte, 1<<20)}, time.Now()
 	var reading sync.WaitGroup
 	for range 2 {
-		client, done := writeLargeMessage(t, s, message, 4<<10)
+		client, done := writeLargeMessage(t, s, message, tcpPair, 4<<10)
 		reading.Go(func() {
 			readBody(t, slowClient{client})
 			if err := <-done; err != nil {
