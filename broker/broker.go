@@ -19,7 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/metrics"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
-	"github.com/mirrormq/mirrormq/broker/internal/queuemove"
+	"github.com/mirrormq/mirrormq/broker/internal/relocation"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -88,7 +88,7 @@ type Broker struct {
 	// deadLetters is the worker that dead-letters messages of all groups.
 	deadLetters *deadletter.Worker
 	// mover transfers the messages of queues that have moved to another group.
-	mover    *queuemove.Worker
+	mover    *relocation.Worker
 	counters *queuegroup.Counters
 	ready    atomic.Bool
 	// waits is the reason why the broker is not ready.

@@ -40,7 +40,7 @@ func (p *simProcess) queuesMoved(_ uint64, _ []topology.MovedQueue) {
 		}
 	})
 	p.broker.deadLetters.AwaitRouted()
-	p.broker.mover.Look()
+	p.broker.mover.Wake()
 }
 
 // follow attaches a consumer to its queue's new group.

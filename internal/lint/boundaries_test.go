@@ -27,7 +27,7 @@ var below = map[string][]string{
 	"broker/internal/cluster":     {"bodies", "gateway", "queuegroup", "raftgroup", "snapshot"},
 	"broker/internal/metadata":    {"cluster", "gateway", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/amqpserver":  {"gateway", "queueargs", "raftgroup"},
-	"broker/internal/queuemove":   {"gateway", "raftgroup"},
+	"broker/internal/relocation":  {"gateway", "raftgroup"},
 	"broker/internal/backups":     {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/definitions": {"metadata", "queueargs", "raftgroup"},

@@ -25,7 +25,7 @@ type Metadata interface {
 	// Version changes with every change of the topology: a route that was
 	// computed under the same version is still right.
 	Version() uint64
-	// Moves changes with every step of moving a queue to another group. It changes before Version
+	// Moves changes with every step of a queue's relocation. It changes before Version
 	// does.
 	Moves() uint64
 	// FormatLevel returns the level of the formats that may be written: see topology.FormatLevel.

@@ -125,7 +125,7 @@ func (ch *channel) await() {
 		return
 	}
 	ch.conn.flush()
-	ch.conn.wait(&ch.conn.slot, func() { ch.conn.moves.rest(func() { <-ch.busy }) })
+	ch.conn.wait(&ch.conn.slot, func() { ch.conn.relocations.whileIdle(func() { <-ch.busy }) })
 	ch.busy = nil
 }
 

@@ -35,7 +35,7 @@ type channelQueue struct {
 // one for messages that came by basic.get.
 type channelQueueKey struct {
 	queue entry.QueueID
-	group entry.GroupID // changes when the queue moves to another group
+	group entry.GroupID // changes when the queue is relocated
 	get   bool
 }
 

@@ -60,12 +60,12 @@ type connection struct {
 	dirty        []*groupBuffer // with something to submit
 	routes       routeCache
 	permits      permitCache
-	publishes    bool      // the client has published
-	exclusive    bool      // the client has declared an exclusive queue
-	discounted   bool      // it no longer counts toward connection limits
-	closeAsked   bool      // the client has sent connection.close and waits for close-ok
-	moves        moves     // tracks queues that move to another group
-	released     time.Time // when the closing connection released the client's resources
+	publishes    bool        // the client has published
+	exclusive    bool        // the client has declared an exclusive queue
+	discounted   bool        // it no longer counts toward connection limits
+	closeAsked   bool        // the client has sent connection.close and waits for close-ok
+	relocations  relocations // tracks queues that are relocated
+	released     time.Time   // when the closing connection released the client's resources
 	leftovers    leftovers
 	tally        tally // the reader's
 
@@ -105,7 +105,7 @@ func (c *connection) serve(ctx context.Context) {
 	go newWriter(ctx, c).run()
 	c.heartbeat.start(c)
 	c.slot.Begin()
-	c.reader.SetSlot(restingSlot{c})
+	c.reader.SetSlot(idleSlot{c})
 	err := c.read(ctx)
 	c.slot.End()
 	if err != nil {
@@ -177,7 +177,7 @@ func (c *connection) awaitReadable() {
 	defer c.hold(-unread)
 	for again := true; again; {
 		var left bool
-		c.wait(&c.slot, func() { c.moves.rest(func() { left = c.outbox.awaitReadable() }) })
+		c.wait(&c.slot, func() { c.relocations.whileIdle(func() { left = c.outbox.awaitReadable() }) })
 		if left {
 			c.leave()
 		}

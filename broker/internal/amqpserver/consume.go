@@ -115,7 +115,7 @@ func (s *consumer) attach(ctx context.Context, noWait bool) error {
 	s.maxUnwritten = min(max(unwrittenBudget/len(c.consumers), minUnwritten), maxUnwritten)
 	c.outbox.mu.Unlock()
 	var err error
-	for again := true; again; again = s.hasMoved(err) {
+	for again := true; again; again = s.retarget(err) {
 		result := make(chan error, 1)
 		s.channelQueue.buffer.group.Attach(s.spec(), &s.channelQueue.buffer.receiver, func(err error) {
 			if err == nil && !noWait {
@@ -201,7 +201,7 @@ func (c *connection) consumerCancelled(id queue.ConsumerID) {
 		return
 	}
 	if c.hasToFollow(s) {
-		c.followSoon() // The queue was not deleted: it moved to another group.
+		c.followSoon() // The queue was not deleted: it was relocated.
 		return
 	}
 	c.outbox.mu.Lock()

@@ -24,7 +24,7 @@
 //	confirm.select, and basic.ack, nack     confirms.go
 //	  to publishers
 //	tx.*                                    tx.go
-//	a queue moves to another group          moves.go
+//	a queue is relocated                    relocation.go
 //
 // # Goroutines of a connection
 //

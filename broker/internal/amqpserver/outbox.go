@@ -113,7 +113,7 @@ type outbox struct {
 	room  sync.Cond // the reader should recheck whether it has to wait
 	// checkRead asks the reader to call awaitReadable before it handles the next frame.
 	checkRead atomic.Bool
-	// follow asks the reader to call followQueues: see moves.go.
+	// follow asks the reader to call followQueues: see relocation.go.
 	follow atomic.Bool
 }
 

@@ -3,7 +3,7 @@ package amqpserver
 import "github.com/mirrormq/mirrormq/internal/entry"
 
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
-// order per queue. A single group preserves the order itself, but after a queue has moved a channel
+// order per queue. A single group preserves the order itself, but after a relocation a channel
 // can hold its messages from two groups. Owned by the connection's reader.
 type rejections struct {
 	pending []*rejection                 // not handed over yet, in order
@@ -19,11 +19,11 @@ type rejection struct {
 
 func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last := r.latest[from.queue.ID]
-	if moved := last != nil && last.from.buffer != from.buffer; moved || last == nil || last.messages == nil {
+	if relocated := last != nil && last.from.buffer != from.buffer; relocated || last == nil || last.messages == nil {
 		if r.latest == nil {
 			r.latest = make(map[entry.QueueID]*rejection)
 		}
-		last = &rejection{from: from, waits: moved}
+		last = &rejection{from: from, waits: relocated}
 		r.latest[from.queue.ID], r.pending = last, append(r.pending, last)
 	}
 	last.messages = entry.AppendID(last.messages, message)

@@ -16,12 +16,12 @@ const maxRoutes = 8192
 // limit. routeBytes is the approximate size of a route, without its names and queues.
 const fewRoutes, routeBytes = 64, 400
 
-// route lists the destination queues for one exchange and routing key. It is immutable, and valid
-// for one version of the topology.
+// route lists the destination queues for one exchange and routing key. It is valid for one
+// version of the topology. Owned by the reader.
 type route struct {
 	exchange, key []byte
-	moves         uint64 // Metadata.Moves before the route was computed
-	held          bool   // one of the queues is about to move: see moves.go
+	relocations   uint64 // Metadata.Moves before the route was computed or last checked
+	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
 	// byHeaders says that the route depends on each message's headers. targets is unused
 	// then.
@@ -72,7 +72,7 @@ func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) 
 	// The version is read before the topology, so that a route is never older than the
 	// version says.
 	if version := c.server.metadata.Version(); version != rc.version || rc.weight > maxRoutes {
-		c.adoptMoves()
+		c.adoptRelocations()
 		rc.forget(c)
 		*rc = routeCache{version: version, scratch: rc.scratch, queues: rc.queues}
 	}
@@ -88,7 +88,7 @@ func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) 
 	if err != nil {
 		return nil, err
 	}
-	if r.held && c.awaitMove(r.moves) {
+	if r.relocating && c.awaitRelocation(r.relocations) {
 		return rc.find(c, exchange, key)
 	}
 	r.counts = c.server.exchanges.of(c.server.metadata, c.vhost, string(r.exchange))
@@ -133,7 +133,7 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 		if err != nil {
 			return nil, err
 		}
-		if !made.held || !c.awaitMove(made.moves) {
+		if !made.relocating || !c.awaitRelocation(made.relocations) {
 			made.counts = r.counts
 			return made, nil
 		}
@@ -144,7 +144,7 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 // headers, it returns a route with byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
-	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), moves: c.server.metadata.Moves()}
+	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Moves()}
 	if headers == nil {
 		headers = func() amqp.Table {
 			r.byHeaders = true
@@ -181,7 +181,7 @@ func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() a
 
 // add adds a queue to the target of its group.
 func (r *route) add(c *connection, q *topology.Queue) error {
-	r.held = r.held || q.Next != 0
+	r.relocating = r.relocating || q.Next != 0
 	b := c.groupBuffer(q.Group)
 	if b == nil {
 		return notHere(q)

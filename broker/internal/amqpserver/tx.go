@@ -27,11 +27,11 @@ const (
 // its part as one submission, which is applied atomically. A very large part is split into several
 // submissions. Owned by the channel's owner.
 type transaction struct {
-	parts   []txPart
-	settled []txSettlement
-	returns []byte // encoded basic.return of mandatory publishes without a queue
-	bytes   int    // memory that the publishes will need in their groups; counted as held
-	moves   uint64 // Metadata.Moves before the first publish
+	parts       []txPart
+	settled     []txSettlement
+	returns     []byte // encoded basic.return of mandatory publishes without a queue
+	bytes       int    // memory that the publishes will need in their groups; counted as held
+	relocations uint64 // Metadata.Moves before the first publish
 }
 
 // txPart holds a transaction's ops for one group.
@@ -67,7 +67,7 @@ func (ch *channel) txSelect() error {
 // publish buffers a publish. It returns an error if that makes the transaction too large.
 func (tx *transaction) publish(ch *channel, r *route, mandatory bool, o *queueargs.PublishOptions, properties, body []byte) error {
 	if len(tx.parts) == 0 {
-		tx.moves = r.moves
+		tx.relocations = r.relocations
 	}
 	before := len(tx.returns)
 	if len(r.targets) == 0 && mandatory {
@@ -142,7 +142,7 @@ func (ch *channel) txCommit(ctx context.Context) error {
 	ch.conn.flush()
 	tx.followQueues(ch.conn)
 	tx.appendSettled()
-	ch.conn.moves.committing.Add(1)
+	ch.conn.relocations.committing.Add(1)
 	ch.freePrefetch()
 	within := func(ctx context.Context) (context.Context, context.CancelFunc) {
 		return context.WithTimeout(ctx, time.Duration(max(tx.entries(), 1))*gateway.CallTimeout)
@@ -208,7 +208,7 @@ func (tx *transaction) commit(ctx context.Context, c *connection) error {
 		for i := range tx.parts {
 			tx.parts[i].submit(result)
 		}
-		c.moves.committing.Add(-1)
+		c.relocations.committing.Add(-1)
 		wait.Done()
 	})
 	select {

@@ -83,7 +83,7 @@ func publishedTo(death amqp.Table, c entry.Content) (exchange, key []byte) {
 }
 
 // append appends the op that enqueues the message. The producer name includes the group, because a
-// queue that moves may reuse an id in another group.
+// relocated queue may reuse an id in another group.
 func (l *letter) append(ops []byte, from *topology.Queue) []byte {
 	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.Group, uint64(l.id)/sequences)
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue moves to another group in five steps. Package queuemove does the last.
+// A queue moves to another group in five steps. Package relocation does the last.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
 //  2. Each broker announces when its clients' earlier publishes have reached the old group (settle).

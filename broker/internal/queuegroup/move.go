@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is a group's part in moving a queue between groups: see package queuemove.
+// This file is a group's part in moving a queue between groups: see package relocation.
 
 // serveAdopt replies with the ops that let another group take over queues, and lists the queues
 // that no longer exist.

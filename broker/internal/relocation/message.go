@@ -1,4 +1,4 @@
-package queuemove
+package relocation
 
 import (
 	"time"

@@ -1,4 +1,4 @@
-package queuemove
+package relocation
 
 import (
 	"context"
@@ -30,16 +30,16 @@ const (
 	// deadLetterTime limits how long a queue's messages wait for its earlier dead letters. The limit
 	// is needed because consumers wait too, and a dead-letter target may be unavailable for long.
 	deadLetterTime = 10 * time.Second
-	// stopTime is how long a stopping carrier may take to transfer the messages that it holds.
+	// stopTime is how long a stopping carrier may take to carry the messages that it holds.
 	stopTime = time.Second
 )
 
 var errStopped = errors.New("the carrier is stopping")
 
-// carrier transfers the messages of one queue.
+// carrier carries the messages of one queue.
 type carrier struct {
 	*Worker
-	queue    *topology.Queue // the queue's record just after it moved
+	queue    *topology.Queue // the queue's record just after its relocation
 	from, to *gateway.Client
 	channel  queue.ChannelID
 	consumer queue.ConsumerID
@@ -47,7 +47,7 @@ type carrier struct {
 	bodies   Bodies
 	single   bool // the queue has a single active consumer
 	since    time.Time
-	// seen is the topology's index when the carrier started. The queue had moved by then.
+	// seen is the topology's index when the carrier started. The queue was relocated by then.
 	seen              uint64
 	arrived, expelled bool
 	stopped           time.Time // when the carrier began to stop
@@ -85,9 +85,9 @@ func (c *carrier) stop() {
 	})
 }
 
-// isOver reports whether the carrier should exit now. A stopping carrier first detaches its
-// consumer and transfers the messages that it holds.
-func (c *carrier) isOver(ctx context.Context, idle bool) bool {
+// shouldExit reports whether the carrier should exit now. A stopping carrier first detaches its
+// consumer and carries the messages that it holds.
+func (c *carrier) shouldExit(ctx context.Context, idle bool) bool {
 	if ctx.Err() != nil || !base.IsClosed(c.stopping) {
 		return ctx.Err() != nil
 	}
@@ -119,10 +119,10 @@ func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
 	})
 }
 
-// run transfers messages until the former group has none left, another broker leads that group, or
+// run carries messages until the former group has none left, another broker leads that group, or
 // ctx ends.
 func (c *carrier) run(ctx context.Context) {
-	// Closing requeues the carrier's messages, which are then transferred again: see Op.Former in
+	// Closing requeues the carrier's messages, which are then carried again: see Op.Former in
 	// package queue.
 	defer c.from.CloseChannel(c.channel, func() { close(c.ended) })
 	if !c.depart(ctx) || !c.attach(ctx) {
@@ -132,7 +132,7 @@ func (c *carrier) run(ctx context.Context) {
 	for pause := shortPause; ; {
 		deliveries, idle, failed := c.take()
 		switch {
-		case failed || c.isOver(ctx, idle && len(deliveries) == 0):
+		case failed || c.shouldExit(ctx, idle && len(deliveries) == 0):
 			return
 		case len(deliveries) > 0:
 			pause = shortPause
@@ -142,7 +142,7 @@ func (c *carrier) run(ctx context.Context) {
 			continue
 		case idle && c.stopped.IsZero():
 			c.bodies.Rest()
-			if finished, err := c.look(ctx); finished {
+			if finished, err := c.advance(ctx); finished {
 				return
 			} else if err != nil && ctx.Err() == nil {
 				c.config.Logger.Debug("a queue that has moved waits for its former group", "queue", c.queue.Name, "group", c.queue.Former, "err", err)
@@ -162,8 +162,8 @@ func (c *carrier) depart(ctx context.Context) bool {
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
 	}
-	// Read the topology after the count. If the queue had moved back by then, this broker knows it,
-	// because all brokers take part in moving a queue.
+	// Read the topology after the count. If the queue was relocated back by then, this broker knows it,
+	// because all brokers take part in a relocation.
 	var now *topology.Queue
 	var level uint64
 	c.config.View(func(s *topology.State) { now, level = s.QueueByID(c.queue.ID), s.FormatLevel() })
@@ -200,7 +200,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		c.from.Attach(spec, &c.receiver, func(err error) { attached <- err })
 		select {
 		case err := <-attached:
-			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to transfer; only record that.
+			if errors.Is(err, queue.ErrNoQueue) { // There is nothing to carry; only record that.
 				if c.arrive(ctx) == nil {
 					c.finish(ctx)
 				}
@@ -226,7 +226,7 @@ func (c *carrier) take() (deliveries []queue.Delivery, idle, failed bool) {
 }
 
 // wait waits up to d for a change, and reports whether it timed out.
-func (c *carrier) wait(ctx context.Context, d time.Duration) (long bool) {
+func (c *carrier) wait(ctx context.Context, d time.Duration) (timedOut bool) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -238,9 +238,9 @@ func (c *carrier) wait(ctx context.Context, d time.Duration) (long bool) {
 	return false
 }
 
-// look checks the counts in the former group and takes the next step. It reports whether that group
+// advance checks the counts in the former group and takes the next step. It reports whether that group
 // has dropped the queue.
-func (c *carrier) look(ctx context.Context) (finished bool, err error) {
+func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 	left, err := c.from.Count(ctx, c.queue.ID)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return true, nil
@@ -262,7 +262,7 @@ func (c *carrier) look(ctx context.Context) (finished bool, err error) {
 		c.arrived = true
 		c.config.Logger.Info("a queue has moved", "queue", c.queue.Name, "vhost", c.queue.Vhost, "from", c.queue.Former, "to", c.queue.Group, "unacked", left.Unacked)
 	}
-	if left.Unacked > 0 || left.Consumers > 1 || !c.arrived || time.Since(c.since) < c.config.Keep || !c.config.IsSettled(c.seen) {
+	if left.Unacked > 0 || left.Consumers > 1 || time.Since(c.since) < c.config.Keep || !c.config.IsSettled(c.seen) {
 		return false, nil
 	}
 	if !c.finish(ctx) {

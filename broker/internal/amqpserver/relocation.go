@@ -15,66 +15,66 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue may move to another group while clients use it: see metadata/moves.go. Connections then:
-//   - hold back publishes to the queue while its Home has a Next (awaitMove);
-//   - report when all publishes routed earlier are submitted (Server.SettleMoves);
+// A queue may be relocated while clients use it: see package relocation. Connections then:
+//   - hold back publishes to the queue while its Home has a Next (awaitRelocation);
+//   - report when all publishes routed earlier are submitted (Server.SettleRelocations);
 //   - reattach the queue's consumers to the new group (followQueues).
 //
 // Unacked messages stay with the former group, which also receives their acks, nacks and rejects.
 
-// movePause is the polling interval of a connection that waits for a queue to move. Queue moves are
-// rare and take milliseconds, so a list of waiters isn't worth keeping.
-const movePause = time.Millisecond
+// relocationPoll is the polling interval of a connection that waits for a relocation. Relocations
+// are rare and take milliseconds, so a list of waiters isn't worth keeping.
+const relocationPoll = time.Millisecond
 
-// moveLook is how long a connection waits before it looks the queue up again: the queue may have
+// relocationRecheck is how long a connection waits before it looks the queue up again: the queue may have
 // been deleted.
-const moveLook = 50 * time.Millisecond
+const relocationRecheck = 50 * time.Millisecond
 
-// moves is a connection's state for queues that move to another group.
-type moves struct {
+// relocations is a connection's state for queues that are relocated.
+type relocations struct {
 	// adopted is a value of Metadata.Moves. All publishes routed before that value are submitted.
 	adopted atomic.Uint64
-	// resting is set while no publish is buffered. The next publish is routed only after resting is
+	// idle is set while no publish is buffered. The next publish is routed only after idle is
 	// cleared. committing counts the transactions being submitted.
-	resting    atomic.Bool
+	idle       atomic.Bool
 	committing atomic.Int64
 }
 
-// rest sets resting while f blocks. REQUIRES: all publishes are submitted.
-func (m *moves) rest(f func()) {
-	m.resting.Store(true)
+// whileIdle sets idle while f blocks. REQUIRES: all publishes are submitted.
+func (r *relocations) whileIdle(f func()) {
+	r.idle.Store(true)
 	f()
-	m.resting.Store(false)
+	r.idle.Store(false)
 }
 
 // isSettled reports whether all publishes routed before Metadata.Moves reached count are submitted.
-func (m *moves) isSettled(count uint64) bool {
-	return (m.resting.Load() || m.adopted.Load() >= count) && m.committing.Load() == 0
+func (r *relocations) isSettled(count uint64) bool {
+	return (r.idle.Load() || r.adopted.Load() >= count) && r.committing.Load() == 0
 }
 
-// restingSlot wraps the reader's slot to set moves.resting. The reader releases the slot during
+// idleSlot wraps the reader's slot to set relocations.idle. The reader releases the slot during
 // each socket read, and by then has submitted all earlier publishes.
-type restingSlot struct{ c *connection }
+type idleSlot struct{ c *connection }
 
 // Begin implements amqp.Slot.
-func (s restingSlot) Begin() {
+func (s idleSlot) Begin() {
 	s.c.slot.Begin()
-	s.c.moves.resting.Store(false)
+	s.c.relocations.idle.Store(false)
 }
 
 // End implements amqp.Slot.
-func (s restingSlot) End() {
-	s.c.moves.resting.Store(true)
+func (s idleSlot) End() {
+	s.c.relocations.idle.Store(true)
 	s.c.slot.End()
 }
 
-// SettleMoves waits until all connections have submitted the publishes routed before Metadata.Moves
-// reached count, or until ctx ends. It also makes consumers follow the moved queues.
-func (s *Server) SettleMoves(ctx context.Context, count uint64, queues []topology.MovedQueue) {
+// SettleRelocations waits until all connections have submitted the publishes routed before Metadata.Moves
+// reached count, or until ctx ends. It also makes consumers follow the relocated queues.
+func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.MovedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
-		for !c.moves.isSettled(count) && c.state.Load() != connEnded {
-			if base.Sleep(ctx, movePause) != nil {
+		for !c.relocations.isSettled(count) && c.state.Load() != connEnded {
+			if base.Sleep(ctx, relocationPoll) != nil {
 				return
 			}
 		}
@@ -119,7 +119,7 @@ func (c *connection) followSoon() {
 	c.socket.SetReadDeadline(time.Now()) // Wake the reader.
 }
 
-// followQueues reattaches the consumers whose queues have moved to another group. It does nothing
+// followQueues reattaches the consumers whose queues were relocated. It does nothing
 // and returns false unless followSoon has asked for it.
 func (c *connection) followQueues() bool {
 	if !c.outbox.follow.Swap(false) || c.state.Load() != connRunning {
@@ -143,16 +143,16 @@ func (c *connection) isGone(q *topology.Queue) (gone bool) {
 	return gone
 }
 
-// hasToFollow reports whether a consumer's queue has moved to another group.
+// hasToFollow reports whether a consumer's queue was relocated.
 func (c *connection) hasToFollow(s *consumer) bool {
 	c.outbox.mu.Lock()
 	q, at := s.queue, s.channelQueue.buffer.id
 	c.outbox.mu.Unlock()
-	return c.whereNow(q).Group != at
+	return c.currentRecord(q).Group != at
 }
 
-// whereNow returns the current record of q, or q itself if the queue was deleted.
-func (c *connection) whereNow(q *topology.Queue) *topology.Queue {
+// currentRecord returns the current record of q, or q itself if the queue was deleted.
+func (c *connection) currentRecord(q *topology.Queue) *topology.Queue {
 	c.server.metadata.View(func(s *topology.State) {
 		if now := s.QueueByID(q.ID); now != nil {
 			q = now
@@ -166,7 +166,7 @@ func (c *connection) whereNow(q *topology.Queue) *topology.Queue {
 func (c *connection) followQueue(s *consumer) {
 	ch := s.channel
 	ch.await() // A pending method may be about to cancel the consumer.
-	q := c.whereNow(s.queue)
+	q := c.currentRecord(s.queue)
 	c.outbox.mu.Lock()
 	there := ch.tags[s.tag] == s
 	c.outbox.mu.Unlock()
@@ -190,14 +190,14 @@ func (c *connection) followQueue(s *consumer) {
 		})
 	}
 	if single, _ := q.Arguments["x-single-active-consumer"].(bool); single { // Attach first, so that it stays active.
-		s.giveWay(next)
+		s.transferTag(next)
 		attach(func() { former.Leave(s.id, func() { c.forgetConsumer(s) }) })
 		return
 	}
 	done := ch.begin()
 	former.Leave(s.id, func() { // The former group has stopped delivering.
 		c.forgetConsumer(s)
-		if s.giveWay(next) {
+		if s.transferTag(next) {
 			attach(func() {})
 		}
 		done()
@@ -211,8 +211,8 @@ func (c *connection) forgetConsumer(s *consumer) {
 	delete(c.consumers, s.id)
 }
 
-// giveWay transfers the tag of s to next. It returns false if s was cancelled.
-func (s *consumer) giveWay(next *consumer) bool {
+// transferTag transfers the tag of s to next. It returns false if s was cancelled.
+func (s *consumer) transferTag(next *consumer) bool {
 	ch, c := s.channel, s.channel.conn
 	c.outbox.mu.Lock()
 	defer c.outbox.mu.Unlock()
@@ -231,12 +231,12 @@ func (s *consumer) spec() queue.Consumer {
 	}
 }
 
-// hasMoved handles a queue that moved between its lookup and the attach, whose result is err. If
-// the attach succeeded, the consumer follows later. If it failed, hasMoved points the consumer at
+// retarget handles a queue that was relocated between its lookup and the attach, whose result is err. If
+// the attach succeeded, the consumer follows later. If it failed, retarget points the consumer at
 // the new group and returns true, and the caller retries.
-func (s *consumer) hasMoved(err error) bool {
+func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
-	q := c.whereNow(s.queue)
+	q := c.currentRecord(s.queue)
 	if q.Group == s.channelQueue.buffer.id {
 		return false
 	}
@@ -255,48 +255,48 @@ func (s *consumer) hasMoved(err error) bool {
 	return true
 }
 
-// adoptMoves submits the publishes that were routed before the latest queue move.
-func (c *connection) adoptMoves() {
-	if count := c.server.metadata.Moves(); count != c.moves.adopted.Load() {
+// adoptRelocations submits the publishes that were routed before the latest relocation.
+func (c *connection) adoptRelocations() {
+	if count := c.server.metadata.Moves(); count != c.relocations.adopted.Load() {
 		c.flush()
-		c.moves.adopted.Store(count)
+		c.relocations.adopted.Store(count)
 	}
 }
 
-// awaitMove holds back a publish to a moving queue until Metadata.Moves differs from since, for at
-// most moveLook. It returns false if the connection must not wait.
-func (c *connection) awaitMove(since uint64) bool {
+// awaitRelocation holds back a publish to a relocating queue until Metadata.Moves differs from since, for at
+// most relocationRecheck. It returns false if the connection must not wait.
+func (c *connection) awaitRelocation(since uint64) bool {
 	c.flush()
 	waits := true
 	c.wait(&c.slot, func() {
-		c.moves.rest(func() {
-			for begun := time.Now(); waits && c.server.metadata.Moves() == since && time.Since(begun) < moveLook; {
-				time.Sleep(movePause)
-				waits = !c.outbox.closes()
+		c.relocations.whileIdle(func() {
+			for begun := time.Now(); waits && c.server.metadata.Moves() == since && time.Since(begun) < relocationRecheck; {
+				time.Sleep(relocationPoll)
+				waits = !c.outbox.isClosing()
 			}
 		})
 	})
 	return waits
 }
 
-// closes reports whether the connection must not wait for anything.
-func (o *outbox) closes() bool {
+// isClosing reports whether the connection must not wait for anything.
+func (o *outbox) isClosing() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.mustNotWait()
 }
 
-// followRoute returns the current route of a fully received message. Its queues may have moved
+// followRoute returns the current route of a fully received message. Its queues may have changed group
 // while it was arriving.
 func (c *connection) followRoute(r *route) *route {
-	for r.moves != c.server.metadata.Moves() {
+	for r.relocations != c.server.metadata.Moves() {
 		next := *r
-		next.moves, next.held, next.targets = c.server.metadata.Moves(), false, nil
+		next.relocations, next.relocating, next.targets = c.server.metadata.Moves(), false, nil
 		same := true
 		for i := range r.targets {
 			for _, id := range r.targets[i].queues {
 				b := r.targets[i].buffer
-				q := c.whereNow(&topology.Queue{ID: id, Group: b.id})
+				q := c.currentRecord(&topology.Queue{ID: id, Group: b.id})
 				same = same && q.Group == b.id && q.Next == 0
 				if next.add(c, q) != nil {
 					return r // This broker can't reach the group, which is reported elsewhere.
@@ -304,13 +304,13 @@ func (c *connection) followRoute(r *route) *route {
 			}
 		}
 		if same {
-			r.moves = next.moves
+			r.relocations = next.relocations
 			return r
 		}
-		if !next.held || !c.awaitMove(next.moves) {
+		if !next.relocating || !c.awaitRelocation(next.relocations) {
 			return &next
 		}
-		next.moves = 0 // Look again.
+		next.relocations = 0 // Look again.
 		r = &next
 	}
 	return r
@@ -318,34 +318,34 @@ func (c *connection) followRoute(r *route) *route {
 
 // followQueues redirects a transaction's publishes to the current groups of their queues.
 func (tx *transaction) followQueues(c *connection) {
-	for tx.moves != c.server.metadata.Moves() && len(tx.parts) > 0 {
-		tx.moves = c.server.metadata.Moves()
+	for tx.relocations != c.server.metadata.Moves() && len(tx.parts) > 0 {
+		tx.relocations = c.server.metadata.Moves()
 		parts, held := tx.parts, false
 		tx.parts = nil
-		for _, moved := range []bool{true, false} { // Publishes made before their queue moved come first.
+		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.
 			for i := range parts {
 				p := &parts[i]
 				for _, ops := range append(p.full, p.ops) {
-					if err := queue.EachPublish(ops, func(o *queue.PublishOp) { held = tx.redirect(c, p, o, moved) || held }); err != nil {
+					if err := queue.EachPublish(ops, func(o *queue.PublishOp) { held = tx.redirect(c, p, o, relocated) || held }); err != nil {
 						c.log.Error("publishes of a transaction can't be read", "err", err)
 					}
 				}
 			}
 		}
-		if held && c.awaitMove(tx.moves) {
-			tx.moves = 0 // Look again.
+		if held && c.awaitRelocation(tx.relocations) {
+			tx.relocations = 0 // Look again.
 		}
 	}
 }
 
-// redirect appends a publish to the parts for its queues' current groups. If moved is true it
+// redirect appends a publish to the parts for its queues' current groups. If relocated is true it
 // handles only the queues that changed group, otherwise only the rest. It reports whether one of
-// those queues is about to move.
-func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, moved bool) (held bool) {
+// those queues is about to be relocated.
+func (tx *transaction) redirect(c *connection, from *txPart, o *queue.PublishOp, relocated bool) (held bool) {
 	to := make(map[*groupBuffer][]entry.QueueID)
 	for _, id := range o.Queues {
-		q := c.whereNow(&topology.Queue{ID: id, Group: from.buffer.id})
-		if (q.Group != from.buffer.id) != moved {
+		q := c.currentRecord(&topology.Queue{ID: id, Group: from.buffer.id})
+		if (q.Group != from.buffer.id) != relocated {
 			continue
 		}
 		b := c.groupBuffer(q.Group)

@@ -1,4 +1,4 @@
-// Package queuemove transfers the messages of a queue that has moved to another group, while
+// Package relocation carries the messages of a relocated queue to its new group, while
 // clients use the queue.
 //
 // Package metadata describes how a queue changes its group. From then on its publishers and
@@ -8,10 +8,10 @@
 //     Before that it logs that ready messages die only in the new group from now on (queue.AppendDepart).
 //  2. The carrier enqueues each delivery in the new group, with the same id (queue.AppendMoved), and then settles it.
 //  3. When the former group has no ready messages left, the carrier notifies the new group (queue.AppendArrived),
-//     which then starts to deliver the messages published since the queue moved.
-//  4. Unacked messages stay in the former group. If they are requeued, they are transferred too.
+//     which then starts to deliver the messages published since the relocation.
+//  4. Unacked messages stay in the former group. If they are requeued, they are carried too.
 //  5. The former group drops the queue once it is empty and no broker can have a publish in flight to it.
 //
 // If the leader is lost between steps 2 and 3, a message may be sent twice. The new group ignores
 // the duplicate.
-package queuemove
+package relocation

@@ -1,4 +1,4 @@
-package queuemove
+package relocation
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// lookInterval is how often the worker checks for queues with messages to transfer.
-const lookInterval = time.Second
+// scanInterval is how often the worker checks for queues with messages to carry.
+const scanInterval = time.Second
 
 // Config holds a Worker's dependencies.
 type Config struct {
@@ -24,7 +24,7 @@ type Config struct {
 	Gateway func(entry.GroupID) *gateway.Client
 	// Bodies returns a reader of message bodies for one goroutine.
 	Bodies func(context.Context) Bodies
-	// Quorum returns the ack quorum for a queue's transferred messages.
+	// Quorum returns the ack quorum for a queue's carried messages.
 	Quorum func(*topology.Queue) replicate.Quorum
 	// IsSettled reports whether every broker has finished the publishes that it routed before the
 	// topology entry at index.
@@ -45,7 +45,7 @@ type Bodies interface {
 	Rest()
 }
 
-// Worker transfers messages out of the groups that this broker leads.
+// Worker carries messages out of the groups that this broker leads.
 type Worker struct {
 	config Config
 	wake   chan struct{}
@@ -64,8 +64,8 @@ func New(c Config) *Worker {
 	return w
 }
 
-// Look wakes the worker to check for queues that have moved. Any goroutine.
-func (w *Worker) Look() {
+// Wake wakes the worker to check for relocated queues. Any goroutine.
+func (w *Worker) Wake() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -75,7 +75,7 @@ func (w *Worker) Look() {
 // Run is the worker's goroutine. It ends with ctx.
 func (w *Worker) Run(ctx context.Context) {
 	defer w.running.Wait()
-	ticker := time.NewTicker(lookInterval)
+	ticker := time.NewTicker(scanInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -84,15 +84,15 @@ func (w *Worker) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		w.look(ctx)
+		w.scan(ctx)
 	}
 }
 
-// look starts carriers for moved queues, and stops the carriers of groups that this broker no
+// scan starts carriers for relocated queues, and stops the carriers of groups that this broker no
 // longer leads.
-func (w *Worker) look(ctx context.Context) {
-	var moving []*topology.Queue
-	w.config.View(func(s *topology.State) { moving = s.Moving() })
+func (w *Worker) scan(ctx context.Context) {
+	var relocating []*topology.Queue
+	w.config.View(func(s *topology.State) { relocating = s.Moving() })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.carriers {
@@ -100,7 +100,7 @@ func (w *Worker) look(ctx context.Context) {
 			c.stop()
 		}
 	}
-	for _, q := range moving {
+	for _, q := range relocating {
 		if q.Former == 0 || w.mu.carriers[q.ID] != nil || !w.leads(q.Former) {
 			continue
 		}
