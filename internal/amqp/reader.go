@@ -217,11 +217,11 @@ func (r *Reader) stop(err error) error {
 	return err
 }
 
-// room returns the non-empty space for the next read, in a buffer of at least r.tier. With brief
+// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. With brief
 // the caller expects few bytes or a long wait, and gets the smallest buffer. A partial frame too
 // long for that buffer stays where it is. Otherwise a peer that sends byte by byte would cause a
 // copy back and forth for each byte.
-func (r *Reader) room(brief bool) []byte {
+func (r *Reader) readSpace(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier
 	if brief = brief && unread < bufferSizes[0]; brief {
@@ -255,8 +255,8 @@ func (r *Reader) move(to *buffer) {
 	r.buffer, r.start, r.end = to, 0, n
 }
 
-// rest releases or shrinks the buffer while the stream is idle.
-func (r *Reader) rest() {
+// shrink releases or shrinks the buffer while the stream is idle.
+func (r *Reader) shrink() {
 	switch unread := r.end - r.start; {
 	case r.buffer == nil:
 	case unread == 0:
@@ -274,9 +274,9 @@ func (r *Reader) release() {
 	}
 }
 
-// took records a read of n bytes into room bytes of space, and adjusts the tier of the next buffer.
+// recordRead records a read of n bytes into room bytes of space, and adjusts the tier of the next buffer.
 // It reports whether the stream may have more.
-func (r *Reader) took(n, room int) (more bool) {
+func (r *Reader) recordRead(n, room int) (more bool) {
 	r.end += n
 	r.received.Add(uint64(n))
 	if n == room {

@@ -2,7 +2,7 @@ package amqp
 
 import "io"
 
-// source supplies a Reader with bytes. read reads once into Reader.room and calls Reader.took. n is
+// source supplies a Reader with bytes. read reads once into Reader.readSpace and calls Reader.recordRead. n is
 // 0 only with an error.
 type source interface {
 	read(r *Reader) (n int, err error)
@@ -21,12 +21,12 @@ type streamSource struct {
 
 func (s *streamSource) read(r *Reader) (int, error) {
 	for range maxEmptyReads {
-		room := r.room(s.drained)
+		room := r.readSpace(s.drained)
 		r.slot.End()
 		n, err := s.stream.Read(room)
 		r.slot.Begin()
 		if n > 0 {
-			s.drained = !r.took(n, len(room))
+			s.drained = !r.recordRead(n, len(room))
 			return n, err
 		}
 		if err != nil {

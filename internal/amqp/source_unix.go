@@ -78,14 +78,14 @@ func (s *socketSource) tryRead(fd uintptr) (done bool) {
 	if s.empty {
 		return true
 	}
-	room := s.reader.room(false)
+	room := s.reader.readSpace(false)
 	for {
 		n, err := syscall.Read(int(fd), room)
 		switch {
 		case err == syscall.EINTR:
 			continue
 		case err == syscall.EAGAIN:
-			s.reader.rest()
+			s.reader.shrink()
 			s.empty = true
 			s.reader.slot.End()
 			return false
@@ -94,7 +94,7 @@ func (s *socketSource) tryRead(fd uintptr) (done bool) {
 		case n == 0:
 			s.err = io.EOF
 		default:
-			s.reader.took(n, len(room))
+			s.reader.recordRead(n, len(room))
 			s.n = n
 		}
 		return true

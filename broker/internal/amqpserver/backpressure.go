@@ -142,7 +142,7 @@ func (g *groupWindow) release(size int) {
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	counted.show()
+	counted.flushLocked()
 	if !o.mustNotWait() && !(o.mu.submissions.Fits(size) && to.fits()) {
 		return false
 	}
@@ -168,13 +168,13 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 }
 
 // awaitRoom blocks until a shared window has room, or the connection must not wait or is ending. It
-// then calls take, which claims the room before the next waiter is woken. patience is a timeout, 0
+// then calls take, which claims the room before the next waiter is woken. timeout is a timeout, 0
 // for none. On timeout awaitRoom returns false, and w keeps its place in line.
-func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, patience time.Duration, take func()) bool {
+func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
 	o.mu.Lock()
 	over := false
-	if patience > 0 {
-		defer time.AfterFunc(patience, func() {
+	if timeout > 0 {
+		defer time.AfterFunc(timeout, func() {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			over = true

@@ -173,7 +173,7 @@ func (ch *channel) release(done func()) {
 	o.mu.Unlock()
 	if open {
 		ch.conn.server.counts.channelsClosed.Add(1)
-		ch.conn.discountChannel()
+		ch.conn.uncountChannel()
 	}
 	ch.unacked.drop()
 	groups := ch.groups

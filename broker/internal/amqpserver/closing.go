@@ -98,7 +98,7 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 	}
 	if f.Channel != 0 {
 		closing := c.state.Load() == connClosing
-		c.leftovers.take(f, closing)
+		c.latePublishes.take(f, closing)
 		if closing && !c.reader.Buffered() && time.Since(c.released) > noticeTime {
 			return false, errUnanswered
 		}
@@ -117,15 +117,15 @@ func (c *connection) discard(f amqp.Frame) (last bool, err error) {
 	return false, nil
 }
 
-// look checks whether the client has hung up. It is called every watchInterval while the connection
+// checkHangup checks whether the client has hung up. It is called every watchInterval while the connection
 // is stalled. n numbers the calls during one stall, starting at 0.
-func (c *connection) look(n int) {
+func (c *connection) checkHangup(n int) {
 	if hungUp(c.socket) {
 		c.outbox.clientHasLeft()
 		c.cancelMethods()
 		return
 	}
-	if n%heartbeatLooks == 0 {
+	if n%checksPerHeartbeat == 0 {
 		// If the client closed its socket with unsent data, this write provokes a reset.
 		c.outbox.sendHeartbeat()
 	}
@@ -143,7 +143,7 @@ func (c *connection) giveUp(err error) {
 }
 
 // leave handles a client that disconnected while reading was paused. It releases the client's
-// resources and stops counting it toward connection limits. Its unread publishes (leftovers) are
+// resources and stops counting it toward connection limits. Its unread publishes are
 // processed once publishers are unblocked. If there can be none, the connection ends now.
 func (c *connection) leave() {
 	if c.state.CompareAndSwap(connRunning, connLeft) {
@@ -151,9 +151,9 @@ func (c *connection) leave() {
 		c.outbox.end()
 	}
 	c.server.config.Sockets.Abandon(c.socket, c.evict)
-	c.discount()
+	c.uncount()
 	c.releaseClosing()
-	c.outbox.released(len(c.leftovers.channels) > 0)
+	c.outbox.released(len(c.latePublishes.channels) > 0)
 }
 
 // evict ends a connection whose client has left and drops its unread publishes, to make room for a
@@ -203,7 +203,7 @@ func (c *connection) releaseAll() {
 	c.awaitWritten(withoutAcks)
 	for _, ch := range c.channels {
 		ch.release(wait.Done)
-		c.leftovers.keep(ch)
+		c.latePublishes.keep(ch)
 	}
 	clear(c.channels)
 	c.last = nil
@@ -251,8 +251,8 @@ func (s *Server) releaseContext() (context.Context, context.CancelFunc) {
 // for a close that both sides agreed on.
 func (c *connection) end(err error) {
 	c.releaseAll()
-	for _, ch := range c.leftovers.channels {
-		c.leftovers.drop(ch)
+	for _, ch := range c.latePublishes.channels {
+		c.latePublishes.drop(ch)
 	}
 	c.routes.forget(c)
 	c.state.Store(connEnded)
@@ -261,7 +261,7 @@ func (c *connection) end(err error) {
 	c.outbox.end()
 	<-c.writerDone
 	c.outbox.kill()
-	c.tally.showNow(c)
+	c.tally.flush(c)
 	// Unlist before close-ok: the client may reconnect at once, and must not hit the connection
 	// limit.
 	c.unlist()

@@ -14,7 +14,7 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	if ch.mode.Load() == modeTx {
 		return amqp.PreconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.conn.tally.showNow(ch.conn) // Earlier publishes count as sent without confirms.
+	ch.conn.tally.flush(ch.conn) // Earlier publishes count as sent without confirms.
 	ch.mode.Store(modeConfirm)
 	if !m.NoWait {
 		ch.reply(&amqp.ConfirmSelectOk{})

@@ -22,8 +22,8 @@ import (
 // The states of a connection once it is open.
 const (
 	connRunning uint32 = iota
-	connClosing        // connection.close was sent: only close-ok and leftovers are handled
-	connLeft           // the client has closed its socket: only leftovers are handled
+	connClosing        // connection.close was sent: only close-ok and late publishes are handled
+	connLeft           // the client has closed its socket: only late publishes are handled
 	connEnded          // nothing more is read or queued for the client
 )
 
@@ -50,24 +50,24 @@ type connection struct {
 	state         atomic.Uint32
 	stalls        stalls      // the reader waits for this broker, not for the client
 	forced        atomic.Bool // closed by the broker, and the client is not at fault
-	evicted       atomic.Bool // its leftovers are dropped
+	evicted       atomic.Bool // its late publishes are dropped
 	cause         atomic.Pointer[string]
 	cancelMethods context.CancelFunc // ends the methods that wait
 
-	channels     map[uint16]*channel
-	last         *channel // the channel of the last frame
-	groupBuffers groupBuffers
-	dirty        []*groupBuffer // with something to submit
-	routes       routeCache
-	permits      permitCache
-	publishes    bool        // the client has published
-	exclusive    bool        // the client has declared an exclusive queue
-	discounted   bool        // it no longer counts toward connection limits
-	closeAsked   bool        // the client has sent connection.close and waits for close-ok
-	relocations  relocations // tracks queues that are relocated
-	released     time.Time   // when the closing connection released the client's resources
-	leftovers    leftovers
-	tally        tally // the reader's
+	channels      map[uint16]*channel
+	last          *channel // the channel of the last frame
+	groupBuffers  groupBuffers
+	dirty         []*groupBuffer // with something to submit
+	routes        routeCache
+	permits       permitCache
+	publishes     bool        // the client has published
+	exclusive     bool        // the client has declared an exclusive queue
+	uncounted     bool        // it no longer counts toward connection limits
+	closeAsked    bool        // the client has sent connection.close and waits for close-ok
+	relocations   relocations // tracks queues that are relocated
+	released      time.Time   // when the closing connection released the client's resources
+	latePublishes latePublishes
+	tally         tally // the reader's
 
 	outbox outbox
 	// Guarded by the outbox's mutex.
@@ -110,7 +110,7 @@ func (c *connection) serve(ctx context.Context) {
 	c.slot.End()
 	if err != nil {
 		c.outbox.clientHasLeft()
-		c.discount() // Do this first: releasing the client's resources may be slow.
+		c.uncount() // Do this first: releasing the client's resources may be slow.
 	}
 	cancel()
 	c.end(err)
@@ -122,7 +122,7 @@ func (c *connection) read(ctx context.Context) error {
 	for {
 		if len(c.dirty)+len(c.tally.entries) > 0 && !c.reader.Buffered() {
 			c.flush()
-			c.tally.showNow(c)
+			c.tally.flush(c)
 		}
 		c.releaseClosing()
 		frame, err := c.reader.Next()
@@ -164,7 +164,7 @@ func (c *connection) read(ctx context.Context) error {
 func (c *connection) wait(slot *slots.Slot, f func()) {
 	c.stalls.begin(c)
 	slot.ReleaseDuring(f)
-	c.holding.goesOn()
+	c.holding.touch()
 	c.stalls.end()
 }
 
@@ -289,8 +289,8 @@ func (c *connection) channelOpen(f amqp.Frame) error {
 	if c.closedChannels.Load() > 0 {
 		c.forgetClosed()
 	}
-	if n, most := len(c.channels), int(c.session.channelMax); n >= most {
-		return amqp.NotAllowed("number of channels opened (%d) has reached the negotiated channel_max (%d)", n, most)
+	if n, limit := len(c.channels), int(c.session.channelMax); n >= limit {
+		return amqp.NotAllowed("number of channels opened (%d) has reached the negotiated channel_max (%d)", n, limit)
 	}
 	if refusal := c.countChannel(); refusal != nil {
 		return refusal

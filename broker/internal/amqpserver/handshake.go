@@ -243,7 +243,7 @@ func (c *connection) authenticate(ctx context.Context) error {
 
 // admit authenticates the user, unless the HTTP API has already done so.
 func (c *connection) admit(ctx context.Context, user, password string) error {
-	if inside, is := c.socket.(inside); is && inside.user != "" && inside.user == user {
+	if conn, ok := c.socket.(inProcessConn); ok && conn.user != "" && conn.user == user {
 		return nil
 	}
 	return c.server.metadata.Authenticate(ctx, user, password, c.socket.RemoteAddr())
@@ -315,7 +315,7 @@ func (c *connection) connectionOpen() error {
 	}
 	// Before open-ok, so that a client finds its own connection in the list.
 	if refusal := c.server.connections.add(c); refusal != nil {
-		c.discountConnection()
+		c.uncountConnection()
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
 	// The user or the vhost may have been deleted after the first check. From now on

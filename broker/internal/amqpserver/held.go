@@ -44,13 +44,13 @@ var errUnread = errors.New("client does not read confirms and returns, and their
 // the memory, and are guaranteed: if memory still runs out, closeHolders closes connections that
 // hold unreserved memory. Safe from any goroutine.
 type heldMemory struct {
-	most     int64 // Config.MaxHeld
+	limit    int64 // Config.MaxHeld
 	bytes    atomic.Int64
 	contents sharedWindow
 	bodies   bodyMemory // outgoing; its budget is another MaxHeld
 	closing  struct {
 		sync.Mutex
-		looked time.Time // when closeQuietHolders last ran
+		checked time.Time // when closeQuietHolders last ran
 	}
 }
 
@@ -71,21 +71,21 @@ func (h *heldMemory) removeHuge(size int) {
 
 // holding is a connection's part of heldMemory.
 type holding struct {
-	bytes    atomic.Int64
-	partial  atomic.Int64  // the part of bytes that is in partly received contents
-	moved    atomic.Int64  // when goesOn was called, since processStart
-	contents atomic.Int64  // announced sizes of the large contents being received
-	reserved atomic.Int64  // the part of contents that has a reservation
-	arrived  atomic.Uint64 // bytes of large contents received so far
+	bytes        atomic.Int64
+	partial      atomic.Int64  // the part of bytes that is in partly received contents
+	lastProgress atomic.Int64  // when touch was called, since processStart
+	contents     atomic.Int64  // announced sizes of the large contents being received
+	reserved     atomic.Int64  // the part of contents that has a reservation
+	arrived      atomic.Uint64 // bytes of large contents received so far
 
 	receives progress // of arrived; guarded by heldMemory.closing
 }
 
-// processStart is the origin of holding.moved, which must not depend on the wall clock.
+// processStart is the origin of holding.lastProgress, which must not depend on the wall clock.
 var processStart = time.Now()
 
-// goesOn restarts the quiet time. It is called when part of a content arrives, and after a stall.
-func (h *holding) goesOn() { h.moved.Store(int64(time.Since(processStart))) }
+// touch restarts the quiet time. It is called when part of a content arrives, and after a stall.
+func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
 
 // progress records when a counter last grew significantly.
 type progress struct {
@@ -93,9 +93,9 @@ type progress struct {
 	since time.Time
 }
 
-// standsFor returns the time since count last grew by least or more. If counts is false, the
+// stalledFor returns the time since count last grew by least or more. If counts is false, the
 // measurement restarts.
-func (p *progress) standsFor(count, least uint64, now time.Time, counts bool) time.Duration {
+func (p *progress) stalledFor(count, least uint64, now time.Time, counts bool) time.Duration {
 	if !counts || count >= p.count+least || p.since.IsZero() {
 		p.count, p.since = count, now
 	}
@@ -105,7 +105,7 @@ func (p *progress) standsFor(count, least uint64, now time.Time, counts bool) ti
 // hold adds n bytes to the connection's held memory; n may be negative. Safe from any goroutine.
 func (c *connection) hold(n int) {
 	c.holding.bytes.Add(int64(n))
-	if held := &c.server.held; held.bytes.Add(int64(n)) > held.most && n > 0 {
+	if held := &c.server.held; held.bytes.Add(int64(n)) > held.limit && n > 0 {
 		c.server.closeHolders()
 	}
 }
@@ -134,11 +134,11 @@ func (s *Server) closeHolders() {
 		bytes := h.bytes.Load()
 		all += bytes
 		if bytes -= h.reserved.Load(); bytes > 0 {
-			quiet := h.partial.Load() > 0 && now-time.Duration(h.moved.Load()) >= quietTime && !c.stalls.now()
+			quiet := h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime && !c.stalls.now()
 			holders = append(holders, holder{c, bytes, quiet})
 		}
 	}
-	if all <= s.held.most {
+	if all <= s.held.limit {
 		return
 	}
 	slices.SortFunc(holders, func(a, b holder) int {
@@ -151,7 +151,7 @@ func (s *Server) closeHolders() {
 		return 1
 	})
 	for _, h := range holders {
-		if all <= s.held.most {
+		if all <= s.held.limit {
 			return
 		}
 		all -= h.bytes
@@ -159,7 +159,7 @@ func (s *Server) closeHolders() {
 			h.conn.abort(errUnread) // It wouldn't read connection.close either.
 			continue
 		}
-		h.conn.fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.most))
+		h.conn.fail(amqp.ResourceError("unfinished messages and transactions of this connection take %d bytes; the limit for all connections is %d", h.bytes, s.held.limit))
 	}
 }
 
@@ -205,15 +205,15 @@ func (s *Server) closeQuietHolders() {
 	s.held.closing.Lock()
 	defer s.held.closing.Unlock()
 	now := time.Now()
-	if now.Sub(s.held.closing.looked) < watchInterval/2 {
+	if now.Sub(s.held.closing.checked) < watchInterval/2 {
 		return // Another stalled connection has just checked.
 	}
-	s.held.closing.looked = now
+	s.held.closing.checked = now
 	for _, c := range s.connections.list() {
 		h := &c.holding
 		contents := h.contents.Load()
 		least := max(leastProgress, uint64(contents)/progressParts)
-		if h.receives.standsFor(h.arrived.Load(), least, now, contents > 0 && !c.stalls.now()) >= quietTime {
+		if h.receives.stalledFor(h.arrived.Load(), least, now, contents > 0 && !c.stalls.now()) >= quietTime {
 			c.fail(amqp.ResourceError("client sent almost nothing of a large message for %v while other connections wait for memory", quietTime))
 		}
 	}

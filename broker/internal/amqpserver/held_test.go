@@ -43,7 +43,7 @@ func (g *confirmingGroup) count(text string) int {
 func newHoldingServer(t *testing.T, most int64) (*Server, *confirmingGroup) {
 	g := &confirmingGroup{}
 	s := newTestServer(withQueue(t, "q"), g)
-	s.held.most, s.held.contents.maxBytes = most, most/2
+	s.held.limit, s.held.contents.maxBytes = most, most/2
 	return s, g
 }
 

@@ -105,7 +105,7 @@ type outbox struct {
 
 		recheckStale bool
 		client       clientState
-		closing      bool // connection.close was sent, or no leftovers remain: the reader must not wait
+		closing      bool // connection.close was sent, or no late publishes remain: the reader must not wait
 		ending       bool // the writer ends when all is written
 		dead         bool // nothing can be written any more
 	}
@@ -218,7 +218,7 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	last.reset()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	last.tally.show()
+	last.tally.flushLocked()
 	o.mu.unwritten, o.mu.writing = 0, false
 	o.room.Broadcast()
 	for len(o.mu.next.segments) == 0 && len(o.mu.confirms) == 0 && !o.mu.dead && !o.mu.recheckStale {

@@ -49,7 +49,7 @@ type incoming struct {
 
 // dropContent discards the partly received publish.
 func (ch *channel) dropContent() {
-	ch.letGo()
+	ch.releaseHeld()
 	ch.incoming = incoming{}
 }
 
@@ -58,14 +58,14 @@ func (ch *channel) holdContent() {
 	in := &ch.incoming
 	if now := cap(in.properties) + cap(in.assembled) + in.routed; now > smallContent && now != in.held {
 		ch.conn.holding.partial.Add(int64(now - in.held))
-		ch.conn.holding.goesOn()
+		ch.conn.holding.touch()
 		ch.conn.hold(now - in.held)
 		in.held = now
 	}
 }
 
-// letGo releases the held memory of a publish that is complete or dropped.
-func (ch *channel) letGo() {
+// releaseHeld releases the held memory of a publish that is complete or dropped.
+func (ch *channel) releaseHeld() {
 	in := &ch.incoming
 	if in.held > 0 {
 		ch.conn.holding.partial.Add(int64(-in.held))
@@ -190,7 +190,7 @@ func (ch *channel) contentBody(payload []byte) error {
 		ch.assemble()
 	}
 	in.got = got
-	ch.conn.holding.goesOn()
+	ch.conn.holding.touch()
 	if in.large > 0 {
 		ch.conn.holding.arrived.Add(uint64(len(payload)))
 	}
@@ -345,7 +345,7 @@ func (ch *channel) nextTag() uint64 {
 
 // endContent makes the channel ready for the next method.
 func (ch *channel) endContent() {
-	ch.letGo()
+	ch.releaseHeld()
 	in := &ch.incoming
 	properties := in.properties
 	if cap(properties) > smallContent {

@@ -44,7 +44,8 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if quorum, given := m.Arguments[queueargs.AckQuorumKey]; given {
 		wanted.AckQuorum, _ = topology.AckQuorum(quorum) // checkNewQueue refuses an invalid one.
 	}
-	var unlike, left *topology.Queue // conflicting queues whose broker (unlike) or connection (left) may be gone
+	// A conflicting queue may belong to a broker (remote) or a connection (orphan) that is gone.
+	var remote, orphan *topology.Queue
 	err := c.firstRefusal(always(reserved), c.may(topology.Configure, topology.QueueKind, m.Queue),
 		func(s *topology.State) *amqp.Error {
 			existing := s.Queue(c.vhost, m.Queue)
@@ -58,9 +59,9 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 			case refusal == nil || c.checkNewQueue(s, &wanted, m) != nil:
 				return refusal
 			case c.server.isElsewhere(existing):
-				unlike = existing
+				remote = existing
 			case existing.Exclusive:
-				left = existing
+				orphan = existing
 			default:
 				return refusal
 			}
@@ -69,19 +70,19 @@ func (ch *channel) queueDeclare(ctx context.Context, m *amqp.QueueDeclare) error
 	if err != nil {
 		return err
 	}
-	if left != nil && c.server.connections.keeps(left.Owner) {
-		return topology.CheckQueueEquivalent(left, &wanted)
+	if orphan != nil && c.server.connections.keeps(orphan.Owner) {
+		return topology.CheckQueueEquivalent(orphan, &wanted)
 	}
 	c.exclusive = c.exclusive || m.Exclusive
 	ch.run(ctx, m.ID(), func(ctx context.Context) error {
-		if left != nil { // Its deletion is under way, and may wait for a majority.
-			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), left.Vhost, left.Name, left.ID)
+		if orphan != nil { // Its deletion is under way, and may wait for a majority.
+			ops := topology.AppendDeleteQueue(raftgroup.TakeOps(), orphan.Vhost, orphan.Name, orphan.ID)
 			if _, err := c.server.metadata.Change(ctx, ops); err != nil {
 				return err
 			}
 		}
-		if unlike != nil {
-			if err := c.server.metadata.UnregisterMissing(ctx, unlike); err != nil {
+		if remote != nil {
+			if err := c.server.metadata.UnregisterMissing(ctx, remote); err != nil {
 				return err
 			}
 		}

@@ -102,7 +102,7 @@ func (rc *routeCache) find(c *connection, exchange, key []byte) (*route, error) 
 	}
 	bytes := int64(routeBytes + 2*len(rc.scratch) + r.size())
 	rc.counted += bytes
-	if c.server.routes.Add(bytes) > c.server.held.most && len(rc.routes) > fewRoutes {
+	if c.server.routes.Add(bytes) > c.server.held.limit && len(rc.routes) > fewRoutes {
 		rc.weight = maxRoutes + 1 // The next publish clears the cache.
 	}
 	return r, nil

@@ -72,7 +72,7 @@ type Server struct {
 	quorums        atomic.Pointer[queueargs.AckQuorums]
 	properties     amqp.Table // of connection.start
 	connections    *connections
-	uses           uses
+	usage          usage
 	counts         churn
 	slots          *slots.Slots
 	closingSockets *closingSockets
@@ -107,8 +107,8 @@ func New(metadata Metadata, config Config) *Server {
 		connections: newConnections(config.MaxConnections), slots: slots.New(config.Slots),
 	}
 	s.SetCopies(config.Copies)
-	s.held.most = cmp.Or(config.MaxHeld, defaultMaxHeld)
-	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.most/2, s.held.most
+	s.held.limit = cmp.Or(config.MaxHeld, defaultMaxHeld)
+	s.held.contents.maxBytes, s.held.bodies.maxBytes = s.held.limit/2, s.held.limit
 	s.held.bodies.writes.deadlines = make(map[*writer]time.Time)
 	s.closingSockets = newClosingSockets(s.slots, config.Sockets)
 	s.mu.listeners = make(map[net.Listener]struct{})

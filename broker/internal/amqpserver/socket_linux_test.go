@@ -67,8 +67,8 @@ func TestBlockedPublishersThatHaveLeftUseUpNoLimit(t *testing.T) {
 		client, served := blockedPublisher(t, s, address, first)
 		client.Close()
 		expectSoon(t, "the user to have no connection and no channel", func() bool {
-			s.uses.mu.Lock()
-			defer s.uses.mu.Unlock()
+			s.usage.mu.Lock()
+			defer s.usage.mu.Unlock()
 			return base.IsClosed(served.writerDone) && s.use(topology.LimitOf{User: true, Name: "guest"}) == topology.Use{}
 		})
 	}

@@ -8,8 +8,8 @@ import (
 const (
 	// watchInterval is how often a stalled connection is checked.
 	watchInterval = time.Second
-	// One in every heartbeatLooks checks sends a heartbeat, even if the client disabled heartbeats.
-	heartbeatLooks = 5
+	// One in every checksPerHeartbeat checks sends a heartbeat, even if the client disabled heartbeats.
+	checksPerHeartbeat = 5
 )
 
 // stalls watches a connection while it waits for this broker: for a group, the end of an alarm, or
@@ -18,9 +18,9 @@ const (
 type stalls struct {
 	mu struct {
 		sync.Mutex
-		waits int // waits in progress, such as the reader's or a tx.commit's
-		looks int // checks since the stall began
-		timer *time.Timer
+		waits  int // waits in progress, such as the reader's or a tx.commit's
+		checks int // checks since the stall began
+		timer  *time.Timer
 	}
 }
 
@@ -31,7 +31,7 @@ func (s *stalls) now() bool {
 	return s.mu.waits > 0
 }
 
-// begin starts calling c.look every watchInterval, until every begin is matched by an end. s must
+// begin starts calling c.checkHangup every watchInterval, until every begin is matched by an end. s must
 // belong to c.
 func (s *stalls) begin(c *connection) {
 	s.mu.Lock()
@@ -39,23 +39,23 @@ func (s *stalls) begin(c *connection) {
 	if s.mu.waits++; s.mu.waits > 1 {
 		return
 	}
-	s.mu.looks = 0
+	s.mu.checks = 0
 	if s.mu.timer == nil {
-		s.mu.timer = time.AfterFunc(watchInterval, func() { s.look(c) })
+		s.mu.timer = time.AfterFunc(watchInterval, func() { s.check(c) })
 	} else {
 		s.mu.timer.Reset(watchInterval)
 	}
 }
 
-func (s *stalls) look(c *connection) {
+func (s *stalls) check(c *connection) {
 	s.mu.Lock()
-	waits, n := s.mu.waits, s.mu.looks
-	s.mu.looks++
+	waits, n := s.mu.waits, s.mu.checks
+	s.mu.checks++
 	s.mu.Unlock()
 	if waits == 0 {
 		return
 	}
-	c.look(n)
+	c.checkHangup(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.waits > 0 {

@@ -7,7 +7,7 @@ import (
 )
 
 // Each goroutine counts the messages that it handles in a private tally. It adds the tally to the
-// shared counters (show) when it holds the outbox's mutex anyway: the reader when it submits, the
+// shared counters (flushLocked) when it holds the outbox's mutex anyway: the reader when it submits, the
 // writer when it takes the next batch. So counting needs no lock or atomic operation per message.
 // The shared counters are:
 //
@@ -58,15 +58,15 @@ func (t *tally) entry(ch *channel, exchange *exchangeCounts) *tallied {
 			return last
 		}
 		if n >= maxTallied {
-			t.showNow(ch.conn)
+			t.flush(ch.conn)
 		}
 	}
 	t.entries = append(t.entries, tallied{channel: ch, exchange: exchange})
 	return &t.entries[len(t.entries)-1]
 }
 
-// show adds the tally to the shared counters and empties it. REQUIRES: the outbox's mutex is held.
-func (t *tally) show() {
+// flushLocked adds the tally to the shared counters and empties it. REQUIRES: the outbox's mutex is held.
+func (t *tally) flushLocked() {
 	if t.sizes.Sizes != [len(t.sizes.Sizes)]uint64{} {
 		t.entries[0].channel.conn.published.Add(&t.sizes)
 		t.sizes = figures.Published{}
@@ -88,11 +88,11 @@ func (t *tally) show() {
 	t.entries = t.entries[:0]
 }
 
-// showNow is like show, but locks the outbox's mutex itself.
-func (t *tally) showNow(c *connection) {
+// flush is like flushLocked, but locks the outbox's mutex itself.
+func (t *tally) flush(c *connection) {
 	if len(t.entries) > 0 {
 		c.outbox.mu.Lock()
-		t.show()
+		t.flushLocked()
 		c.outbox.mu.Unlock()
 	}
 }

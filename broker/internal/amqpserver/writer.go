@@ -76,7 +76,7 @@ func (w *writer) run() {
 		err := w.write(&out)
 		w.slot.End()
 		if err != nil {
-			out.tally.showNow(w.conn)
+			out.tally.flush(w.conn)
 			w.conn.abort(fmt.Errorf("write: %w", err))
 			return
 		}

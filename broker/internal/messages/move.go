@@ -17,8 +17,8 @@ const (
 	// confirmTime is how long a caller waits for messages in flight. After that they keep moving in
 	// the background.
 	confirmTime = 10 * time.Second
-	// mostMoved is how many messages are moved together.
-	mostMoved = 1024
+	// maxBatch is how many messages are moved together.
+	maxBatch = 1024
 )
 
 var (
@@ -27,8 +27,9 @@ var (
 	// ErrRefused is returned when a queue does not allow the operation because it is exclusive.
 	ErrRefused = errors.New("messages: refused")
 	// ErrForbidden is returned when the user may not publish a message with the exchange and the key of its x-death.
-	ErrForbidden = errors.New("messages: forbidden")
-	errLate      = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
+	ErrForbidden   = errors.New("messages: forbidden")
+	errExclusive   = fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
+	errUnconfirmed = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
 )
 
 // Move is a request to move messages out of a queue.
@@ -61,34 +62,34 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if err := s.Metadata.Learn(ctx); err != nil { // The local topology may be stale.
 		return done, err
 	}
-	o := &order{Store: s, user: move.User}
+	j := &moveJob{Store: s, user: move.User}
 	s.Metadata.View(func(state *topology.State) {
-		o.from, o.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
+		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
 	})
 	switch {
-	case o.from == nil:
+	case j.from == nil:
 		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", ErrNotFound, move.From, move.Vhost)
-	case move.To != "" && o.to == nil:
+	case move.To != "" && j.to == nil:
 		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", ErrNotFound, move.To, move.Vhost)
-	case o.from.Exclusive || o.to != nil && o.to.Exclusive:
-		return done, fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
+	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
+		return done, errExclusive
 	}
-	if o.group = s.Groups.Get(o.from.Group); o.group == nil {
+	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
 		return done, ErrNotHere
 	}
-	ids, err := s.selected(ctx, o.group, o.from, move, &done)
+	ids, err := s.selected(ctx, j.group, j.from, move, &done)
 	if err != nil || len(ids) == 0 {
 		return done, err
 	}
-	if o.claimed, o.term, err = o.group.Claim(ctx, o.from.ID, ids); err != nil || len(o.claimed) == 0 {
+	if j.claimed, j.term, err = j.group.Claim(ctx, j.from.ID, ids); err != nil || len(j.claimed) == 0 {
 		return done, err
 	}
 	ended := make(chan result, 1)
-	if !s.Spawn(func() { ended <- o.carryOut() }) {
-		return done, errors.New("the broker stops")
+	if !s.Spawn(func() { ended <- j.run() }) {
+		return done, errStops
 	}
-	patience := time.NewTimer(confirmTime)
-	defer patience.Stop()
+	timeout := time.NewTimer(confirmTime)
+	defer timeout.Stop()
 	select {
 	case r := <-ended:
 		done.Moved, done.Homeless, done.Refused = r.moved, r.homeless, r.refused
@@ -96,8 +97,8 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 			done.Next = r.next
 		}
 		return done, r.err
-	case <-patience.C:
-		return done, errLate
+	case <-timeout.C:
+		return done, errUnconfirmed
 	case <-ctx.Done():
 		return done, context.Cause(ctx)
 	}
@@ -128,7 +129,7 @@ func (s *Store) selected(ctx context.Context, g *queuegroup.Group, from *topolog
 			ids = entry.AppendID(ids, m.ID)
 			size += len(content.Body) + len(content.Properties) + len(content.BCC)
 		}
-		return entry.Count(ids) < mostMoved && size < partBytes
+		return entry.Count(ids) < maxBatch && size < partBytes
 	})
 	if done.Next >= done.Until {
 		done.Next = 0

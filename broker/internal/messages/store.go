@@ -18,7 +18,6 @@ package messages
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/bodies"
@@ -84,17 +83,17 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns messages of a queue. most limits their number, and bytes the length of each body.
-func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, most, bytes int) (list []Message, part Part, err error) {
+// Browse returns messages of a queue. limit limits their number, and bytes the length of each body.
+func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
-		return nil, part, fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
+		return nil, part, errExclusive
 	}
 	size := 0
 	part, err = s.each(ctx, q, wanted, func(m *queue.Browsed, content *entry.Content) bool {
 		one := Message{Browsed: *m, Content: clone(content, bytes), Size: len(content.Body)}
 		size += len(one.Body) + len(one.Properties)
 		list = append(list, one)
-		return len(list) < most && size < partBytes
+		return len(list) < limit && size < partBytes
 	})
 	return list, part, err
 }

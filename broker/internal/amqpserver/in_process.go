@@ -9,23 +9,23 @@ import (
 // authenticated the user, so no password is checked.
 func (s *Server) Connect(client net.Addr, user string) net.Conn {
 	ours, theirs := net.Pipe()
-	s.start(context.Background(), inside{theirs, client, user})
+	s.start(context.Background(), inProcessConn{theirs, client, user})
 	return ours
 }
 
-// inside is the server's end of an in-process connection.
-type inside struct {
+// inProcessConn is the server's end of an in-process connection.
+type inProcessConn struct {
 	net.Conn
 	client net.Addr
 	user   string // "" if the caller is not a user; it then has no access
 }
 
 // RemoteAddr implements net.Conn.
-func (c inside) RemoteAddr() net.Addr { return c.client }
+func (c inProcessConn) RemoteAddr() net.Addr { return c.client }
 
-// isInside reports whether the connection belongs to the HTTP API. Such connections are exempt from
+// isInProcess reports whether the connection belongs to the HTTP API. Such connections are exempt from
 // limits, so that limits can't lock out the operator.
-func (c *connection) isInside() bool {
-	_, is := c.socket.(inside)
+func (c *connection) isInProcess() bool {
+	_, is := c.socket.(inProcessConn)
 	return is
 }

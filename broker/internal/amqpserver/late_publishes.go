@@ -11,32 +11,34 @@ const (
 	// noticeTime is how long a client may keep sending after connection.close. Then the broker closes
 	// the socket, so that even a client that never reads notices.
 	noticeTime = time.Second
-	// maxLeftover bounds the bytes accepted in that time, when groups apply no back-pressure.
-	maxLeftover = 256 << 10
+	// maxLateBytes bounds the bytes accepted in that time, when groups apply no back-pressure.
+	maxLateBytes = 256 << 10
 )
 
 // errUnanswered ends a connection whose client keeps sending after connection.close.
 var errUnanswered = errors.New("client keeps sending after connection.close")
 
-// errEvicted ends a connection whose leftovers are dropped.
+// errEvicted ends a connection whose late publishes are dropped.
 var errEvicted = errors.New("client has left, and a new one needs its place")
 
-// leftovers accepts publishes without confirms after a connection's channels are closed, because
+// latePublishes accepts publishes without confirms after a connection's channels are closed, because
 // the client could not learn that they were dropped. It applies in two cases: the broker closes a
 // connection whose client is not at fault, or the client closed its socket while reading was
 // paused. In both, the client published while it saw an open connection. Owned by the reader.
-type leftovers struct {
+type latePublishes struct {
 	channels map[uint16]*channel
 	bytes    int
 }
 
-// keepsLeftovers reports whether the connection accepts publishes after its channels are closed.
-func (c *connection) keepsLeftovers() bool { return c.forced.Load() || c.state.Load() == connLeft }
+// acceptsLatePublishes reports whether the connection accepts publishes after its channels are closed.
+func (c *connection) acceptsLatePublishes() bool {
+	return c.forced.Load() || c.state.Load() == connLeft
+}
 
 // keep retains a closed channel for its remaining publishes. If the channel doesn't qualify, keep
 // drops its partly received publish.
-func (l *leftovers) keep(ch *channel) {
-	if ch.mode.Load() != modePlain || !ch.conn.keepsLeftovers() {
+func (l *latePublishes) keep(ch *channel) {
+	if ch.mode.Load() != modePlain || !ch.conn.acceptsLatePublishes() {
 		ch.dropContent()
 		return
 	}
@@ -47,7 +49,7 @@ func (l *leftovers) keep(ch *channel) {
 }
 
 // drop forgets a channel. ch may be nil.
-func (l *leftovers) drop(ch *channel) {
+func (l *latePublishes) drop(ch *channel) {
 	if ch != nil {
 		ch.dropContent()
 		delete(l.channels, ch.number)
@@ -56,12 +58,12 @@ func (l *leftovers) drop(ch *channel) {
 
 // take handles a frame if it is part of a publish on a retained channel. An error can't be reported
 // to the client, so it only drops the channel.
-func (l *leftovers) take(f amqp.Frame, bounded bool) {
+func (l *latePublishes) take(f amqp.Frame, bounded bool) {
 	ch := l.channels[f.Channel]
 	if ch == nil {
 		return
 	}
-	if l.bytes += len(f.Payload); bounded && l.bytes > maxLeftover {
+	if l.bytes += len(f.Payload); bounded && l.bytes > maxLateBytes {
 		l.drop(ch)
 		return
 	}

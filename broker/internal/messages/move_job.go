@@ -19,9 +19,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// order moves a set of claimed messages. It runs to completion even if the caller leaves; otherwise
+// moveJob moves a set of claimed messages. It runs to completion even if the caller leaves; otherwise
 // consumers could get messages that are in flight.
-type order struct {
+type moveJob struct {
 	*Store
 	user     string // see Move.User
 	group    *queuegroup.Group
@@ -32,10 +32,10 @@ type order struct {
 	result
 }
 
-// result is the outcome of an order.
+// result is the outcome of a moveJob.
 type result struct {
 	moved, homeless, refused int
-	next                     entry.MessageID // the last message handled if the size limit cut the order short; else 0
+	next                     entry.MessageID // the last message handled if the size limit cut the job short; else 0
 	err                      error
 }
 
@@ -49,32 +49,32 @@ type batch struct {
 // of them after that.
 var errStops = errors.New("the broker stops")
 
-func (o *order) carryOut() result {
-	there, err := o.publish()
-	if stay := without(o.claimed, there); len(stay) > 0 {
-		o.group.Unclaim(o.from.ID, stay, o.term)
+func (j *moveJob) run() result {
+	removable, err := j.publish()
+	if stay := without(j.claimed, removable); len(stay) > 0 {
+		j.group.Unclaim(j.from.ID, stay, j.term)
 	}
-	if len(there) > 0 {
-		o.moved = int(entry.Count(there)) - o.died
+	if len(removable) > 0 {
+		j.moved = int(entry.Count(removable)) - j.died
 		settled := make(chan error, 1)
-		o.Gateways.Get(o.from.Group).Submit(&raftgroup.Submission{
-			Ops: queue.AppendSettle(raftgroup.TakeOps(), o.from.ID, there), NoTimeout: true, Done: func(outcome raftgroup.Outcome) { settled <- outcome.Err },
+		j.Gateways.Get(j.from.Group).Submit(&raftgroup.Submission{
+			Ops: queue.AppendSettle(raftgroup.TakeOps(), j.from.ID, removable), NoTimeout: true, Done: func(outcome raftgroup.Outcome) { settled <- outcome.Err },
 		})
 		select {
 		case settleErr := <-settled:
 			err = errors.Join(err, settleErr)
-		case <-o.Context.Done():
+		case <-j.Context.Done():
 			err = errors.Join(err, errStops)
 		}
 	}
-	o.err = err
-	return o.result
+	j.err = err
+	return j.result
 }
 
 // publish enqueues the messages in their target queues, and returns the ids that may be removed
 // from the source queue.
-func (o *order) publish() ([]entry.Range, error) {
-	batches, err := o.address()
+func (j *moveJob) publish() ([]entry.Range, error) {
+	batches, err := j.buildBatches()
 	if err != nil {
 		return nil, err
 	}
@@ -85,31 +85,31 @@ func (o *order) publish() ([]entry.Range, error) {
 	answers := make(chan answer, len(batches))
 	for group, b := range batches {
 		b.submission.Done = func(outcome raftgroup.Outcome) { answers <- answer{b, outcome.Clone()} }
-		o.Gateways.Get(group).Submit(&b.submission)
+		j.Gateways.Get(group).Submit(&b.submission)
 	}
-	var there []entry.MessageID
+	var removable []entry.MessageID
 	for range batches {
 		select {
 		case a := <-answers: // Submissions have their own timeout.
-			arrived, arriveErr := o.arrived(a.letters, &a.Outcome)
-			there, err = append(there, arrived...), errors.Join(err, arriveErr)
-		case <-o.Context.Done():
+			arrived, arriveErr := j.arrived(a.letters, &a.Outcome)
+			removable, err = append(removable, arrived...), errors.Join(err, arriveErr)
+		case <-j.Context.Done():
 			return nil, errStops
 		}
 	}
-	return idRanges(there), err
+	return idRanges(removable), err
 }
 
 // arrived counts the outcomes of a batch, and returns the ids that may be removed from the source
 // queue.
-func (o *order) arrived(letters []*letter, outcome *raftgroup.Outcome) (there []entry.MessageID, err error) {
+func (j *moveJob) arrived(letters []*letter, outcome *raftgroup.Outcome) (removable []entry.MessageID, err error) {
 	if outcome.Err != nil {
 		return nil, outcome.Err
 	}
 	exists := make(map[entry.QueueID]bool)
 	for _, l := range letters {
 		if _, known := exists[l.to.ID]; !known {
-			if exists[l.to.ID], err = o.exists(l.to); err != nil {
+			if exists[l.to.ID], err = j.exists(l.to); err != nil {
 				return nil, err
 			}
 		}
@@ -117,26 +117,26 @@ func (o *order) arrived(letters []*letter, outcome *raftgroup.Outcome) (there []
 	for i, l := range letters {
 		switch isFull := slices.ContainsFunc(outcome.Ops, func(r queue.OpResult) bool { return r.Op == i && r.Code != queue.OK }); {
 		case !exists[l.to.ID]:
-			o.homeless++
+			j.homeless++
 		case isFull && !diesAgain(l.to):
-			o.refused++
+			j.refused++
 		case isFull:
-			o.refused++
-			o.died++
-			there = append(there, l.id)
+			j.refused++
+			j.died++
+			removable = append(removable, l.id)
 		default:
-			there = append(there, l.id)
+			removable = append(removable, l.id)
 		}
 	}
-	return there, nil
+	return removable, nil
 }
 
 // exists reports whether a queue still exists in its group after all earlier submissions. A message
 // sent to a deleted queue was not stored.
-func (o *order) exists(q *topology.Queue) (bool, error) {
-	ctx, cancel := context.WithTimeout(o.Context, confirmTime)
+func (j *moveJob) exists(q *topology.Queue) (bool, error) {
+	ctx, cancel := context.WithTimeout(j.Context, confirmTime)
 	defer cancel()
-	_, err := o.Gateways.Get(q.Group).Count(ctx, q.ID)
+	_, err := j.Gateways.Get(q.Group).Count(ctx, q.ID)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return false, nil
 	}
@@ -150,35 +150,35 @@ func diesAgain(q *topology.Queue) bool {
 	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
 }
 
-// address reads the claimed messages and builds one batch of ops for each target group.
-func (o *order) address() (map[entry.GroupID]*batch, error) {
-	found, err := o.group.Messages(o.Context, o.from.ID, o.claimed)
+// buildBatches reads the claimed messages and builds one batch of ops for each target group.
+func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
+	found, err := j.group.Messages(j.Context, j.from.ID, j.claimed)
 	if err != nil {
 		return nil, err
 	}
 	var slot slots.Slot
-	reader := o.Bodies.Reader(o.Context, &slot)
+	reader := j.Bodies.Reader(j.Context, &slot)
 	defer reader.Rest()
-	batches, quorums, size := make(map[entry.GroupID]*batch), queueargs.NewAckQuorums(o.Layout.PresentCopies(), o.AckQuorum), 0
+	batches, quorums, size := make(map[entry.GroupID]*batch), queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum), 0
 	for i, m := range found {
 		if size += int(m.Ref.Size); i > 0 && size > 2*partBytes {
-			o.next = found[i-1].ID
+			j.next = found[i-1].ID
 			break
 		}
-		content, err := reader.Content(o.from.Group, m.Ref)
+		content, err := reader.Content(j.from.Group, m.Ref)
 		if errors.Is(err, log.ErrNotFound) {
 			continue // It was purged.
 		}
 		if err != nil {
 			return nil, err
 		}
-		l := o.letterTo(o.from, o.to, content)
+		l := j.letterTo(j.from, j.to, content)
 		if l == nil {
-			o.homeless++
+			j.homeless++
 			continue
 		}
 		l.id = m.ID
-		if err := o.checkRetry(l); err != nil {
+		if err := j.checkRetry(l); err != nil {
 			return nil, err
 		}
 		b := batches[l.to.Group]
@@ -187,7 +187,7 @@ func (o *order) address() (map[entry.GroupID]*batch, error) {
 			batches[l.to.Group] = b
 		}
 		b.submission.Quorum = quorums.Stronger(b.submission.Quorum, quorums.OfQueue(l.to))
-		b.submission.Ops = l.append(b.submission.Ops, o.from)
+		b.submission.Ops = l.append(b.submission.Ops, j.from)
 		b.letters = append(b.letters, &letter{id: l.id, to: l.to})
 	}
 	return batches, nil
@@ -196,16 +196,16 @@ func (o *order) address() (map[entry.GroupID]*batch, error) {
 // checkRetry returns ErrForbidden unless the user may publish with a retried message's exchange and
 // routing key. Both come from x-death, which any publisher can write. A message that moves to a
 // named queue keeps its exchange and key, and is not checked.
-func (o *order) checkRetry(l *letter) error {
-	if o.to != nil || o.user == "" {
+func (j *moveJob) checkRetry(l *letter) error {
+	if j.to != nil || j.user == "" {
 		return nil
 	}
-	vhost, exchange := o.from.Vhost, string(l.exchange)
+	vhost, exchange := j.from.Vhost, string(l.exchange)
 	var refusal *amqp.Error
-	o.Metadata.View(func(state *topology.State) {
+	j.Metadata.View(func(state *topology.State) {
 		refusal = cmp.Or(
-			state.CheckAccess(o.user, vhost, topology.Write, topology.ExchangeKind, exchange),
-			state.CheckTopics(o.user, topology.Write, state.Exchange(vhost, exchange), string(l.key)),
+			state.CheckAccess(j.user, vhost, topology.Write, topology.ExchangeKind, exchange),
+			state.CheckTopics(j.user, topology.Write, state.Exchange(vhost, exchange), string(l.key)),
 		)
 	})
 	if refusal != nil {

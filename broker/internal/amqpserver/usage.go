@@ -8,14 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// uses counts this broker's connections and channels per vhost and per user, to enforce limits.
-type uses struct {
+// usage counts this broker's connections and channels per vhost and per user, to enforce limits.
+type usage struct {
 	mu sync.Mutex
 	of map[topology.LimitOf]topology.Use
 }
 
 // add adjusts the counts of a vhost or user. REQUIRES: mu is held.
-func (u *uses) add(of topology.LimitOf, connections, channels int) {
+func (u *usage) add(of topology.LimitOf, connections, channels int) {
 	now := u.of[of]
 	now.Connections += connections
 	now.Channels += channels
@@ -39,16 +39,16 @@ func (c *connection) limited() (l limited) {
 	return l
 }
 
-// tellUse notifies the other brokers of changed counts, if the vhost or user has limits.
-func (s *Server) tellUse(l limited) {
+// reportUsage notifies the other brokers of changed counts, if the vhost or user has limits.
+func (s *Server) reportUsage(l limited) {
 	if (l.ofVhost.OfClients() || l.ofUser.OfClients()) && s.config.OnUse != nil {
 		s.config.OnUse()
 	}
 }
 
-// use returns the cluster-wide counts of a vhost or user. REQUIRES: s.uses.mu is held.
+// use returns the cluster-wide counts of a vhost or user. REQUIRES: s.usage.mu is held.
 func (s *Server) use(of topology.LimitOf) topology.Use {
-	use := s.uses.of[of]
+	use := s.usage.of[of]
 	if s.config.UseElsewhere != nil {
 		elsewhere := s.config.UseElsewhere(of)
 		use.Connections += elsewhere.Connections
@@ -59,18 +59,18 @@ func (s *Server) use(of topology.LimitOf) topology.Use {
 
 // changeUse adjusts the counts of the connection's vhost and user, unless check returns an error.
 func (c *connection) changeUse(connections, channels int, check func(limited) *amqp.Error) *amqp.Error {
-	if c.isInside() {
+	if c.isInProcess() {
 		return nil
 	}
 	l, s := c.limited(), c.server
-	s.uses.mu.Lock()
-	defer s.uses.mu.Unlock()
+	s.usage.mu.Lock()
+	defer s.usage.mu.Unlock()
 	if refusal := check(l); refusal != nil {
 		return refusal
 	}
-	s.uses.add(l.vhost, connections, channels)
-	s.uses.add(l.user, connections, channels)
-	s.tellUse(l)
+	s.usage.add(l.vhost, connections, channels)
+	s.usage.add(l.user, connections, channels)
+	s.reportUsage(l)
 	return nil
 }
 
@@ -79,54 +79,54 @@ func unchecked(limited) *amqp.Error { return nil }
 // countConnection counts a new connection, or returns an error if a limit is reached.
 func (c *connection) countConnection() *amqp.Error {
 	return c.changeUse(1, 0, func(l limited) *amqp.Error {
-		if most, is := l.ofVhost.Of(topology.MaxConnections); is && c.server.use(l.vhost).Connections >= most {
-			return topology.VhostLimitReached(c.vhost, c.user, most)
+		if limit, ok := l.ofVhost.Of(topology.MaxConnections); ok && c.server.use(l.vhost).Connections >= limit {
+			return topology.VhostLimitReached(c.vhost, c.user, limit)
 		}
-		if most, is := l.ofUser.Of(topology.MaxConnections); is && c.server.use(l.user).Connections >= most {
-			return topology.UserLimitReached(c.user, most)
+		if limit, ok := l.ofUser.Of(topology.MaxConnections); ok && c.server.use(l.user).Connections >= limit {
+			return topology.UserLimitReached(c.user, limit)
 		}
 		return nil
 	})
 }
 
-// discountConnection undoes countConnection.
-func (c *connection) discountConnection() { c.changeUse(-1, 0, unchecked) }
+// uncountConnection undoes countConnection.
+func (c *connection) uncountConnection() { c.changeUse(-1, 0, unchecked) }
 
-// discount stops counting an open connection toward the limits of the broker, its vhost and its
+// uncount stops counting an open connection toward the limits of the broker, its vhost and its
 // user. Later calls do nothing.
-func (c *connection) discount() {
-	if !c.discounted {
-		c.discounted = true
+func (c *connection) uncount() {
+	if !c.uncounted {
+		c.uncounted = true
 		c.server.connections.freePlace()
-		c.discountConnection()
+		c.uncountConnection()
 	}
 }
 
 // unlist removes a connection from the list of open connections.
 func (c *connection) unlist() {
-	c.discount()
+	c.uncount()
 	c.server.connections.remove(c)
 }
 
 // countChannel counts a new channel, or returns an error if the user's limit is reached.
 func (c *connection) countChannel() *amqp.Error {
 	return c.changeUse(0, 1, func(l limited) *amqp.Error {
-		if most, is := l.ofUser.Of(topology.MaxChannels); is && c.server.use(l.user).Channels >= most {
-			return topology.ChannelLimitReached(c.user, most)
+		if limit, ok := l.ofUser.Of(topology.MaxChannels); ok && c.server.use(l.user).Channels >= limit {
+			return topology.ChannelLimitReached(c.user, limit)
 		}
 		return nil
 	})
 }
 
-// discountChannel is called when a channel that was counted has closed.
-func (c *connection) discountChannel() { c.changeUse(0, -1, unchecked) }
+// uncountChannel is called when a channel that was counted has closed.
+func (c *connection) uncountChannel() { c.changeUse(0, -1, unchecked) }
 
 // LimitedUses returns this broker's counts for the vhosts and users that have connection or channel
 // limits.
 func (s *Server) LimitedUses() map[topology.LimitOf]topology.Use {
-	s.uses.mu.Lock()
-	uses := maps.Clone(s.uses.of)
-	s.uses.mu.Unlock()
+	s.usage.mu.Lock()
+	uses := maps.Clone(s.usage.of)
+	s.usage.mu.Unlock()
 	s.metadata.View(func(state *topology.State) {
 		maps.DeleteFunc(uses, func(of topology.LimitOf, _ topology.Use) bool { return !state.LimitsOf(of).OfClients() })
 	})
