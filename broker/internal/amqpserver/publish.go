@@ -327,11 +327,12 @@ func (ch *channel) enqueueAssembled() {
 		return
 	}
 	b.flush()
-	var confirms []confirmRange
+	// A publish without a confirm must not time out: its client would never learn of the loss.
+	s := &submission{Submission: raftgroup.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0}}
 	if tag != 0 {
-		confirms = []confirmRange{{to: &ch.confirms, first: tag, last: tag}}
+		s.Quorum, s.confirms = quorum, []confirmRange{{to: &ch.confirms, first: tag, last: tag}}
 	}
-	b.submit(&submission{confirms: confirms, Submission: raftgroup.Submission{Ops: ops, Quorum: quorum}}, &c.slot, &c.tally)
+	b.submit(s, &c.slot, &c.tally)
 }
 
 // nextTag assigns the confirm tag of the publish that has just arrived. It returns 0 if the channel
