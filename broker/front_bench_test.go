@@ -40,7 +40,7 @@ func BenchmarkFront(b *testing.B) {
 		p.write(batch)
 		f := p.frame()
 		for {
-			var v amqp.AckView
+			var v amqp.BasicAck
 			if err := v.Parse(f.Payload[4:]); err != nil {
 				b.Error(err)
 				return

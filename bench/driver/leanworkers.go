@@ -69,13 +69,13 @@ func (p *leanPublisher) onFrame(frame amqp.Frame) error {
 	}
 	switch id {
 	case amqp.IDBasicAck:
-		var ack amqp.AckView
+		var ack amqp.BasicAck
 		if err := ack.Parse(arguments); err != nil {
 			return err
 		}
 		p.confirmed(ack.DeliveryTag, ack.Multiple, true)
 	case amqp.IDBasicNack:
-		var nack amqp.NackView
+		var nack amqp.BasicNack
 		if err := nack.Parse(arguments); err != nil {
 			return err
 		}

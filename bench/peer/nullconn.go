@@ -155,7 +155,7 @@ func (c *nullConn) method(frame amqp.Frame) error {
 		c.key = append(c.key[:0], publish.RoutingKey...)
 		return nil
 	case amqp.IDBasicAck:
-		var ack amqp.AckView
+		var ack amqp.BasicAck
 		if err := ack.Parse(arguments); err != nil || c.consumer == nil {
 			return err
 		}

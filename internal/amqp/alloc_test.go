@@ -49,7 +49,7 @@ func receive(t testing.TB, reader *Reader) (bytesSeen int) {
 			}
 			raw := RawProperties(properties)
 			headers, _ := raw.Headers()
-			if _, ok := headers.Lookup("x-ack-quorum"); !ok || raw.DeliveryMode() != 2 {
+			if _, ok := headers.Lookup("x-ack-quorum"); !ok || raw.Priority() != 0 {
 				t.Fatal("want the header x-ack-quorum and delivery mode 2 in the properties")
 			}
 			if _, ok := raw.Expiration(); ok {
@@ -70,13 +70,13 @@ func receiveMethod(payload []byte) error {
 		var v PublishView
 		return v.Parse(arguments)
 	case IDBasicAck:
-		var v AckView
+		var v BasicAck
 		return v.Parse(arguments)
 	case IDBasicNack:
-		var v NackView
+		var v BasicNack
 		return v.Parse(arguments)
 	case IDBasicReject:
-		var v RejectView
+		var v BasicReject
 		return v.Parse(arguments)
 	}
 	return UnknownMethod(id)

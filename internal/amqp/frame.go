@@ -78,12 +78,6 @@ func AppendContent(dst []byte, channel uint16, frameMax uint32, properties, body
 	return AppendBody(dst, channel, frameMax, body)
 }
 
-// ContentSize returns the number of bytes that AppendContent will add.
-func ContentSize(frameMax uint32, properties, body int) int {
-	limit := MaxBody(frameMax)
-	return frameOverhead + contentHeadLen + properties + body + (body+limit-1)/limit*frameOverhead
-}
-
 func appendFrameHead(dst []byte, kind uint8, channel uint16, size int) []byte {
 	return append(dst, kind, byte(channel>>8), byte(channel),
 		byte(size>>24), byte(size>>16), byte(size>>8), byte(size))

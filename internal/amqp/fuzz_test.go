@@ -48,7 +48,7 @@ func FuzzTable(f *testing.F) {
 		}
 		for key, value := range table {
 			field, ok := RawTable(content).Lookup(key)
-			got, err := field.Value()
+			got, err := parseField(field.Type, field.Bytes, 0)
 			if !ok || err != nil || !sameEncoding(got, value) {
 				t.Fatalf("Lookup(%q) gave %v, %v; want the parsed value %v", key, got, err, value)
 			}
@@ -155,18 +155,6 @@ func compareViews(t *testing.T, b []byte) {
 		var v DeliverView
 		err = v.Parse(arguments)
 		got = &BasicDeliver{string(v.ConsumerTag), v.DeliveryTag, v.Redelivered, string(v.Exchange), string(v.RoutingKey)}
-	case IDBasicAck:
-		var v AckView
-		err = v.Parse(arguments)
-		got = (*BasicAck)(&v)
-	case IDBasicNack:
-		var v NackView
-		err = v.Parse(arguments)
-		got = (*BasicNack)(&v)
-	case IDBasicReject:
-		var v RejectView
-		err = v.Parse(arguments)
-		got = (*BasicReject)(&v)
 	default:
 		return
 	}

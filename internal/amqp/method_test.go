@@ -140,9 +140,9 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 		}
 		var pv PublishView
 		var dv DeliverView
-		var av AckView
-		var nv NackView
-		var rv RejectView
+		var av BasicAck
+		var nv BasicNack
+		var rv BasicReject
 		if err := errors.Join(
 			pv.Parse(publish.Append(nil)), dv.Parse(deliver.Append(nil)), av.Parse(ack.Append(nil)),
 			nv.Parse(nack.Append(nil)), rv.Parse(reject.Append(nil)),
@@ -151,7 +151,7 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 		}
 		if (BasicPublish{string(pv.Exchange), string(pv.RoutingKey), pv.Mandatory, pv.Immediate}) != publish ||
 			(BasicDeliver{string(dv.ConsumerTag), dv.DeliveryTag, dv.Redelivered, string(dv.Exchange), string(dv.RoutingKey)}) != deliver ||
-			BasicAck(av) != ack || BasicNack(nv) != nack || BasicReject(rv) != reject {
+			av != ack || nv != nack || rv != reject {
 			t.Fatalf("seed %d: the views differ from their methods", seed)
 		}
 		publish.Immediate, nack.Requeue = false, false

@@ -51,23 +51,18 @@ func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 		get  func() ([]byte, bool)
 		want string
 	}{
-		FlagContentType:   {raw.ContentType, p.ContentType},
-		FlagCorrelationID: {raw.CorrelationID, p.CorrelationID},
-		FlagReplyTo:       {raw.ReplyTo, p.ReplyTo},
-		FlagExpiration:    {raw.Expiration, p.Expiration},
-		FlagMessageID:     {raw.MessageID, p.MessageID},
-		FlagUserID:        {raw.UserID, p.UserID},
+		FlagReplyTo:    {raw.ReplyTo, p.ReplyTo},
+		FlagExpiration: {raw.Expiration, p.Expiration},
+		FlagMessageID:  {raw.MessageID, p.MessageID},
+		FlagUserID:     {raw.UserID, p.UserID},
 	} {
 		got, ok := peek.get()
 		if string(got) != peek.want || ok != (p.Present&flag != 0) {
 			t.Fatalf("flag %x: %q, %t, want %q", flag, got, ok, peek.want)
 		}
 	}
-	if raw.DeliveryMode() != p.DeliveryMode || raw.Priority() != p.Priority {
-		t.Fatalf("delivery mode %d, priority %d, want %d, %d", raw.DeliveryMode(), raw.Priority(), p.DeliveryMode, p.Priority)
-	}
-	if got, ok := raw.Timestamp(); ok != (p.Present&FlagTimestamp != 0) || ok && got != p.Timestamp {
-		t.Fatalf("timestamp %v, %t, want %v", got, ok, p.Timestamp)
+	if raw.Priority() != p.Priority {
+		t.Fatalf("priority %d, want %d", raw.Priority(), p.Priority)
 	}
 	headers, ok := raw.Headers()
 	if ok != (p.Present&FlagHeaders != 0) {
@@ -81,15 +76,11 @@ func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 }
 
 func peekAll(raw RawProperties) {
-	raw.ContentType()
 	raw.Headers()
-	raw.DeliveryMode()
 	raw.Priority()
-	raw.CorrelationID()
 	raw.ReplyTo()
 	raw.Expiration()
 	raw.MessageID()
-	raw.Timestamp()
 	raw.UserID()
 }
 
@@ -205,8 +196,8 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 		frames   int
 	}{{0, 1}, {4096, 3}, {5008, 2}, {5007, 3}, {10008, 1}, {10007, 2}, {131072, 1}} {
 		got := AppendContent([]byte("head"), 3, c.frameMax, []byte{0, 0}, body)
-		if len(got) != 4+ContentSize(c.frameMax, 2, len(body)) {
-			t.Errorf("frame max %d: %d bytes, ContentSize says %d", c.frameMax, len(got)-4, ContentSize(c.frameMax, 2, len(body)))
+		if want := 4 + 22 + len(body) + c.frames*frameOverhead; len(got) != want {
+			t.Errorf("frame max %d: %d bytes, want %d", c.frameMax, len(got), want)
 		}
 		reader := NewReader(bytes.NewReader(got[4:]), 0)
 		frame, err := reader.Next()
@@ -225,7 +216,7 @@ func TestABodyIsSplitByFrameMax(t *testing.T) {
 			t.Errorf("frame max %d: got extra frames or a different body", c.frameMax)
 		}
 	}
-	if got := AppendContent(nil, 1, 4096, []byte{0, 0}, nil); len(got) != ContentSize(4096, 2, 0) || len(got) != 22 {
+	if got := AppendContent(nil, 1, 4096, []byte{0, 0}, nil); len(got) != 22 {
 		t.Errorf("an empty body is encoded as %x, want only a header frame of 22 bytes", got)
 	}
 }

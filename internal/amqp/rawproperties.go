@@ -3,7 +3,6 @@ package amqp
 import (
 	"encoding/binary"
 	"math/bits"
-	"time"
 )
 
 // propertyKind is the elementary type of a property.
@@ -29,10 +28,7 @@ func (p RawProperties) Flags() uint16 {
 	return binary.BigEndian.Uint16(p)
 }
 
-// ContentType returns the property. As with all accessors, the result aliases p.
-func (p RawProperties) ContentType() ([]byte, bool) { return p.text(FlagContentType) }
-
-// Headers returns the headers' entries.
+// Headers returns the headers' entries. As with all accessors, the result aliases p.
 func (p RawProperties) Headers() (RawTable, bool) {
 	v, ok := p.value(FlagHeaders)
 	if !ok {
@@ -41,14 +37,13 @@ func (p RawProperties) Headers() (RawTable, bool) {
 	return RawTable(v[4:]), true
 }
 
-// DeliveryMode returns 2 for a persistent message, 1 for a transient one, and 0 if it is not set.
-func (p RawProperties) DeliveryMode() uint8 { return p.octet(FlagDeliveryMode) }
-
 // Priority returns the priority, or 0 if it is not set.
-func (p RawProperties) Priority() uint8 { return p.octet(FlagPriority) }
-
-// CorrelationID returns the property.
-func (p RawProperties) CorrelationID() ([]byte, bool) { return p.text(FlagCorrelationID) }
+func (p RawProperties) Priority() uint8 {
+	if v, ok := p.value(FlagPriority); ok {
+		return v[0]
+	}
+	return 0
+}
 
 // ReplyTo returns the property.
 func (p RawProperties) ReplyTo() ([]byte, bool) { return p.text(FlagReplyTo) }
@@ -58,15 +53,6 @@ func (p RawProperties) Expiration() ([]byte, bool) { return p.text(FlagExpiratio
 
 // MessageID returns the property.
 func (p RawProperties) MessageID() ([]byte, bool) { return p.text(FlagMessageID) }
-
-// Timestamp returns the property.
-func (p RawProperties) Timestamp() (time.Time, bool) {
-	v, ok := p.value(FlagTimestamp)
-	if !ok {
-		return time.Time{}, false
-	}
-	return time.Unix(int64(binary.BigEndian.Uint64(v)), 0).UTC(), true
-}
 
 // UserID returns the property.
 func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
@@ -120,13 +106,6 @@ func (p RawProperties) text(flag uint16) ([]byte, bool) {
 		return nil, false
 	}
 	return v[1:], true
-}
-
-func (p RawProperties) octet(flag uint16) uint8 {
-	if v, ok := p.value(flag); ok {
-		return v[0]
-	}
-	return 0
 }
 
 // value returns a property as it is encoded, its length included.

@@ -66,24 +66,6 @@ func (f RawField) Integer() (n int64, ok bool) {
 	return 0, false
 }
 
-// Value decodes the field to one of the types of Table.
-func (f RawField) Value() (any, error) { return parseField(f.Type, f.Bytes, 0) }
-
-// Elements calls fn for each element of an array (A) until fn returns false.
-// It does nothing for other types, and stops where the array is malformed.
-func (f RawField) Elements(fn func(RawField) bool) {
-	if f.Type != 'A' {
-		return
-	}
-	for b := f.Bytes; len(b) > 0; {
-		kind, value, rest, ok := cutField(b)
-		if !ok || !fn(RawField{kind, value}) {
-			return
-		}
-		b = rest
-	}
-}
-
 // validTable reports whether b holds valid table entries, including nested ones. It doesn't
 // allocate.
 func validTable(b []byte, depth int) bool {

@@ -66,7 +66,7 @@ func TestRandomTablesComeBackEqual(t *testing.T) {
 		}
 		for key, value := range table {
 			field, ok := RawTable(encoded[4:]).Lookup(key)
-			got, err := field.Value()
+			got, err := parseField(field.Type, field.Bytes, 0)
 			if !ok || err != nil || !reflect.DeepEqual(got, value) {
 				t.Fatalf("seed %d: %q is %v, but Lookup found %v, %v", seed, key, value, got, err)
 			}
@@ -189,24 +189,11 @@ func TestIntegersOfAllWidthsMeanTheSame(t *testing.T) {
 	}
 }
 
-func TestElementsOfAnArray(t *testing.T) {
+func TestLookupOfAMissingKey(t *testing.T) {
 	encoded, err := AppendTable(nil, Table{"CC": []any{"a", "b", int32(1), "c"}, "x": "y"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, _ := RawTable(encoded[4:]).Lookup("CC")
-	var got []string
-	f.Elements(func(e RawField) bool {
-		if s, ok := e.Text(); ok {
-			got = append(got, string(s))
-		}
-		return len(got) < 2
-	})
-	if !reflect.DeepEqual(got, []string{"a", "b"}) {
-		t.Errorf("the elements are %q, want a and b", got)
-	}
-	f, _ = RawTable(encoded[4:]).Lookup("x")
-	f.Elements(func(RawField) bool { t.Error("Elements called fn for a string field"); return true })
 	if _, ok := RawTable(encoded[4:]).Lookup("nothing"); ok {
 		t.Error("Lookup found a key that is not in the table")
 	}

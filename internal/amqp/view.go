@@ -4,7 +4,8 @@ import "encoding/binary"
 
 // The views are the methods of the publish and deliver paths, parsed without
 // allocating: their bytes alias the frame's payload. Parse takes the
-// arguments that CutMethod returns; its error is an *Error.
+// arguments that CutMethod returns; its error is an *Error. BasicAck, BasicNack
+// and BasicReject have no strings, so they need no views.
 
 // PublishView is basic.publish.
 type PublishView struct {
@@ -21,51 +22,6 @@ func (v *PublishView) Parse(b []byte) error {
 	d.bits()
 	v.Mandatory, v.Immediate = d.bit(0), d.bit(1)
 	return d.finish(IDBasicPublish)
-}
-
-// AckView is basic.ack.
-type AckView struct {
-	DeliveryTag uint64
-	Multiple    bool
-}
-
-// Parse decodes the arguments.
-func (v *AckView) Parse(b []byte) error {
-	d := decoder{rest: b}
-	v.DeliveryTag = d.longlong()
-	d.bits()
-	v.Multiple = d.bit(0)
-	return d.finish(IDBasicAck)
-}
-
-// NackView is basic.nack.
-type NackView struct {
-	DeliveryTag       uint64
-	Multiple, Requeue bool
-}
-
-// Parse decodes the arguments.
-func (v *NackView) Parse(b []byte) error {
-	d := decoder{rest: b}
-	v.DeliveryTag = d.longlong()
-	d.bits()
-	v.Multiple, v.Requeue = d.bit(0), d.bit(1)
-	return d.finish(IDBasicNack)
-}
-
-// RejectView is basic.reject.
-type RejectView struct {
-	DeliveryTag uint64
-	Requeue     bool
-}
-
-// Parse decodes the arguments.
-func (v *RejectView) Parse(b []byte) error {
-	d := decoder{rest: b}
-	v.DeliveryTag = d.longlong()
-	d.bits()
-	v.Requeue = d.bit(0)
-	return d.finish(IDBasicReject)
 }
 
 // DeliverView is basic.deliver, for clients that must not allocate.

@@ -24,7 +24,7 @@ func nacked(requeue bool) disposition {
 }
 
 func (ch *channel) basicAck(arguments []byte) error {
-	var m amqp.AckView
+	var m amqp.BasicAck
 	if err := m.Parse(arguments); err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (ch *channel) basicAck(arguments []byte) error {
 }
 
 func (ch *channel) basicNack(arguments []byte) error {
-	var m amqp.NackView
+	var m amqp.BasicNack
 	if err := m.Parse(arguments); err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (ch *channel) basicNack(arguments []byte) error {
 }
 
 func (ch *channel) basicReject(arguments []byte) error {
-	var m amqp.RejectView
+	var m amqp.BasicReject
 	if err := m.Parse(arguments); err != nil {
 		return err
 	}

@@ -32,13 +32,13 @@ func (w *confirmsClient) apply(b []byte) {
 		w.frames++
 		switch id {
 		case amqp.IDBasicAck:
-			var v amqp.AckView
+			var v amqp.BasicAck
 			if err := v.Parse(arguments); err != nil {
 				w.t.Fatal(err)
 			}
 			w.settle(v.DeliveryTag, v.Multiple, w.acked)
 		case amqp.IDBasicNack:
-			var v amqp.NackView
+			var v amqp.BasicNack
 			if err := v.Parse(arguments); err != nil {
 				w.t.Fatal(err)
 			}
