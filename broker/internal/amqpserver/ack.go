@@ -50,24 +50,25 @@ func (ch *channel) basicReject(arguments []byte) error {
 // settle removes the delivery with the tag, or all up to it, from the channel's unacked deliveries.
 // The connection's next flush submits them. In tx mode they wait for the commit.
 func (ch *channel) settle(tag uint64, multiple bool, to disposition) error {
-	if ch.mode.Load() == modeTx {
-		return ch.tx.settle(ch, tag, multiple, to)
-	}
-	if !multiple {
-		d, ok := ch.unacked.take(tag)
-		if !ok {
-			return unknownTag(tag)
+	one := func(tag uint64, d unackedDelivery) {
+		if ch.tx != nil {
+			ch.tx.settled = append(ch.tx.settled, txSettlement{tag, d, to})
+		} else {
+			d.channelQueue.settle(d.message, to)
 		}
-		d.channelQueue.settle(d.message, to)
-	} else if !ch.unacked.takeUpTo(tag, func(_ uint64, d unackedDelivery) { d.channelQueue.settle(d.message, to) }) {
-		return unknownTag(tag)
+	}
+	known := false
+	if multiple {
+		known = ch.unacked.takeUpTo(tag, one)
+	} else if d, ok := ch.unacked.take(tag); ok {
+		known = true
+		one(tag, d)
+	}
+	if !known {
+		return amqp.PreconditionFailed("unknown delivery tag %d", tag)
 	}
 	ch.freePrefetch()
 	return nil
-}
-
-func unknownTag(tag uint64) error {
-	return amqp.PreconditionFailed("unknown delivery tag %d", tag)
 }
 
 // basicRecover handles basic.recover and, with answer false, basic.recover-async: all

@@ -88,9 +88,7 @@ func (s *sharedWindow) wakeNext() {
 	}
 	s.mu.Unlock()
 	if first != nil {
-		first.out.mu.Lock()
-		first.out.room.Broadcast()
-		first.out.mu.Unlock()
+		first.out.wake()
 	}
 }
 
@@ -168,21 +166,16 @@ func (o *outbox) reserveFor(to *groupWindow, size int) {
 }
 
 // awaitRoom blocks until a shared window has room, or the connection must not wait or is ending. It
-// then calls take, which claims the room before the next waiter is woken. timeout is a timeout, 0
-// for none. On timeout awaitRoom returns false, and w keeps its place in line.
+// then calls take, which claims the room before the next waiter is woken. A timeout of 0 means
+// none. On timeout awaitRoom returns false, and w keeps its place in line.
 func (o *outbox) awaitRoom(w *waiter, shared *sharedWindow, timeout time.Duration, take func()) bool {
 	o.mu.Lock()
-	over := false
+	until := time.Now().Add(timeout)
 	if timeout > 0 {
-		defer time.AfterFunc(timeout, func() {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			over = true
-			o.room.Broadcast()
-		}).Stop()
+		defer time.AfterFunc(timeout, o.wake).Stop()
 	}
 	for !shared.hasRoom() && !o.mustNotWait() && !o.mu.ending {
-		if over {
+		if timeout > 0 && !time.Now().Before(until) {
 			o.mu.Unlock()
 			return false
 		}

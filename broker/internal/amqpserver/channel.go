@@ -139,6 +139,13 @@ func (ch *channel) reply(m amqp.Method) {
 	}
 }
 
+// replyUnless is like reply, but does nothing if the client has set no-wait.
+func (ch *channel) replyUnless(noWait bool, m amqp.Method) {
+	if !noWait {
+		ch.reply(m)
+	}
+}
+
 // fail closes the channel because of an error: it sends channel.close, and the reader
 // discards what the client sends until its close-ok. Called by the goroutine that owns
 // the channel.

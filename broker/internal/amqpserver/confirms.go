@@ -16,9 +16,7 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	}
 	ch.conn.tally.flush(ch.conn) // Earlier publishes count as sent without confirms.
 	ch.mode.Store(modeConfirm)
-	if !m.NoWait {
-		ch.reply(&amqp.ConfirmSelectOk{})
-	}
+	ch.replyUnless(m.NoWait, &amqp.ConfirmSelectOk{})
 	return nil
 }
 

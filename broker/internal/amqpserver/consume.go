@@ -136,13 +136,10 @@ func (s *consumer) attach(ctx context.Context, noWait bool) error {
 	delete(c.consumers, s.id)
 	delete(ch.tags, s.tag)
 	c.outbox.mu.Unlock()
-	switch {
-	case errors.Is(err, queue.ErrExclusiveUse):
+	if errors.Is(err, queue.ErrExclusiveUse) {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
-	case errors.Is(err, queue.ErrNoQueue):
-		return topology.NoSuchQueue(s.queue.Vhost, s.queue.Name)
 	}
-	return err
+	return orNoSuchQueue(err, s.queue)
 }
 
 // keptArguments returns the arguments of basic.consume that stay in memory with the consumer.
@@ -172,9 +169,7 @@ func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	delete(ch.tags, m.ConsumerTag)
 	c.outbox.mu.Unlock()
 	if s == nil {
-		if !m.NoWait {
-			ch.reply(&amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag})
-		}
+		ch.replyUnless(m.NoWait, &amqp.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 		return nil
 	}
 	done := ch.begin()

@@ -11,11 +11,7 @@ import (
 func (ch *channel) exchangeDeclare(ctx context.Context, m *amqp.ExchangeDeclare) error {
 	c := ch.conn
 	m.Exchange = topology.StripName(m.Exchange)
-	answer := func() {
-		if !m.NoWait {
-			ch.reply(&amqp.ExchangeDeclareOk{})
-		}
-	}
+	answer := func() { ch.replyUnless(m.NoWait, &amqp.ExchangeDeclareOk{}) }
 	var x *topology.Exchange
 	find := func(s *topology.State) *amqp.Error {
 		x = s.Exchange(c.vhost, m.Exchange)
@@ -93,39 +89,29 @@ func (ch *channel) exchangeDelete(ctx context.Context, m *amqp.ExchangeDelete) e
 	}
 	ops := topology.AppendDeleteExchange(raftgroup.TakeOps(), c.vhost, m.Exchange, m.IfUnused)
 	return ch.change(ctx, m.ID(), c.server.metadata.Change, ops, func(topology.OpResult) *amqp.Error {
-		if !m.NoWait {
-			ch.reply(&amqp.ExchangeDeleteOk{})
-		}
+		ch.replyUnless(m.NoWait, &amqp.ExchangeDeleteOk{})
 		return nil
 	})
 }
 
 func (ch *channel) exchangeBind(ctx context.Context, m *amqp.ExchangeBind) error {
-	ok := amqp.Method(&amqp.ExchangeBindOk{})
-	if m.NoWait {
-		ok = nil
-	}
-	return ch.bind(ctx, m.ID(), true, ok, topology.Binding{
+	return ch.bind(ctx, m.ID(), m.NoWait, &amqp.ExchangeBindOk{}, topology.Binding{
 		Vhost: ch.conn.vhost, Source: topology.StripName(m.Source), ToExchange: true,
 		Destination: topology.StripName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	})
 }
 
 func (ch *channel) exchangeUnbind(ctx context.Context, m *amqp.ExchangeUnbind) error {
-	ok := amqp.Method(&amqp.ExchangeUnbindOk{})
-	if m.NoWait {
-		ok = nil
-	}
-	return ch.bind(ctx, m.ID(), false, ok, topology.Binding{
+	return ch.bind(ctx, m.ID(), m.NoWait, &amqp.ExchangeUnbindOk{}, topology.Binding{
 		Vhost: ch.conn.vhost, Source: topology.StripName(m.Source), ToExchange: true,
 		Destination: topology.StripName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	})
 }
 
-// bind adds or removes a binding and answers with ok, if not nil. The checks and their order
-// are RabbitMQ's (rabbit_channel, binding_action).
-func (ch *channel) bind(ctx context.Context, id amqp.MethodID, add bool, ok amqp.Method, b topology.Binding) error {
-	c := ch.conn
+// bind adds or removes a binding and answers with ok, unless noWait is set. The checks and their
+// order are RabbitMQ's (rabbit_channel, binding_action).
+func (ch *channel) bind(ctx context.Context, id amqp.MethodID, noWait bool, ok amqp.Method, b topology.Binding) error {
+	c, add := ch.conn, id == amqp.IDQueueBind || id == amqp.IDExchangeBind
 	kind, destination := topology.QueueKind, (*amqp.Error)(nil)
 	propose := c.server.metadata.Change // for an unbind, or a binding that already exists
 	if b.ToExchange {
@@ -154,8 +140,8 @@ func (ch *channel) bind(ctx context.Context, id amqp.MethodID, add bool, ok amqp
 			if b.ToExchange {
 				return nil
 			}
-			if refusal := checkNotReplyQueue(b.Vhost, b.Destination); refusal != nil {
-				return refusal
+			if isReplyQueue(b.Destination) {
+				return topology.NoSuchQueue(b.Vhost, b.Destination)
 			}
 			if q := s.Queue(b.Vhost, b.Destination); q != nil {
 				return topology.CheckQueueOwner(q, c.id)
@@ -174,9 +160,7 @@ func (ch *channel) bind(ctx context.Context, id amqp.MethodID, add bool, ok amqp
 		return amqp.PreconditionFailed("%v", err)
 	}
 	return ch.change(ctx, id, propose, ops, func(topology.OpResult) *amqp.Error {
-		if ok != nil {
-			ch.reply(ok)
-		}
+		ch.replyUnless(noWait, ok)
 		return nil
 	})
 }

@@ -63,6 +63,6 @@ func (s *consumer) answerGet(r gateway.GetReply) {
 	d := r.Delivery
 	o.putDelivery(delivery{
 		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, redelivered: d.Redelivered,
-		remaining: uint32(min(r.Remaining, 1<<32-1)), epoch: r.Epoch,
+		remaining: count32(r.Remaining), epoch: r.Epoch,
 	})
 }

@@ -277,13 +277,7 @@ func (c *connection) tune() error {
 // negotiate returns the limits that both sides keep to. A client's 0 means that it has no
 // limit of its own.
 func negotiate(offer *amqp.ConnectionTune, ok *amqp.ConnectionTuneOk) (channelMax uint16, frameMax uint32, refusal *amqp.Error) {
-	channelMax, frameMax = ok.ChannelMax, ok.FrameMax
-	if channelMax == 0 {
-		channelMax = offer.ChannelMax
-	}
-	if frameMax == 0 {
-		frameMax = offer.FrameMax
-	}
+	channelMax, frameMax = cmp.Or(ok.ChannelMax, offer.ChannelMax), cmp.Or(ok.FrameMax, offer.FrameMax)
 	const refused = "negotiated %s = %d is %s than the %s allowed value (%d)"
 	switch {
 	case channelMax > offer.ChannelMax:

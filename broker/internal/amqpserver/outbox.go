@@ -250,17 +250,20 @@ func (o *outbox) take(last outgoing) (outgoing, bool) {
 	return taken, true
 }
 
+// wake makes the goroutines that wait for room check their conditions again.
+func (o *outbox) wake() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.room.Broadcast()
+}
+
 // writtenTime bounds awaitWritten: a client may send a close and then stop reading.
 const writtenTime = time.Second
 
 // awaitWritten waits until the writer has written its current batch and reported it to the groups.
 func (o *outbox) awaitWritten() {
 	until := time.Now().Add(writtenTime)
-	defer time.AfterFunc(writtenTime, func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.room.Broadcast()
-	}).Stop()
+	defer time.AfterFunc(writtenTime, o.wake).Stop()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for taken := o.mu.takes; o.mu.writing && o.mu.takes == taken && !o.mu.dead && time.Now().Before(until); {

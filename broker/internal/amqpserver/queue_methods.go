@@ -177,9 +177,7 @@ func (ch *channel) queueDeclared(ctx context.Context, q *topology.Queue, created
 		}
 		ok.MessageCount, ok.ConsumerCount = count32(ready), count32(uint64(consumers))
 	}
-	if !noWait {
-		ch.reply(ok)
-	}
+	ch.replyUnless(noWait, ok)
 	return nil
 }
 
@@ -203,20 +201,15 @@ func (ch *channel) queueDelete(ctx context.Context, m *amqp.QueueDelete) error {
 	if err != nil {
 		return err
 	}
-	answer := func(n uint64) {
-		if !m.NoWait {
-			ch.reply(&amqp.QueueDeleteOk{MessageCount: count32(n)})
-		}
-	}
 	if q == nil {
-		answer(0)
+		ch.replyUnless(m.NoWait, &amqp.QueueDeleteOk{})
 		return nil
 	}
 	ch.run(ctx, m.ID(), func(ctx context.Context) error {
 		defer ch.holdCancels(q.ID)()
 		n, err := c.server.metadata.DeleteQueue(ctx, q, m.IfUnused, m.IfEmpty)
 		if err == nil {
-			answer(n)
+			ch.replyUnless(m.NoWait, &amqp.QueueDeleteOk{MessageCount: count32(n)})
 		}
 		return err
 	})
@@ -246,11 +239,7 @@ func (ch *channel) queueBind(ctx context.Context, m *amqp.QueueBind) error {
 	if m.Queue == "" && m.RoutingKey == "" {
 		m.RoutingKey = name // As in RabbitMQ, if both are empty.
 	}
-	ok := amqp.Method(&amqp.QueueBindOk{})
-	if m.NoWait {
-		ok = nil
-	}
-	return ch.bind(ctx, m.ID(), true, ok, topology.Binding{
+	return ch.bind(ctx, m.ID(), m.NoWait, &amqp.QueueBindOk{}, topology.Binding{
 		Vhost: ch.conn.vhost, Source: topology.StripName(m.Exchange), Destination: name,
 		RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	})

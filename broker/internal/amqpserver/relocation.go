@@ -112,10 +112,8 @@ func (c *connection) consumesFrom(queues map[entry.QueueID]bool) bool {
 
 // followSoon asks the reader to call followQueues. Safe from any goroutine.
 func (c *connection) followSoon() {
-	c.outbox.mu.Lock()
 	c.outbox.follow.Store(true)
-	c.outbox.room.Broadcast()
-	c.outbox.mu.Unlock()
+	c.outbox.wake()
 	c.socket.SetReadDeadline(time.Now()) // Wake the reader.
 }
 

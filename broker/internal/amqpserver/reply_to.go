@@ -2,6 +2,7 @@ package amqpserver
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -30,23 +31,9 @@ const (
 // isReplyQueue reports whether queue names a reply queue.
 func isReplyQueue(queue string) bool { return strings.HasPrefix(queue, replyQueuePrefix) }
 
-// checkNotReplyQueue returns 404 for a reply queue.
-func checkNotReplyQueue(vhost, queue string) *amqp.Error {
-	if isReplyQueue(queue) {
-		return topology.NoSuchQueue(vhost, queue)
-	}
-	return nil
-}
-
 // WithoutReplyQueues returns queues without the reply queues. It reuses the slice.
 func WithoutReplyQueues(queues []*topology.Queue) []*topology.Queue {
-	kept := queues[:0]
-	for _, q := range queues {
-		if !isReplyQueue(q.Name) {
-			kept = append(kept, q)
-		}
-	}
-	return kept
+	return slices.DeleteFunc(queues, func(q *topology.Queue) bool { return isReplyQueue(q.Name) })
 }
 
 // consumeReplyTo handles basic.consume from replyTo. The checks and their order are
@@ -111,9 +98,7 @@ func (ch *channel) declareReplyTo(m *amqp.QueueDeclare) error {
 		return topology.NoSuchQueue(ch.conn.vhost, m.Queue)
 	}
 	ch.lastQueue = m.Queue
-	if !m.NoWait {
-		ch.reply(&amqp.QueueDeclareOk{Queue: m.Queue, ConsumerCount: 1})
-	}
+	ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{Queue: m.Queue, ConsumerCount: 1})
 	return nil
 }
 

@@ -95,9 +95,7 @@ type Server struct {
 
 // New returns a server of the backend's queues.
 func New(metadata Metadata, config Config) *Server {
-	if config.HandshakeTimeout == 0 {
-		config.HandshakeTimeout = 10 * time.Second
-	}
+	config.HandshakeTimeout = cmp.Or(config.HandshakeTimeout, 10*time.Second)
 	if config.CallContext == nil {
 		config.CallContext = context.WithCancel
 	}

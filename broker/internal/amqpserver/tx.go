@@ -1,15 +1,14 @@
 package amqpserver
 
 import (
+	"cmp"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -113,25 +112,6 @@ func (tx *transaction) part(b *groupBuffer) *txPart {
 	return &tx.parts[len(tx.parts)-1]
 }
 
-// settle buffers an ack, nack or reject.
-func (tx *transaction) settle(ch *channel, tag uint64, multiple bool, to disposition) error {
-	if multiple {
-		ok := ch.unacked.takeUpTo(tag, func(tag uint64, d unackedDelivery) {
-			tx.settled = append(tx.settled, txSettlement{tag, d, to})
-		})
-		if !ok {
-			return unknownTag(tag)
-		}
-		return nil
-	}
-	d, ok := ch.unacked.take(tag)
-	if !ok {
-		return unknownTag(tag)
-	}
-	tx.settled = append(tx.settled, txSettlement{tag, d, to})
-	return nil
-}
-
 // txCommit submits the transaction and answers when every group has applied its part.
 func (ch *channel) txCommit(ctx context.Context) error {
 	if ch.mode.Load() != modeTx {
@@ -191,34 +171,25 @@ func (tx *transaction) entries() (n int) {
 
 // commit submits every part and waits for all.
 func (tx *transaction) commit(ctx context.Context, c *connection) error {
-	var mu sync.Mutex
-	var failure error
-	done := make(chan struct{})
-	wait := base.NewCountdown(tx.entries()+1, func() { close(done) })
-	result := func(err error) {
-		if err != nil {
-			mu.Lock()
-			failure = err
-			mu.Unlock()
-		}
-		wait.Done()
-	}
+	entries := tx.entries()
+	results := make(chan error, entries)
 	// Submit every part, even if the commit times out meanwhile: see txPart.submit.
 	c.work.Go(func() {
 		for i := range tx.parts {
-			tx.parts[i].submit(result)
+			tx.parts[i].submit(func(err error) { results <- err })
 		}
 		c.relocations.committing.Add(-1)
-		wait.Done()
 	})
-	select {
-	case <-done:
-		mu.Lock()
-		defer mu.Unlock()
-		return failure
-	case <-ctx.Done():
-		return ctx.Err()
+	var failure error
+	for range entries {
+		select {
+		case err := <-results:
+			failure = cmp.Or(err, failure)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
+	return failure
 }
 
 // txRollback drops the publishes; deliveries that were settled are unacked again.

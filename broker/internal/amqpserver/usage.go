@@ -74,7 +74,7 @@ func (c *connection) changeUse(connections, channels int, check func(limited) *a
 	return nil
 }
 
-func unchecked(limited) *amqp.Error { return nil }
+func noLimit(limited) *amqp.Error { return nil }
 
 // countConnection counts a new connection, or returns an error if a limit is reached.
 func (c *connection) countConnection() *amqp.Error {
@@ -90,7 +90,7 @@ func (c *connection) countConnection() *amqp.Error {
 }
 
 // uncountConnection undoes countConnection.
-func (c *connection) uncountConnection() { c.changeUse(-1, 0, unchecked) }
+func (c *connection) uncountConnection() { c.changeUse(-1, 0, noLimit) }
 
 // uncount stops counting an open connection toward the limits of the broker, its vhost and its
 // user. Later calls do nothing.
@@ -119,7 +119,7 @@ func (c *connection) countChannel() *amqp.Error {
 }
 
 // uncountChannel is called when a channel that was counted has closed.
-func (c *connection) uncountChannel() { c.changeUse(0, -1, unchecked) }
+func (c *connection) uncountChannel() { c.changeUse(0, -1, noLimit) }
 
 // LimitedUses returns this broker's counts for the vhosts and users that have connection or channel
 // limits.

@@ -197,7 +197,8 @@ func (w *writer) encode(d *delivery) error {
 	}
 	properties := content.Properties
 	if d.deliveries > 0 && to.queue.Type == "quorum" {
-		properties = withDeliveryCount(properties, d.deliveries)
+		// RabbitMQ's quorum queues set this header on redelivery.
+		properties = amqp.RawProperties(properties).AppendWithInteger(make([]byte, 0, len(properties)+32), "x-delivery-count", int64(d.deliveries))
 	}
 	if len(content.Body) >= largeBody {
 		if err := w.largeContent(d, properties, content.Body); err != nil {
@@ -325,20 +326,4 @@ func (w *writer) credit() {
 		}
 	}
 	w.credited = w.credited[:0]
-}
-
-// withDeliveryCount returns properties with the header x-delivery-count set, as
-// RabbitMQ's quorum queues do on redelivery.
-func withDeliveryCount(properties []byte, count uint32) []byte {
-	var p amqp.Properties
-	if err := p.Parse(properties); err != nil {
-		return properties
-	}
-	headers := make(amqp.Table, len(p.Headers)+1)
-	for k, v := range p.Headers {
-		headers[k] = v
-	}
-	headers["x-delivery-count"] = int64(count)
-	p.Headers = headers
-	return p.Append(make([]byte, 0, len(properties)+64))
 }
