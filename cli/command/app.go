@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -21,13 +22,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if name, rest := asRabbitMQs(args); name != "" {
 		return rabbitmqctl(ctx, name, rest, stdin, stdout, stderr)
 	}
-	app := newApp(stdin, stdout, stderr)
-	args = familiar(args)
-	app.Metadata = map[string]any{givenArgs: args}
-	err := checkValues(app, args)
-	if err == nil {
-		err = app.RunContext(ctx, permute(app, args))
-	}
+	err := runApp(ctx, newApp(stdin, stdout, stderr), familiar(args))
 	if err == nil {
 		return exitOK
 	}
@@ -41,16 +36,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	stderr = escaping(stderr) // Errors and hints quote brokers' answers.
 	_, _ = fmt.Fprintf(stderr, "mirrormq: %s\n", said)
-	if flag := spacedBool(app, args); f.code == exitUsage && flag != "" {
-		f.hint = "write " + flag
-	}
-	if hint, noted := app.Metadata[notFoundHint].(string); noted && f.code == exitNotFound {
-		f.hint = hint
-	}
 	if f.hint != "" {
 		_, _ = fmt.Fprintf(stderr, "hint: %s\n", asTyped(f.hint))
-	} else if f.code == exitUsage {
-		_, _ = fmt.Fprintf(stderr, "hint: see %s %s--help\n", programName(), commandPath(app, args))
 	}
 	return f.code
 }
@@ -84,7 +71,7 @@ func benchCommand() *cli.Command {
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
-	app := &cli.App{
+	return &cli.App{
 		Name:    "mirrormq",
 		Usage:   "a replicated message queue broker that RabbitMQ's clients can use",
 		Version: broker.BuildVersion,
@@ -106,20 +93,43 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			completionCommand(), versionCommand(),
 			hidden(declareCommand()), hidden(deleteCommand()), // Older names.
 		},
-		Reader:                    stdin,
-		Writer:                    stdout,
-		ErrWriter:                 stderr,
-		HideVersion:               true,
-		HideHelpCommand:           true,
-		EnableBashCompletion:      true,
-		DisableSliceFlagSeparator: true, // --header 'a=1,2' is one header.
-		ExitErrHandler:            func(*cli.Context, error) {},
-		OnUsageError:              usageError,
+		Reader:    stdin,
+		Writer:    stdout,
+		ErrWriter: stderr,
 	}
-	app.Action = groupAction(func(*cli.Context) []*cli.Command { return app.Commands })
-	finish(app.Commands)
-	return app
 }
+
+// runApp gives app the settings that all commands share, and executes a command line. A wrong
+// command line yields an error with a hint.
+func runApp(ctx context.Context, app *cli.App, args []string) error {
+	app.HideVersion, app.HideHelpCommand, app.EnableBashCompletion = true, true, true
+	app.DisableSliceFlagSeparator = true // --header 'a=1,2' is one header.
+	app.ExitErrHandler = func(*cli.Context, error) {}
+	app.OnUsageError, app.Action = usageError, groupAction
+	app.Metadata = map[string]any{givenArgs: args}
+	finish(app.Commands)
+	err := checkValues(app, args)
+	if err == nil {
+		err = app.RunContext(ctx, permute(app, args))
+	}
+	if err == nil {
+		return nil
+	}
+	f := classify(err)
+	if f.code == exitUsage {
+		f.hint = cmp.Or(spacedBool(app, args), f.hint, "see mirrormq "+commandPath(app, args)+"--help")
+	}
+	if hint, noted := app.Metadata[notFoundHint].(string); noted && f.code == exitNotFound {
+		f.hint = hint
+	}
+	return f
+}
+
+// givenArgs is the key of the command line in the app's Metadata.
+const givenArgs = "args"
+
+// typedArgs returns the whole command line, in the order in which the user wrote it.
+func typedArgs(c *cli.Context) []string { return c.App.Metadata[givenArgs].([]string) }
 
 // finish applies the settings that all commands share.
 func finish(commands []*cli.Command) {
@@ -134,26 +144,22 @@ func finish(commands []*cli.Command) {
 			}
 		}
 		if len(c.Subcommands) > 0 && c.Action == nil {
-			list := c.Subcommands
-			c.Action = groupAction(func(*cli.Context) []*cli.Command { return list })
+			c.Action = groupAction
 		}
 		finish(c.Subcommands)
 	}
 }
 
-// groupAction returns the action of a command that only has subcommands. The action prints the
-// help, or returns an error that suggests a subcommand.
-func groupAction(list func(*cli.Context) []*cli.Command) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		given := c.Args().First()
-		if given == "" {
-			if c.Command == nil || len(c.Lineage()) <= 2 && c.Command.Name == c.App.Name {
-				return cli.ShowAppHelp(c)
-			}
-			return cli.ShowSubcommandHelp(c)
-		}
-		return noCommand(c, given, list(c))
+// groupAction is the action of a command that only has subcommands. It prints the help, or returns
+// an error that suggests a subcommand.
+func groupAction(c *cli.Context) error {
+	if given := c.Args().First(); given != "" {
+		return noCommand(c, given)
 	}
+	if c.Command.Name == c.App.Name {
+		return cli.ShowAppHelp(c)
+	}
+	return cli.ShowSubcommandHelp(c)
 }
 
 // permute puts the command's flags before its arguments. urfave/cli requires that order, but users

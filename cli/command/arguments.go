@@ -3,7 +3,7 @@ package command
 import (
 	"encoding/json"
 	"errors"
-	"regexp"
+	"flag"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,14 +37,13 @@ func checkValues(app *cli.App, args []string) error {
 }
 
 // spacedBool looks for a boolean flag written as "--flag true" or "--flag false", where the value
-// is parsed as an argument. It returns the correct form, such as "--flag=true", or "" if it finds
-// none.
+// is parsed as an argument. It returns a hint such as "write --flag=true", or "" if it finds none.
 func spacedBool(app *cli.App, args []string) string {
 	command, n := findCommand(app, args)
 	for i := n; command != nil && i+1 < len(args) && args[i] != "--"; i++ {
 		_, is := flagOf(command, args[i]).(*cli.BoolFlag)
 		if is && strings.HasPrefix(args[i], "-") && (args[i+1] == "true" || args[i+1] == "false") {
-			return args[i] + "=" + args[i+1]
+			return "write " + args[i] + "=" + args[i+1]
 		}
 	}
 	return ""
@@ -98,23 +97,44 @@ func flagOf(command *cli.Command, arg string) cli.Flag {
 	return nil
 }
 
-// refusedValue matches package flag's error for an invalid value.
-var refusedValue = regexp.MustCompile(`(?s)^invalid (?:boolean )?value (".*") for (?:flag )?-([\w-]+): (.*)$`)
-
-// usageError rewords an error of the flag parser for the user.
-func usageError(c *cli.Context, err error, _ bool) error {
-	if of := refusedValue.FindStringSubmatch(err.Error()); of != nil {
-		return usage("--%s %s: %w", of[2], of[1], wanted(c.Command, of[2], errors.New(of[3])))
+// usageError explains why the flag parser has refused a command's arguments. The parser's errors
+// are plain text, so usageError sets the flags again, one at a time, to find the one at fault.
+func usageError(c *cli.Context, parsing error, _ bool) error {
+	set := flag.NewFlagSet("", flag.ContinueOnError)
+	for _, f := range c.Command.Flags {
+		if err := f.Apply(set); err != nil { // An environment variable is wrong.
+			return usage("%w", err)
+		}
 	}
-	unknown, isUnknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -")
-	if forms, twice := strings.CutPrefix(err.Error(), "Cannot use two forms of the same flag: "); twice {
-		a, b, _ := strings.Cut(forms, " ")
-		return usage("%s and %s are two names of one flag: give one of them", dashed(a), dashed(b))
+	args := typedArgs(c)
+	if parent := c.Lineage()[1]; parent.Command != nil {
+		args = parent.Args().Slice()
 	}
-	if !isUnknown {
-		return usage("%w", err)
+	var names []string
+	for i := 1; i < len(args) && len(args[i]) > 1 && args[i][0] == '-' && args[i] != "--"; i++ {
+		name, value, assigned := strings.Cut(strings.TrimPrefix(args[i][1:], "-"), "=")
+		switch takes := takesValue(c.Command, args[i]); {
+		case name == "", name[0] == '-', takes && i+1 == len(args):
+			return usage("%w", parsing)
+		case set.Lookup(name) == nil:
+			return noFlag(c, name)
+		case takes:
+			i++
+			value = args[i]
+		case !assigned:
+			value = "true"
+		}
+		if err := set.Set(name, value); err != nil {
+			return usage("--%s %q: %w", name, value, wanted(c.Command, name, err))
+		}
+		names = append(names, name)
 	}
-	return noFlag(c, unknown)
+	for _, f := range c.Command.Flags {
+		if used := slices.DeleteFunc(f.Names(), func(name string) bool { return !slices.Contains(names, name) }); len(used) > 1 {
+			return usage("%s and %s are two names of one flag: give one of them", dashed(used[1]), dashed(used[0]))
+		}
+	}
+	return usage("%w", parsing)
 }
 
 // wanted returns an error that describes the values of a numeric or boolean flag. For other flags

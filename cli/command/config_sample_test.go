@@ -2,7 +2,6 @@ package command
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -42,8 +41,7 @@ func TestTheSampleConfigurationHasEveryFlag(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := writeConfig(t, commentedKey.ReplaceAllString(string(text), "$1"))
-	app := newApp(nil, io.Discard, io.Discard)
-	app.Command("serve").Action = func(c *cli.Context) error {
+	check := func(c *cli.Context) error {
 		defaults := map[string]string{}
 		for _, name := range configKeys(c) {
 			defaults[name] = fmt.Sprint(c.Value(name))
@@ -63,7 +61,7 @@ func TestTheSampleConfigurationHasEveryFlag(t *testing.T) {
 		}
 		return nil
 	}
-	if err := app.Run([]string{"mirrormq", "serve"}); err != nil {
+	if err := withFlags(t, nil, check); err != nil {
 		t.Error(strings.ReplaceAll(err.Error(), path, sampleConfig))
 	}
 }

@@ -17,19 +17,18 @@ import (
 // configOf returns the configuration for a serve command line.
 func configOf(t *testing.T, args ...string) (config broker.Config, err error) {
 	t.Helper()
-	app := newApp(nil, io.Discard, io.Discard)
-	for _, c := range app.Commands {
-		if c.Name == "serve" {
-			c.Action = func(c *cli.Context) error {
-				config, _, err = serveConfig(c)
-				return err
-			}
-		}
-	}
-	if runErr := app.Run(permute(app, append([]string{"mirrormq", "serve"}, args...))); err == nil {
-		err = runErr
-	}
+	err = withFlags(t, args, func(c *cli.Context) (err error) {
+		config, _, err = serveConfig(c)
+		return err
+	})
 	return config, err
+}
+
+// withFlags parses the flags of serve, and calls action instead of starting a broker.
+func withFlags(t *testing.T, args []string, action cli.ActionFunc) error {
+	command := serveCommand()
+	command.Action = action
+	return runApp(t.Context(), &cli.App{Commands: []*cli.Command{command}, ErrWriter: io.Discard}, append([]string{"mirrormq", "serve"}, args...))
 }
 
 func writeConfig(t *testing.T, text string) string {

@@ -55,9 +55,8 @@ func commandLine(noun, verb string, rest []string) string {
 }
 
 // noCommand returns the error for an unknown command.
-func noCommand(c *cli.Context, given string, list []*cli.Command) error {
-	words, _ := c.App.Metadata[givenArgs].([]string)
-	words = words[min(1, len(words)):]
+func noCommand(c *cli.Context, given string) error {
+	words := typedArgs(c)[1:]
 	if flag := slices.IndexFunc(words, func(word string) bool { return strings.HasPrefix(word, "-") }); flag >= 0 {
 		words = words[:flag]
 	}
@@ -65,7 +64,7 @@ func noCommand(c *cli.Context, given string, list []*cli.Command) error {
 		return usage("no command %q; did you mean %s?", given, line)
 	}
 	var names []string
-	for _, command := range list {
+	for _, command := range c.Command.Subcommands {
 		if !command.Hidden {
 			names = append(names, command.Names()...)
 		}
@@ -91,8 +90,7 @@ func checkNamedArguments(c *cli.Context, takes int) error {
 			named, values = append(named, args[i]), append(values, shellWord(args[i][len(key):]))
 		}
 	}
-	given, _ := c.App.Metadata[givenArgs].([]string)
-	if len(named) == 0 || len(named) != takes || slices.Contains(given, "--") {
+	if len(named) == 0 || len(named) != takes || slices.Contains(typedArgs(c), "--") {
 		return nil
 	}
 	question := "did you mean " + c.Command.HelpName + " " + strings.Join(values, " ") + "?"
@@ -110,10 +108,7 @@ func checkNamedArguments(c *cli.Context, takes int) error {
 // noFlag returns the error for an unknown flag.
 func noFlag(c *cli.Context, name string) error {
 	given := dashed(name)
-	var flags []cli.Flag
-	if c.Command != nil {
-		flags = c.Command.Flags
-	}
+	flags := c.Command.Flags
 	var names []string
 	for _, f := range flags {
 		names = append(names, f.Names()...)

@@ -21,7 +21,7 @@ type origins struct {
 // variablesOf returns the origins of the flags that environment variables have set.
 func variablesOf(c *cli.Context) origins {
 	o := origins{map[string]string{}, map[string]string{}}
-	args, _ := c.App.Metadata[givenArgs].([]string)
+	args := typedArgs(c)
 	for _, name := range configKeys(c) {
 		variable := envName(name)[0]
 		inArgs := slices.ContainsFunc(args, func(arg string) bool {

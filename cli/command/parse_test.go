@@ -53,31 +53,27 @@ func TestTables(t *testing.T) {
 // bodiesOf returns the bodies that a publish command line would send.
 func bodiesOf(t *testing.T, stdin string, args ...string) (texts []string, total int64, err error) {
 	t.Helper()
-	app := newApp(strings.NewReader(stdin), io.Discard, io.Discard)
-	for _, c := range app.Commands {
-		if c.Name != "publish" {
-			continue
+	command := publishCommand()
+	command.Action = func(c *cli.Context) error {
+		b, n, err := newBodies(c, c.Args().Slice()[1:])
+		if err != nil {
+			return err
 		}
-		c.Action = func(c *cli.Context) error {
-			b, n, err := newBodies(c, c.Args().Slice()[1:])
+		defer b.close()
+		total = n
+		for {
+			body, err := b.next(context.Background())
+			if err == io.EOF {
+				return nil
+			}
 			if err != nil {
 				return err
 			}
-			defer b.close()
-			total = n
-			for {
-				body, err := b.next(context.Background())
-				if err == io.EOF {
-					return nil
-				}
-				if err != nil {
-					return err
-				}
-				texts = append(texts, string(body))
-			}
+			texts = append(texts, string(body))
 		}
 	}
-	err = app.Run(permute(app, append([]string{"mirrormq", "publish", "q"}, args...)))
+	app := &cli.App{Commands: []*cli.Command{command}, Reader: strings.NewReader(stdin), ErrWriter: io.Discard}
+	err = runApp(t.Context(), app, append([]string{"mirrormq", "publish", "q"}, args...))
 	return texts, total, err
 }
 

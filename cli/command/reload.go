@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -14,10 +13,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 )
-
-// givenArgs is the key of the command line in the app's Metadata. It is kept so that it can be
-// parsed again.
-const givenArgs = "args"
 
 // adjustable is a log handler whose level can change.
 type adjustable struct {
@@ -70,20 +65,15 @@ func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
 
 // readAgain reads the command line, variables and the configuration file as serve does.
 func readAgain(c *cli.Context) (again *cli.Context, config broker.Config, err error) {
-	args, _ := c.App.Metadata[givenArgs].([]string)
-	app := newApp(c.App.Reader, c.App.Writer, c.App.ErrWriter)
-	app.Command("serve").Action = func(c *cli.Context) (err error) {
+	command := serveCommand()
+	command.Action = func(c *cli.Context) (err error) {
 		again = c
 		config, _, err = serveConfig(c)
 		return err
 	}
-	if err := app.RunContext(context.WithoutCancel(c.Context), permute(app, args)); err != nil {
-		return nil, config, err
-	}
-	if again == nil {
-		return nil, config, errors.New("the command line is not known any more")
-	}
-	return again, config, nil
+	app := &cli.App{Commands: []*cli.Command{command}, ErrWriter: c.App.ErrWriter}
+	err = runApp(context.WithoutCancel(c.Context), app, typedArgs(c))
+	return again, config, err
 }
 
 // changedFlags returns the changed flags that need a restart to take effect.
