@@ -198,7 +198,7 @@ func TestStatusSaysWhatChanges(t *testing.T) {
 		want string
 	}{
 		{viewOf(0, broker("b4", "active")), ""},
-		{viewOf(0, broker("b4", "")), ""}, // The state is empty while release 0.1.0 is in the cluster.
+		{viewOf(0, broker("b4", "")), ""}, // The state is empty at format level 0.
 		{viewOf(0, broker("b4", "joining")), "b4 joins"},
 		{viewOf(2, broker("b4", "draining")), "b4 is being drained, group 2 moves from b4 to b1, 2 moves left"},
 		{viewOf(1, broker("b4", "draining", func(b *httpapi.Broker) { b.Leaves = true })), "b4 leaves, group 2 moves from b4 to b1, 1 move left"},

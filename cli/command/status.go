@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +22,7 @@ func statusCommand() *cli.Command {
 		Usage: "show the state of a broker and its cluster: alarms, messages, log, groups, leaders",
 		Description: `Shows the cluster as seen by the first broker of --api that responds. Only a group's
 leader knows the state of its mirrors. Rates, connections, channels and consumers
-are totals over all brokers in --api. Exit code 1 means that the broker is up but no
+are totals over the whole cluster. Exit code 1 means that the broker is up but no
 longer works (a disk failed).
 
 On a terminal, --watch shows as much as fits, most important first, and lists the
@@ -58,14 +59,12 @@ type statusAnswer struct {
 type seen struct {
 	raw      statusAnswer
 	overview httpapi.Overview
-	missing  []string // brokers whose clients overview does not count
 	nodes    []httpapi.Node
 	cluster  *httpapi.Cluster // nil for RabbitMQ
 }
 
-// look fetches a broker's view. Unless bare is set, it also adds the client counts of the other
-// brokers in the comma-separated list.
-func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
+// look fetches a broker's view. Unless bare is set, it includes the progress of new copies.
+func look(ctx context.Context, a *api, bare bool) (*seen, error) {
 	v := &seen{}
 	if err := a.get(ctx, "overview", &v.raw.Overview); err != nil {
 		return nil, err
@@ -91,10 +90,16 @@ func look(ctx context.Context, a *api, list string, bare bool) (*seen, error) {
 			v.cluster = whole
 		}
 	}
-	if !bare {
-		v.missing = addOthers(ctx, list, &v.overview, v.cluster)
-	}
 	return v, nil
+}
+
+// uncounted returns the running brokers whose clients the overview omits, because they didn't
+// answer the queried broker.
+func (v *seen) uncounted() []string {
+	if v.cluster == nil || len(v.overview.Brokers) == 0 {
+		return nil
+	}
+	return brokersWhere(v.cluster, func(b *httpapi.Broker) bool { return b.Running && !slices.Contains(v.overview.Brokers, b.Name) })
 }
 
 // failed returns an error if the queried broker no longer works.
@@ -109,13 +114,13 @@ func (v *seen) failed() error {
 
 // status fetches a broker's status and prints it to w.
 func status(ctx context.Context, c *cli.Context, a *api, w io.Writer) error {
-	v, err := look(ctx, a, c.String("api"), c.Bool("json"))
+	v, err := look(ctx, a, c.Bool("json"))
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
 		err = printJSON(w, v.raw)
-	} else if err = printStatus(w, &v.overview, v.missing, v.nodes, v.cluster == nil); err == nil && v.cluster != nil {
+	} else if err = printStatus(w, &v.overview, v.uncounted(), v.nodes, v.cluster == nil); err == nil && v.cluster != nil {
 		err = printCluster(w, v.cluster, v.nodes, time.Now(), c.Int("promotions"))
 	}
 	if err != nil {
@@ -135,7 +140,7 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 	p.line("Objects      %s, %s, %s, %s, %s", plural(int64(o.ObjectTotals.Connections), "connection"), plural(int64(o.ObjectTotals.Channels), "channel"),
 		plural(int64(o.ObjectTotals.Consumers), "consumer"), plural(int64(o.ObjectTotals.Queues), "queue"), plural(int64(o.ObjectTotals.Exchanges), "exchange"))
 	if len(missing) > 0 {
-		p.line("             without the clients of %s: list all brokers with --api", strings.Join(missing, ", "))
+		p.line("             without the clients of %s: no answer", strings.Join(missing, ", "))
 	}
 	if o.Listeners != nil { // Only users with monitoring rights see the listeners.
 		for _, l := range *o.Listeners {

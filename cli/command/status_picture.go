@@ -24,8 +24,8 @@ type watchedStatus struct {
 }
 
 // watch fetches the data for one picture.
-func watch(ctx context.Context, a *api, list string) (*watchedStatus, error) {
-	v, err := look(ctx, a, list, false)
+func watch(ctx context.Context, a *api) (*watchedStatus, error) {
+	v, err := look(ctx, a, false)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,8 @@ func (v *watchedStatus) totals() []pictureLine {
 		}
 	}
 	clients := plural(int64(o.ObjectTotals.Connections), "connection") + ", " + plural(int64(o.ObjectTotals.Consumers), "consumer")
-	if len(v.missing) > 0 {
-		clients += "; without " + strings.Join(v.missing, ", ") + ": list all brokers with --api"
+	if missing := v.uncounted(); len(missing) > 0 {
+		clients += "; without " + strings.Join(missing, ", ") + ": no answer"
 	}
 	add("Clients   %s", clients)
 	for i := range v.nodes {

@@ -90,30 +90,16 @@ func TestStatusAddsTheCluster(t *testing.T) {
 	}
 }
 
-func TestStatusCountsTheClientsOfAllBrokers(t *testing.T) {
-	at := func(name, rate string) string {
-		return fakeAPI(t, map[string]string{
-			"/api/overview": strings.NewReplacer(`"node":"b1"`, `"node":"`+name+`"`, "10.4", rate).Replace(overviewAnswer),
-			"/api/nodes":    nodesAnswer, "/api/cluster": clusterAnswer,
-		})
-	}
-	b1, b2, stranger := at("b1", "10"), at("b2", "5"), at("x1", "1000")
-	for _, c := range []struct {
-		list string
-		want []string
-	}{
-		{b1, []string{"publish 10/s", "1 connection, 2 channels, 3 consumers, 4 queues", "without the clients of b2: list"}}, // b3 is down.
-		{b1 + "," + b1, []string{"publish 10/s", "without the clients of b2:"}},
-		{"http://127.0.0.1:1," + b1 + ", " + b2 + "," + stranger, []string{"publish 15/s", "2 connections, 4 channels, 6 consumers, 4 queues"}},
-	} {
-		r := command(t, "", "status", "--api", c.list).want(t, exitOK)
-		for _, want := range c.want {
-			if !strings.Contains(r.stdout, want) {
-				t.Errorf("%s: no %q in: %s", c.list, want, r.stdout)
-			}
+func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
+	for counted, want := range map[string]string{"b1": "without the clients of b2: no answer", "b1 b2": ""} { // b3 is down.
+		overview, err := json.Marshal(httpapi.Overview{Node: "b1", Brokers: strings.Fields(counted)})
+		if err != nil {
+			t.Fatal(err)
 		}
-		if len(c.want) == 2 && strings.Contains(r.stdout, "without") != strings.Contains(c.want[1], "without") {
-			t.Errorf("%s: want a note about missing clients only if a broker is not counted, got %s", c.list, r.stdout)
+		url := fakeAPI(t, map[string]string{"/api/overview": string(overview), "/api/nodes": nodesAnswer, "/api/cluster": clusterAnswer})
+		got := command(t, "", "status", "--api", url).want(t, exitOK).stdout
+		if !strings.Contains(got, want) || strings.Contains(got, "without") != (want != "") {
+			t.Errorf("%s counted: want the note %q, got %s", counted, want, got)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func watchOnScreen(c *cli.Context) error {
 	ask := func() {
 		var view *watchedStatus
 		err := withAPI(c, func(ctx context.Context, a *api) (err error) {
-			view, err = watch(ctx, a, c.String("api"))
+			view, err = watch(ctx, a)
 			return err
 		})
 		answers <- answer{view, err}
