@@ -88,7 +88,7 @@ func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api
 	code, hint := exitConnect, ""
 	addresses := strings.Split(c.String("api"), ",")
 	for i, listed := 0, len(addresses); i < len(addresses); i++ {
-		a, err := newAPI(strings.TrimSpace(addresses[i]))
+		a, err := newAPI(addresses[i])
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api
 			continue
 		}
 		err = fn(ctx, a)
-		a.client.CloseIdleConnections()
+		a.close()
 		var f *failure
 		if !errors.As(err, &f) || f.code != exitConnect && !errors.Is(err, errCutOff) || errors.Is(err, errBrokeOff) {
 			return err
@@ -108,7 +108,7 @@ func firstAPI(ctx context.Context, c *cli.Context, fn func(context.Context, *api
 		errs = append(errs, err)
 		hint = cmp.Or(hint, f.hint)
 	}
-	return &failure{code, errors.Join(errs...), cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
+	return &failure{code: code, err: errors.Join(errs...), hint: cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
 }
 
 // silentTime is the timeout of the health probe that is sent while other brokers remain to be
@@ -120,18 +120,35 @@ const silentTime = time.Second
 func (a *api) isSilent(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentTime)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, a.base.JoinPath("healthz").String(), nil)
-	if err != nil {
-		return false
-	}
-	answer, err := a.client.Do(r)
-	if err == nil {
-		_ = answer.Body.Close()
-	}
-	return errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(a.probe(ctx, "/healthz"), context.DeadlineExceeded)
 }
 
+// probe requests /healthz or /readyz, which need no login. It returns nil for status 200.
+func (a *api) probe(ctx context.Context, path string) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(a.base.String(), "/")+path, nil)
+	if err != nil {
+		return err
+	}
+	answer, err := a.client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s", answer.Status)
+	}
+	return nil
+}
+
+// close closes the idle connections. The client stays usable.
+func (a *api) close() { a.client.CloseIdleConnections() }
+
+// host returns the broker's HOST:PORT.
+func (a *api) host() string { return a.base.Host }
+
+// newAPI returns a client for one URL of --api. It sends nothing yet.
 func newAPI(address string) (*api, error) {
+	address = strings.TrimSpace(address)
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		shown := ""
@@ -176,12 +193,12 @@ func askAll[T any](ctx context.Context, list, path string) []T {
 	answers := make([]T, len(addresses))
 	var asking sync.WaitGroup
 	for i, address := range addresses {
-		a, err := newAPI(strings.TrimSpace(address))
+		a, err := newAPI(address)
 		if err != nil {
 			continue
 		}
 		asking.Go(func() {
-			defer a.client.CloseIdleConnections()
+			defer a.close()
 			var answer T
 			if a.get(ctx, path, &answer) == nil {
 				answers[i] = answer
@@ -201,8 +218,7 @@ func (a *api) get(ctx context.Context, path string, v any) error {
 func (a *api) has(ctx context.Context, path string) (bool, error) {
 	var raw json.RawMessage
 	err := a.get(ctx, path, &raw)
-	var f *failure
-	if errors.As(err, &f) && f.code == exitNotFound {
+	if isMissing(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -231,12 +247,12 @@ func (a *api) exchange(ctx context.Context, method, path string, sent io.Reader,
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
 	if err != nil {
-		return fail(exitConnect, "", "%s broke off: %w", a.base.Host, err)
+		return fail(exitConnect, "", "%s broke off: %w", a.host(), err)
 	}
 	switch answer.StatusCode {
 	case http.StatusOK:
 		if err := decode(text, v); err != nil {
-			return fail(exitFailure, "is --api a management API?", "%s sent no JSON: %w", a.base.Host, err)
+			return fail(exitFailure, "is --api a management API?", "%s sent no JSON: %w", a.host(), err)
 		}
 		return nil
 	case http.StatusCreated, http.StatusNoContent:
@@ -263,7 +279,7 @@ func (a *api) send(ctx context.Context, method, path string, sent io.Reader, siz
 	if err != nil {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			return nil, fail(exitTimeout, "", "%s does not answer", a.base.Host)
+			return nil, fail(exitTimeout, "", "%s does not answer", a.host())
 		case errors.Is(err, context.Canceled):
 			return nil, context.Canceled
 		}
@@ -273,9 +289,9 @@ func (a *api) send(ctx context.Context, method, path string, sent io.Reader, siz
 		}
 		var unknown x509.UnknownAuthorityError
 		if errors.As(err, &unknown) {
-			return nil, fail(exitConnect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s has a certificate from an unknown CA: %w", a.base.Host, err)
+			return nil, fail(exitConnect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s has a certificate from an unknown CA: %w", a.host(), err)
 		}
-		return nil, fail(exitConnect, "", "cannot reach %s: %w", a.base.Host, err)
+		return nil, fail(exitConnect, "", "cannot reach %s: %w", a.host(), err)
 	}
 	return answer, nil
 }
@@ -304,17 +320,17 @@ func (a *api) refused(path string, answer *http.Response, text []byte) error {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		if kind == "not_authorised" { // The user is logged in, but lacks the permission.
 			return fail(exitRefused, "an administrator can change a user's rights: mirrormq user tags",
-				"%s does not let user %q do that: %s", a.base.Host, a.user, reason)
+				"%s does not let user %q do that: %s", a.host(), a.user, reason)
 		}
 		return fail(exitRefused, "check user and password in --api; guest may log in over loopback only",
-			"%s refused the login of user %q", a.base.Host, a.user)
+			"%s refused the login of user %q", a.host(), a.user)
 	case http.StatusNotFound:
 		if kind != "" && reason != "Not Found" { // A bare "Not Found" explains nothing.
 			return fail(exitNotFound, "", "%s", reason)
 		}
-		return fail(exitNotFound, "", "%s has no %s", a.base.Host, path)
+		return fail(exitNotFound, "", "%s has no %s", a.host(), path)
 	}
-	return fmt.Errorf("%s answered %s", a.base.Host, answer.Status)
+	return fmt.Errorf("%s answered %s", a.host(), answer.Status)
 }
 
 // reasonOf returns the kind and the reason from an error object of the API.

@@ -69,13 +69,8 @@ Examples:
 func streamFlags(more ...cli.Flag) []cli.Flag {
 	flags := patient(apiFlags(more...), streamSilence)
 	for _, f := range flags {
-		switch f := f.(type) {
-		case *cli.DurationFlag:
-			f.Usage = "give up when no data is transferred for `TIME`"
-		case *cli.BoolFlag:
-			if f.Name == "json" {
-				f.Usage = "print the result as JSON"
-			}
+		if d, is := f.(*cli.DurationFlag); is {
+			d.Usage = "give up when no data is transferred for `TIME`"
 		}
 	}
 	return flags
@@ -106,11 +101,7 @@ func makeBackup(c *cli.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return printJSON(c.App.Writer, summary)
-	}
-	say(c, "%s: %s", path, inWords(summary))
-	return nil
+	return report(c, summary, "%s: %s", path, inWords(summary))
 }
 
 // writeWhole calls write to fill a temporary file, and then renames the file to path. Only its
@@ -148,9 +139,9 @@ func writeWhole(path string, write func(io.Writer) error) error {
 
 // inWords describes the contents of a backup.
 func inWords(s *backup.Summary) string {
-	text := plural(int64(s.Messages), "message") + " in " + plural(int64(len(s.Queues)), "queue") + ", " + bytesize.Format(s.Size)
+	text := plural(s.Messages, "message") + " in " + plural(len(s.Queues), "queue") + ", " + bytesize.Format(s.Size)
 	if s.LeftOut > 0 {
-		text += "; left out, since they end with a connection or a broker: " + plural(int64(s.LeftOut), "queue")
+		text += "; left out, since they end with a connection or a broker: " + plural(s.LeftOut, "queue")
 	}
 	return text
 }
@@ -171,11 +162,11 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err er
 		defer func() { _ = answer.Body.Close() }()
 		if answer.StatusCode != http.StatusOK {
 			text, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // If the read fails, the status is enough.
-			return a.refusedBackup(answer, text)
+			return refusedBackup(a, answer, text)
 		}
 		out := bufio.NewWriterSize(w, 256<<10)
 		failed := &failingWriter{w: out}
-		summary, err = summarize(c, io.TeeReader(&movingReader{answer.Body, moved}, failed))
+		summary, err = summarize(c, io.TeeReader(&movingReader{r: answer.Body, moved: moved}, failed))
 		if err == nil {
 			err = out.Flush()
 		}
@@ -183,9 +174,9 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err er
 		case failed.err != nil:
 			return failed.err
 		case errors.Is(err, backup.ErrBroken):
-			return fail(exitFailure, "", "%s: %w", a.base.Host, err)
+			return fail(exitFailure, "", "%s: %w", a.host(), err)
 		case err != nil:
-			return silenced(ctx, fail(exitConnect, "", "%s: %w: %w", a.base.Host, errBrokeOff, err))
+			return silenced(ctx, fail(exitConnect, "", "%s: %w: %w", a.host(), errBrokeOff, err))
 		}
 		return nil
 	})
@@ -193,15 +184,11 @@ func receiveBackup(c *cli.Context, w io.Writer) (summary *backup.Summary, err er
 }
 
 // refusedBackup returns the error for a failed backup or restore request. Status 400 means that the
-// uploaded backup is damaged. Status 404 with a reason means that the selected vhost or queue is
-// missing.
-func (a *api) refusedBackup(answer *http.Response, text []byte) error {
-	kind, reason := reasonOf(text, answer.Status)
-	switch {
-	case answer.StatusCode == http.StatusBadRequest:
+// uploaded backup is damaged.
+func refusedBackup(a *api, answer *http.Response, text []byte) error {
+	if answer.StatusCode == http.StatusBadRequest {
+		_, reason := reasonOf(text, answer.Status)
 		return fail(exitDamaged, "", "%s", reason)
-	case answer.StatusCode == http.StatusNotFound && kind != "" && reason != "Not Found":
-		return fail(exitNotFound, "", "%s", reason)
 	}
 	return a.refused("backup: does its release support backups?", answer, text)
 }
@@ -259,11 +246,13 @@ func silenced(ctx context.Context, err error) error {
 type movingReader struct {
 	r     io.Reader
 	moved func()
+	count atomic.Int64 // bytes read
 }
 
 func (m *movingReader) Read(b []byte) (int, error) {
 	n, err := m.r.Read(b)
 	if n > 0 {
+		m.count.Add(int64(n))
 		m.moved()
 	}
 	return n, err

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 const (
@@ -215,15 +217,6 @@ func countUp(up map[string]bool) (n int) {
 	return n
 }
 
-func isDone(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // tellDeath reports a broker's unexpected exit and how the broker gets restarted. It warns if no
 // majority is left.
 func (l *localCluster) tellDeath(e event, living int) {
@@ -265,7 +258,7 @@ func (l *localCluster) killOnSignal(ctx context.Context) (stop func()) {
 	}
 }
 
-func (l *localCluster) killed() bool { return isDone(l.kill) }
+func (l *localCluster) killed() bool { return base.IsClosed(l.kill) }
 
 // unclean returns an error if any broker did not stop cleanly.
 func (l *localCluster) unclean() error {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 const (
@@ -93,11 +94,7 @@ func (b *localBroker) supervise(ctx context.Context, l *localCluster, events cha
 			run = b.adopt
 			continue
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if base.Sleep(ctx, wait) != nil {
 			return
 		}
 		wait = min(2*wait, restartMax)
@@ -157,8 +154,8 @@ func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan stru
 
 // isWrongUsage reports whether a process has refused its flags or its configuration.
 func isWrongUsage(err error) bool {
-	var exit *exec.ExitError
-	return errors.As(err, &exit) && exit.ExitCode() == exitUsage
+	var ended *exec.ExitError
+	return errors.As(err, &ended) && ended.ExitCode() == exitUsage
 }
 
 // wasRemoved reports whether the data directory belongs to a broker that was removed from the
@@ -170,15 +167,15 @@ func (b *localBroker) wasRemoved() bool {
 }
 
 // isMember returns false once the broker has exited because it was removed from the cluster.
-func (b *localBroker) isMember() bool { return !isDone(b.ended) || !b.removed }
+func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.removed }
 
 // unlessAsked returns nil if our stop signal ended the process before it was able to shut down
 // cleanly. Otherwise it returns err.
 func unlessAsked(err error) error {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		status, ok := exit.Sys().(syscall.WaitStatus)
-		if exit.ExitCode() == exitInterrupted || ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
+	var ended *exec.ExitError
+	if errors.As(err, &ended) {
+		status, ok := ended.Sys().(syscall.WaitStatus)
+		if ended.ExitCode() == exitInterrupted || ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
 			return nil
 		}
 	}

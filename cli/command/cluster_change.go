@@ -60,7 +60,7 @@ func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api, *http
 			return err
 		}
 		if v.Name == o.leaves {
-			return fail(exitConnect, "name another broker with --api", "%s is at %s: %w", o.leaves, a.base.Host, errLeaves)
+			return fail(exitConnect, "name another broker with --api", "%s is at %s: %w", o.leaves, a.host(), errLeaves)
 		}
 		if isCutOff(v) && strings.Contains(c.String("api"), ",") {
 			return fail(exitTimeout, "start the brokers that are down", "%s: %w", v.Name, errCutOff)
@@ -121,7 +121,7 @@ func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 			if now := strings.Join(waits(v), "\n"); now != reason {
 				reason, since, explained = now, answered, false
 			} else if reason != "" && !explained && answered.Sub(since) >= explainTime && !c.Bool("json") {
-				_, _ = fmt.Fprintln(&beside{bar, c.App.ErrWriter}, reason)
+				_, _ = fmt.Fprintln(bar.beside(c.App.ErrWriter), reason)
 				explained = true
 			}
 		case c.Context.Err() != nil:
@@ -156,11 +156,7 @@ func brokerNamed(v *httpapi.Cluster, name string) *httpapi.Broker {
 
 // noSuchBroker rewords a not-found error to name the broker. It returns other errors unchanged.
 func noSuchBroker(name string, err error) error {
-	var f *failure
-	if errors.As(err, &f) && f.code == exitNotFound {
-		return fail(exitNotFound, "see mirrormq status for the list of brokers", "there is no broker %q", name)
-	}
-	return err
+	return ifMissing(err, "see mirrormq status for the list of brokers", "there is no broker %q", name)
 }
 
 // movesLeft describes the queue groups that are moving between brokers, and counts the pending
@@ -183,7 +179,7 @@ func movesLeft(v *httpapi.Cluster) string {
 		}
 	}
 	if v.MovesLeft > 0 {
-		parts = append(parts, plural(int64(v.MovesLeft), "move")+" left")
+		parts = append(parts, plural(v.MovesLeft, "move")+" left")
 	}
 	return strings.Join(parts, ", ")
 }
@@ -215,7 +211,7 @@ func goingOn(v *httpapi.Cluster) string {
 		parts = append(parts, moves)
 	}
 	if n := v.QueuesMoving; n > 0 {
-		parts = append(parts, plural(int64(n), "queue")+" on the way to another group")
+		parts = append(parts, plural(n, "queue")+" on the way to another group")
 	}
 	return strings.Join(parts, ", ")
 }
@@ -224,10 +220,10 @@ func goingOn(v *httpapi.Cluster) string {
 func leftOn(v *httpapi.Cluster, b *httpapi.Broker) string {
 	var parts []string
 	if b.Leads > 0 {
-		parts = append(parts, "leads "+plural(int64(b.Leads), "group"))
+		parts = append(parts, "leads "+plural(b.Leads, "group"))
 	}
 	if n := b.Copies - b.CopiesAhead; n > 0 {
-		parts = append(parts, "has "+plural(int64(n), "queue group")+" to give away")
+		parts = append(parts, "has "+plural(n, "queue group")+" to give away")
 	}
 	if len(parts) == 0 {
 		return ""

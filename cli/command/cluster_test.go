@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // localBrokers is a running cluster command.
@@ -361,7 +363,7 @@ func TestASecondSignalKillsBrokersThatDoNotStop(t *testing.T) {
 	stop := l.killOnSignal(ctx)
 	cancel(nil)
 	out.waitFor(t, "once more to kill")
-	if isDone(done) {
+	if base.IsClosed(done) {
 		t.Fatal("the cluster stopped, although its broker ignores the first signal")
 	}
 	if err := signalTo(os.Getpid(), syscall.SIGTERM); err != nil {

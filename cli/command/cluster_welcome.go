@@ -2,28 +2,20 @@ package command
 
 import (
 	"context"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // awaitReady waits until every broker is ready. It returns false if a member exits for good or ctx
 // ends first.
 func (l *localCluster) awaitReady(ctx context.Context) bool {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
-	poll := time.NewTicker(readyPoll)
-	defer poll.Stop()
 	for _, b := range l.brokers {
-		for b.isMember() && !b.ready(ctx, client) {
-			select {
-			case <-poll.C:
-			case <-b.ended:
-				if b.isMember() {
-					return false
-				}
-			case <-ctx.Done():
+		for b.isMember() && !b.ready(ctx) {
+			if base.Sleep(ctx, readyPoll) != nil || base.IsClosed(b.ended) && b.isMember() {
 				return false
 			}
 		}
@@ -31,17 +23,15 @@ func (l *localCluster) awaitReady(ctx context.Context) bool {
 	return true
 }
 
-func (b *localBroker) ready(ctx context.Context, client *http.Client) bool {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, b.http+"/readyz", nil)
+func (b *localBroker) ready(ctx context.Context) bool {
+	a, err := newAPI(b.http)
 	if err != nil {
 		return false
 	}
-	answer, err := client.Do(r)
-	if err != nil {
-		return false
-	}
-	_ = answer.Body.Close()
-	return answer.StatusCode == http.StatusOK
+	defer a.close()
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return a.probe(ctx, "/readyz") == nil
 }
 
 // welcome prints the brokers' addresses and suggests commands to try.

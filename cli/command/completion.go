@@ -76,7 +76,7 @@ Examples:
 }
 
 // errFiles tells the shell to complete file names.
-var errFiles = &failure{exitFailure, errSilent, ""}
+var errFiles = silently(exitFailure)
 
 func wordsCommand() *cli.Command {
 	return hidden(&cli.Command{

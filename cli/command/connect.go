@@ -16,15 +16,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/broker"
-
 	"github.com/mirrormq/mirrormq/client"
 )
 
-const (
-	defaultURL  = "amqp://guest:guest@127.0.0.1:5672/"
-	isItRunning = "is the broker running? start one with: mirrormq serve; or name another with --url"
-)
+// defaultURL is the default of --url.
+const defaultURL = "amqp://guest:guest@127.0.0.1:5672/"
+
+// isItRunning is the hint for a broker that can't be reached over AMQP.
+const isItRunning = "is the broker running? start one with: mirrormq serve; or name another with --url"
 
 // lastWords is how long a connection may still write after the command is interrupted. It is long
 // enough to send acks, but keeps a blocked broker from hanging the command.
@@ -66,7 +65,7 @@ func connect(c *cli.Context) (*session, error) {
 	var errs []error
 	var refused error
 	for url := range strings.SplitSeq(c.String("url"), ",") {
-		s, err := dial(c.Context, strings.TrimSpace(url), c.Duration("connect-timeout"))
+		s, err := dial(c, strings.TrimSpace(url))
 		if err == nil {
 			return s, nil
 		}
@@ -84,10 +83,11 @@ func connect(c *cli.Context) (*session, error) {
 	if refused != nil {
 		return nil, refused
 	}
-	return nil, &failure{exitConnect, errors.Join(errs...), isItRunning}
+	return nil, &failure{code: exitConnect, err: errors.Join(errs...), hint: isItRunning}
 }
 
-func dial(ctx context.Context, url string, timeout time.Duration) (*session, error) {
+func dial(c *cli.Context, url string) (*session, error) {
+	ctx, timeout := c.Context, c.Duration("connect-timeout")
 	uri, err := amqp.ParseURI(url)
 	if err == nil && uri.Port > math.MaxUint16 {
 		err = fmt.Errorf("port %d: 65535 is the last", uri.Port)
@@ -118,7 +118,7 @@ func dial(ctx context.Context, url string, timeout time.Duration) (*session, err
 		},
 	}
 	config.Properties["product"] = "mirrormq"
-	config.Properties["version"] = broker.BuildVersion
+	config.Properties["version"] = c.App.Version
 	config.Properties.SetClientConnectionName(fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host))
 	// An interrupted command must exit even if the broker has stopped reading.
 	s.release = context.AfterFunc(ctx, func() { s.abort(lastWords) })
@@ -266,7 +266,7 @@ func connectError(ctx context.Context, err error) error {
 		}
 		errs = append(errs, err)
 	}
-	return &failure{exitConnect, errors.Join(errs...), isItRunning}
+	return &failure{code: exitConnect, err: errors.Join(errs...), hint: isItRunning}
 }
 
 // unjoin returns the errors that errors.Join has joined.

@@ -58,8 +58,7 @@ func definitionsPath(c *cli.Context) string {
 
 // withoutVhost rewords a not-found error to name the missing vhost.
 func withoutVhost(c *cli.Context, err error) error {
-	var f *failure
-	if vhost := c.String("vhost"); vhost != "" && errors.As(err, &f) && f.code == exitNotFound {
+	if vhost := c.String("vhost"); vhost != "" && isMissing(err) {
 		return fail(exitNotFound, "see mirrormq vhost list, or make it: mirrormq vhost add "+shellWord(vhost), "there is no vhost %q", vhost)
 	}
 	return err
@@ -120,6 +119,6 @@ func importDefinitions(c *cli.Context) error {
 	for _, warning := range done.Warnings {
 		say(c, "%s", warning)
 	}
-	say(c, "made or changed %s; %s were there already", plural(int64(done.Made), "definition"), thousands(done.Kept))
+	say(c, "made or changed %s; %s were there already", plural(done.Made, "definition"), thousands(done.Kept))
 	return nil
 }

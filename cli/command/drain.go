@@ -51,7 +51,7 @@ func drain(c *cli.Context, name string) error {
 	b := brokerNamed(v, name)
 	if b.Copies > 0 {
 		return report(c, b, "%s may be stopped: it leads nothing. It keeps its copies of %s, since no other broker can take them",
-			name, plural(int64(b.Copies), "queue group"))
+			name, plural(b.Copies, "queue group"))
 	}
 	return report(c, b, "%s may be stopped: it leads nothing, and has no copy of a queue", name)
 }

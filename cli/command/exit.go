@@ -58,6 +58,10 @@ func fail(code int, hint, format string, args ...any) error {
 	return &failure{code, fmt.Errorf(format, args...), hint}
 }
 
+// silently returns a failure that prints nothing.
+func silently(code int) error { return &failure{code, errSilent, ""} }
+
+// usage returns the error for a wrong command line.
 func usage(format string, args ...any) error {
 	return &failure{exitUsage, fmt.Errorf(format, args...), ""}
 }
@@ -156,4 +160,19 @@ func classifyReply(reply *amqp.Error, err error) *failure {
 		}
 	}
 	return f
+}
+
+// isMissing reports whether err is a not-found error.
+func isMissing(err error) bool {
+	var f *failure
+	return errors.As(err, &f) && f.code == exitNotFound
+}
+
+// ifMissing replaces a not-found error with one that has the given hint and text. It returns other
+// errors unchanged.
+func ifMissing(err error, hint, format string, args ...any) error {
+	if isMissing(err) {
+		return fail(exitNotFound, hint, format, args...)
+	}
+	return err
 }

@@ -60,7 +60,7 @@ func get(c *cli.Context) error {
 			last = d
 		}
 		if n == 0 && c.Bool("quiet") {
-			return &failure{exitEmpty, errSilent, ""}
+			return silently(exitEmpty)
 		}
 		if n == 0 {
 			return fail(exitEmpty, "", "queue %q holds no message", queue)
@@ -74,9 +74,9 @@ func get(c *cli.Context) error {
 		switch left := int64(last.MessageCount); {
 		case c.Bool("quiet"):
 		case requeue:
-			say(c, "%s put back, %s in the queue", plural(int64(n), "message"), thousands(left+int64(n)))
+			say(c, "%s put back, %s in the queue", plural(n, "message"), thousands(left+int64(n)))
 		default:
-			say(c, "%s, %s left in the queue", plural(int64(n), "message"), thousands(left))
+			say(c, "%s, %s left in the queue", plural(n, "message"), thousands(left))
 		}
 		return nil
 	})

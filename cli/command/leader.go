@@ -11,6 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -29,13 +30,7 @@ Examples:
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
 			&cli.BoolFlag{Name: "pid", Usage: "print its process id instead; --api must list all brokers"},
 		),
-		Action: func(c *cli.Context) error {
-			args, err := positional(c, "a queue")
-			if err != nil {
-				return err
-			}
-			return withAPI(c, func(ctx context.Context, a *api) error { return leader(ctx, c, a, args[0]) })
-		},
+		Action: nameAction("a queue", leader),
 	}
 }
 
@@ -43,8 +38,6 @@ Examples:
 const leaderPoll = 100 * time.Millisecond
 
 func leader(ctx context.Context, c *cli.Context, a *api, queue string) error {
-	poll := time.NewTicker(leaderPoll)
-	defer poll.Stop()
 	var unknown error
 	for {
 		answer, err := leaderNow(ctx, c, a, queue)
@@ -56,9 +49,7 @@ func leader(ctx context.Context, c *cli.Context, a *api, queue string) error {
 		case unknown == nil || ctx.Err() == nil:
 			return err
 		}
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
+		if base.Sleep(ctx, leaderPoll) != nil {
 			return unknown
 		}
 	}
@@ -79,9 +70,8 @@ var errLeaderUnknown = errors.New("its leader can't be reached")
 func leaderNow(ctx context.Context, c *cli.Context, a *api, queue string) (*leaderResult, error) {
 	var q httpapi.Queue
 	err := a.get(ctx, "queues/"+url.PathEscape(c.String("vhost"))+"/"+url.PathEscape(queue), &q)
-	var f *failure
 	switch {
-	case errors.As(err, &f) && f.code == exitNotFound:
+	case isMissing(err):
 		return nil, fail(exitNotFound, cmp.Or(blanksAround(queue, c.String("vhost")), "see mirrormq queues"), "there is no queue %q in vhost %q", queue, c.String("vhost"))
 	case err != nil:
 		return nil, err
@@ -103,13 +93,13 @@ func leaderNow(ctx context.Context, c *cli.Context, a *api, queue string) (*lead
 // has that name. The id of a process on an unlisted machine would be useless.
 func pidOf(ctx context.Context, list, name string) string {
 	for address := range strings.SplitSeq(list, ",") {
-		a, err := newAPI(strings.TrimSpace(address))
+		a, err := newAPI(address)
 		if err != nil {
 			continue
 		}
 		var nodes []httpapi.Node
 		_ = a.get(ctx, "nodes?own=true", &nodes) // A broker that is down is not the leader.
-		a.client.CloseIdleConnections()
+		a.close()
 		for _, n := range nodes {
 			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports 0 for other brokers.
 				return n.PID

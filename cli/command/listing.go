@@ -10,10 +10,10 @@ import (
 
 // listing is a command that lists one kind of object from the HTTP API.
 type listing[T any] struct {
-	things, path string
-	perVhost     bool // --vhost narrows the list down
-	columns      []string
-	row          func(*T) []string
+	things   string // the plural noun, which is also the path
+	perVhost bool   // --vhost narrows the list down
+	columns  []string
+	row      func(*T) []string
 	// key identifies an object that belongs to a client. A broker that is cut off knows only its own
 	// clients, so all brokers of --api are asked and the results are merged by key. key is nil for
 	// cluster-wide objects.
@@ -27,17 +27,12 @@ func (l *listing[T]) command() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "list", Usage: "list " + l.things, Flags: flags,
-		Action: func(c *cli.Context) error {
-			if _, err := positional(c); err != nil {
-				return err
-			}
-			return withAPI(c, func(ctx context.Context, a *api) error { return l.list(ctx, c, a) })
-		},
+		Action: listAction(l.list),
 	}
 }
 
 func (l *listing[T]) list(ctx context.Context, c *cli.Context, a *api) error {
-	path := l.path
+	path := l.things
 	if vhost := c.String("vhost"); vhost != "" {
 		path += "/" + url.PathEscape(vhost)
 	}

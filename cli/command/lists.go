@@ -38,7 +38,7 @@ func queueCommand() *cli.Command {
 
 func exchangeCommand() *cli.Command {
 	exchanges := listing[httpapi.Exchange]{
-		"exchanges", "exchanges", true, []string{"VHOST", "NAME", "TYPE", "PROPERTIES"},
+		"exchanges", true, []string{"VHOST", "NAME", "TYPE", "PROPERTIES"},
 		func(x *httpapi.Exchange) []string {
 			name := printableName(x.Name)
 			if x.Name == "" {
@@ -54,7 +54,7 @@ func exchangeCommand() *cli.Command {
 
 func bindingCommand() *cli.Command {
 	bindings := listing[httpapi.Binding]{
-		"bindings", "bindings", true, []string{"VHOST", "EXCHANGE", "TO", "DESTINATION", "ROUTING KEY"},
+		"bindings", true, []string{"VHOST", "EXCHANGE", "TO", "DESTINATION", "ROUTING KEY"},
 		func(b *httpapi.Binding) []string {
 			source := printableName(b.Source)
 			if b.Source == "" {
@@ -69,7 +69,7 @@ func bindingCommand() *cli.Command {
 
 func connectionCommand() *cli.Command {
 	connections := listing[httpapi.Connection]{
-		"connections", "connections", false, []string{"BROKER", "NAME", "USER", "VHOST", "STATE", "TLS"},
+		"connections", false, []string{"BROKER", "NAME", "USER", "VHOST", "STATE", "TLS"},
 		func(n *httpapi.Connection) []string {
 			name := n.Name
 			if n.UserName != "" {
@@ -84,7 +84,7 @@ func connectionCommand() *cli.Command {
 
 func channelCommand() *cli.Command {
 	channels := listing[httpapi.Channel]{
-		"channels", "channels", false, []string{"BROKER", "NAME", "USER", "VHOST", "CONSUMERS", "PREFETCH", "UNACKED", "UNCONFIRMED"},
+		"channels", false, []string{"BROKER", "NAME", "USER", "VHOST", "CONSUMERS", "PREFETCH", "UNACKED", "UNCONFIRMED"},
 		func(h *httpapi.Channel) []string {
 			return []string{
 				printableName(h.Node), printableName(h.Name), printableName(h.User), printableName(h.Vhost),
@@ -98,7 +98,7 @@ func channelCommand() *cli.Command {
 
 func consumerCommand() *cli.Command {
 	consumers := listing[httpapi.Consumer]{
-		"consumers", "consumers", true, []string{"BROKER", "VHOST", "QUEUE", "TAG", "CHANNEL", "USER", "PREFETCH", "PROPERTIES"},
+		"consumers", true, []string{"BROKER", "VHOST", "QUEUE", "TAG", "CHANNEL", "USER", "PREFETCH", "PROPERTIES"},
 		func(k *httpapi.Consumer) []string {
 			return []string{
 				printableName(k.Channel.Node), printableName(k.Queue.Vhost), printableName(k.Queue.Name), printableName(k.Tag),

@@ -131,14 +131,7 @@ func logInspect(c *cli.Context) error {
 		}
 		return printRecord(w, &r)
 	})
-	return errors.Join(w.Flush(), logErrorOrNil(err))
-}
-
-func logErrorOrNil(err error) error {
-	if err == nil {
-		return nil
-	}
-	return logError(err)
+	return errors.Join(w.Flush(), logError(err))
 }
 
 // printRecord prints one line. The columns have fixed widths, because a log may hold millions of
@@ -175,7 +168,7 @@ func logVerify(c *cli.Context) error {
 		return err
 	}
 	if n := len(report.Damaged); n > 0 {
-		return fail(exitDamaged, damagedHint, "%s is damaged in %s", dir, plural(int64(n), "place"))
+		return fail(exitDamaged, damagedHint, "%s is damaged in %s", dir, plural(n, "place"))
 	}
 	return nil
 }
@@ -189,8 +182,8 @@ func printReport(c *cli.Context, r *log.Report) error {
 		return printJSON(c.App.Writer, v)
 	}
 	p := &lines{w: c.App.Writer}
-	p.line("%s, %s, %s, %s", plural(int64(r.Segments), "segment"), plural(int64(r.Records), "record"),
-		plural(int64(r.Checkpoints), "checkpoint"), bytesize.Format(r.Bytes))
+	p.line("%s, %s, %s, %s", plural(r.Segments, "segment"), plural(r.Records, "record"),
+		plural(r.Checkpoints, "checkpoint"), bytesize.Format(r.Bytes))
 	if r.TornBytes > 0 {
 		p.line("%s after the last whole record, cut at the next start: preallocated space, or data that was never confirmed", plural(r.TornBytes, "byte"))
 	}

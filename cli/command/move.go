@@ -1,7 +1,6 @@
 package command
 
 import (
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,11 +63,8 @@ func moveGroup(c *cli.Context) error {
 		order: "place", body: place, what: "group " + args[0] + " moves",
 		left: func(v *httpapi.Cluster) (string, error) { return leftToPlace(v, place) },
 	}
-	var f *failure
-	if _, err := o.do(c); errors.As(err, &f) && f.code == exitNotFound {
-		return fail(exitNotFound, "see mirrormq status for the list of groups", "there is no queue group %d", n)
-	} else if err != nil {
-		return err
+	if _, err := o.do(c); err != nil {
+		return ifMissing(err, "see mirrormq status for the list of groups", "there is no queue group %d", n)
 	}
 	if len(brokers) == 0 {
 		return report(c, place, "the cluster chooses the brokers of group %d again; mirrormq status shows what moves", n)

@@ -56,7 +56,7 @@ func (o origins) locate(err error) error {
 			lines[i] = from + ": " + line
 		}
 	}
-	return &failure{said.code, errors.New(strings.Join(lines, "\n")), said.hint}
+	return &failure{code: said.code, err: errors.New(strings.Join(lines, "\n")), hint: said.hint}
 }
 
 // of returns the origin of the flag that an error text is about, or "" if unknown.

@@ -21,17 +21,15 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// outputFlag chooses how messages are printed.
-func outputFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name: "output", Aliases: []string{"o"}, Value: "body",
-		Usage: "`FORMAT`: body (one per line; control characters are escaped on a terminal), raw (bodies and nothing else), json (one object per line)",
-	}
-}
-
 // messagesFlags returns the flags that choose the output format.
 func messagesFlags() []cli.Flag {
-	return []cli.Flag{outputFlag(), &cli.BoolFlag{Name: "json", Usage: "same as --output json"}}
+	return []cli.Flag{
+		&cli.StringFlag{
+			Name: "output", Aliases: []string{"o"}, Value: "body",
+			Usage: "`FORMAT`: body (one per line; control characters are escaped on a terminal), raw (bodies and nothing else), json (one object per line)",
+		},
+		&cli.BoolFlag{Name: "json", Usage: "same as --output json"},
+	}
 }
 
 // printer writes messages to standard output.
@@ -158,9 +156,6 @@ func isTerminal(stream any) bool {
 type style bool
 
 func styleOf(w io.Writer) style {
-	if marked, ok := w.(interface{ style() style }); ok {
-		return marked.style()
-	}
 	return style(isTerminal(w) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb")
 }
 
@@ -237,7 +232,7 @@ func perSecond(n int64, d time.Duration) string {
 }
 
 // plural prints a count with its noun.
-func plural(n int64, noun string) string {
+func plural[N int | int64 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

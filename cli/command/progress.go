@@ -83,7 +83,9 @@ func (p *progress) stop() {
 	p.done.Wait()
 }
 
-// beside writes to the same terminal as progress. It erases the progress line before each write.
+// beside wraps a writer to the same terminal, so that it erases the progress line before each write.
+func (p *progress) beside(w io.Writer) io.Writer { return &beside{p, w} }
+
 type beside struct {
 	progress *progress
 	w        io.Writer
@@ -113,7 +115,7 @@ func withClock(c *cli.Command) *cli.Command {
 			defer p.stop()
 			out := c.App.Writer
 			defer func() { c.App.Writer = out }()
-			c.App.Writer = &beside{p, out}
+			c.App.Writer = p.beside(out)
 			return do(c)
 		}
 	}

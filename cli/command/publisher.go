@@ -160,7 +160,7 @@ func (p *publisher) outcome(settling, sending error) error {
 	tell := func(err error) error {
 		f := classify(err)
 		if p.confirm && p.sent.Load() > 0 {
-			return &failure{f.code, fmt.Errorf("%w; %s of %s confirmed", f.err, thousands(p.acked()), plural(p.sent.Load(), "message")), f.hint}
+			return &failure{code: f.code, err: fmt.Errorf("%w; %s of %s confirmed", f.err, thousands(p.acked()), plural(p.sent.Load(), "message")), hint: f.hint}
 		}
 		return f
 	}

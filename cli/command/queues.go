@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/url"
 
@@ -49,8 +48,7 @@ func queues(ctx context.Context, c *cli.Context, a *api) error {
 	}
 	var raw json.RawMessage
 	if err := a.get(ctx, path, &raw); err != nil {
-		var f *failure
-		if c.NArg() == 1 && errors.As(err, &f) && f.code == exitNotFound {
+		if c.NArg() == 1 && isMissing(err) {
 			return fail(exitNotFound, cmp.Or(blanksAround(c.Args().First(), vhost), "see mirrormq queue list"), "there is no queue %q in vhost %q", c.Args().First(), vhost)
 		}
 		return err

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
@@ -216,14 +217,15 @@ func ctlHelp(w io.Writer, name string) {
 	}
 }
 
+// startPoll is the retry interval while a command waits for the broker to start.
+const startPoll = 100 * time.Millisecond
+
 // connect finds the broker through MIRRORMQ_API, or else through this machine's data directory. If
 // waits is set, it waits for the local broker to start.
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv("MIRRORMQ_API"); list != "" {
 		return x.connectToAny(ctx, strings.Split(list, ","))
 	}
-	poll := time.NewTicker(leaderPoll)
-	defer poll.Stop()
 	for {
 		access, err := ctlAccess()
 		if err == nil {
@@ -236,12 +238,7 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 				return x.checkNode()
 			}
 		}
-		if !waits {
-			return err
-		}
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
+		if !waits || base.Sleep(ctx, startPoll) != nil {
 			return err
 		}
 	}
@@ -255,7 +252,7 @@ const ctlAnswerTime = 5 * time.Second
 // retried, because it may have taken effect.
 func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 	for i, address := range addresses {
-		a, err := newAPI(strings.TrimSpace(address))
+		a, err := newAPI(address)
 		if err != nil {
 			return err
 		}
@@ -268,8 +265,8 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 		var o httpapi.Overview
 		err = a.get(asking, "overview?own=true", &o)
 		cancel()
-		a.client.CloseIdleConnections()
-		x.api, x.broker = a, cmp.Or(o.Node, a.base.Host)
+		a.close()
+		x.api, x.broker = a, cmp.Or(o.Node, a.host())
 		if (err == nil || classify(err).code == exitRefused) && x.checkNode() == nil {
 			break
 		}
@@ -323,10 +320,4 @@ func (x *ctl) put(ctx context.Context, path string, body any) error {
 
 func (x *ctl) remove(ctx context.Context, path string) error {
 	return x.api.do(ctx, http.MethodDelete, path, nil, nil)
-}
-
-// isMissing reports whether err is a not-found error.
-func isMissing(err error) bool {
-	var f *failure
-	return errors.As(err, &f) && f.code == exitNotFound
 }

@@ -40,46 +40,42 @@ func (c *ctlCommand) checkCount(args []string) string {
 	return ""
 }
 
-var ctlCommands []ctlCommand
-
-func init() { // ctlHelp lists the commands in this order.
-	const startTime = 5 * time.Minute
-	ctlCommands = []ctlCommand{
-		{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, startTime, true, ctlAwait},
-		{"cluster_status", "", "shows the brokers of the cluster", 0, 0, 0, false, ctlClusterStatus},
-		{"ping", "", "checks that the broker answers", 0, 0, time.Minute, false, ctlPing},
-		{"status", "", "shows the broker's status", 0, 0, 0, false, ctlStatus},
-		{"version", "", "shows the version of RabbitMQ that the broker behaves as", 0, 0, 0, false, ctlVersion},
-		{"check_running", "", "checks that clients are served", 0, 0, 0, false, ctlRunning},
-		{"check_alarms", "", "checks for alarms in the cluster", 0, 0, 0, false, ctlAlarms},
-		{"check_local_alarms", "", "checks for alarms of the broker", 0, 0, 0, false, ctlLocalAlarms},
-		{"check_port_connectivity", "", "connects to each port of the broker", 0, 0, 0, false, ctlPorts},
-		{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, false, ctlListConnections},
-		{"list_queues", "[--vhost <vhost>] [--local] [--no-table-headers] [<column>, ...]", "lists queues", 0, -1, time.Minute, false, ctlListQueues},
-		{"add_user", "<username> <password>", "creates a user", 1, 2, 0, false, ctlAddUser},
-		{"change_password", "<username> <password>", "changes a user's password", 1, 2, 0, false, ctlChangePassword},
-		{"clear_password", "<username>", "removes a user's password, which disables password login", 1, 1, 0, false, ctlClearPassword},
-		{"authenticate_user", "<username> <password>", "checks a password", 1, 2, 0, false, ctlAuthenticate},
-		{"list_user_permissions", "[--no-table-headers] <username>", "lists a user's permissions in each vhost", 1, 1, 0, false, ctlListUserPermissions},
-		{"delete_user", "<username>", "deletes a user", 1, 1, 0, false, ctlDeleteUser},
-		{"list_users", "[--no-table-headers]", "lists users", 0, 0, 0, false, ctlListUsers},
-		{"set_user_tags", "<username> <tag> [...]", "replaces a user's tags", 1, -1, 0, false, ctlSetTags},
-		{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the permissions in a vhost", 0, 0, 0, false, ctlListPermissions},
-		{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "sets a user's permissions in a vhost", 4, 4, 0, false, ctlSetPermissions},
-		{"clear_permissions", "[--vhost <vhost>] <username>", "removes a user's permissions in a vhost", 1, 1, 0, false, ctlClearPermissions},
-		{"list_topic_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the topic permissions in a vhost", 0, 0, 0, false, ctlListTopicPermissions},
-		{"list_user_topic_permissions", "[--no-table-headers] <username>", "lists the topic permissions of a user", 1, 1, 0, false, ctlListUserTopicPermissions},
-		{"set_topic_permissions", "[--vhost <vhost>] <username> <exchange> <write> <read>", "limits a user's routing keys at a topic exchange", 4, 4, 0, false, ctlSetTopicPermissions},
-		{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes a user's topic permissions for one exchange or all", 1, 2, 0, false, ctlClearTopicPermissions},
-		{"list_policies", "[--vhost <vhost>] [--no-table-headers]", "lists the policies of a vhost", 0, 0, 0, false, ctlListPolicies},
-		{"set_policy", "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>", "creates or changes a policy", 3, 3, 0, false, ctlSetPolicy},
-		{"clear_policy", "[--vhost <vhost>] <name>", "deletes a policy", 1, 1, 0, false, ctlClearPolicy},
-		{"add_vhost", "<vhost> [--description <description> --tags \"<tag1>,<tag2>,<...>\" --default-queue-type <quorum|classic|stream>]", "creates a vhost", 1, 1, 0, false, ctlAddVhost},
-		{"delete_vhost", "<vhost>", "deletes a vhost with its queues", 1, 1, 0, false, ctlDeleteVhost},
-		{"list_vhosts", "[--no-table-headers] [<column>, ...]", "lists vhosts", 0, -1, 0, false, ctlListVhosts},
-		{"export_definitions", "<file_path | \"-\"> [--format <json>]", "writes all definitions to a file", 1, 1, 0, false, ctlExport},
-		{"import_definitions", "<file_path | \"-\"> [--format <json>]", "imports definitions from a file", 0, 1, 0, false, ctlImport},
-	}
+// ctlCommands has the commands in the order of the help.
+var ctlCommands = []ctlCommand{
+	{"await_startup", "[--timeout <timeout>]", "waits until the broker serves clients", 0, 0, 5 * time.Minute, true, ctlAwait},
+	{"cluster_status", "", "shows the brokers of the cluster", 0, 0, 0, false, ctlClusterStatus},
+	{"ping", "", "checks that the broker answers", 0, 0, time.Minute, false, ctlPing},
+	{"status", "", "shows the broker's status", 0, 0, 0, false, ctlStatus},
+	{"version", "", "shows the version of RabbitMQ that the broker behaves as", 0, 0, 0, false, ctlVersion},
+	{"check_running", "", "checks that clients are served", 0, 0, 0, false, ctlRunning},
+	{"check_alarms", "", "checks for alarms in the cluster", 0, 0, 0, false, ctlAlarms},
+	{"check_local_alarms", "", "checks for alarms of the broker", 0, 0, 0, false, ctlLocalAlarms},
+	{"check_port_connectivity", "", "connects to each port of the broker", 0, 0, 0, false, ctlPorts},
+	{"list_connections", "[<column>, ...]", "lists connections", 0, -1, 0, false, ctlListConnections},
+	{"list_queues", "[--vhost <vhost>] [--local] [--no-table-headers] [<column>, ...]", "lists queues", 0, -1, time.Minute, false, ctlListQueues},
+	{"add_user", "<username> <password>", "creates a user", 1, 2, 0, false, ctlAddUser},
+	{"change_password", "<username> <password>", "changes a user's password", 1, 2, 0, false, ctlChangePassword},
+	{"clear_password", "<username>", "removes a user's password, which disables password login", 1, 1, 0, false, ctlClearPassword},
+	{"authenticate_user", "<username> <password>", "checks a password", 1, 2, 0, false, ctlAuthenticate},
+	{"list_user_permissions", "[--no-table-headers] <username>", "lists a user's permissions in each vhost", 1, 1, 0, false, ctlListUserPermissions},
+	{"delete_user", "<username>", "deletes a user", 1, 1, 0, false, ctlDeleteUser},
+	{"list_users", "[--no-table-headers]", "lists users", 0, 0, 0, false, ctlListUsers},
+	{"set_user_tags", "<username> <tag> [...]", "replaces a user's tags", 1, -1, 0, false, ctlSetTags},
+	{"list_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the permissions in a vhost", 0, 0, 0, false, ctlListPermissions},
+	{"set_permissions", "[--vhost <vhost>] <username> <conf> <write> <read>", "sets a user's permissions in a vhost", 4, 4, 0, false, ctlSetPermissions},
+	{"clear_permissions", "[--vhost <vhost>] <username>", "removes a user's permissions in a vhost", 1, 1, 0, false, ctlClearPermissions},
+	{"list_topic_permissions", "[--vhost <vhost>] [--no-table-headers]", "lists the topic permissions in a vhost", 0, 0, 0, false, ctlListTopicPermissions},
+	{"list_user_topic_permissions", "[--no-table-headers] <username>", "lists the topic permissions of a user", 1, 1, 0, false, ctlListUserTopicPermissions},
+	{"set_topic_permissions", "[--vhost <vhost>] <username> <exchange> <write> <read>", "limits a user's routing keys at a topic exchange", 4, 4, 0, false, ctlSetTopicPermissions},
+	{"clear_topic_permissions", "[--vhost <vhost>] <username> [<exchange>]", "removes a user's topic permissions for one exchange or all", 1, 2, 0, false, ctlClearTopicPermissions},
+	{"list_policies", "[--vhost <vhost>] [--no-table-headers]", "lists the policies of a vhost", 0, 0, 0, false, ctlListPolicies},
+	{"set_policy", "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>", "creates or changes a policy", 3, 3, 0, false, ctlSetPolicy},
+	{"clear_policy", "[--vhost <vhost>] <name>", "deletes a policy", 1, 1, 0, false, ctlClearPolicy},
+	{"add_vhost", "<vhost> [--description <description> --tags \"<tag1>,<tag2>,<...>\" --default-queue-type <quorum|classic|stream>]", "creates a vhost", 1, 1, 0, false, ctlAddVhost},
+	{"delete_vhost", "<vhost>", "deletes a vhost with its queues", 1, 1, 0, false, ctlDeleteVhost},
+	{"list_vhosts", "[--no-table-headers] [<column>, ...]", "lists vhosts", 0, -1, 0, false, ctlListVhosts},
+	{"export_definitions", "<file_path | \"-\"> [--format <json>]", "writes all definitions to a file", 1, 1, 0, false, ctlExport},
+	{"import_definitions", "<file_path | \"-\"> [--format <json>]", "imports definitions from a file", 0, 1, 0, false, ctlImport},
 }
 
 // ctlPassword returns the second argument, or else a line from standard input.
@@ -157,9 +153,7 @@ func ctlAuthenticate(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	as := *x.api
-	as.token, as.user, as.password = "", args[0], password
-	answer, err := as.send(ctx, http.MethodGet, "whoami", nil, 0)
+	answer, err := x.api.as(args[0], password).send(ctx, http.MethodGet, "whoami", nil, 0)
 	if err != nil {
 		return err
 	}
@@ -179,15 +173,7 @@ func ctlAuthenticate(ctx context.Context, x *ctl, args []string) error {
 func ctlSetTags(ctx context.Context, x *ctl, args []string) error {
 	tags := args[1:]
 	x.say("Setting tags for user %q to [%s] ...", args[0], strings.Join(tags, ", "))
-	var u httpapi.User
-	if err := x.api.get(ctx, userPath(args[0]), &u); err != nil {
-		return noUser(args[0], err)
-	}
-	return x.put(ctx, userPath(args[0]), struct {
-		Hash      string   `json:"password_hash"` // A PUT without the hash would clear the password.
-		Algorithm string   `json:"hashing_algorithm,omitempty"`
-		Tags      []string `json:"tags"`
-	}{u.Hash, u.Algorithm, append([]string{}, tags...)})
+	return noUser(args[0], x.api.setTags(ctx, args[0], tags))
 }
 
 func ctlDeleteUser(ctx context.Context, x *ctl, args []string) error {

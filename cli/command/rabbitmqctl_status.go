@@ -6,19 +6,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"net/http"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 func ctlPing(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Will ping %s.", x.broker)
-	if err := x.probe(ctx, "/healthz"); err != nil { // Not /readyz: the broker may still be starting.
+	if err := x.api.probe(ctx, "/healthz"); err != nil { // Not /readyz: the broker may still be starting.
 		return ctlFail(ctlUnavailable, "Failed to connect and authenticate to %s: %v", x.broker, err)
 	}
 	fmt.Fprintln(x.out, "Ping succeeded")
@@ -35,23 +35,7 @@ func ctlVersion(ctx context.Context, x *ctl, _ []string) error {
 }
 
 // ready returns nil if the broker serves clients.
-func (x *ctl) ready(ctx context.Context) error { return x.probe(ctx, "/readyz") }
-
-func (x *ctl) probe(ctx context.Context, path string) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(x.api.base.String(), "/")+path, nil)
-	if err != nil {
-		return err
-	}
-	answer, err := x.api.client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s", answer.Status)
-	}
-	return nil
-}
+func (x *ctl) ready(ctx context.Context) error { return x.api.probe(ctx, "/readyz") }
 
 func ctlRunning(ctx context.Context, x *ctl, _ []string) error {
 	x.say("Checking if RabbitMQ is running on node %s ...", x.broker)
@@ -63,19 +47,11 @@ func ctlRunning(ctx context.Context, x *ctl, _ []string) error {
 }
 
 func ctlAwait(ctx context.Context, x *ctl, _ []string) error {
-	poll := time.NewTicker(leaderPoll)
-	defer poll.Stop()
 	for {
-		err := x.ready(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-poll.C:
-			_ = x.connect(ctx, false) // The broker may have restarted with a new address and token.
-		case <-ctx.Done():
+		if err := x.ready(ctx); err == nil || base.Sleep(ctx, startPoll) != nil {
 			return err
 		}
+		_ = x.connect(ctx, false) // The broker may have restarted with a new address and token.
 	}
 }
 
@@ -85,20 +61,13 @@ func (x *ctl) nodes(ctx context.Context) ([]httpapi.Node, error) {
 	if err := x.api.get(ctx, "nodes", &nodes); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(nodes, func(a, b httpapi.Node) int {
-		return cmp.Compare(boolRank(a.Name != x.broker), boolRank(b.Name != x.broker))
-	})
+	if i := slices.IndexFunc(nodes, func(n httpapi.Node) bool { return n.Name == x.broker }); i > 0 {
+		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
+	}
 	if len(nodes) == 0 {
 		return nil, fmt.Errorf("%s knows no brokers", x.broker)
 	}
 	return nodes, nil
-}
-
-func boolRank(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // ctlAlarm is an alarm as RabbitMQ lists it.

@@ -66,7 +66,7 @@ func leftToRemove(v *httpapi.Cluster, name string) (string, error) {
 		return left, nil
 	}
 	if b.Copies > 0 {
-		return name + " has " + plural(int64(b.Copies), "queue group") + " that no other broker can take: not enough of them are up", nil
+		return name + " has " + plural(b.Copies, "queue group") + " that no other broker can take: not enough of them are up", nil
 	}
 	return name + " leaves", nil
 }

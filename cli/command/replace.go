@@ -2,11 +2,12 @@ package command
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
 func replaceCommand() *cli.Command {
@@ -26,32 +27,15 @@ any other broker of the cluster.
 
 Examples:
    mirrormq replace b3 --api http://127.0.0.1:15672`,
-		Flags: patient(apiFlags(), 30*time.Second), // The API responds within 20 seconds.
-		Action: func(c *cli.Context) error {
-			args, err := positional(c, "a broker's name")
-			if err != nil {
-				return err
-			}
-			return withAPI(c, func(ctx context.Context, a *api) error { return replace(ctx, c, a, args[0]) })
-		},
+		Flags:  patient(apiFlags(), 30*time.Second), // The API responds within 20 seconds.
+		Action: nameAction("a broker's name", replace),
 	}
 }
 
 func replace(ctx context.Context, c *cli.Context, a *api, name string) error {
-	request := struct {
-		Broker string `json:"broker"`
-	}{name}
-	err := a.do(ctx, http.MethodPost, "cluster/replace", request, &request)
-	var f *failure
-	switch {
-	case errors.As(err, &f) && f.code == exitNotFound:
-		return fail(exitNotFound, "see mirrormq status for the list of brokers; a broker can't replace itself", "there is no other broker %q", name)
-	case err != nil:
-		return err
+	request := httpapi.Member{Broker: name}
+	if err := a.do(ctx, http.MethodPost, "cluster/replace", request, &request); err != nil {
+		return ifMissing(err, "see mirrormq status for the list of brokers; a broker can't replace itself", "there is no other broker %q", name)
 	}
-	if c.Bool("json") {
-		return printJSON(c.App.Writer, request)
-	}
-	say(c, "%s is a member again, and gets its data from the others; mirrormq status shows how far it is", name)
-	return nil
+	return report(c, request, "%s is a member again, and gets its data from the others; mirrormq status shows how far it is", name)
 }

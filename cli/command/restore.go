@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -69,62 +68,45 @@ func restore(c *cli.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return printJSON(c.App.Writer, restored)
-	}
 	kept := ""
 	if restored.Kept > 0 {
 		kept = "; " + thousands(restored.Kept) + " vhosts, queues and the like were there already"
 	}
-	say(c, "restored %s, %s, in %s%s", plural(int64(restored.Messages), "message"), bytesize.Format(int64(restored.Bytes)), plural(int64(restored.Queues), "new queue"), kept)
-	return nil
+	return report(c, restored, "restored %s, %s, in %s%s", plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), plural(restored.Queues, "new queue"), kept)
 }
 
 // sendBackup uploads a backup for a broker to restore. size is 0 if unknown.
 func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Restored, err error) {
 	ctx, moved, stop := whileMoving(c)
 	defer stop()
-	var sent atomic.Int64
+	body := &movingReader{r: from, moved: moved}
 	p := startProgress(c.App.ErrWriter, true, func(took time.Duration, width int) string {
-		return bytesLine(sent.Load(), size, took)
+		return bytesLine(body.count.Load(), size, took)
 	})
 	defer p.stop()
 	part := selectedPart(c)
 	if c.Bool("append") {
 		part.Set("append", "true")
 	}
-	body := &countedReader{movingReader{from, moved}, &sent}
 	err = firstAPI(ctx, c, func(ctx context.Context, a *api) error {
 		answer, err := a.send(ctx, http.MethodPost, "restore?"+part.Encode(), io.NopCloser(body), size)
 		switch {
-		case err != nil && sent.Load() > 0:
-			return silenced(ctx, fail(exitConnect, "the broker's log says how far it came", "%s: %w: %w", a.base.Host, errBrokeOff, err))
+		case err != nil && body.count.Load() > 0:
+			return silenced(ctx, fail(exitConnect, "the broker's log says how far it came", "%s: %w: %w", a.host(), errBrokeOff, err))
 		case err != nil:
 			return silenced(ctx, err)
 		}
 		defer func() { _ = answer.Body.Close() }()
 		text, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswer))
 		if err != nil {
-			return silenced(ctx, fail(exitConnect, "", "%s: %w: %w", a.base.Host, errBrokeOff, err))
+			return silenced(ctx, fail(exitConnect, "", "%s: %w: %w", a.host(), errBrokeOff, err))
 		}
 		if answer.StatusCode != http.StatusOK {
-			return a.refusedBackup(answer, text)
+			return refusedBackup(a, answer, text)
 		}
 		return decode(text, &restored)
 	})
 	return restored, err
-}
-
-// countedReader counts the bytes read.
-type countedReader struct {
-	movingReader
-	n *atomic.Int64
-}
-
-func (r *countedReader) Read(b []byte) (int, error) {
-	n, err := r.movingReader.Read(b)
-	r.n.Add(int64(n))
-	return n, err
 }
 
 // bytesLine shows n bytes of total, which is 0 if unknown.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -82,7 +83,7 @@ func retry(c *cli.Context) error {
 	if err := report(c, done, "%s", done); err != nil || done.Refused == 0 {
 		return err
 	}
-	return &failure{exitUndelivered, errSilent, ""}
+	return silently(exitUndelivered)
 }
 
 // String describes how many messages were moved, and why others were not.
@@ -126,9 +127,7 @@ func eachPart(c *cli.Context, path string, done func(*httpapi.Moved)) error {
 		case ctx.Err() != nil, !errors.As(err, &f), f.code != exitConnect && f.code != exitTimeout, time.Since(answered) > unreachableTime:
 			return err
 		}
-		select {
-		case <-time.After(changePoll):
-		case <-ctx.Done():
+		if base.Sleep(ctx, changePoll) != nil {
 			return err
 		}
 	}

@@ -124,7 +124,7 @@ func fit(blocks []block, to terminalSize) []pictureLine {
 
 // table renders the block's first rows, narrowing the columns to fit width if possible.
 func (b *block) table(rows, width int) []pictureLine {
-	leftOut := pictureLine{text: "… " + plural(int64(b.total), b.things)}
+	leftOut := pictureLine{text: "… " + plural(b.total, b.things)}
 	if rows == 0 {
 		return []pictureLine{leftOut}
 	}

@@ -2,8 +2,9 @@ package command
 
 import (
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -75,11 +76,9 @@ func localSecret(data string, given []string) ([]string, error) {
 		return nil, err
 	}
 	secret := make([]byte, 32)
-	rand.Read(secret) // never fails (crypto/rand)
-	// Write the file atomically: a partial secret would be used as if it were complete.
-	draft := path + ".new"
-	if err := os.WriteFile(draft, []byte(hex.EncodeToString(secret)+"\n"), 0o600); err != nil {
-		return nil, err
-	}
-	return flags, os.Rename(draft, path)
+	rand.Read(secret)                                           // never fails (crypto/rand)
+	return flags, writeWhole(path, func(file io.Writer) error { // A partial secret would be used as if it were complete.
+		_, err := fmt.Fprintf(file, "%x\n", secret)
+		return err
+	})
 }

@@ -47,11 +47,7 @@ func checkServing(c *cli.Context, config broker.Config) error {
 	if err := columns.Flush(); err != nil {
 		return err
 	}
-	said := text.String()
-	if forTerminal(c.App.Writer) {
-		said = visible(said)
-	}
-	_, err = fmt.Fprint(c.App.Writer, said)
+	_, err = fmt.Fprint(escaping(c.App.Writer), text.String())
 	return err
 }
 
@@ -103,7 +99,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	if o.Copies == 0 {
 		add("queues", "as the cluster has them; ack quorum %s, fsync %s", c.AckQuorum, c.Fsync)
 	} else {
-		add("queues", "each on %s, in %s; ack quorum %s, fsync %s", plural(int64(o.Copies), "broker"), plural(int64(o.Groups), "group"), c.AckQuorum, c.Fsync)
+		add("queues", "each on %s, in %s; ack quorum %s, fsync %s", plural(o.Copies, "broker"), plural(o.Groups, "group"), c.AckQuorum, c.Fsync)
 	}
 	for _, certificate := range o.Certificates {
 		valid := "valid until"

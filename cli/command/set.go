@@ -62,9 +62,9 @@ func set(c *cli.Context, things string, put func(*httpapi.ClusterSettings, int))
 	}
 	if wanted.Groups > 0 {
 		wanted.Groups = max(n, len(v.Groups)-1) // Another command may have added more meanwhile.
-		return report(c, wanted, "there are %s", plural(int64(wanted.Groups), "queue group"))
+		return report(c, wanted, "there are %s", plural(wanted.Groups, "queue group"))
 	}
-	return report(c, wanted, "each queue group is on %s", plural(int64(n), "broker"))
+	return report(c, wanted, "each queue group is on %s", plural(n, "broker"))
 }
 
 // leftToSet describes what must still happen before the cluster has the requested copies and
@@ -84,7 +84,7 @@ func leftToSet(v *httpapi.Cluster, wanted httpapi.ClusterSettings) (string, erro
 		case g.Kind != "queues" || wanted.Copies == 0 || len(g.Members) == wanted.Copies:
 		case active < v.Copies:
 			return "", fail(exitRefused, "the copies are made when a broker joins, or after mirrormq drain BROKER --undo",
-				"the cluster has only %s for %d copies", plural(int64(active), "active broker"), v.Copies)
+				"the cluster has only %s for %d copies", plural(active, "active broker"), v.Copies)
 		default:
 			return "group " + strconv.Itoa(int(g.ID)) + " has " + strconv.Itoa(len(g.Members)) + " copies: not enough brokers are up", nil
 		}

@@ -72,8 +72,7 @@ func look(ctx context.Context, a *api, bare bool) (*seen, error) {
 	if err := a.get(ctx, "nodes", &v.raw.Nodes); err != nil {
 		return nil, err
 	}
-	var f *failure
-	if err := a.get(ctx, "cluster", &v.raw.Cluster); err != nil && !(errors.As(err, &f) && f.code == exitNotFound) {
+	if err := a.get(ctx, "cluster", &v.raw.Cluster); err != nil && !isMissing(err) {
 		return nil, err
 	}
 	if err := errors.Join(decode(v.raw.Overview, &v.overview), decode(v.raw.Nodes, &v.nodes)); err != nil {
@@ -137,8 +136,8 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 	p.line("%s", s.bold(o.ProductName+" "+o.ProductVersion))
 	p.line("Messages     %s ready, %s unacknowledged", thousands(o.QueueTotals.Ready), thousands(o.QueueTotals.Unacked))
 	p.line("Rates        %s", ratesText(&o.MessageStats))
-	p.line("Objects      %s, %s, %s, %s, %s", plural(int64(o.ObjectTotals.Connections), "connection"), plural(int64(o.ObjectTotals.Channels), "channel"),
-		plural(int64(o.ObjectTotals.Consumers), "consumer"), plural(int64(o.ObjectTotals.Queues), "queue"), plural(int64(o.ObjectTotals.Exchanges), "exchange"))
+	p.line("Objects      %s, %s, %s, %s, %s", plural(o.ObjectTotals.Connections, "connection"), plural(o.ObjectTotals.Channels, "channel"),
+		plural(o.ObjectTotals.Consumers, "consumer"), plural(o.ObjectTotals.Queues, "queue"), plural(o.ObjectTotals.Exchanges, "exchange"))
 	if len(missing) > 0 {
 		p.line("             without the clients of %s: no answer", strings.Join(missing, ", "))
 	}
@@ -161,11 +160,11 @@ func printStatus(w io.Writer, o *httpapi.Overview, missing []string, nodes []htt
 		}
 		p.line("")
 		p.line("%s  %s", s.bold("Broker "+n.Name), state)
-		p.line("Memory       %s used, publishers are blocked at %s%s", bytesize.Format(n.MemoryUsed), bytesize.Format(n.MemoryLimit), s.alarmIf(n.MemoryAlarm))
-		p.line("Disk         %s free, publishers are blocked at %s%s", bytesize.Format(n.DiskFree), bytesize.Format(n.DiskFreeLimit), s.alarmIf(n.DiskAlarm))
+		p.line("Memory       %s used, publishers are blocked at %s%s", bytesize.Format(n.MemoryUsed), bytesize.Format(n.MemoryLimit), alarmIf(s, n.MemoryAlarm))
+		p.line("Disk         %s free, publishers are blocked at %s%s", bytesize.Format(n.DiskFree), bytesize.Format(n.DiskFreeLimit), alarmIf(s, n.DiskAlarm))
 		if n.Log != nil {
 			p.line("Log          %s on disk, %s live, %s, %s", bytesize.Format(n.Log.DiskBytes), bytesize.Format(n.Log.LiveBytes),
-				plural(int64(n.Log.Segments), "segment"), plural(int64(n.Log.Fsyncs), "fsync"))
+				plural(n.Log.Segments, "segment"), plural(n.Log.Fsyncs, "fsync"))
 		}
 		if len(n.Groups) == 0 || !groups {
 			continue
@@ -189,7 +188,7 @@ func ratesText(m *httpapi.MessageStats) string {
 	return fmt.Sprintf("publish %.0f/s, confirm %.0f/s, deliver %.0f/s, ack %.0f/s", m.Publish.Rate, m.Confirm.Rate, m.DeliverGet.Rate, m.Ack.Rate)
 }
 
-func (s style) alarmIf(raised bool) string {
+func alarmIf(s style, raised bool) string {
 	if !raised {
 		return ""
 	}

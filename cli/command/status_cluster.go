@@ -220,12 +220,7 @@ func quorumWords(quorum string) string {
 	return quorum + " copies"
 }
 
-func orDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}
+func orDash(text string) string { return cmp.Or(text, "-") }
 
 // ago formats the time between then and now, using at most two units.
 func ago(now, then time.Time) string {

@@ -79,7 +79,7 @@ func (v *watchedStatus) alarms() []pictureLine {
 		}
 	}
 	if n := v.cluster.PromotionsUnclean; n > 0 {
-		alarm("%s unclean: confirmed messages may be lost", plural(int64(n), "promotion"))
+		alarm("%s unclean: confirmed messages may be lost", plural(n, "promotion"))
 	}
 	return out
 }
@@ -105,7 +105,7 @@ func (v *watchedStatus) totals() []pictureLine {
 			add("Waiting   %s", line)
 		}
 	}
-	clients := plural(int64(o.ObjectTotals.Connections), "connection") + ", " + plural(int64(o.ObjectTotals.Consumers), "consumer")
+	clients := plural(o.ObjectTotals.Connections, "connection") + ", " + plural(o.ObjectTotals.Consumers, "consumer")
 	if missing := v.uncounted(); len(missing) > 0 {
 		clients += "; without " + strings.Join(missing, ", ") + ": no answer"
 	}

@@ -17,13 +17,8 @@ const watchInterval = time.Second
 // resizeInterval is how often status --watch checks the terminal's size.
 const resizeInterval = 100 * time.Millisecond
 
-// frame buffers one refresh of the status when it is not drawn full-screen.
-type frame struct {
-	bytes.Buffer
-	marks style
-}
-
-func (f *frame) style() style { return f.marks }
+// frame buffers output that may reach a terminal later. It gets escaped text without styles.
+type frame struct{ bytes.Buffer }
 
 // watchStatus shows the status every second until it is interrupted. If the broker becomes
 // unreachable, it prints the error and keeps trying, because users often watch during an outage.

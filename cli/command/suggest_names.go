@@ -33,12 +33,12 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 		ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 		defer cancel()
 		for address := range strings.SplitSeq(addresses, ",") {
-			a, err := newAPI(strings.TrimSpace(address))
+			a, err := newAPI(address)
 			if err != nil {
 				continue
 			}
-			list, err := a.names(ctx, things, vhost, prefix)
-			a.client.CloseIdleConnections()
+			list, err := fetchNames(ctx, a, things, vhost, prefix)
+			a.close()
 			if err == nil {
 				return list
 			}
@@ -88,8 +88,8 @@ func apiBeside(uri amqp.URI) string {
 	return at.String()
 }
 
-// names lists objects of one kind. The broker filters queues and exchanges by prefix.
-func (a *api) names(ctx context.Context, things, vhost, prefix string) (list []suggestion, err error) {
+// fetchNames lists objects of one kind. The broker filters queues and exchanges by prefix.
+func fetchNames(ctx context.Context, a *api, things, vhost, prefix string) (list []suggestion, err error) {
 	var found []struct {
 		Name string `json:"name"`
 	}

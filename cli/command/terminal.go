@@ -10,8 +10,8 @@ import (
 // forTerminal reports whether output to w reaches a terminal. Such output must be escaped: control
 // characters in a message could move the cursor or inject input.
 func forTerminal(w io.Writer) bool {
-	_, marked := w.(interface{ style() style })
-	return marked || isTerminal(w)
+	_, buffered := w.(*frame)
+	return buffered || isTerminal(w)
 }
 
 // obeyed reports whether a terminal might interpret r instead of displaying it. That applies to

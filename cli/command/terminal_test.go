@@ -39,7 +39,7 @@ func TestMessagesAreEscapedOnTerminalsOnly(t *testing.T) {
 			String() string
 		}{terminal, pipe} {
 			app := &cli.App{
-				Writer: w, Flags: []cli.Flag{outputFlag()},
+				Writer: w, Flags: messagesFlags(),
 				Action: func(c *cli.Context) error {
 					p, err := newPrinter(c)
 					if err != nil {

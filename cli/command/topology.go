@@ -87,7 +87,7 @@ func declareQueue(c *cli.Context) error {
 		}
 		tellBlanksAround(c, args[0])
 		return report(c, queueResult{q.Name, s.vhost, q.Messages, q.Consumers},
-			"queue %q: %s, %s", q.Name, plural(int64(q.Messages), "message"), plural(int64(q.Consumers), "consumer"))
+			"queue %q: %s, %s", q.Name, plural(q.Messages, "message"), plural(q.Consumers, "consumer"))
 	})
 }
 
@@ -131,10 +131,7 @@ func bindCommand() *cli.Command {
    mirrormq bind logs archive --to-exchange --routing-key '#'`,
 		Flags: bindFlags(),
 		Action: func(c *cli.Context) error {
-			return bind(c, "bound to", (*amqp.Channel).ExchangeBind,
-				func(ch *amqp.Channel, queue, key, exchange string, noWait bool, t amqp.Table) error {
-					return ch.QueueBind(queue, key, exchange, noWait, t)
-				})
+			return bind(c, "bound to", (*amqp.Channel).ExchangeBind, (*amqp.Channel).QueueBind)
 		},
 	}
 }
@@ -203,7 +200,7 @@ Examples:
 				if err != nil {
 					return notMade(err)
 				}
-				return report(c, dropResult{args[0], s.vhost, n}, "%s dropped from queue %q", plural(int64(n), "message"), args[0])
+				return report(c, dropResult{args[0], s.vhost, n}, "%s dropped from queue %q", plural(n, "message"), args[0])
 			})
 		},
 	}
@@ -260,7 +257,7 @@ func deleteQueue(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		return report(c, dropResult{args[0], s.vhost, n}, "queue %q deleted, with %s", args[0], plural(int64(n), "message"))
+		return report(c, dropResult{args[0], s.vhost, n}, "queue %q deleted, with %s", args[0], plural(n, "message"))
 	})
 }
 

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
 
@@ -44,17 +43,8 @@ func transfer(ctx context.Context, c *cli.Context, a *api, group uint32, to stri
 		To    string `json:"to"`
 	}{group, to}
 	var answer httpapi.Transferred
-	err := a.do(ctx, http.MethodPost, "cluster/transfer", request, &answer)
-	var f *failure
-	switch {
-	case errors.As(err, &f) && f.code == exitNotFound:
-		return fail(exitNotFound, "see mirrormq status for the list of groups", "there is no group %d", group)
-	case err != nil:
-		return err
+	if err := a.do(ctx, http.MethodPost, "cluster/transfer", request, &answer); err != nil {
+		return ifMissing(err, "see mirrormq status for the list of groups", "there is no group %d", group)
 	}
-	if c.Bool("json") {
-		return printJSON(c.App.Writer, answer)
-	}
-	say(c, "%s leads group %d", answer.Leader, answer.Group)
-	return nil
+	return report(c, answer, "%s leads group %d", answer.Leader, answer.Group)
 }

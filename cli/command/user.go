@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"net/url"
 	"slices"
 	"strings"
@@ -25,10 +24,21 @@ func userCommand() *cli.Command {
 	}
 }
 
-// userAction returns an action that calls f with the API and the user name from the first argument.
-func userAction(f func(ctx context.Context, c *cli.Context, a *api, name string) error) cli.ActionFunc {
+// listAction returns an action without arguments that calls f with the API.
+func listAction(f func(context.Context, *cli.Context, *api) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		args, err := positional(c, "a user's name")
+		if _, err := positional(c); err != nil {
+			return err
+		}
+		return withAPI(c, func(ctx context.Context, a *api) error { return f(ctx, c, a) })
+	}
+}
+
+// nameAction returns an action that calls f with the API and the command's only argument. what
+// describes the argument, for the error if it is missing.
+func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api, name string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		args, err := positional(c, what)
 		if err != nil {
 			return err
 		}
@@ -40,23 +50,14 @@ func userPath(name string) string { return "users/" + url.PathEscape(name) }
 
 // noSuchUser rewords a not-found error to name the user.
 func noSuchUser(name string, err error) error {
-	var f *failure
-	if errors.As(err, &f) && f.code == exitNotFound {
-		return fail(exitNotFound, cmp.Or(blanksAround(name), "see mirrormq user list"), "there is no user %q", name)
-	}
-	return err
+	return ifMissing(err, cmp.Or(blanksAround(name), "see mirrormq user list"), "there is no user %q", name)
 }
 
 func userListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Usage: "list users with their tags and their permissions in each vhost",
-		Flags: apiFlags(),
-		Action: func(c *cli.Context) error {
-			if _, err := positional(c); err != nil {
-				return err
-			}
-			return withAPI(c, func(ctx context.Context, a *api) error { return userList(ctx, c, a) })
-		},
+		Flags:  apiFlags(),
+		Action: listAction(userList),
 	}
 }
 

@@ -25,7 +25,7 @@ Examples:
    mirrormq user add root --tags administrator
    mirrormq user add shop --password-stdin < /run/secrets/shop`,
 		Flags:  apiFlags(passwordFlag(), &cli.StringFlag{Name: "tags", Usage: "comma-separated `TAGS`"}),
-		Action: userAction(userAdd),
+		Action: nameAction("a user's name", userAdd),
 	}
 }
 
@@ -36,7 +36,7 @@ func userAdd(ctx context.Context, c *cli.Context, a *api, name string) error {
 	case there:
 		return fail(exitRefused, "to change it: mirrormq user password, or user tags", "there is a user %q already", name)
 	}
-	if err := a.putPassword(ctx, c, name, splitTags(c.String("tags"))); err != nil {
+	if err := putPassword(ctx, a, c, name, splitTags(c.String("tags"))); err != nil {
 		return err
 	}
 	tellBlanksAround(c, name)
@@ -46,7 +46,7 @@ func userAdd(ctx context.Context, c *cli.Context, a *api, name string) error {
 
 // putPassword prompts for a password, and sets it together with the user's tags. --timeout starts
 // only after the password has been entered.
-func (a *api) putPassword(ctx context.Context, c *cli.Context, name string, tags []string) error {
+func putPassword(ctx context.Context, a *api, c *cli.Context, name string, tags []string) error {
 	password, err := newPassword(c, name)
 	if err != nil {
 		return err
@@ -80,12 +80,12 @@ Examples:
    mirrormq user password shop
    mirrormq user password shop --password-stdin < /run/secrets/shop`,
 		Flags: apiFlags(passwordFlag()),
-		Action: userAction(func(ctx context.Context, c *cli.Context, a *api, name string) error {
+		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api, name string) error {
 			var u httpapi.User
 			if err := a.get(ctx, userPath(name), &u); err != nil {
 				return noSuchUser(name, err)
 			}
-			if err := a.putPassword(ctx, c, name, u.Tags); err != nil {
+			if err := putPassword(ctx, a, c, name, u.Tags); err != nil {
 				return err
 			}
 			return report(c, userResult{name, u.Tags}, "user %q has another password", name)
@@ -116,18 +116,8 @@ Examples:
 }
 
 func userTags(ctx context.Context, c *cli.Context, a *api, name string, tags []string) error {
-	var u httpapi.User
-	if err := a.get(ctx, userPath(name), &u); err != nil {
+	if err := a.setTags(ctx, name, tags); err != nil {
 		return noSuchUser(name, err)
-	}
-	// Send the hash too: a PUT without it would clear the password.
-	err := a.do(ctx, http.MethodPut, userPath(name), struct {
-		Hash      string   `json:"password_hash"`
-		Algorithm string   `json:"hashing_algorithm,omitempty"`
-		Tags      []string `json:"tags"`
-	}{u.Hash, u.Algorithm, tags}, nil)
-	if err != nil {
-		return err
 	}
 	if len(tags) == 0 {
 		return report(c, userResult{name, tags}, "user %q has no tags", name)
@@ -159,7 +149,7 @@ Examples:
 			&cli.StringFlag{Name: "write", Value: ".*", Usage: "publish to exchanges and bind queues that `PATTERN` matches"},
 			&cli.StringFlag{Name: "read", Value: ".*", Usage: "consume and get from queues that `PATTERN` matches, and bind to such exchanges"},
 		),
-		Action: userAction(func(ctx context.Context, c *cli.Context, a *api, name string) error {
+		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api, name string) error {
 			vhost := c.String("vhost")
 			p := httpapi.Permission{User: name, Vhost: vhost, Configure: c.String("configure"), Write: c.String("write"), Read: c.String("read")}
 			var f *failure
@@ -184,15 +174,10 @@ Examples:
    mirrormq user forbid shop
    mirrormq user forbid shop --vhost test`,
 		Flags: apiFlags(vhostFlag()),
-		Action: userAction(func(ctx context.Context, c *cli.Context, a *api, name string) error {
+		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api, name string) error {
 			vhost := c.String("vhost")
-			err := a.do(ctx, http.MethodDelete, permissionPath(vhost, name), nil, nil)
-			var f *failure
-			switch {
-			case errors.As(err, &f) && f.code == exitNotFound:
-				return fail(exitNotFound, "see mirrormq user list", "user %q has no permissions in vhost %q", name, vhost)
-			case err != nil:
-				return err
+			if err := a.do(ctx, http.MethodDelete, permissionPath(vhost, name), nil, nil); err != nil {
+				return ifMissing(err, "see mirrormq user list", "user %q has no permissions in vhost %q", name, vhost)
 			}
 			return report(c, httpapi.Permission{User: name, Vhost: vhost}, "user %q may not use vhost %q", name, vhost)
 		}),
@@ -208,7 +193,7 @@ Examples:
    mirrormq user delete shop
    mirrormq user delete guest --api http://root:secret@10.0.0.7:15672`,
 		Flags: apiFlags(),
-		Action: userAction(func(ctx context.Context, c *cli.Context, a *api, name string) error {
+		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api, name string) error {
 			if err := a.do(ctx, http.MethodDelete, userPath(name), nil, nil); err != nil {
 				return noSuchUser(name, err)
 			}

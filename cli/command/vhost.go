@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -22,13 +21,8 @@ func vhostCommand() *cli.Command {
 		Usage: "manage vhosts: name spaces of queues and exchanges",
 		Subcommands: []*cli.Command{{
 			Name: "list", Usage: "list vhosts with their messages",
-			Flags: apiFlags(),
-			Action: func(c *cli.Context) error {
-				if _, err := positional(c); err != nil {
-					return err
-				}
-				return withAPI(c, func(ctx context.Context, a *api) error { return vhostList(ctx, c, a) })
-			},
+			Flags:  apiFlags(),
+			Action: listAction(vhostList),
 		}, {
 			Name: "add", Usage: "create a vhost; at first only you have permissions in it", ArgsUsage: "NAME",
 			Description: `Others need permissions: mirrormq user permit USER --vhost NAME.
@@ -37,7 +31,7 @@ Examples:
    mirrormq vhost add test
    mirrormq vhost add test --description 'to try things out'`,
 			Flags:  apiFlags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with it"}),
-			Action: vhostAction(vhostAdd),
+			Action: nameAction("a vhost's name", vhostAdd),
 		}, {
 			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",
 			Description: `Its connections are closed.
@@ -51,20 +45,9 @@ Examples:
 						return err
 					}
 				}
-				return vhostAction(vhostDelete)(c)
+				return nameAction("a vhost's name", vhostDelete)(c)
 			},
 		}},
-	}
-}
-
-// vhostAction runs f with the API and the vhost that the argument names.
-func vhostAction(f func(ctx context.Context, c *cli.Context, a *api, name string) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		args, err := positional(c, "a vhost's name")
-		if err != nil {
-			return err
-		}
-		return withAPI(c, func(ctx context.Context, a *api) error { return f(ctx, c, a, args[0]) })
 	}
 }
 
@@ -107,13 +90,8 @@ func vhostAdd(ctx context.Context, c *cli.Context, a *api, name string) error {
 }
 
 func vhostDelete(ctx context.Context, c *cli.Context, a *api, name string) error {
-	err := a.do(ctx, http.MethodDelete, vhostPath(name), nil, nil)
-	var f *failure
-	switch {
-	case errors.As(err, &f) && f.code == exitNotFound:
-		return fail(exitNotFound, cmp.Or(blanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
-	case err != nil:
-		return err
+	if err := a.do(ctx, http.MethodDelete, vhostPath(name), nil, nil); err != nil {
+		return ifMissing(err, cmp.Or(blanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
 	}
 	return report(c, nameResult{Name: name}, "vhost %q is deleted with all that was in it", name)
 }
