@@ -1,49 +1,51 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/bench"
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/manage"
+	"github.com/mirrormq/mirrormq/cli/internal/messages"
+	"github.com/mirrormq/mirrormq/cli/internal/rabbitmqctl"
+	"github.com/mirrormq/mirrormq/cli/internal/serve"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
-// run executes one command line and returns its exit code. Cancelling ctx stops the command
+// Run executes one command line and returns its exit code. Cancelling ctx stops the command
 // cleanly.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	if name, rest := asRabbitMQs(args); name != "" {
-		return rabbitmqctl(ctx, name, rest, stdin, stdout, stderr)
+func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	if name, rest := rabbitmqctl.Invoked(args); name != "" {
+		return rabbitmqctl.Run(ctx, name, rest, stdin, stdout, stderr)
 	}
-	err := runApp(ctx, newApp(stdin, stdout, stderr), familiar(args))
+	err := cmdline.Run(ctx, newApp(stdin, stdout, stderr), translateAliases(args))
 	if err == nil {
-		return exitOK
+		return exit.OK
 	}
-	f := classify(err)
-	if f.err == errSilent {
-		return f.code
+	f := exit.Classify(err)
+	if f.Err == exit.ErrSilent {
+		return f.Code
 	}
 	said := redact.URIs(f.Error())
-	if f.code == exitUsage {
-		said = asTyped(said)
+	if f.Code == exit.Usage {
+		said = ui.AsTyped(said)
 	}
-	stderr = escaping(stderr) // Errors and hints quote brokers' answers.
+	stderr = ui.Escaping(stderr) // Errors and hints quote brokers' answers.
 	_, _ = fmt.Fprintf(stderr, "mirrormq: %s\n", said)
-	if f.hint != "" {
-		_, _ = fmt.Fprintf(stderr, "hint: %s\n", asTyped(f.hint))
+	if f.Hint != "" {
+		_, _ = fmt.Fprintf(stderr, "hint: %s\n", ui.AsTyped(f.Hint))
 	}
-	return f.code
+	return f.Code
 }
 
-// familiar translates forms that users know from other programs: --version, -v and help [COMMAND].
-func familiar(args []string) []string {
+// translateAliases translates forms that users know from other programs: --version, -v and help [COMMAND].
+func translateAliases(args []string) []string {
 	if len(args) < 2 {
 		return args
 	}
@@ -61,37 +63,28 @@ func hidden(c *cli.Command) *cli.Command {
 	return c
 }
 
-// benchCommand is the load generator, which starts this program as a broker.
-func benchCommand() *cli.Command {
-	self, err := os.Executable()
-	if err != nil {
-		self = "mirrormq"
-	}
-	return withClock(bench.Command(self))
-}
-
 func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	return &cli.App{
 		Name:    "mirrormq",
 		Usage:   "a replicated message queue broker that RabbitMQ's clients can use",
 		Version: broker.BuildVersion,
-		Description: asTyped("Start a broker, then talk to it:\n\n"+
+		Description: ui.AsTyped("Start a broker, then talk to it:\n\n"+
 			"   mirrormq serve --data ./data\n"+
 			"   mirrormq publish --declare hello 'first message'\n"+
 			"   mirrormq consume hello\n\n"+
-			"Or three brokers that mirror one another: mirrormq cluster --data ./cluster\n\n") + exitCodesHelp,
+			"Or three brokers that mirror one another: mirrormq cluster --data ./cluster\n\n") + exit.Help,
 		Commands: []*cli.Command{
-			serveCommand(), clusterCommand(),
-			publishCommand(), consumeCommand(), getCommand(),
-			queueCommand(), exchangeCommand(), bindingCommand(), bindCommand(), unbindCommand(), purgeCommand(),
-			connectionCommand(), channelCommand(), consumerCommand(),
-			userCommand(), vhostCommand(),
-			statusCommand(), queuesCommand(), leaderCommand(), transferCommand(), replaceCommand(),
-			drainCommand(), removeCommand(), setCommand(), moveCommand(), recoverCommand(), retryCommand(),
-			backupCommand(), restoreCommand(), definitionsCommand(), translateCommand(),
-			logCommand(), benchCommand(),
+			serve.Command(), serve.ClusterCommand(),
+			messages.PublishCommand(), messages.ConsumeCommand(), messages.GetCommand(),
+			queueCommand(), exchangeCommand(), manage.BindingCommand(), messages.BindCommand(), messages.UnbindCommand(), messages.PurgeCommand(),
+			manage.ConnectionCommand(), manage.ChannelCommand(), manage.ConsumerCommand(),
+			manage.UserCommand(), manage.VhostCommand(),
+			manage.StatusCommand(), manage.QueuesCommand(), manage.LeaderCommand(), manage.TransferCommand(), manage.ReplaceCommand(),
+			manage.DrainCommand(), manage.RemoveCommand(), manage.SetCommand(), manage.MoveCommand(), serve.RecoverCommand(), manage.RetryCommand(),
+			manage.BackupCommand(), manage.RestoreCommand(), manage.DefinitionsCommand(), serve.TranslateCommand(),
+			serve.LogCommand(), benchCommand(),
 			completionCommand(), versionCommand(),
-			hidden(declareCommand()), hidden(deleteCommand()), // Older names.
+			hidden(messages.DeclareCommand()), hidden(messages.DeleteCommand()), // Older names.
 		},
 		Reader:    stdin,
 		Writer:    stdout,
@@ -99,180 +92,29 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	}
 }
 
-// runApp gives app the settings that all commands share, and executes a command line. A wrong
-// command line yields an error with a hint.
-func runApp(ctx context.Context, app *cli.App, args []string) error {
-	app.HideVersion, app.HideHelpCommand, app.EnableBashCompletion = true, true, true
-	app.DisableSliceFlagSeparator = true // --header 'a=1,2' is one header.
-	app.ExitErrHandler = func(*cli.Context, error) {}
-	app.OnUsageError, app.Action = usageError, groupAction
-	app.Metadata = map[string]any{givenArgs: args}
-	finish(app.Commands)
-	err := checkValues(app, args)
-	if err == nil {
-		err = app.RunContext(ctx, permute(app, args))
-	}
-	if err == nil {
-		return nil
-	}
-	f := classify(err)
-	if f.code == exitUsage {
-		f.hint = cmp.Or(spacedBool(app, args), f.hint, "see mirrormq "+commandPath(app, args)+"--help")
-	}
-	if hint, noted := app.Metadata[notFoundHint].(string); noted && f.code == exitNotFound {
-		f.hint = hint
-	}
-	return f
+// queueCommand groups all operations on queues, as the other noun commands do for their objects.
+// `declare queue` and `delete queue` are older names.
+func queueCommand() *cli.Command {
+	list := manage.QueuesCommand()
+	list.Name = "list"
+	return &cli.Command{Name: "queue", Usage: "manage queues: declare, list, purge, delete", Subcommands: []*cli.Command{
+		named(messages.DeclareCommand(), "queue", "declare"), list, messages.PurgeCommand(), named(messages.DeleteCommand(), "queue", "delete"),
+	}}
 }
 
-// givenArgs is the key of the command line in the app's Metadata.
-const givenArgs = "args"
-
-// typedArgs returns the whole command line, in the order in which the user wrote it.
-func typedArgs(c *cli.Context) []string { return c.App.Metadata[givenArgs].([]string) }
-
-// finish applies the settings that all commands share.
-func finish(commands []*cli.Command) {
-	for _, c := range commands {
-		c.OnUsageError = usageError
-		// `publish help` publishes to the queue "help".
-		c.HideHelpCommand = true
-		c.Description = asTyped(c.Description)
-		for i, f := range c.Flags {
-			if d, is := f.(*cli.DurationFlag); is {
-				c.Flags[i] = timeFlag{d}
-			}
-		}
-		if len(c.Subcommands) > 0 && c.Action == nil {
-			c.Action = groupAction
-		}
-		finish(c.Subcommands)
-	}
+func exchangeCommand() *cli.Command {
+	return &cli.Command{Name: "exchange", Usage: "manage exchanges: declare, list, delete", Subcommands: []*cli.Command{
+		named(messages.DeclareCommand(), "exchange", "declare"), manage.ExchangeListCommand(), named(messages.DeleteCommand(), "exchange", "delete"),
+	}}
 }
 
-// groupAction is the action of a command that only has subcommands. It prints the help, or returns
-// an error that suggests a subcommand.
-func groupAction(c *cli.Context) error {
-	if given := c.Args().First(); given != "" {
-		return noCommand(c, given)
-	}
-	if c.Command.Name == c.App.Name {
-		return cli.ShowAppHelp(c)
-	}
-	return cli.ShowSubcommandHelp(c)
-}
-
-// permute puts the command's flags before its arguments. urfave/cli requires that order, but users
-// also write flags last. Arguments after "--" are left alone.
-func permute(app *cli.App, args []string) []string {
-	if len(args) == 0 || args[len(args)-1] == "--generate-bash-completion" {
-		return args
-	}
-	command, n := findCommand(app, args)
-	if command == nil {
-		return args
-	}
-	var flags, positional []string
-	rest := args[n:]
-	for i := 0; i < len(rest); i++ {
-		arg := rest[i]
-		if arg == "--" {
-			positional = append(positional, rest[i+1:]...)
-			break
-		}
-		if len(arg) < 2 || arg[0] != '-' {
-			positional = append(positional, arg)
-			continue
-		}
-		if slices.Contains(cli.HelpFlag.Names(), strings.TrimLeft(arg, "-")) { // urfave/cli would treat arguments as help topics.
-			return append(slices.Clone(args[:n]), "--help")
-		}
-		flags = append(flags, oneForm(command, arg))
-		if takesValue(command, arg) && i+1 < len(rest) {
-			i++
-			flags = append(flags, rest[i])
+// named renames a subcommand of group and returns it.
+func named(group *cli.Command, subcommand, name string) *cli.Command {
+	for _, c := range group.Subcommands {
+		if c.Name == subcommand {
+			c.Name = name
+			return c
 		}
 	}
-	out := append(slices.Clone(args[:n]), flags...)
-	if len(positional) > 0 {
-		out = append(append(out, "--"), positional...)
-	}
-	return out
-}
-
-// oneForm replaces an alias of a repeatable flag with its main name, because urfave/cli refuses -H
-// a=1 --header b=2.
-func oneForm(command *cli.Command, arg string) string {
-	repeated, is := flagOf(command, arg).(*cli.StringSliceFlag)
-	if !is {
-		return arg
-	}
-	if _, value, has := strings.Cut(arg, "="); has {
-		return "--" + repeated.Name + "=" + value
-	}
-	return "--" + repeated.Name
-}
-
-// findCommand returns the innermost command that args name, and the index of its first argument. It
-// returns nil if there is no such command, or if the command only has subcommands.
-func findCommand(app *cli.App, args []string) (*cli.Command, int) {
-	list := app.Commands
-	for i := 1; i < len(args); i++ {
-		at := slices.IndexFunc(list, func(c *cli.Command) bool { return c.HasName(args[i]) })
-		if at < 0 {
-			return nil, 0
-		}
-		if len(list[at].Subcommands) == 0 {
-			return list[at], i + 1
-		}
-		list = list[at].Subcommands
-	}
-	return nil, 0
-}
-
-// commandPath returns the command names in args, each followed by a space, for use in a hint.
-func commandPath(app *cli.App, args []string) string {
-	path := ""
-	list := app.Commands
-	for _, arg := range args[min(1, len(args)):] {
-		at := slices.IndexFunc(list, func(c *cli.Command) bool { return c.HasName(arg) })
-		if at < 0 {
-			break
-		}
-		path += list[at].Name + " "
-		list = list[at].Subcommands
-	}
-	return path
-}
-
-func takesValue(command *cli.Command, arg string) bool {
-	_, isBool := flagOf(command, arg).(*cli.BoolFlag)
-	return flagOf(command, arg) != nil && !isBool && !strings.Contains(arg, "=")
-}
-
-// positional returns the command's arguments if there are as many as names.
-func positional(c *cli.Context, names ...string) ([]string, error) {
-	args := c.Args().Slice()
-	if err := checkNamedArguments(c, len(names)); err != nil {
-		return nil, err
-	}
-	if len(args) < len(names) {
-		return nil, fail(exitUsage, "write "+c.Command.HelpName+" "+c.Command.ArgsUsage+"; see mirrormq "+strings.TrimPrefix(c.Command.HelpName, "mirrormq ")+" --help",
-			"%s needs %s", c.Command.HelpName, strings.Join(names[len(args):], " and "))
-	}
-	if len(args) == len(names)+1 && len(names) > 0 && args[0] == "queue" { // mirrormq purge queue orders
-		return nil, usage("unexpected argument %q; did you mean %s %s?", args[1], c.Command.HelpName, shellWord(args[1]))
-	}
-	if len(args) > len(names) {
-		return nil, usage("unexpected argument %q", args[len(names)])
-	}
-	return args, nil
-}
-
-// oneOf checks that a flag has one of the allowed values.
-func oneOf(flag, value string, allowed ...string) error {
-	if slices.Contains(allowed, value) {
-		return nil
-	}
-	return usage("--%s %q: use %s", flag, value, strings.Join(allowed, ", "))
+	panic("no subcommand " + subcommand)
 }

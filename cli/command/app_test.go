@@ -1,10 +1,6 @@
 package command
 
 import (
-	"bytes"
-	"context"
-	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -12,58 +8,14 @@ import (
 	"strings"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
-	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestMain(m *testing.M) {
-	if os.Getenv(asCommand) != "" {
-		os.Exit(Main("")) // A test has started this process to act as mirrormq.
-	}
-	// The developer's environment must not affect the tests.
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "MIRRORMQ_") && name != testURL {
-			_ = os.Unsetenv(name)
-		}
-	}
-	goleak.VerifyTestMain(m)
-}
-
-func TestFlagsMayFollowArguments(t *testing.T) {
-	app := newApp(nil, io.Discard, io.Discard)
-	for _, c := range []struct{ given, want string }{
-		{"publish q body --count 5", "publish --count 5 -- q body"},
-		{"publish --count 5 q", "publish --count 5 -- q"},
-		{"consume q --follow -o json", "consume --follow -o json -- q"},
-		{"consume q --count=3", "consume --count=3 -- q"},
-		{"publish q --file -", "publish --file - -- q"},
-		{"publish q -- --body -n", "publish -- q --body -n"},
-		{"declare queue q --type quorum", "declare queue --type quorum -- q"},
-		{"publish q --persistent=false b", "publish --persistent=false -- q b"},
-		{"publish q --count", "publish --count -- q"},
-		{"declare", "declare"},
-		{"nope q --x", "nope q --x"},
-		{"--help", "--help"},
-		{"publish q --count 5 -h", "publish --help"},
-		{"user add shop --help", "user add --help"},
-		{"publish q --header --help", "publish --header --help -- q"},
-		{"publish q -- --help", "publish -- q --help"},
-		{"publish q --generate-bash-completion", "publish q --generate-bash-completion"},
-	} {
-		args := append([]string{"mirrormq"}, strings.Fields(c.given)...)
-		before := slices.Clone(args)
-		got := strings.Join(permute(app, args)[1:], " ")
-		if got != c.want {
-			t.Errorf("%s: got %s, want %s", c.given, got, c.want)
-		}
-		if !slices.Equal(args, before) {
-			t.Errorf("%s: the arguments were changed", c.given)
-		}
-	}
-}
+func TestMain(m *testing.M) { clitest.Main(m, Main, Run) }
 
 func TestWrongUsageIsExplained(t *testing.T) {
 	for _, c := range []struct{ args, stderr string }{
@@ -102,12 +54,12 @@ func TestWrongUsageIsExplained(t *testing.T) {
 		{"status --api ftp://x", "no HTTP URL"},
 		{"publish q a --url http://x", "--url"},
 	} {
-		command(t, "", strings.Fields(c.args)...).want(t, exitUsage, c.stderr, "hint: ")
+		clitest.Run(t, "", strings.Fields(c.args)...).Want(t, exit.Usage, c.stderr, "hint: ")
 	}
 }
 
 func TestNamesThatCantBeAreRefusedAtOnce(t *testing.T) {
-	url, api := startBroker(t)
+	url, api := clitest.StartBroker(t)
 	long := strings.Repeat("q", 256)
 	for _, line := range []string{
 		"publish NAME x", "publish --declare NAME x", "consume NAME", "get NAME", "declare queue NAME", "declare exchange NAME",
@@ -119,13 +71,13 @@ func TestNamesThatCantBeAreRefusedAtOnce(t *testing.T) {
 			}
 			args := strings.Fields(line)
 			args[slices.Index(args, "NAME")] = name
-			if r := command(t, "", append(args, "--url", url)...).want(t, exitUsage, want); strings.Contains(r.stderr, long) || strings.Contains(r.stderr, "lost") {
-				t.Errorf("%s: got %s, want an error that mentions neither the full name nor a lost connection", line, r.stderr)
+			if r := clitest.Run(t, "", append(args, "--url", url)...).Want(t, exit.Usage, want); strings.Contains(r.Stderr, long) || strings.Contains(r.Stderr, "lost") {
+				t.Errorf("%s: got %s, want an error that mentions neither the full name nor a lost connection", line, r.Stderr)
 			}
 		}
 	}
-	command(t, "", "queues", "", "--api", api).want(t, exitUsage, "the queue's name is empty")
-	command(t, "", "declare", "queue", "q", "--arg", long+"=1", "--url", url).want(t, exitUsage, "256 bytes")
+	clitest.Run(t, "", "queues", "", "--api", api).Want(t, exit.Usage, "the queue's name is empty")
+	clitest.Run(t, "", "declare", "queue", "q", "--arg", long+"=1", "--url", url).Want(t, exit.Usage, "256 bytes")
 }
 
 func TestEveryCommandHasHelpWithExamples(t *testing.T) {
@@ -133,47 +85,21 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 	walk = func(path []string, commands []*cli.Command) {
 		for _, c := range commands {
 			here := append(slices.Clone(path), c.Name)
-			r := command(t, "", append(here, "--help")...).want(t, exitOK)
-			if !strings.Contains(r.stdout, c.Usage) {
-				t.Errorf("%v --help lacks the usage line: %s", here, r.stdout)
+			r := clitest.Run(t, "", append(here, "--help")...).Want(t, exit.OK)
+			if !strings.Contains(r.Stdout, c.Usage) {
+				t.Errorf("%v --help lacks the usage line: %s", here, r.Stdout)
 			}
-			if len(c.Subcommands) == 0 && path == nil && !strings.Contains(r.stdout, "Examples:\n      mirrormq ") &&
-				!strings.Contains(r.stdout, "Examples:") {
+			if len(c.Subcommands) == 0 && path == nil && !strings.Contains(r.Stdout, "Examples:\n      mirrormq ") &&
+				!strings.Contains(r.Stdout, "Examples:") {
 				t.Errorf("%v --help has no examples", here)
 			}
 			walk(here, c.Subcommands)
 		}
 	}
 	walk(nil, newApp(nil, io.Discard, io.Discard).Commands)
-	command(t, "", "--help").want(t, exitOK)
-	if r := command(t, ""); !strings.Contains(r.stdout, "Exit codes:") || r.code != exitOK {
+	clitest.Run(t, "", "--help").Want(t, exit.OK)
+	if r := clitest.Run(t, ""); !strings.Contains(r.Stdout, "Exit codes:") || r.Code != exit.OK {
 		t.Errorf("no arguments: got %+v, want the help and exit code 0", r)
-	}
-}
-
-func TestExitCodesOfErrors(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		code int
-	}{
-		{errors.New("x"), exitFailure},
-		{usage("x"), exitUsage},
-		{fmt.Errorf("around: %w", fail(exitEmpty, "", "x")), exitEmpty},
-		{&amqp.Error{Code: 404, Reason: "NOT_FOUND - no queue 'q' in vhost '/'", Server: true}, exitNotFound},
-		{&amqp.Error{Code: 403, Reason: "ACCESS_REFUSED", Server: true}, exitRefused},
-		{&amqp.Error{Code: 405, Reason: "RESOURCE_LOCKED", Server: true}, exitRefused},
-		{&amqp.Error{Code: 406, Reason: "PRECONDITION_FAILED", Server: true}, exitRefused},
-		{&amqp.Error{Code: 530, Reason: "NOT_ALLOWED", Server: true}, exitRefused},
-		{&amqp.Error{Code: 320, Reason: "CONNECTION_FORCED", Server: true}, exitConnect},
-		{amqp.ErrClosed, exitConnect},
-		{&net.OpError{Op: "read", Err: errors.New("reset")}, exitConnect},
-		{io.EOF, exitConnect},
-		{context.Canceled, exitInterrupted},
-		{context.DeadlineExceeded, exitTimeout},
-	} {
-		if got := classify(c.err); got.code != c.code || got.Error() == "" {
-			t.Errorf("%v: code %d, want %d", c.err, got.code, c.code)
-		}
 	}
 }
 
@@ -184,15 +110,15 @@ func TestNobodyListens(t *testing.T) {
 	}
 	address := l.Addr().String()
 	_ = l.Close()
-	command(t, "", "publish", "q", "x", "--url", "amqp://"+address+",amqp://"+address).
-		want(t, exitConnect, "cannot connect to "+address, "hint: is the broker running?")
-	command(t, "", "status", "--api", "http://"+address).want(t, exitConnect, "cannot reach "+address, "hint: is the broker running")
+	clitest.Run(t, "", "publish", "q", "x", "--url", "amqp://"+address+",amqp://"+address).
+		Want(t, exit.Connect, "cannot connect to "+address, "hint: is the broker running?")
+	clitest.Run(t, "", "status", "--api", "http://"+address).Want(t, exit.Connect, "cannot reach "+address, "hint: is the broker running")
 }
 
 func TestCompletion(t *testing.T) {
 	for shell, text := range map[string]string{"bash": "complete -o", "zsh": "#compdef", "fish": "complete -c mirrormq"} {
-		if r := command(t, "", "completion", shell).want(t, exitOK); !strings.Contains(r.stdout, text) {
-			t.Errorf("the %s script lacks %q: %s", shell, text, r.stdout)
+		if r := clitest.Run(t, "", "completion", shell).Want(t, exit.OK); !strings.Contains(r.Stdout, text) {
+			t.Errorf("the %s script lacks %q: %s", shell, text, r.Stdout)
 		}
 	}
 	// urfave/cli reads the words to complete directly from os.Args.
@@ -200,35 +126,47 @@ func TestCompletion(t *testing.T) {
 	t.Cleanup(func() { os.Args = before })
 	for line, want := range map[string]string{"": "publish\n", "declare": "queue\nexchange\n", "user": "list\nadd\npassword\ntags\npermit\nforbid\ndelete\n", "user add --pass": "--password-stdin\n", "publish --co": "--count\n"} {
 		os.Args = append(append([]string{"mirrormq"}, strings.Fields(line)...), "--generate-bash-completion")
-		if r := command(t, "", os.Args[1:]...); !strings.Contains(r.stdout, want) {
-			t.Errorf("completing %q printed %q, want %q in it", line, r.stdout, want)
+		if r := clitest.Run(t, "", os.Args[1:]...); !strings.Contains(r.Stdout, want) {
+			t.Errorf("completing %q printed %q, want %q in it", line, r.Stdout, want)
 		}
 	}
 }
 
 func TestVersion(t *testing.T) {
-	r := command(t, "", "version").want(t, exitOK)
-	if !strings.HasPrefix(r.stdout, "mirrormq "+broker.BuildVersion) {
-		t.Errorf("got %s, want the program's name and version", r.stdout)
-	}
-}
-
-func TestOutputIsPlainWhereNobodyWatches(t *testing.T) {
-	var b bytes.Buffer
-	if err := table(&b, []string{"A", "LONG"}, [][]string{{"1", "2"}, {"333", "4"}}); err != nil {
-		t.Fatal(err)
-	}
-	if got, want := b.String(), "A    LONG\n1    2\n333  4\n"; got != want {
-		t.Fatalf("got %q, want %q", got, want)
+	r := clitest.Run(t, "", "version").Want(t, exit.OK)
+	if !strings.HasPrefix(r.Stdout, "mirrormq "+broker.BuildVersion) {
+		t.Errorf("got %s, want the program's name and version", r.Stdout)
 	}
 }
 
 func TestCommandsAreShownAsTheyCanBeTyped(t *testing.T) {
 	defer func(was string) { os.Args[0] = was }(os.Args[0])
 	os.Args[0] = "./mirrormq"
-	command(t, "", "list", "queues").want(t, exitUsage, "did you mean ./mirrormq queue list?", "hint: see ./mirrormq --help")
-	command(t, "", "queues", "--api", "http://127.0.0.1:1").want(t, exitConnect, "start one with: ./mirrormq serve")
-	if r := command(t, "", "publish", "--help"); !strings.Contains(r.stdout, " ./mirrormq publish --declare") {
-		t.Errorf("want examples that begin with ./mirrormq, got: %s", r.stdout)
+	clitest.Run(t, "", "list", "queues").Want(t, exit.Usage, "did you mean ./mirrormq queue list?", "hint: see ./mirrormq --help")
+	clitest.Run(t, "", "queues", "--api", "http://127.0.0.1:1").Want(t, exit.Connect, "start one with: ./mirrormq serve")
+	if r := clitest.Run(t, "", "publish", "--help"); !strings.Contains(r.Stdout, " ./mirrormq publish --declare") {
+		t.Errorf("want examples that begin with ./mirrormq, got: %s", r.Stdout)
+	}
+}
+
+func TestTheUsualWaysToAskForHelpAndVersion(t *testing.T) {
+	for _, c := range []struct {
+		args, want string
+		code       int
+	}{
+		{"--version", "mirrormq " + broker.BuildVersion, exit.OK},
+		{"-v", "mirrormq " + broker.BuildVersion, exit.OK},
+		{"help", "COMMANDS:", exit.OK},
+		{"help queue declare", "mirrormq queue declare", exit.OK},
+		{"publish orders --help", "mirrormq publish orders --file", exit.OK},
+		{"publish --hepl", "did you mean --help?", exit.Usage},
+		{"publish -e x --exchange y z", "two names of one flag", exit.Usage},
+		{"declare queue --help", "create a queue", exit.OK}, // An older name.
+	} {
+		var stdout, stderr strings.Builder
+		code := Run(t.Context(), append([]string{"mirrormq"}, strings.Fields(c.args)...), strings.NewReader(""), &stdout, &stderr)
+		if said := stdout.String() + stderr.String(); code != c.code || !strings.Contains(said, c.want) {
+			t.Errorf("%s: exit code %d, output %s; want %d and %q", c.args, code, said, c.code, c.want)
+		}
 	}
 }

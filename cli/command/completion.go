@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 // The scripts call the hidden command `completion words`. It prints the completions of the last
@@ -76,7 +78,7 @@ Examples:
 }
 
 // errFiles tells the shell to complete file names.
-var errFiles = silently(exitFailure)
+var errFiles = exit.Silently(exit.Failure)
 
 func wordsCommand() *cli.Command {
 	return hidden(&cli.Command{

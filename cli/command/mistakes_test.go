@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 func TestWhatWasMeantIsSaid(t *testing.T) {
@@ -40,12 +43,12 @@ func TestWhatWasMeantIsSaid(t *testing.T) {
 		"cluster 5":             "the number of brokers is --brokers",
 		"cluster --data doc.go": "--data doc.go is no directory",
 	} {
-		command(t, "", strings.Fields(line)...).want(t, exitUsage, want)
+		clitest.Run(t, "", strings.Fields(line)...).Want(t, exit.Usage, want)
 	}
 }
 
 func TestBlanksAroundNamesAreTold(t *testing.T) {
-	url, api := startBroker(t)
+	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	t.Setenv("MIRRORMQ_API", api)
 	const blank = `"q " begins or ends with a blank, which counts`
@@ -53,38 +56,38 @@ func TestBlanksAroundNamesAreTold(t *testing.T) {
 		code int
 		args []string
 	}{
-		{exitUndelivered, []string{"publish", "q ", "x"}},
-		{exitNotFound, []string{"publish", "-e", "q ", "x"}},
-		{exitNotFound, []string{"consume", "q "}},
-		{exitNotFound, []string{"purge", "q "}},
-		{exitNotFound, []string{"bind", "amq.direct", "q "}},
-		{exitNotFound, []string{"leader", "q "}},
-		{exitNotFound, []string{"queues", "q "}},
-		{exitNotFound, []string{"user", "delete", "q "}},
-		{exitNotFound, []string{"vhost", "delete", "q "}},
-		{exitOK, []string{"vhost", "add", "q "}},
-		{exitOK, []string{"exchange", "declare", "q "}},
-		{exitOK, []string{"queue", "declare", "q "}},
-		{exitOK, []string{"publish", "--declare", "q ", "x"}},
-		{exitOK, []string{"bind", "amq.direct", "q ", "-k", "q "}},
+		{exit.Undelivered, []string{"publish", "q ", "x"}},
+		{exit.NotFound, []string{"publish", "-e", "q ", "x"}},
+		{exit.NotFound, []string{"consume", "q "}},
+		{exit.NotFound, []string{"purge", "q "}},
+		{exit.NotFound, []string{"bind", "amq.direct", "q "}},
+		{exit.NotFound, []string{"leader", "q "}},
+		{exit.NotFound, []string{"queues", "q "}},
+		{exit.NotFound, []string{"user", "delete", "q "}},
+		{exit.NotFound, []string{"vhost", "delete", "q "}},
+		{exit.OK, []string{"vhost", "add", "q "}},
+		{exit.OK, []string{"exchange", "declare", "q "}},
+		{exit.OK, []string{"queue", "declare", "q "}},
+		{exit.OK, []string{"publish", "--declare", "q ", "x"}},
+		{exit.OK, []string{"bind", "amq.direct", "q ", "-k", "q "}},
 	} {
-		command(t, "", c.args...).want(t, c.code, blank)
+		clitest.Run(t, "", c.args...).Want(t, c.code, blank)
 	}
-	if r := command(t, "", "get", "q "); strings.Contains(r.stderr, "blank") {
-		t.Errorf("want no warning about blanks for an existing queue, got %s", r.stderr)
+	if r := clitest.Run(t, "", "get", "q "); strings.Contains(r.Stderr, "blank") {
+		t.Errorf("want no warning about blanks for an existing queue, got %s", r.Stderr)
 	}
 }
 
 func TestFilesOfMessagesAreNamed(t *testing.T) {
-	url, _ := startBroker(t)
+	url, _ := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	path := filepath.Join(t.TempDir(), "body")
-	command(t, "", "publish", "q", "--file", path).want(t, exitNotFound, "--file "+path+": ")
-	command(t, "", "publish", "q", "--file", "").want(t, exitUsage, "--file: the path is empty")
+	clitest.Run(t, "", "publish", "q", "--file", path).Want(t, exit.NotFound, "--file "+path+": ")
+	clitest.Run(t, "", "publish", "q", "--file", "").Want(t, exit.Usage, "--file: the path is empty")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command(t, "", "publish", "--declare", "q", "--file", path).want(t, exitOK, "--file "+path+" is empty, and so is the message")
+	clitest.Run(t, "", "publish", "--declare", "q", "--file", path).Want(t, exit.OK, "--file "+path+" is empty, and so is the message")
 }
 
 func TestReadingABodyEndsWithTheCommand(t *testing.T) {
@@ -92,30 +95,30 @@ func TestReadingABodyEndsWithTheCommand(t *testing.T) {
 	defer func() { _ = w.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if code := run(ctx, []string{"mirrormq", "publish", "q", "--file", "-"}, r, io.Discard, io.Discard); code != exitTimeout {
+	if code := Run(ctx, []string{"mirrormq", "publish", "q", "--file", "-"}, r, io.Discard, io.Discard); code != exit.Timeout {
 		t.Errorf("exit code %d, want 6", code)
 	}
 }
 
 func TestRabbitmqadminsArgumentsGetAHint(t *testing.T) {
-	s := serveAt(t, t.TempDir())
-	defer s.end(t)
-	t.Setenv("MIRRORMQ_URL", s.amqp)
-	t.Setenv("MIRRORMQ_API", fakeAPI(t, nil))
+	s := clitest.ServeAt(t, t.TempDir())
+	defer s.End(t)
+	t.Setenv("MIRRORMQ_URL", s.AMQP)
+	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, nil))
 	for _, c := range []struct {
 		line string
 		code int
 		text string
 	}{
-		{"declare queue name=x", exitUsage, "did you mean mirrormq declare queue x?"},
-		{"exchange declare type=topic name=x", exitUsage, "did you mean mirrormq exchange declare x?"},
-		{"vhost add name=x", exitUsage, "did you mean mirrormq vhost add x?"},
-		{"purge queue name=x", exitUsage, "did you mean mirrormq purge x?"},
-		{"delete queue name=x", exitNotFound, "did you mean mirrormq delete queue x?"},
-		{"bind destination=x source=e", exitNotFound, "did you mean mirrormq bind e x?"},
-		{"declare queue -- name=x", exitOK, `"name=x"`},
-		{"delete queue name=x", exitOK, `"name=x"`},
+		{"declare queue name=x", exit.Usage, "did you mean mirrormq declare queue x?"},
+		{"exchange declare type=topic name=x", exit.Usage, "did you mean mirrormq exchange declare x?"},
+		{"vhost add name=x", exit.Usage, "did you mean mirrormq vhost add x?"},
+		{"purge queue name=x", exit.Usage, "did you mean mirrormq purge x?"},
+		{"delete queue name=x", exit.NotFound, "did you mean mirrormq delete queue x?"},
+		{"bind destination=x source=e", exit.NotFound, "did you mean mirrormq bind e x?"},
+		{"declare queue -- name=x", exit.OK, `"name=x"`},
+		{"delete queue name=x", exit.OK, `"name=x"`},
 	} {
-		command(t, "", strings.Fields(c.line)...).want(t, c.code, c.text)
+		clitest.Run(t, "", strings.Fields(c.line)...).Want(t, c.code, c.text)
 	}
 }

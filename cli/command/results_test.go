@@ -6,11 +6,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 // With --json, each command prints an object with fixed field names, which scripts rely on.
 func TestResultsForScripts(t *testing.T) {
-	url, api := startBroker(t)
+	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	t.Setenv("MIRRORMQ_API", api)
 	for _, c := range []struct{ line, want string }{
@@ -35,10 +38,10 @@ func TestResultsForScripts(t *testing.T) {
 		{"user delete u", `{"name":"u"}`},
 		{"vhost delete v", `{"name":"v"}`},
 	} {
-		r := command(t, "a long password\n", append(strings.Fields(c.line), "--json")...).want(t, exitOK)
+		r := clitest.Run(t, "a long password\n", append(strings.Fields(c.line), "--json")...).Want(t, exit.OK)
 		var line bytes.Buffer
-		if err := json.Compact(&line, []byte(r.stdout)); err != nil {
-			t.Errorf("%s: invalid JSON: %v in %s", c.line, err, r.stdout)
+		if err := json.Compact(&line, []byte(r.Stdout)); err != nil {
+			t.Errorf("%s: invalid JSON: %v in %s", c.line, err, r.Stdout)
 		}
 		got := regexp.MustCompile(`"seconds":[^}]*`).ReplaceAllString(line.String(), `"seconds":S`)
 		if got != c.want && !(strings.HasSuffix(c.want, ",") && strings.HasPrefix(got, c.want)) {

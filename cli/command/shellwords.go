@@ -2,9 +2,9 @@ package command
 
 import (
 	"os"
-	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
 // typedWord is the last word of a line as it was typed.
@@ -93,25 +93,10 @@ func (w *typedWord) complete(text, replaced string) string {
 	}
 	var b strings.Builder
 	for _, r := range text {
-		if r < 0x80 && shellWord(string(r)) != string(r) {
+		if r < 0x80 && ui.ShellWord(string(r)) != string(r) {
 			b.WriteByte('\\')
 		}
 		b.WriteRune(r)
 	}
 	return b.String()
-}
-
-// shellWord quotes s, if necessary, so that it is safe to print and a shell reads it as one word.
-func shellWord(s string) string {
-	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-/:@%+,=", r)
-	}
-	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) < 0 {
-		return s
-	}
-	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
-		quoted := strconv.Quote(s)
-		return "$'" + strings.ReplaceAll(quoted[1:len(quoted)-1], "'", `\'`) + "'"
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
 // suggestion is a possible completion, with a description that the shell may show.
@@ -63,7 +66,7 @@ func (s *suggester) read(words []string) (pending cli.Flag, flags bool) {
 			f := s.flag(word)
 			if _, value, has := strings.Cut(word, "="); f != nil && has {
 				s.given[f.Names()[0]] = value
-			} else if f != nil && takesValue(s.at, word) {
+			} else if f != nil && cmdline.TakesValue(s.at, word) {
 				pending = f
 			} else if f != nil {
 				s.given[f.Names()[0]] = "true"
@@ -88,7 +91,7 @@ func (s *suggester) flag(word string) cli.Flag {
 	if s.at == nil {
 		return nil
 	}
-	return flagOf(s.at, word)
+	return cmdline.FlagOf(s.at, word)
 }
 
 // flags returns the command's flags that are repeatable or not yet given.
@@ -209,7 +212,7 @@ func (s *suggester) things(place, prefix string) ([]suggestion, bool) {
 	case "QUEUE", "EXCHANGE", "USER", "VHOST", "BROKER", "GROUP":
 		list := s.ask(s, strings.ToLower(place)+"s", prefix)
 		slices.SortStableFunc(list, func(a, b suggestion) int { return cmp.Compare(a.text, b.text) })
-		return slices.DeleteFunc(list, func(o suggestion) bool { return strings.ContainsFunc(o.text, obeyed) }), false
+		return slices.DeleteFunc(list, func(o suggestion) bool { return strings.ContainsFunc(o.text, ui.IsControl) }), false
 	}
 	return nil, false
 }

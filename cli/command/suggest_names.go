@@ -14,6 +14,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/manage"
+	"github.com/mirrormq/mirrormq/cli/internal/messages"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
@@ -29,16 +32,16 @@ const (
 // environment. The function prints no errors, because they would garble the line being typed.
 func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []suggestion {
 	return func(s *suggester, things, prefix string) []suggestion {
-		addresses, vhost := s.whom()
+		addresses, vhost := s.apiAndVhost()
 		ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 		defer cancel()
 		for address := range strings.SplitSeq(addresses, ",") {
-			a, err := newAPI(address)
+			a, err := api.New(address)
 			if err != nil {
 				continue
 			}
 			list, err := fetchNames(ctx, a, things, vhost, prefix)
-			a.close()
+			a.Close()
 			if err == nil {
 				return list
 			}
@@ -47,13 +50,13 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 	}
 }
 
-// whom returns the comma-separated API URLs to query, and the command's vhost.
-func (s *suggester) whom() (addresses, vhost string) {
-	addresses = cmp.Or(s.given["api"], os.Getenv("MIRRORMQ_API"), defaultAPI)
+// apiAndVhost returns the comma-separated API URLs to query, and the command's vhost.
+func (s *suggester) apiAndVhost() (addresses, vhost string) {
+	addresses = cmp.Or(s.given["api"], os.Getenv("MIRRORMQ_API"), api.DefaultURL)
 	if s.flag("url") == nil {
 		return addresses, cmp.Or(s.given["vhost"], "/")
 	}
-	urls := cmp.Or(s.given["url"], os.Getenv("MIRRORMQ_URL"), defaultURL)
+	urls := cmp.Or(s.given["url"], os.Getenv("MIRRORMQ_URL"), messages.DefaultURL)
 	var beside []string
 	for address := range strings.SplitSeq(urls, ",") {
 		uri, err := amqp.ParseURI(strings.TrimSpace(address))
@@ -89,7 +92,7 @@ func apiBeside(uri amqp.URI) string {
 }
 
 // fetchNames lists objects of one kind. The broker filters queues and exchanges by prefix.
-func fetchNames(ctx context.Context, a *api, things, vhost, prefix string) (list []suggestion, err error) {
+func fetchNames(ctx context.Context, a *api.Client, things, vhost, prefix string) (list []suggestion, err error) {
 	var found []struct {
 		Name string `json:"name"`
 	}
@@ -104,17 +107,17 @@ func fetchNames(ctx context.Context, a *api, things, vhost, prefix string) (list
 			"page": {"1"}, "page_size": {strconv.Itoa(maxSuggested)}, "columns": {"name"}, "sort": {"name"},
 			"use_regex": {"true"}, "name": {"^" + regexp.QuoteMeta(sought)},
 		}
-		err = a.get(ctx, things+"/"+url.PathEscape(vhost)+"?"+query.Encode(), &page)
+		err = a.Get(ctx, things+"/"+url.PathEscape(vhost)+"?"+query.Encode(), &page)
 	case "users", "vhosts":
-		err = a.get(ctx, things, &found)
+		err = a.Get(ctx, things, &found)
 	case "brokers", "groups":
 		var cluster httpapi.Cluster
-		if err = a.get(ctx, "cluster", &cluster); err != nil {
+		if err = a.Get(ctx, "cluster", &cluster); err != nil {
 			return nil, err
 		}
 		if things == "brokers" {
 			for i := range cluster.Brokers {
-				list = append(list, suggestion{cluster.Brokers[i].Name, brokerState(&cluster.Brokers[i])})
+				list = append(list, suggestion{cluster.Brokers[i].Name, manage.BrokerState(&cluster.Brokers[i])})
 			}
 			return list, nil
 		}

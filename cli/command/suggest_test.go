@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 func TestWhatMayFollowIsSuggested(t *testing.T) {
@@ -80,7 +83,7 @@ func TestNamesComeFromTheBrokerOfTheLine(t *testing.T) {
 		s := suggester{app: newApp(nil, io.Discard, io.Discard)}
 		words := strings.Split(c.line, " ")
 		s.read(words[:len(words)-1])
-		if addresses, vhost := s.whom(); addresses != c.addresses || vhost != c.vhost {
+		if addresses, vhost := s.apiAndVhost(); addresses != c.addresses || vhost != c.vhost {
 			t.Errorf("%+v: got APIs %q and vhost %q, want %q and %q", c, addresses, vhost, c.addresses, c.vhost)
 		}
 	}
@@ -121,18 +124,18 @@ func TestLinesAreReadAsShellsDo(t *testing.T) {
 }
 
 func TestShellsGetNamesOfQueues(t *testing.T) {
-	url, api := startBroker(t)
+	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", api)
 	for _, name := range []string{"order one", "order:two", "other"} {
-		command(t, "", "queue", "declare", name, "--url", url).want(t, exitOK)
+		clitest.Run(t, "", "queue", "declare", name, "--url", url).Want(t, exit.OK)
 	}
-	command(t, "", "completion", "words", "--", "consume", "ord").want(t, exitOK).wantOut(t, "order one\t\norder:two\t\n")
-	command(t, "", "completion", "words", "--line", "mirrormq consume order:", "--replaces=").want(t, exitOK).wantOut(t, "two\n")
-	if r := command(t, "", "completion", "words", "--", "log", "verify", "").want(t, exitFailure); r.stdout+r.stderr != "" {
-		t.Errorf("want no output when completing files, got %s%s", r.stdout, r.stderr)
+	clitest.Run(t, "", "completion", "words", "--", "consume", "ord").Want(t, exit.OK).WantOut(t, "order one\t\norder:two\t\n")
+	clitest.Run(t, "", "completion", "words", "--line", "mirrormq consume order:", "--replaces=").Want(t, exit.OK).WantOut(t, "two\n")
+	if r := clitest.Run(t, "", "completion", "words", "--", "log", "verify", "").Want(t, exit.Failure); r.Stdout+r.Stderr != "" {
+		t.Errorf("want no output when completing files, got %s%s", r.Stdout, r.Stderr)
 	}
 	t.Setenv("MIRRORMQ_API", "http://127.0.0.1:1")
-	if r := command(t, "", "completion", "words", "--", "consume", "").want(t, exitOK); r.stdout+r.stderr != "" {
-		t.Errorf("want no output without a broker, got %s%s", r.stdout, r.stderr)
+	if r := clitest.Run(t, "", "completion", "words", "--", "consume", "").Want(t, exit.OK); r.Stdout+r.Stderr != "" {
+		t.Errorf("want no output without a broker, got %s%s", r.Stdout, r.Stderr)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
 func versionCommand() *cli.Command {
@@ -18,7 +19,7 @@ func versionCommand() *cli.Command {
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "json", Usage: "print the version as JSON"}},
 		Action: func(c *cli.Context) error {
 			if c.Bool("json") {
-				return printJSON(c.App.Writer, map[string]string{"version": broker.BuildVersion, "revision": broker.Revision, "go": runtime.Version()})
+				return ui.PrintJSON(c.App.Writer, map[string]string{"version": broker.BuildVersion, "revision": broker.Revision, "go": runtime.Version()})
 			}
 			text := "mirrormq " + broker.BuildVersion
 			if broker.Revision != "" {

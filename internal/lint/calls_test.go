@@ -24,7 +24,9 @@ func inProduction(s source) bool { return !s.test }
 func outsidePrograms(s source) bool {
 	return !s.test && !within(s.room, programs...) && s.file.Name.Name != "main"
 }
-func outsideMain(s source) bool { return !s.test && s.file.Name.Name != "main" }
+func outsideMain(s source) bool {
+	return !s.test && s.file.Name.Name != "main" && !within(s.room, testHelpers...)
+}
 
 var calls = []banned{
 	{pkg: "time", name: "Sleep", where: inTests, why: "wait for the condition, or use synctest"},

@@ -1,0 +1,44 @@
+package command
+
+import (
+	"os"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/bench"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+)
+
+// benchCommand is the load generator, which starts this program as a broker.
+func benchCommand() *cli.Command {
+	self, err := os.Executable()
+	if err != nil {
+		self = "mirrormq"
+	}
+	return withClock(bench.Command(self))
+}
+
+// withClock makes a command and its subcommands show the elapsed time.
+func withClock(c *cli.Command) *cli.Command {
+	for _, sub := range c.Subcommands {
+		withClock(sub)
+	}
+	if do := c.Action; do != nil {
+		c.Action = func(c *cli.Context) error {
+			if c.Args().Present() { // For example, extra ids from $(pidof mirrormq).
+				ui.Say(c, "ignored, because this command takes only flags: %s", strings.Join(c.Args().Slice(), " "))
+			}
+			p := ui.StartProgress(c.App.ErrWriter, true, func(took time.Duration, _ int) string {
+				return c.Command.Name + ", " + took.Truncate(time.Second).String()
+			})
+			defer p.Stop()
+			out := c.App.Writer
+			defer func() { c.App.Writer = out }()
+			c.App.Writer = p.Beside(out)
+			return do(c)
+		}
+	}
+	return c
+}

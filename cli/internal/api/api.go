@@ -1,0 +1,350 @@
+// Package api is the commands' client of the HTTP API. It tries the brokers of --api in turn, and
+// returns errors that carry an exit code.
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/certificates"
+)
+
+// DefaultURL is the default of --api.
+const DefaultURL = "http://guest:guest@127.0.0.1:15672"
+
+// DefaultTimeout is the default of --timeout. Slow commands override it.
+const DefaultTimeout = 10 * time.Second
+
+// MaxAnswer is the maximum size of an API response, in bytes.
+const MaxAnswer = 256 << 20
+
+// Flags are the flags of every command that uses the HTTP API.
+func Flags(more ...cli.Flag) []cli.Flag {
+	return append([]cli.Flag{
+		&cli.StringFlag{
+			Name: "api", EnvVars: []string{"MIRRORMQ_API"}, Value: DefaultURL, DefaultText: DefaultURL,
+			Usage: "the broker's HTTP `URL`, or a comma-separated list to try in order; https://HOST:PORT?cacertfile=PATH names the CA, if the system doesn't know it",
+		},
+		&cli.DurationFlag{Name: "timeout", Value: DefaultTimeout, Usage: "give up after `TIME`"},
+		&cli.BoolFlag{Name: "json", Usage: "print the result as JSON"},
+	}, more...)
+}
+
+// WithDefaultTimeout changes the default of the --timeout flag.
+func WithDefaultTimeout(flags []cli.Flag, timeout time.Duration) []cli.Flag {
+	for _, f := range flags {
+		if d, is := f.(*cli.DurationFlag); is && d.Name == "timeout" {
+			d.Value = timeout
+		}
+	}
+	return flags
+}
+
+// Client is the HTTP API of one broker.
+type Client struct {
+	base           *url.URL
+	User, password string
+	token          string // if set, replaces user and password
+	client         *http.Client
+}
+
+// With runs fn with the first API of --api that answers.
+func With(c *cli.Context, fn func(context.Context, *Client) error) error {
+	return WithTimeout(c, c.Duration("timeout"), fn)
+}
+
+// WithTimeout is like With, but uses the given timeout instead of --timeout.
+func WithTimeout(c *cli.Context, timeout time.Duration, fn func(context.Context, *Client) error) error {
+	ctx, cancel := context.WithTimeout(c.Context, timeout)
+	defer cancel()
+	return TryEach(ctx, c, fn)
+}
+
+// ErrBrokeOff is returned when a stream fails midway. The request is not retried on another broker.
+var ErrBrokeOff = errors.New("the connection broke")
+
+// ErrCutOff is returned when a broker can't reach a majority. It has changed nothing, so the next
+// broker can be tried.
+var ErrCutOff = errors.New("it reaches no majority of the brokers")
+
+// TryEach runs fn with each API of --api in turn, until one is reached. A silent broker goes to
+// the end of the list before fn sends it anything. Otherwise it would use up the timeout, and might
+// execute the request later.
+func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
+	var errs []error
+	code, hint := exit.Connect, ""
+	addresses := strings.Split(c.String("api"), ",")
+	for i, listed := 0, len(addresses); i < len(addresses); i++ {
+		a, err := New(addresses[i])
+		if err != nil {
+			return err
+		}
+		if i < listed && i < len(addresses)-1 && a.isSilent(ctx) {
+			addresses = append(addresses, addresses[i])
+			continue
+		}
+		err = fn(ctx, a)
+		a.Close()
+		var f *exit.Error
+		if !errors.As(err, &f) || f.Code != exit.Connect && !errors.Is(err, ErrCutOff) || errors.Is(err, ErrBrokeOff) {
+			return err
+		}
+		if errors.Is(err, ErrCutOff) {
+			code = f.Code
+		}
+		errs = append(errs, err)
+		hint = cmp.Or(hint, f.Hint)
+	}
+	return &exit.Error{Code: code, Err: errors.Join(errs...), Hint: cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
+}
+
+// silentTime is the timeout of the health probe that is sent while other brokers remain to be
+// tried.
+const silentTime = time.Second
+
+// isSilent reports whether a broker neither answers nor refuses within silentTime, as a paused process or a lost
+// machine does.
+func (a *Client) isSilent(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, silentTime)
+	defer cancel()
+	return errors.Is(a.Probe(ctx, "/healthz"), context.DeadlineExceeded)
+}
+
+// Probe requests /healthz or /readyz, which need no login. It returns nil for status 200.
+func (a *Client) Probe(ctx context.Context, path string) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(a.base.String(), "/")+path, nil)
+	if err != nil {
+		return err
+	}
+	answer, err := a.client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s", answer.Status)
+	}
+	return nil
+}
+
+// Close closes the idle connections. The client stays usable.
+func (a *Client) Close() { a.client.CloseIdleConnections() }
+
+// Host returns the broker's HOST:PORT.
+func (a *Client) Host() string { return a.base.Host }
+
+// New returns a client for one URL of --api. It sends nothing yet.
+func New(address string) (*Client, error) {
+	address = strings.TrimSpace(address)
+	u, err := url.Parse(address)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		shown := ""
+		if !strings.Contains(address, "@") { // There is no password in it.
+			shown = " " + strconv.Quote(address)
+		}
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api%s: no HTTP URL", shown)
+	}
+	if port, _ := strconv.Atoi(u.Port()); port > math.MaxUint16 {
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api: port %d: 65535 is the last", port)
+	}
+	a := &Client{base: u, User: "guest", password: "guest", client: &http.Client{Transport: &http.Transport{}}}
+	if u.User != nil {
+		a.User = u.User.Username()
+		a.password, _ = u.User.Password()
+		u.User = nil // It must not show up in an error.
+	}
+	if path := u.Query().Get("cacertfile"); path != "" { // As in AMQP URLs.
+		authorities, err := certificates.ReadAuthorities(path)
+		if err != nil {
+			return nil, exit.Errorf(exit.Usage, "cacertfile is the PEM file of the CA that signed the broker's certificate", "--api: %w", err)
+		}
+		a.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities, MinVersion: tls.VersionTLS12}}
+	}
+	u.RawQuery = ""
+	return a, nil
+}
+
+// othersWait is how long AskAll waits for responses.
+const othersWait = 2 * time.Second
+
+// AskAll fetches an API path from all brokers of a comma-separated list in parallel. A broker that
+// fails yields a zero value. For a list of one broker AskAll returns nil, because the caller has
+// already asked that broker.
+func AskAll[T any](ctx context.Context, list, path string) []T {
+	ctx, cancel := context.WithTimeout(ctx, othersWait)
+	defer cancel()
+	addresses := strings.Split(list, ",")
+	if len(addresses) < 2 {
+		return nil
+	}
+	answers := make([]T, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		a, err := New(address)
+		if err != nil {
+			continue
+		}
+		asking.Go(func() {
+			defer a.Close()
+			var answer T
+			if a.Get(ctx, path, &answer) == nil {
+				answers[i] = answer
+			}
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+// Get fetches a path below /api/ into v.
+func (a *Client) Get(ctx context.Context, path string, v any) error {
+	return a.Do(ctx, http.MethodGet, path, nil, v)
+}
+
+// Has reports whether a path below /api/ exists.
+func (a *Client) Has(ctx context.Context, path string) (bool, error) {
+	var raw json.RawMessage
+	err := a.Get(ctx, path, &raw)
+	if exit.IsNotFound(err) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Do sends a request to a path below /api/. It encodes a non-nil body as JSON, and decodes the
+// response body, if any, into v.
+func (a *Client) Do(ctx context.Context, method, path string, body, v any) error {
+	var sent io.Reader
+	if body != nil {
+		text, err := json.Marshal(body)
+		if err != nil {
+			return err
+		}
+		sent = bytes.NewReader(text)
+	}
+	return a.DoRaw(ctx, method, path, sent, v)
+}
+
+// DoRaw sends a request with an optional body, and decodes the response body, if any, into v.
+func (a *Client) DoRaw(ctx context.Context, method, path string, sent io.Reader, v any) error {
+	answer, err := a.Send(ctx, method, path, sent, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = answer.Body.Close() }()
+	text, err := io.ReadAll(io.LimitReader(answer.Body, MaxAnswer))
+	if err != nil {
+		return exit.Errorf(exit.Connect, "", "%s broke off: %w", a.Host(), err)
+	}
+	switch answer.StatusCode {
+	case http.StatusOK:
+		if err := Decode(text, v); err != nil {
+			return exit.Errorf(exit.Failure, "is --api a management API?", "%s sent no JSON: %w", a.Host(), err)
+		}
+		return nil
+	case http.StatusCreated, http.StatusNoContent:
+		return nil
+	}
+	return a.StatusError(path, answer, text)
+}
+
+// Send sends a request and returns the response. size is the length of the body, or 0 if unknown.
+func (a *Client) Send(ctx context.Context, method, path string, sent io.Reader, size int64) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(a.base.String(), "/")+"/api/"+path, sent)
+	if err != nil {
+		return nil, err
+	}
+	if size > 0 {
+		r.ContentLength = size
+	}
+	if a.token != "" {
+		r.Header.Set("Authorization", "Bearer "+a.token)
+	} else {
+		r.SetBasicAuth(a.User, a.password)
+	}
+	answer, err := a.client.Do(r)
+	if err != nil {
+		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+			return nil, exit.Errorf(exit.Timeout, "", "%s does not answer", a.Host())
+		case errors.Is(err, context.Canceled):
+			return nil, context.Canceled
+		}
+		var inner *url.Error
+		if errors.As(err, &inner) {
+			err = inner.Err
+		}
+		var unknown x509.UnknownAuthorityError
+		if errors.As(err, &unknown) {
+			return nil, exit.Errorf(exit.Connect, "name the CA that signed it: https://HOST:PORT?cacertfile=PATH", "%s has a certificate from an unknown CA: %w", a.Host(), err)
+		}
+		return nil, exit.Errorf(exit.Connect, "", "cannot reach %s: %w", a.Host(), err)
+	}
+	return answer, nil
+}
+
+// Decode parses a response or a part of one. It skips fields of an unexpected type, which RabbitMQ
+// may send. For example, RabbitMQ sends [] as the channel of a consumer that is being cancelled.
+func Decode(text []byte, v any) error {
+	err := json.Unmarshal(text, v) // After a type error it still decodes the other fields.
+	var mistyped *json.UnmarshalTypeError
+	if errors.As(err, &mistyped) && mistyped.Field != "" {
+		return nil
+	}
+	return err
+}
+
+// StatusError returns the error for a response with an unexpected status.
+func (a *Client) StatusError(path string, answer *http.Response, text []byte) error {
+	kind, reason := ReasonOf(text, answer.Status)
+	switch answer.StatusCode {
+	case http.StatusBadRequest:
+		return exit.Errorf(exit.Usage, "", "%s", reason)
+	case http.StatusConflict:
+		return exit.Errorf(exit.Refused, "", "%s", reason)
+	case http.StatusServiceUnavailable:
+		return exit.Errorf(exit.Timeout, "", "%s", reason)
+	case http.StatusUnauthorized, http.StatusForbidden:
+		if kind == "not_authorised" { // The user is logged in, but lacks the permission.
+			return exit.Errorf(exit.Refused, "an administrator can change a user's rights: mirrormq user tags",
+				"%s does not let user %q do that: %s", a.Host(), a.User, reason)
+		}
+		return exit.Errorf(exit.Refused, "check user and password in --api; guest may log in over loopback only",
+			"%s refused the login of user %q", a.Host(), a.User)
+	case http.StatusNotFound:
+		if kind != "" && reason != "Not Found" { // A bare "Not Found" explains nothing.
+			return exit.Errorf(exit.NotFound, "", "%s", reason)
+		}
+		return exit.Errorf(exit.NotFound, "", "%s has no %s", a.Host(), path)
+	}
+	return fmt.Errorf("%s answered %s", a.Host(), answer.Status)
+}
+
+// ReasonOf returns the kind and the reason from an error object of the API.
+func ReasonOf(text []byte, status string) (kind, reason string) {
+	var answer struct {
+		Error  string `json:"error"`
+		Reason string `json:"reason"`
+	}
+	if json.Unmarshal(text, &answer) == nil && answer.Reason != "" {
+		return answer.Error, answer.Reason
+	}
+	return "", "the broker answered " + status
+}

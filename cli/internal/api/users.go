@@ -1,0 +1,45 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/localaccess"
+)
+
+// UseAccess logs in with a data directory's token, and sends requests only to the broker that wrote it.
+func (a *Client) UseAccess(access *localaccess.Access) {
+	a.token = access.Token
+	a.client.Transport = &http.Transport{DialContext: access.Dial}
+}
+
+// As returns a client for the same broker that logs in as another user.
+func (a *Client) As(user, password string) *Client {
+	return &Client{base: a.base, User: user, password: password, client: a.client}
+}
+
+// SetTags replaces a user's tags, and keeps the password.
+func (a *Client) SetTags(ctx context.Context, name string, tags []string) error {
+	var u httpapi.User
+	if err := a.Get(ctx, UserPath(name), &u); err != nil {
+		return err
+	}
+	return a.Do(ctx, http.MethodPut, UserPath(name), struct {
+		Hash      string   `json:"password_hash"` // A PUT without the hash would clear the password.
+		Algorithm string   `json:"hashing_algorithm,omitempty"`
+		Tags      []string `json:"tags"`
+	}{u.Hash, u.Algorithm, tags}, nil)
+}
+
+// UserPath returns a user's path below /api/.
+func UserPath(name string) string { return "users/" + url.PathEscape(name) }
+
+// PermissionPath returns the path of a user's permissions in a vhost, below /api/.
+func PermissionPath(vhost, user string) string {
+	return "permissions/" + url.PathEscape(vhost) + "/" + url.PathEscape(user)
+}
+
+// VhostPath returns a vhost's path below /api/.
+func VhostPath(name string) string { return "vhosts/" + url.PathEscape(name) }

@@ -1,0 +1,166 @@
+package cmdline
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+)
+
+// otherVerbs maps the verbs of other programs to our subcommands.
+var otherVerbs = map[string][]string{
+	"create": {"declare", "add"}, "new": {"declare", "add"}, "make": {"declare", "add"}, "add": {"declare"}, "declare": {"add"},
+	"remove": {"delete"}, "rm": {"delete"}, "drop": {"delete"}, "del": {"delete"}, "ls": {"list"}, "show": {"list"}, "get": {"list"},
+	"passwd": {"password"}, "grant": {"permit"}, "revoke": {"forbid"}, "clear": {"purge"}, "empty": {"purge"},
+}
+
+// meant guesses the intended command line when the user has swapped words, or has used a plural or
+// another program's verb. It returns "" if it has no guess. words holds the arguments before the
+// first flag.
+func meant(app *cli.App, words []string) string {
+	for i, word := range words[:min(len(words), 3)] {
+		noun := app.Command(strings.TrimSuffix(word, "s"))
+		if noun == nil || noun.Hidden || len(noun.Subcommands) == 0 {
+			continue
+		}
+		others := slices.Delete(slices.Clone(words), i, i+1)
+		for j, word := range others[:min(len(others), 2)] {
+			if verb := verbOf(noun, word); verb != "" {
+				return commandLine(noun.Name, verb, slices.Delete(others, j, j+1))
+			}
+		}
+		if len(others) == 0 && word != noun.Name {
+			return commandLine(noun.Name, verbOf(noun, "list"), nil)
+		}
+	}
+	return ""
+}
+
+// verbOf returns the noun's subcommand that corresponds to word, or "".
+func verbOf(noun *cli.Command, word string) string {
+	for _, verb := range append([]string{word}, otherVerbs[word]...) {
+		if slices.ContainsFunc(noun.Subcommands, func(c *cli.Command) bool { return c.Name == verb }) {
+			return verb
+		}
+	}
+	return ""
+}
+
+func commandLine(noun, verb string, rest []string) string {
+	line := "mirrormq " + noun + " " + verb
+	for _, word := range rest {
+		line += " " + ui.ShellWord(word)
+	}
+	return strings.TrimSpace(line)
+}
+
+// noCommand returns the error for an unknown command.
+func noCommand(c *cli.Context, given string) error {
+	words := TypedArgs(c)[1:]
+	if flag := slices.IndexFunc(words, func(word string) bool { return strings.HasPrefix(word, "-") }); flag >= 0 {
+		words = words[:flag]
+	}
+	if line := meant(c.App, words); line != "" {
+		return exit.Usagef("no command %q; did you mean %s?", given, line)
+	}
+	var names []string
+	for _, command := range c.Command.Subcommands {
+		if !command.Hidden {
+			names = append(names, command.Names()...)
+		}
+	}
+	if near := Nearest(given, names); near != "" {
+		return exit.Usagef("no command %q; did you mean %q?", given, near)
+	}
+	return exit.Usagef("no command %q", given)
+}
+
+// notFoundHint is a key in the app's Metadata. Its value is the hint for a failure with
+// exit.NotFound.
+const notFoundHint = "hint if not found"
+
+// checkNamedArguments detects rabbitmqadmin's name=x syntax. takes is the number of arguments that
+// the command expects. "name=x" is also a valid name, so only commands that would create the object
+// reject it, unless it follows "--". Other commands add a hint if the object is not found.
+func checkNamedArguments(c *cli.Context, takes int) error {
+	args := c.Args().Slice()
+	var named, values []string
+	for _, key := range []string{"name=", "queue=", "source=", "destination="} {
+		if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, key) }); i >= 0 {
+			named, values = append(named, args[i]), append(values, ui.ShellWord(args[i][len(key):]))
+		}
+	}
+	if len(named) == 0 || len(named) != takes || slices.Contains(TypedArgs(c), "--") {
+		return nil
+	}
+	question := "did you mean " + c.Command.HelpName + " " + strings.Join(values, " ") + "?"
+	creates := c.Command.Name == "add" || strings.Contains(c.Command.HelpName, " declare") && !c.Bool("passive")
+	switch {
+	case len(args) > takes:
+		return exit.Usagef("unexpected argument %q; %s", named[0], question)
+	case creates:
+		return exit.Errorf(exit.Usage, "if that is the whole name, write -- before it", "unexpected argument %q; %s", named[0], question)
+	}
+	c.App.Metadata[notFoundHint] = question
+	return nil
+}
+
+// noFlag returns the error for an unknown flag.
+func noFlag(c *cli.Context, name string) error {
+	given := dashed(name)
+	flags := c.Command.Flags
+	var names []string
+	for _, f := range flags {
+		names = append(names, f.Names()...)
+	}
+	if near := Nearest(name, names); near != "" {
+		return exit.Usagef("no such flag: %s; did you mean %s?", given, dashed(near))
+	}
+	if slices.ContainsFunc(c.App.Commands, func(command *cli.Command) bool { return FlagOf(command, name) != nil }) && len(flags) <= 1 {
+		return exit.Usagef("%s belongs behind the command: mirrormq COMMAND %s …", given, given)
+	}
+	return exit.Usagef("no such flag: %s", given)
+}
+
+// dashed returns a flag's name with its leading dashes.
+func dashed(name string) string {
+	if len(name) == 1 {
+		return "-" + name
+	}
+	return "--" + name
+}
+
+// Nearest returns the name that is most similar to given, or "" if none is close.
+func Nearest(given string, names []string) string {
+	best, least := "", 3
+	for _, name := range names {
+		if d := distance(given, name); d < least && d < len(name) {
+			best, least = name, d
+		}
+	}
+	return best
+}
+
+// distance is Levenshtein's edit distance.
+func distance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			cost := diagonal
+			if a[i] != b[j] {
+				cost++
+			}
+			diagonal = row[j+1]
+			row[j+1] = min(cost, row[j]+1, diagonal+1)
+		}
+	}
+	return row[len(b)]
+}

@@ -1,0 +1,122 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// LeaderCommand returns the command "leader".
+func LeaderCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "leader",
+		Usage:     "print which broker leads a queue",
+		ArgsUsage: "QUEUE",
+		Description: `Leadership moves to another broker when the leader fails or stops. It moves back
+once that broker has caught up.
+
+Examples:
+   mirrormq leader orders
+   kill -9 $(mirrormq leader orders --pid)     (to see another one take over)`,
+		Flags: api.Flags(
+			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
+			&cli.BoolFlag{Name: "pid", Usage: "print its process id instead; --api must list all brokers"},
+		),
+		Action: nameAction("a queue", leader),
+	}
+}
+
+// leaderPoll is the retry interval while a queue has no leader.
+const leaderPoll = 100 * time.Millisecond
+
+func leader(ctx context.Context, c *cli.Context, a *api.Client, queue string) error {
+	var unknown error
+	for {
+		answer, err := leaderNow(ctx, c, a, queue)
+		switch {
+		case err == nil:
+			return printLeader(c, answer)
+		case errors.Is(err, errLeaderUnknown):
+			unknown = err
+		case unknown == nil || ctx.Err() == nil:
+			return err
+		}
+		if base.Sleep(ctx, leaderPoll) != nil {
+			return unknown
+		}
+	}
+}
+
+func printLeader(c *cli.Context, answer *leaderResult) error {
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, answer)
+	}
+	_, err := fmt.Fprintln(c.App.Writer, cmp.Or(answer.PID, answer.Node))
+	return err
+}
+
+// errLeaderUnknown is returned when a queue has no leader yet, or its leader is not listed in
+// --api.
+var errLeaderUnknown = errors.New("its leader can't be reached")
+
+func leaderNow(ctx context.Context, c *cli.Context, a *api.Client, queue string) (*leaderResult, error) {
+	var q httpapi.Queue
+	err := a.Get(ctx, "queues/"+url.PathEscape(c.String("vhost"))+"/"+url.PathEscape(queue), &q)
+	switch {
+	case exit.IsNotFound(err):
+		return nil, exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(queue, c.String("vhost")), "see mirrormq queues"), "there is no queue %q in vhost %q", queue, c.String("vhost"))
+	case err != nil:
+		return nil, err
+	case q.Node == "" || q.State != "running":
+		return nil, exit.Errorf(exit.Timeout, "see mirrormq status", "queue %q: %w", queue, errLeaderUnknown)
+	}
+	answer := &leaderResult{Name: queue, Vhost: c.String("vhost"), Node: q.Node}
+	if !c.Bool("pid") {
+		return answer, nil
+	}
+	if answer.PID = pidOf(ctx, c.String("api"), q.Node); answer.PID == "" {
+		return nil, exit.Errorf(exit.NotFound, "list all brokers: --api http://HOST:PORT,http://HOST:PORT",
+			"queue %q is led by %s, which is not listed in --api: %w", queue, q.Node, errLeaderUnknown)
+	}
+	return answer, nil
+}
+
+// pidOf returns the process id of the named broker, or "" if no broker of the comma-separated list
+// has that name. The id of a process on an unlisted machine would be useless.
+func pidOf(ctx context.Context, list, name string) string {
+	for address := range strings.SplitSeq(list, ",") {
+		a, err := api.New(address)
+		if err != nil {
+			continue
+		}
+		var nodes []httpapi.Node
+		_ = a.Get(ctx, "nodes?own=true", &nodes) // A broker that is down is not the leader.
+		a.Close()
+		for _, n := range nodes {
+			if n.Name == name && n.PID != "" && n.PID != "0" { // A broker reports 0 for other brokers.
+				return n.PID
+			}
+		}
+	}
+	return ""
+}
+
+// leaderResult identifies a queue's leader.
+type leaderResult struct {
+	Name  string `json:"name"`
+	Vhost string `json:"vhost"`
+	Node  string `json:"node"`
+	PID   string `json:"os_pid,omitempty"` // with --pid
+}

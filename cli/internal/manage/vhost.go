@@ -1,0 +1,112 @@
+package manage
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// VhostCommand returns the command "vhost".
+func VhostCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "vhost",
+		Usage: "manage vhosts: name spaces of queues and exchanges",
+		Subcommands: []*cli.Command{{
+			Name: "list", Usage: "list vhosts with their messages",
+			Flags:  api.Flags(),
+			Action: listAction(vhostList),
+		}, {
+			Name: "add", Usage: "create a vhost; at first only you have permissions in it", ArgsUsage: "NAME",
+			Description: `Others need permissions: mirrormq user permit USER --vhost NAME.
+
+Examples:
+   mirrormq vhost add test
+   mirrormq vhost add test --description 'to try things out'`,
+			Flags:  api.Flags(&cli.StringFlag{Name: "description", Usage: "`TEXT` that is shown with it"}),
+			Action: nameAction("a vhost's name", vhostAdd),
+		}, {
+			Name: "delete", Usage: "delete a vhost with its queues and all their messages", ArgsUsage: "NAME",
+			Description: `Its connections are closed.
+
+Examples:
+   mirrormq vhost delete test`,
+			Flags: api.Flags(&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (the default without a terminal)"}),
+			Action: func(c *cli.Context) error {
+				if c.NArg() == 1 { // Before the API's --timeout begins.
+					if err := confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {
+						return err
+					}
+				}
+				return nameAction("a vhost's name", vhostDelete)(c)
+			},
+		}},
+	}
+}
+
+func vhostList(ctx context.Context, c *cli.Context, a *api.Client) error {
+	var raw json.RawMessage
+	if err := a.Get(ctx, "vhosts", &raw); err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, raw)
+	}
+	var list []httpapi.Vhost
+	if err := api.Decode(raw, &list); err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, v := range list {
+		rows = append(rows, []string{ui.PrintableName(v.Name), ui.Thousands(v.Ready), ui.Thousands(v.Unacked), orDash(v.Description)})
+	}
+	return ui.Table(c.App.Writer, []string{"NAME", "READY", "UNACKED", "DESCRIPTION"}, rows)
+}
+
+func vhostAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	switch there, err := a.Has(ctx, api.VhostPath(name)); {
+	case err != nil:
+		return err
+	case there:
+		return exit.Errorf(exit.Refused, "", "there is a vhost %q already", name)
+	}
+	body := struct {
+		Description string `json:"description"`
+	}{c.String("description")}
+	if err := a.Do(ctx, http.MethodPut, api.VhostPath(name), body, nil); err != nil {
+		return err
+	}
+	ui.WarnOfBlanks(c, name)
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q is there; %s may do everything in it", name, a.User)
+}
+
+func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+	if err := a.Do(ctx, http.MethodDelete, api.VhostPath(name), nil, nil); err != nil {
+		return exit.IfNotFound(err, cmp.Or(ui.BlanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
+	}
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q is deleted with all that was in it", name)
+}
+
+// confirm asks for confirmation if there is a terminal and --yes is not set.
+func confirm(c *cli.Context, question string, args ...any) error {
+	if c.Bool("yes") || !ui.IsTerminal(c.App.Reader) || !ui.IsTerminal(c.App.ErrWriter) {
+		return nil
+	}
+	_, _ = fmt.Fprintf(c.App.ErrWriter, question, args...)
+	answer, _ := files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
+	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+		return exit.Errorf(exit.Interrupted, "", "nothing was deleted")
+	}
+	return nil
+}

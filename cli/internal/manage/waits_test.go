@@ -1,0 +1,77 @@
+package manage
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// threeBrokers returns an idle cluster in which b2 and b3 have the given state.
+func threeBrokers(state string) httpapi.Cluster {
+	return viewOf(0,
+		httpapi.Broker{Name: "b2", Number: 2, State: state, Running: true, MayStop: true},
+		httpapi.Broker{Name: "b3", Number: 3, State: state, Running: true, MayStop: true})
+}
+
+func TestStatusSaysWhyAChangeWaitsAndHowToGetOut(t *testing.T) {
+	for want, change := range map[string]func(*httpapi.Cluster){
+		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to give that up: mirrormq drain b3": func(v *httpapi.Cluster) {
+			v.Groups[0].Moves = &httpapi.Move{To: []string{"b2", "b3"}}
+			v.Groups[0].Mirrors = []httpapi.Mirror{{Name: "b2", Heard: true}, {Name: "b3"}}
+		},
+		"group 2 has no majority, and can't move: start b2, b3": func(v *httpapi.Cluster) {
+			v.MovesLeft, v.Groups[0].Leader, v.Brokers[1].Running, v.Brokers[2].Running = 1, "", false, false
+		},
+		"b3 can't join while it is down: start it, or mirrormq remove b3": func(v *httpapi.Cluster) {
+			v.Brokers[2].State, v.Brokers[2].Running = "joining", false
+		},
+		"the change may need b2, which is down: start it": func(v *httpapi.Cluster) {
+			v.Brokers[2].State, v.Brokers[2].Leaves, v.Brokers[1].Running = "draining", true, false
+		},
+		"the change may need b3, which is down: start it": func(v *httpapi.Cluster) {
+			v.Copies, v.Groups[0].Members, v.Brokers[2].Running = 3, []string{"b1", "b2"}, false
+		},
+	} {
+		v := threeBrokers("active")
+		change(&v)
+		var out strings.Builder
+		if err := printCluster(&out, &v, nil, time.Now(), 0); err != nil || !strings.Contains(out.String(), "Waiting      "+want) {
+			t.Errorf("want %q, got %v: %s", want, err, out.String())
+		}
+	}
+}
+
+// As in release 0.2.0, the API reports that both drained brokers may be stopped.
+func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
+	f := &changingCluster{views: []httpapi.Cluster{threeBrokers("draining")}}
+	p := clitest.Start(t, "drain", "b2", "--api", f.serve(t))
+	p.Stderr.WaitFor(t, "b2 can't be stopped while b3 is drained, since no majority would be left: when b3 is up, mirrormq drain b3 --undo")
+	f.mu.Lock()
+	f.views[0].Brokers[2].State = "active"
+	f.mu.Unlock()
+	p.Stderr.WaitFor(t, "b2 may be stopped")
+}
+
+func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("the silent broker got %s %s, want no order that it could carry out later", r.Method, r.URL)
+			return
+		}
+		<-r.Context().Done()
+	}))
+	defer silent.Close()
+	alone := threeBrokers("active")
+	alone.Groups[0].Kind, alone.Groups[0].Leader, alone.Brokers[1].Running, alone.Brokers[2].Running = "topology", "", false, false
+	cutOff := (&changingCluster{views: []httpapi.Cluster{alone}, code: http.StatusServiceUnavailable}).serve(t)
+	well := (&changingCluster{views: []httpapi.Cluster{viewOf(0)}}).serve(t)
+	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no member")
+	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
+	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "no majority")
+}

@@ -1,0 +1,268 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	neturl "net/url"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
+)
+
+// DefaultURL is the default of --url.
+const DefaultURL = "amqp://guest:guest@127.0.0.1:5672/"
+
+// closeTimeout is how long a connection may still write after the command is interrupted. It is long
+// enough to send acks, but keeps a blocked broker from hanging the command.
+const closeTimeout = 5 * time.Second
+
+// amqpFlags are the flags of every command that speaks AMQP.
+func amqpFlags(more ...cli.Flag) []cli.Flag {
+	return append([]cli.Flag{
+		&cli.StringFlag{
+			Name: "url", Aliases: []string{"u"}, EnvVars: []string{"MIRRORMQ_URL"}, Value: DefaultURL,
+			Usage: "the broker's `URL`, or a comma-separated list to try in order", DefaultText: DefaultURL,
+		},
+		&cli.DurationFlag{
+			Name: "connect-timeout", EnvVars: []string{"MIRRORMQ_CONNECT_TIMEOUT"}, Value: 10 * time.Second,
+			Usage: "how long to wait for each broker",
+		},
+	}, more...)
+}
+
+// session is one AMQP connection with one channel.
+type session struct {
+	*amqp.Channel
+	conn    *amqp.Connection
+	vhost   string
+	release func() bool // stops watching the context
+
+	raw struct {
+		sync.Mutex
+		conn net.Conn
+	}
+}
+
+// connect opens a session with the first broker of --url that accepts it. After a refused login it
+// tries one more broker, because a dying broker closes the socket in the same way.
+func connect(c *cli.Context) (*session, error) {
+	if err := checkNames(c); err != nil {
+		return nil, err
+	}
+	var errs []error
+	var refused error
+	for url := range strings.SplitSeq(c.String("url"), ",") {
+		s, err := dial(c, strings.TrimSpace(url))
+		if err == nil {
+			return s, nil
+		}
+		f := exit.Classify(err)
+		switch {
+		case c.Context.Err() != nil, f.Code == exit.Refused && refused != nil:
+			return nil, err
+		case f.Code == exit.Refused:
+			refused = err
+		case f.Code != exit.Connect:
+			return nil, err
+		}
+		errs = append(errs, err)
+	}
+	if refused != nil {
+		return nil, refused
+	}
+	return nil, &exit.Error{Code: exit.Connect, Err: errors.Join(errs...), Hint: exit.ConnectHint}
+}
+
+func dial(c *cli.Context, url string) (*session, error) {
+	ctx, timeout := c.Context, c.Duration("connect-timeout")
+	uri, err := amqp.ParseURI(url)
+	if err == nil && uri.Port > math.MaxUint16 {
+		err = fmt.Errorf("port %d: 65535 is the last", uri.Port)
+	}
+	if err != nil {
+		var inURL *neturl.Error
+		if errors.As(err, &inURL) { // A URL error would reveal the password.
+			err = errors.New("it can't be read; in a password write %2F for a /, %40 for an @")
+		}
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--url: %w", err)
+	}
+	address := net.JoinHostPort(uri.Host, fmt.Sprint(uri.Port))
+	s := &session{vhost: uri.Vhost}
+	host, _ := os.Hostname() // The host name is only informative.
+	config := amqp.Config{
+		Properties: amqp.NewConnectionProperties(),
+		Dial: func(network, address string) (net.Conn, error) {
+			d := net.Dialer{Timeout: timeout}
+			conn, err := d.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			s.raw.Lock()
+			s.raw.conn = conn
+			s.raw.Unlock()
+			// The library clears the deadline once the connection is open.
+			return conn, conn.SetDeadline(time.Now().Add(timeout))
+		},
+	}
+	config.Properties["product"] = "mirrormq"
+	config.Properties["version"] = c.App.Version
+	config.Properties.SetClientConnectionName(fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host))
+	// An interrupted command must exit even if the broker has stopped reading.
+	s.release = context.AfterFunc(ctx, func() { s.abort(closeTimeout) })
+	if s.conn, err = amqp.DialConfig(url, config); err == nil {
+		s.Channel, err = s.conn.Channel()
+	}
+	if err != nil {
+		s.close()
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		return nil, dialError(address, uri, err)
+	}
+	return s, nil
+}
+
+// dialError distinguishes a broker that refuses the connection from an unreachable broker.
+func dialError(address string, uri amqp.URI, err error) error {
+	var reply *amqp.Error
+	if !errors.As(err, &reply) {
+		return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", address, err)
+	}
+	switch {
+	case reply.Code == amqp.AccessRefused:
+		return exit.Errorf(exit.Refused, "check user and password in --url; guest may log in over loopback only",
+			"%s refused the login of user %q", address, uri.Username)
+	case reply.Code == amqp.NotAllowed && strings.Contains(reply.Reason, "limit ("):
+		return exit.Errorf(exit.Refused, "close a connection, or ask an administrator to raise the limit", "%s refused another connection: %s", address, reply.Reason)
+	case reply.Code == amqp.NotAllowed, errors.Is(err, amqp.ErrVhost):
+		return exit.Errorf(exit.Refused, "the vhost is the path of --url, / written as %2f", "%s refused vhost %q: %s", address, uri.Vhost, reply.Reason)
+	}
+	return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", address, err)
+}
+
+// abort makes every write fail that is still blocked after d.
+func (s *session) abort(d time.Duration) {
+	s.raw.Lock()
+	defer s.raw.Unlock()
+	if s.raw.conn != nil {
+		_ = s.raw.conn.SetWriteDeadline(time.Now().Add(d)) // Fails only if closed.
+	}
+}
+
+// close closes the connection within closeTimeout, and waits for it.
+func (s *session) close() {
+	if s.conn != nil {
+		_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // An error no longer matters.
+	}
+	s.release()
+}
+
+// withSession runs fn with a session that is closed afterwards.
+func withSession(c *cli.Context, fn func(*session) error) error {
+	s, err := connect(c)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	return fn(s)
+}
+
+// withClient runs fn with an SDK client, and closes the client afterwards. If its broker is lost,
+// the client reconnects to another broker of --url. State changes of the connection with the given
+// role are printed to standard error.
+func withClient(c *cli.Context, role client.Role, fn func(*client.Client) error) error {
+	host, _ := os.Hostname() // The host name is only informative.
+	connected, err := client.Dial(c.Context, c.String("url"), client.Config{
+		Name: fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host), DialTimeout: c.Duration("connect-timeout"), InOrder: true,
+	})
+	if err != nil {
+		return connectError(c.Context, err)
+	}
+	var told sync.WaitGroup
+	states := connected.Watch()
+	told.Go(func() { tellStates(c.App.ErrWriter, role, states) })
+	err = fn(connected)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), closeTimeout)
+	defer cancel()
+	if c.Context.Err() != nil || err != nil {
+		cancel() // fn has already waited as long as needed.
+	}
+	if closing := connected.Close(ctx); err == nil && c.Context.Err() == nil {
+		err = closing
+	}
+	told.Wait()
+	return err
+}
+
+// tellStates prints when the connection is lost, restored, blocked or unblocked, until the client
+// is closed.
+func tellStates(w io.Writer, role client.Role, states <-chan client.Status) {
+	say := ui.StatusPrinter(w)
+	last := client.Connected
+	for s := range states {
+		if s.Role != role || s.State == client.Closed {
+			continue
+		}
+		switch {
+		case s.State == client.Connecting && last != client.Connecting:
+			say("lost the connection to %s (%s); trying again", s.Broker, whyLost(s.Reason))
+		case s.State == client.Connected && last == client.Connecting:
+			say("connected to %s", s.Broker)
+		case s.State == client.Blocked:
+			say("the broker blocks publishers: %v", s.Reason)
+		case s.State == client.Connected && last == client.Blocked:
+			say("the broker takes messages again")
+		}
+		last = s.State
+	}
+}
+
+// whyLost returns the text of err without the AMQP reply code.
+func whyLost(err error) string {
+	var reply *amqp.Error
+	if errors.As(err, &reply) {
+		return reply.Reason
+	}
+	return err.Error()
+}
+
+// connectError adds an exit code to an error from client.Dial.
+func connectError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	var errs []error
+	for _, err := range unjoin(err) {
+		var refused *client.ConnectError
+		if !errors.As(err, &refused) {
+			return exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--url: %w", err)
+		}
+		err = dialError(refused.Broker, amqp.URI{Username: refused.User, Vhost: refused.Vhost}, refused.Err)
+		var f *exit.Error
+		if errors.As(err, &f) && f.Code != exit.Connect {
+			return err
+		}
+		errs = append(errs, err)
+	}
+	return &exit.Error{Code: exit.Connect, Err: errors.Join(errs...), Hint: exit.ConnectHint}
+}
+
+// unjoin returns the errors that errors.Join has joined.
+func unjoin(err error) []error {
+	if joined, is := err.(interface{ Unwrap() []error }); is {
+		return joined.Unwrap()
+	}
+	return []error{err}
+}

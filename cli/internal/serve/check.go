@@ -1,0 +1,116 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/bytesize"
+)
+
+// checkServing prints what a broker would do with config, or returns all errors that would prevent
+// its start.
+func checkServing(c *cli.Context, config broker.Config) error {
+	o, err := broker.Check(config)
+	if address := c.String("pprof"); address != "" && address != "-" {
+		l, listenError := net.Listen("tcp", address)
+		switch {
+		case listenError == nil:
+			err = errors.Join(err, l.Close())
+		case !o.InUse || !errors.Is(listenError, syscall.EADDRINUSE):
+			err = errors.Join(err, fmt.Errorf("pprof: %w", listenError))
+		}
+	}
+	if err != nil {
+		return startError(err)
+	}
+	lines := outlook(o, time.Now())
+	for given, meant := range misspeltVariables(c) {
+		lines = append(lines, [2]string{"variable", given + " means nothing; did you mean " + meant + "?"})
+	}
+	var text strings.Builder
+	columns := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	for _, line := range lines {
+		if _, err := fmt.Fprintf(columns, "%s\t%s\n", line[0], line[1]); err != nil {
+			return err
+		}
+	}
+	if err := columns.Flush(); err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(ui.Escaping(c.App.Writer), text.String())
+	return err
+}
+
+// outlook returns the lines that --check prints, as pairs of subject and text.
+func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
+	c := o.Config
+	add := func(subject, format string, args ...any) {
+		lines = append(lines, [2]string{subject, fmt.Sprintf(format, args...)})
+	}
+	cluster := "alone"
+	if len(c.Cluster) == 0 && len(c.Join) > 0 {
+		cluster = "which joins the cluster at " + strings.Join(c.Join, ", ")
+	} else if len(c.Cluster) > 0 {
+		cluster = "in a cluster of " + strings.Join(slices.Sorted(maps.Keys(c.Cluster)), ", ")
+	}
+	add("broker", "%s, %s", c.Name, cluster)
+	switch {
+	case o.InUse:
+		add("data", "%s: %s, which a running broker uses; this configuration takes effect at its next start", c.Data, bytesize.Format(o.DataBytes))
+	case o.HasData:
+		add("data", "%s: %s from earlier", c.Data, bytesize.Format(o.DataBytes))
+	default:
+		add("data", "%s: new", c.Data)
+	}
+	if o.FreeDisk >= 0 {
+		wait := ""
+		if o.FreeDisk < c.DiskFreeLimit {
+			wait = ", and so they would now"
+		}
+		add("disk", "%s free; publishers wait below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
+	}
+	add("memory", "publishers wait above %s", bytesize.Format(c.MemoryLimit))
+	largest, needed := bytesize.Format(o.LargestMessage), bytesize.Format(o.MemoryNeeded)
+	if o.LargestMessage < c.MaxMessageSize {
+		add("messages", "up to %s only: --max-message-size %s needs %s of memory", largest, bytesize.Format(c.MaxMessageSize), needed)
+	} else {
+		add("messages", "up to %s, which needs %s of memory", largest, needed)
+	}
+	backbone := o.Backbone
+	if o.Awaited {
+		backbone += " doesn't lead to this machine yet: the broker waits until it does"
+	}
+	for _, l := range [][2]string{{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"prometheus", c.Prometheus}, {"backbone", backbone}} {
+		if l[1] != "" && l[1] != "-" {
+			add(l[0], "%s", l[1])
+		}
+	}
+	add("connections", "up to %s", ui.Thousands(o.MaxConnections))
+	if o.Copies == 0 {
+		add("queues", "as the cluster has them; ack quorum %s, fsync %s", c.AckQuorum, c.Fsync)
+	} else {
+		add("queues", "each on %s, in %s; ack quorum %s, fsync %s", ui.Plural(o.Copies, "broker"), ui.Plural(o.Groups, "group"), c.AckQuorum, c.Fsync)
+	}
+	for _, certificate := range o.Certificates {
+		valid := "valid until"
+		switch {
+		case now.After(certificate.Expiry):
+			valid = "others refuse it: it has expired on"
+		case now.Before(certificate.Start):
+			valid = "others refuse it as not yet valid: is the clock right? It is valid until"
+		}
+		add("certificate", "%s: %s %s", certificate.File, valid, certificate.Expiry.UTC().Format(time.DateOnly))
+	}
+	return lines
+}

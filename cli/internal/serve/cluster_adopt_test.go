@@ -1,0 +1,27 @@
+package serve
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/localaccess"
+)
+
+// The test's own pid simulates a pid that was reused after the broker crashed.
+func TestAStalePIDIsNotAdopted(t *testing.T) {
+	server := httptest.NewUnstartedServer(nil)
+	defer server.Close()
+	running, crashed := localaccess.New("b1", server.Listener.Addr()), localaccess.New("b1", server.Listener.Addr())
+	server.Config.Handler = http.HandlerFunc(running.Prove)
+	server.Start()
+	for access, want := range map[*localaccess.Access]bool{running: true, crashed: false} {
+		b := &localBroker{name: "b1", data: t.TempDir()}
+		if err := access.Write(b.data); err != nil {
+			t.Fatal(err)
+		}
+		if adopted := b.successor(t.Context()) != nil; adopted != want {
+			t.Errorf("adopted: %t, want %t: only a running broker's file counts", adopted, want)
+		}
+	}
+}

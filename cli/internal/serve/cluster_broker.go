@@ -1,0 +1,193 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+const (
+	// A broker that dies is restarted after restartMin. The delay doubles with each restart, up to
+	// restartMax. It is reset once the broker has run for longer than restartMax.
+	restartMin = time.Second
+	restartMax = 30 * time.Second
+	// outputDelay is how long to wait for the remaining output of a broker that has exited.
+	outputDelay = time.Second
+)
+
+// localBroker is one broker of a local cluster, a process of its own.
+type localBroker struct {
+	name, program string
+	data          string // its directory
+	args          []string
+	amqp, http    string // URLs
+	out           *prefixed
+	pid           atomic.Int64  // 0 while it does not run
+	ended         chan struct{} // closed once it won't be restarted
+	// stopError is the result of a requested stop. removed is set if the broker exited because it was
+	// removed from the cluster. Read both only after ended is closed.
+	stopError error
+	removed   bool
+}
+
+type eventKind uint8
+
+const (
+	brokerStarted eventKind = iota + 1
+	brokerDied
+	// brokerGaveUp is a broker's last event: it won't be restarted.
+	brokerGaveUp
+)
+
+// event reports a change in the state of a broker's process.
+type event struct {
+	broker *localBroker
+	kind   eventKind
+	err    error         // for brokerDied: the cause
+	again  time.Duration // for brokerDied: the delay before the restart
+}
+
+// supervise runs the broker until ctx ends or the broker is removed from the cluster. With
+// --restart it restarts a broker that dies; otherwise it adopts the broker when the user restarts
+// it. The last event is always brokerGaveUp.
+func (b *localBroker) supervise(ctx context.Context, l *localCluster, events chan<- event) {
+	defer func() {
+		close(b.ended)
+		events <- event{broker: b, kind: brokerGaveUp}
+	}()
+	wait, run := restartMin, b.run
+	for {
+		began := time.Now()
+		err := run(ctx, l.kill, func() { events <- event{broker: b, kind: brokerStarted} })
+		if ctx.Err() != nil {
+			b.stopError = unlessAsked(err)
+			return
+		}
+		if b.removed = b.wasRemoved(); b.removed {
+			return // The broker has already reported its removal.
+		}
+		if err == nil {
+			err = errors.New("it ended by itself")
+		}
+		if time.Since(began) > restartMax {
+			wait = restartMin
+		}
+		// An exit before the cluster was first ready indicates a setup error. --restart retries, unless
+		// the flags are wrong.
+		if !l.wasReady.Load() && (!l.restart || isWrongUsage(err)) {
+			l.fail(exit.Errorf(exit.Failure, "its output above says why", "%s did not start: %v", b.name, err))
+			return
+		}
+		events <- event{broker: b, kind: brokerDied, err: err, again: wait}
+		if !l.restart {
+			run = b.adopt
+			continue
+		}
+		if base.Sleep(ctx, wait) != nil {
+			return
+		}
+		wait = min(2*wait, restartMax)
+	}
+}
+
+// run starts the broker's process and waits for it to exit. See watch for the effects of ctx and
+// kill.
+func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started func()) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	// The kernel kills a child when the thread that started it exits, so keep this thread until the
+	// child is gone.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	cmd := exec.Command(b.program, b.args...)
+	cmd.Stdout, cmd.Stderr = b.out, b.out
+	if variable := envName("log-level")[0]; os.Getenv(variable) == "" {
+		cmd.Env = append(os.Environ(), variable+"=warn") // The cluster command reports normal events itself.
+	}
+	cmd.SysProcAttr = childAttributes()
+	cmd.WaitDelay = outputDelay
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer b.out.flush()
+	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
+}
+
+// watch returns the result of wait, which waits for the end of the broker's process. It stops the
+// process when ctx ends, and kills it when kill is closed after that.
+func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
+	b.pid.Store(int64(p.Pid))
+	defer b.pid.Store(0)
+	started()
+	ended := make(chan struct{})
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case <-ctx.Done():
+			askToStop(p)
+		case <-ended:
+			return
+		}
+		select {
+		case <-kill:
+			_ = p.Kill() // Fails if it has ended.
+		case <-ended:
+		}
+	})
+	err := wait()
+	close(ended)
+	watching.Wait()
+	return err
+}
+
+// isWrongUsage reports whether a process has refused its flags or its configuration.
+func isWrongUsage(err error) bool {
+	var ended *exec.ExitError
+	return errors.As(err, &ended) && ended.ExitCode() == exit.Usage
+}
+
+// wasRemoved reports whether the data directory belongs to a broker that was removed from the
+// cluster.
+func (b *localBroker) wasRemoved() bool {
+	const free = "127.0.0.1:0"
+	_, err := broker.Check(broker.Config{Name: b.name, Data: b.data, AMQP: free, HTTP: free, Cluster: map[string]string{b.name: free}})
+	return errors.Is(err, broker.ErrRemoved)
+}
+
+// isMember returns false once the broker has exited because it was removed from the cluster.
+func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.removed }
+
+// unlessAsked returns nil if our stop signal ended the process before it was able to shut down
+// cleanly. Otherwise it returns err.
+func unlessAsked(err error) error {
+	var ended *exec.ExitError
+	if errors.As(err, &ended) {
+		status, ok := ended.Sys().(syscall.WaitStatus)
+		if ended.ExitCode() == exit.Interrupted || ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
+			return nil
+		}
+	}
+	return err
+}
+
+// commandLine returns the shell command that starts the broker.
+func (b *localBroker) commandLine() string {
+	words := []string{ui.ProgramName()}
+	for _, arg := range b.args {
+		words = append(words, ui.ShellWord(arg))
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,267 @@
+package serve
+
+import (
+	"cmp"
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/bytesize"
+	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/redact"
+)
+
+// envName returns the environment variable for a flag of serve.
+func envName(flag string) []string {
+	return []string{"MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))}
+}
+
+// serveFlags returns the flags of serve. Sizes and shares are strings that serveConfig parses, so
+// that the command line, variables and the file all produce the same errors.
+func serveFlags() []cli.Flag {
+	text := func(name, value, use string) cli.Flag {
+		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
+	}
+	number := func(name string, value int, use string) cli.Flag {
+		return &cli.IntFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
+	}
+	duration := func(name string, value time.Duration, use string) cli.Flag {
+		return &cli.DurationFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
+	}
+	flags := []cli.Flag{
+		&cli.StringFlag{Name: "config", EnvVars: envName("config"), Usage: "read flags from the YAML file `PATH`; the command line and variables take precedence"},
+		&cli.StringFlag{Name: "name", EnvVars: envName("name"), Usage: "`NAME` of the broker", DefaultText: "the host's name"},
+		text("data", "mirrormq-data", "`DIR` of the write-ahead log; created if missing"),
+		text("amqp", "127.0.0.1:5672", "`ADDRESS` for AMQP; - for none"),
+		text("amqps", "", "`ADDRESS` for AMQP over TLS; - for none"),
+		text("tls-cert", "", "certificate for --amqps and --https: PEM file at `PATH`; reloaded automatically when renewed"),
+		text("tls-key", "", "key of --tls-cert: PEM file at `PATH`"),
+		text("tls-client-ca", "", "clients of --amqps must show a certificate that this CA signed: PEM file at `PATH`"),
+		&cli.StringFlag{Name: "advertise-amqp", EnvVars: envName("advertise-amqp"), Usage: "`HOST[:PORT]` that the cluster gives clients for --amqp; - for none", DefaultText: "as --amqp; for 0.0.0.0 the host of this broker in --cluster"},
+		&cli.StringFlag{Name: "advertise-amqps", EnvVars: envName("advertise-amqps"), Usage: "the same for --amqps: `HOST[:PORT]`", DefaultText: "the host of --advertise-amqp, or as --amqps"},
+		text("admin-user", "", "create the administrator `NAME` in place of guest, if there are no other users"),
+		text("admin-password-file", "", "the administrator's password: the file at `PATH`"),
+		text("admin-password", "", "the administrator's `PASSWORD`; use the variable, because other users can see the command line"),
+		text("load-definitions", "", "import definitions in RabbitMQ's format from `PATH`, unless the cluster last loaded the same ones; deletes nothing"),
+		text("http", "127.0.0.1:15672", "`ADDRESS` for the management API, metrics and health; - for none"),
+		text("https", "", "`ADDRESS` for the same over TLS; - for none"),
+		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
+		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose --fsync-interval); never (it may lose more)"),
+		duration("fsync-interval", 100*time.Millisecond, "`TIME` between fsyncs with --fsync interval"),
+		duration("commit-delay", 0, "delay publishes up to `TIME` after the previous batch, to share fsyncs; saves work, and lowers latency under overload"),
+		text("ack-quorum", "majority", "confirm publishes at `QUORUM` copies: leader, a number, majority or all"),
+		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "3 in a cluster, 1 alone, or the stored number"},
+		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
+		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB"),
+		text("memory-high-watermark", "0.4", "block publishers above this `SHARE` of the machine's memory, or above a size (2GiB)"),
+		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
+		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
+		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
+		number("channel-max", 2047, "offer clients up to `N` channels per connection"),
+		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open AMQP connections", DefaultText: "as many as open files and memory have room for"},
+		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
+		text("log-format", "text", "`FORMAT`: text or json"),
+		text("pprof", "", "`ADDRESS` for Go's profiler, which has no password; none if not given"),
+		duration("stop-timeout", 30*time.Second, "`TIME` that a clean stop may take"),
+		text("cluster", "", "all brokers of the cluster, the same list for each: `b1=HOST:PORT,b2=…` (backbone addresses)"),
+		text("join", "", "with an empty data directory, join a running cluster through the backbone `ADDRESS` of any of its brokers: HOST:PORT,…"),
+		&cli.StringFlag{Name: "backbone", EnvVars: envName("backbone"), Usage: "`ADDRESS` for the other brokers", DefaultText: "this broker's address in --cluster; with --join 0.0.0.0:6222"},
+		text("cluster-secret-file", "", "secret shared by the brokers: the file at `PATH`; required unless the brokers use TLS or all listen on loopback"),
+		text("cluster-secret", "", "the `SECRET` itself; use the variable, because other users can see the command line"),
+		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this broker's host in --cluster: PEM file at `PATH`"),
+		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
+		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
+		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
+		duration("publish-timeout", 30*time.Second, "nack a publish after `TIME` in which no leader completed it or any earlier publish"),
+	}
+	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+// defaultPrometheus uses RabbitMQ's port for metrics.
+const defaultPrometheus = "127.0.0.1:15692"
+
+// prometheusBeside returns the default of --prometheus. It disables the listener if HTTP has a
+// non-default port, because another broker on this machine may need the metrics port.
+func prometheusBeside(http string) string {
+	if _, port, err := net.SplitHostPort(http); err != nil || port != "15672" {
+		return "-"
+	}
+	return defaultPrometheus
+}
+
+// serveConfig builds the broker's configuration from the flags and the configuration file.
+func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
+	if c.NArg() > 0 {
+		return broker.Config{}, configFile{}, exit.Usagef("serve takes flags only; unexpected argument %q", c.Args().First())
+	}
+	file, err := readConfig(c, c.String("config"))
+	if err := file.preferGiven(c); err != nil {
+		return broker.Config{}, file, err
+	}
+	config, flagsError := flagsConfig(c)
+	if err = exit.Join(err, file.origins.locate(flagsError)); err != nil {
+		return broker.Config{}, file, err
+	}
+	if err := config.Validate(); err != nil {
+		return broker.Config{}, file, file.origins.locate(exit.Usagef("%w", err))
+	}
+	return config, file, nil
+}
+
+// flagsConfig converts the flags to a configuration. The error lists every flag that is invalid on
+// its own.
+func flagsConfig(c *cli.Context) (broker.Config, error) {
+	var errs []error
+	refuse := func(err error) { errs = append(errs, err) }
+	config := broker.Config{
+		Name: c.String("name"), Data: c.String("data"),
+		AMQP: c.String("amqp"), AMQPS: strings.TrimPrefix(c.String("amqps"), "-"), HTTP: c.String("http"), HTTPS: strings.TrimPrefix(c.String("https"), "-"),
+		Prometheus:    cmp.Or(c.String("prometheus"), prometheusBeside(c.String("http"))),
+		AdvertiseAMQP: c.String("advertise-amqp"), AdvertiseAMQPS: c.String("advertise-amqps"),
+		TLSCert: c.String("tls-cert"), TLSKey: c.String("tls-key"), TLSClientCA: c.String("tls-client-ca"),
+		ClusterTLSCert: c.String("cluster-tls-cert"), ClusterTLSKey: c.String("cluster-tls-key"), ClusterTLSCA: c.String("cluster-tls-ca"),
+		Fsync: cmdline.Keyword(c, "fsync"), FsyncInterval: c.Duration("fsync-interval"), AckQuorum: cmdline.Keyword(c, "ack-quorum"),
+		Groups: c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
+		LoadDefinitions: c.String("load-definitions"),
+		Backbone:        c.String("backbone"), NATS: c.String("nats"),
+		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
+	}
+	var err error
+	config.Logger, err = newLogger(c)
+	refuse(err)
+	config.MemoryLimit, err = parseWatermark(c.String("memory-high-watermark"), machine.Memory())
+	refuse(err)
+	var frameMax int64
+	for _, size := range []struct {
+		flag     string
+		to       *int64
+		min, max int64
+	}{
+		{"max-message-size", &config.MaxMessageSize, 1, broker.MaxMessageSizeLimit},
+		{"disk-free-limit", &config.DiskFreeLimit, 0, 1 << 60},
+		{"frame-max", &frameMax, 4096, 1 << 30},
+	} {
+		n, err := bytesize.Parse(c.String(size.flag))
+		switch {
+		case err != nil:
+			refuse(exit.Usagef("--%s: %w", size.flag, err))
+		case n < size.min || n > size.max:
+			refuse(exit.Usagef("--%s %s: from %s to %s", size.flag, c.String(size.flag), bytesize.Format(size.min), bytesize.Format(size.max)))
+		}
+		*size.to = n
+	}
+	config.Cluster, err = parseCluster(c.String("cluster"))
+	refuse(err)
+	for _, address := range strings.Split(c.String("join"), ",") {
+		if address = strings.TrimSpace(address); address != "" {
+			config.Join = append(config.Join, address)
+		}
+	}
+	config.ClusterSecret, err = clusterSecret(c)
+	refuse(err)
+	config.FrameMax = int(frameMax)
+	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // 0 would be the broker's default.
+	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
+	refuse(err)
+	return config, exit.Join(append(errs, checkServe(c, &config)...)...)
+}
+
+// parseCluster reads a list of names and addresses; nil when it is empty.
+func parseCluster(list string) (map[string]string, error) {
+	if list == "" {
+		return nil, nil
+	}
+	brokers := make(map[string]string)
+	for _, item := range strings.Split(list, ",") {
+		name, address, ok := strings.Cut(strings.TrimSpace(item), "=")
+		if _, _, err := net.SplitHostPort(address); !ok || name == "" || err != nil {
+			return nil, exit.Usagef("--cluster: %q is not NAME=HOST:PORT", item)
+		}
+		if _, twice := brokers[name]; twice {
+			return nil, exit.Usagef("--cluster: %q is in it twice", name)
+		}
+		brokers[name] = address
+	}
+	return brokers, nil
+}
+
+// checkServe rejects unknown keywords, and zero values that the broker would treat as unset. The
+// broker checks the rest itself.
+func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
+	errs = append(errs, cmdline.OneOf("fsync", config.Fsync, "always", "interval", "never"))
+	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
+		errs = append(errs, cmdline.OneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
+	}
+	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout"} {
+		if c.IsSet(flag) && c.Duration(flag) <= 0 {
+			errs = append(errs, exit.Usagef("--%s %v: must be above 0", flag, c.Duration(flag)))
+		}
+	}
+	for _, flag := range []string{"groups", "copies", "channel-max", "max-connections"} {
+		if c.IsSet(flag) && c.Int(flag) < 1 {
+			errs = append(errs, exit.Usagef("--%s %d: at least 1", flag, c.Int(flag)))
+		}
+	}
+	for _, flag := range []string{"data", "amqp", "http"} {
+		if c.String(flag) == "" {
+			hint := ""
+			if flag != "data" {
+				hint = "for no such listener write --" + flag + " -"
+			}
+			errs = append(errs, exit.Errorf(exit.Usage, hint, "--%s is empty", flag))
+		}
+	}
+	return errs
+}
+
+// minWatermark is the smallest accepted memory limit. Every broker needs more than this.
+const minWatermark = 1 << 20
+
+// parseWatermark reads a share of memory (0.4, 40%) or a size, into bytes.
+func parseWatermark(s string, total int64) (int64, error) {
+	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
+	if share, err := strconv.ParseFloat(text, 64); err == nil && (percent || share <= 1) {
+		if percent {
+			share /= 100
+		}
+		if !(share > 0 && share <= 1) {
+			return 0, exit.Usagef("--memory-high-watermark %s: a share is above 0 and at most 1", s)
+		}
+		if total == 0 {
+			return 0, exit.Errorf(exit.Usage, "give a size: --memory-high-watermark 2GiB", "cannot find out how much memory this machine has")
+		}
+		return int64(share * float64(total)), nil
+	}
+	// A share of 4 instead of 0.4 must not become 4 bytes.
+	n, err := bytesize.Parse(s)
+	if err != nil || n < minWatermark {
+		return 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)
+	}
+	return n, nil
+}
+
+func newLogger(c *cli.Context) (*slog.Logger, error) {
+	level := &slog.LevelVar{}
+	if err := cmdline.OneOf("log-level", cmdline.Keyword(c, "log-level"), "debug", "info", "warn", "error"); err != nil {
+		return nil, err
+	}
+	if err := level.UnmarshalText([]byte(cmdline.Keyword(c, "log-level"))); err != nil {
+		return nil, err
+	}
+	if err := cmdline.OneOf("log-format", cmdline.Keyword(c, "log-format"), "text", "json"); err != nil {
+		return nil, err
+	}
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact.Attr}
+	if cmdline.Keyword(c, "log-format") == "json" {
+		return slog.New(adjustable{slog.NewJSONHandler(ui.Escaping(c.App.ErrWriter), options), level}), nil
+	}
+	return slog.New(adjustable{slog.NewTextHandler(c.App.ErrWriter, options), level}), nil
+}

@@ -1,0 +1,174 @@
+package serve
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// RecoverCommand returns the command "recover".
+func RecoverCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "recover",
+		Usage:     "rebuild a cluster from one broker after the majority is lost for good",
+		ArgsUsage: "[OTHER…]",
+		Description: `A cluster that has lost the majority of its brokers confirms nothing. If they won't
+come back, a surviving broker can start a new cluster from its own data. Stop the
+broker, run this command to change its data, and start it as before. Other brokers
+then join with mirrormq serve --join and an empty data directory. The old members
+are excluded for good; their data is not changed.
+
+A single broker may lack messages that a majority confirmed, so choose the survivor
+with the most data. To compare them, save the output of --json on each survivor, and
+pass those files as arguments.
+
+Examples:
+   mirrormq recover --data /var/lib/mirrormq --json > b3.json       # on b3
+   mirrormq recover --data /var/lib/mirrormq b3.json                # on b1`,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "data", Usage: "data directory of the stopped broker: `DIR`"},
+			&cli.StringFlag{Name: "name", Usage: "the broker's `NAME`, if its data directory doesn't record it"},
+			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which others will reach the broker: HOST:PORT", DefaultText: "as before"},
+			&cli.StringFlag{Name: "confirm", Usage: "skip the prompt by giving the cluster's `NAME`"},
+			&cli.BoolFlag{Name: "json", Usage: "print a summary of the broker's data, and change nothing"},
+		},
+		Action: recoverCluster,
+	}
+}
+
+func recoverCluster(c *cli.Context) error {
+	if c.String("data") == "" {
+		return exit.Usagef("needs --data DIR, the data directory of a stopped broker")
+	}
+	if one := brokerBelow(c.String("data")); one != "" {
+		return exit.Usagef("%s has the data of several brokers: name one, as --data %s", c.String("data"), one)
+	}
+	s, err := broker.OpenSurvivor(c.String("data"), c.String("name"))
+	switch {
+	case errors.Is(err, log.ErrLocked):
+		return exit.Errorf(exit.Failure, "", "the broker runs: stop it first: %w", err)
+	case errors.Is(err, log.ErrDamaged):
+		return exit.Errorf(exit.Damaged, "choose another broker", "%w", err)
+	case err != nil:
+		return exit.Errorf(exit.Failure, "", "%w", err)
+	}
+	defer func() { _ = s.Close() }()
+	if c.Bool("json") {
+		return ui.PrintJSON(c.App.Writer, s)
+	}
+	others, err := readSurvivors(c.Args().Slice(), s)
+	if err != nil {
+		return err
+	}
+	if err := printSurvivors(c.App.ErrWriter, s, others); err != nil {
+		return err
+	}
+	answer := c.String("confirm")
+	if answer == "" {
+		ui.Say(c, "To continue with %s alone, type the name of the old cluster, %s:", s.Broker, s.Cluster)
+		answer, _ = files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
+	}
+	if strings.TrimSpace(answer) != s.Cluster {
+		return exit.Errorf(exit.Refused, "the cluster's name is "+s.Cluster, "%q is another name; nothing was changed", strings.TrimSpace(answer))
+	}
+	if err := s.Begin(c.String("backbone")); err != nil {
+		return exit.Errorf(exit.Failure, "repair the cause and do it again before the broker starts", "%w", err)
+	}
+	ui.Say(c, "%s is a cluster of its own now: start it as before, and let others join it with mirrormq serve --join", s.Broker)
+	return nil
+}
+
+// readSurvivors reads the files that recover --json has written on other brokers.
+func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivor, err error) {
+	for _, path := range paths {
+		file, err := files.OpenNamed("OTHER", path)
+		if err != nil {
+			return nil, err
+		}
+		other := new(broker.Survivor)
+		err = json.NewDecoder(file).Decode(other)
+		_ = file.Close()
+		if err != nil {
+			return nil, exit.Usagef("%s is not the output of mirrormq recover --json: %w", path, err)
+		}
+		if _, err := s.Lacks(other); err != nil {
+			return nil, exit.Usagef("%s: %w", path, err)
+		}
+		others = append(others, other)
+	}
+	return others, nil
+}
+
+// printSurvivors prints each broker's position in each group, and what is lost if s continues
+// alone.
+func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) error {
+	p := &ui.Lines{W: w}
+	header, rows := []string{"GROUP", "QUEUES", strings.ToUpper(s.Broker)}, [][]string{}
+	for _, o := range others {
+		header = append(header, strings.ToUpper(o.Broker))
+	}
+	var empty []string
+	for i, g := range s.Groups {
+		row := []string{fmt.Sprint(g.ID), fmt.Sprint(len(g.Queues)), positionOf(g)}
+		if g.ID == 0 {
+			row[1] = "-"
+		}
+		for _, o := range others {
+			row = append(row, positionOf(o.Groups[i]))
+		}
+		rows = append(rows, row)
+		if !g.Has {
+			empty = append(empty, g.Queues...)
+		}
+	}
+	p.Line("Last entry on each broker, as TERM/INDEX; higher means more data:")
+	p.Line("")
+	p.Table(header, rows)
+	p.Line("")
+	if len(empty) > 0 {
+		const shown = 10
+		slices.Sort(empty)
+		more := ""
+		if n := len(empty) - shown; n > 0 {
+			more = fmt.Sprintf(" and %d more", n)
+		}
+		p.Line("%s has no copy of these queues, which will be empty: %s%s", s.Broker, ui.VisibleCell(strings.Join(empty[:min(len(empty), shown)], ", ")), more)
+	}
+	for _, o := range others {
+		if lacks, _ := s.Lacks(o); len(lacks) > 0 {
+			p.Line("%s has more of %s: what %s lacks of it is lost", o.Broker, groupsNamed(lacks), s.Broker)
+		}
+	}
+	p.Line("Confirmed messages that only other brokers have are lost. Exclusive and other queues in memory are gone.")
+	return p.Err
+}
+
+func positionOf(g broker.SurvivingGroup) string {
+	if !g.Has {
+		return "no copy"
+	}
+	return fmt.Sprintf("%d/%d", g.Term, g.Index)
+}
+
+func groupsNamed(ids []uint32) string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = fmt.Sprint(id)
+	}
+	if len(ids) == 1 {
+		return "group " + names[0]
+	}
+	return "groups " + strings.Join(names, ", ")
+}

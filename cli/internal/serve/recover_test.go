@@ -1,0 +1,97 @@
+package serve
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/freeport"
+)
+
+// stoppedCluster runs a cluster of three brokers, stops it, and returns their data directories.
+func stoppedCluster(t *testing.T) (data []string) {
+	t.Helper()
+	addresses, err := freeport.Addresses(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	members := map[string]string{"b1": addresses[0], "b2": addresses[1], "b3": addresses[2]}
+	brokers, errs := make([]*broker.Broker, len(addresses)), make([]error, len(addresses))
+	all := func(do func(i int) error) {
+		var wait sync.WaitGroup
+		for i := range addresses {
+			wait.Go(func() { errs[i] = do(i) })
+		}
+		wait.Wait()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range addresses {
+		data = append(data, t.TempDir())
+	}
+	all(func(i int) (err error) {
+		brokers[i], err = broker.Start(t.Context(), broker.Config{
+			Name: fmt.Sprint("b", i+1), Data: data[i], AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", Cluster: members, ClusterSecret: "of this test", Copies: 2,
+		})
+		return err
+	})
+	all(func(i int) error { return brokers[i].Stop(t.Context()) })
+	return data
+}
+
+func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
+	data := stoppedCluster(t)
+	printed := clitest.Run(t, "", "recover", "--data", data[2], "--name", "b3", "--json").Want(t, exit.OK)
+	var b3 broker.Survivor
+	if err := json.Unmarshal([]byte(printed.Stdout), &b3); err != nil || b3.Broker != "b3" || b3.Cluster != "b1,b2,b3" || len(b3.Groups) != 4 {
+		t.Fatalf("want b3 of cluster b1,b2,b3 with 4 groups, got %v: %s", err, printed.Stdout)
+	}
+	b3.Groups[0].Index += 5
+	more, err := json.Marshal(b3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "b3.json")
+	if err := os.WriteFile(file, more, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	line := []string{"recover", "--data", data[0], "--name", "b1", "--backbone", "127.0.0.1:1", file}
+	before, err := os.ReadFile(filepath.Join(data[0], "members.json"))
+	clitest.Run(t, "b1\n", line...).Want(t, exit.Refused, "no copy", "b3 has more of groups 0, 2", "type the name of the old cluster, b1,b2,b3", "nothing was changed")
+	if after, again := os.ReadFile(filepath.Join(data[0], "members.json")); string(after) != string(before) || (err == nil) != (again == nil) {
+		t.Errorf("members.json changed from %s to %s, want it unchanged", before, after)
+	}
+	clitest.Run(t, "b1,b2,b3\n", line...).Want(t, exit.OK, "b1 is a cluster of its own now")
+	if now := clitest.Run(t, "", "recover", "--data", data[0], "--json").Want(t, exit.OK); !strings.Contains(now.Stdout, `"cluster": "b1"`) {
+		t.Errorf("the recovered broker reports %s, want a cluster of only b1", now.Stdout)
+	}
+}
+
+func TestRecoverSaysWhatItNeeds(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range []struct {
+		line string
+		code int
+		says string
+	}{
+		{"recover", exit.Usage, "needs --data"},
+		{"recover --data " + t.TempDir(), exit.Failure, "no broker has used this directory"},
+	} {
+		clitest.Run(t, "", strings.Fields(r.line)...).Want(t, r.code, r.says)
+	}
+	data := stoppedCluster(t)
+	clitest.Run(t, "", "recover", "--name", "b1", "--data", data[0], file).Want(t, exit.Usage, "not the output of mirrormq recover --json")
+	clitest.Run(t, "", "recover", "--name", "b9", "--data", data[0]).Want(t, exit.Failure, `no broker "b9"`)
+}

@@ -1,0 +1,210 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/memory"
+	"github.com/mirrormq/mirrormq/internal/processors"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// Command returns the command "serve".
+func Command() *cli.Command {
+	return &cli.Command{
+		Name:  "serve",
+		Usage: "run a broker",
+		Description: `SIGTERM or Ctrl-C stops the broker cleanly: it notifies clients and syncs the log. A
+second signal stops it at once, which loses no confirmed messages. If the broker has
+no terminal, SIGHUP reloads certificates, secrets and the log level.
+
+Under light load the broker runs on one processor, unless GOMAXPROCS is set.
+
+By default the broker listens on loopback only. The user guest (password guest) may
+log in only from this machine. Create other users with mirrormq user add. If you
+can't run commands on this machine, create the first user with --admin-user. That
+flag is ignored once a user other than guest exists. It also deletes guest, unless
+guest's password was changed.
+
+Examples:
+   mirrormq serve --data ./data
+   mirrormq serve --config /etc/mirrormq/mirrormq.yaml
+   mirrormq serve --config /etc/mirrormq/mirrormq.yaml --check
+   mirrormq serve --amqp 0.0.0.0:5672 --http 0.0.0.0:15672 --memory-high-watermark 2GiB
+   mirrormq serve --amqps 0.0.0.0:5671 --https 0.0.0.0:15671 --tls-cert cert.pem --tls-key key.pem
+   mirrormq serve --admin-user root --admin-password-file /run/secrets/mirrormq
+   MIRRORMQ_DATA=/var/lib/mirrormq MIRRORMQ_LOG_FORMAT=json mirrormq serve`,
+		Flags:  serveFlags(),
+		Action: serve,
+	}
+}
+
+// serve runs a broker until a signal, or until it fails.
+func serve(c *cli.Context) error {
+	config, file, err := serveConfig(c)
+	if err != nil {
+		return err
+	}
+	if c.Bool("check") {
+		return file.origins.locate(checkServing(c, config))
+	}
+	// Keep running if the process that reads the log exits.
+	signal.Ignore(syscall.SIGPIPE)
+	received := hangups()
+	stopProfiler, err := startProfiler(c.String("pprof"), config.Logger)
+	if err != nil {
+		return err
+	}
+	defer stopProfiler()
+	if other := brokerBelow(config.Data); other != "" {
+		config.Logger.Warn("the data directory belongs to a cluster on this machine, whose messages this broker doesn't have: mirrormq cluster starts it", "data", config.Data, "has", other)
+	}
+	following, stopFollowing := context.WithCancel(c.Context)
+	defer stopFollowing()
+	go processors.Follow(following, config.Logger)
+	go memory.Follow(following, config.Logger)
+	systemd := &supervisor{logger: config.Logger}
+	defer systemd.release()
+	for {
+		err := serveOnce(c, config, received, systemd)
+		if !errors.Is(err, broker.ErrNewcomer) {
+			return file.origins.locate(err)
+		}
+		config.Logger.Warn("starting again as a new member of the cluster")
+		systemd.watched(newcomer{})
+	}
+}
+
+// serveOnce runs a broker until a signal, or until it fails.
+func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, systemd *supervisor) error {
+	config.OnCutOff = func(b *broker.Broker) { systemd.ready(c.Context, b) }
+	b, err := broker.Start(c.Context, config)
+	switch {
+	case errors.Is(err, broker.ErrNewcomer):
+		return err
+	case err != nil && exit.Terminated(c.Context):
+		return nil
+	case err != nil && c.Context.Err() != nil:
+		return context.Canceled
+	case err != nil:
+		return startError(err)
+	}
+	if ui.IsTerminal(c.App.ErrWriter) {
+		ui.Say(c, "ready; try in another terminal: mirrormq publish --declare hello 'first message'")
+	}
+	systemd.ready(c.Context, b)
+
+	var failed error
+	for running := true; running; {
+		select {
+		case <-hangups:
+			systemd.reloading()
+			reload(c, b, config)
+			systemd.ready(c.Context, b)
+		case <-c.Context.Done():
+			running = false
+		case failed = <-b.Failed():
+			running = false
+		}
+	}
+	if !errors.Is(failed, broker.ErrNewcomer) { // After STOPPING, systemd expects the process to exit.
+		systemd.stopping(c.Duration("stop-timeout"))
+	}
+	stopping, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("stop-timeout"))
+	defer cancel()
+	err = b.Stop(stopping)
+	switch {
+	case errors.Is(failed, broker.ErrNewcomer):
+		return failed
+	case errors.Is(failed, broker.ErrRemoved): // The operator asked for this, so a supervisor should not restart the broker.
+		ui.Say(c, "%s is no member of its cluster any more, and has ended; its data directory can be deleted", c.String("name"))
+		return nil
+	case errors.Is(failed, broker.ErrLost):
+		return startError(failed)
+	case errors.Is(failed, log.ErrDamaged):
+		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "the broker failed: %w", failed)
+	case failed != nil:
+		return exit.Errorf(exit.Failure, cmp.Or(diskHint(failed), "nothing that was confirmed is lost; repair the cause and start it again"), "the broker failed: %w", failed)
+	case errors.Is(err, context.DeadlineExceeded):
+		return exit.Errorf(exit.Timeout, "nothing that was confirmed is lost; the next start replays the log", "the broker did not stop within %v", c.Duration("stop-timeout"))
+	}
+	return err
+}
+
+// startError adds an exit code and a hint to an error from starting the broker.
+func startError(err error) error {
+	switch {
+	case errors.Is(err, broker.ErrRemoved):
+		return exit.Errorf(exit.Usage, "its messages are at the other brokers; to join again: empty the data directory, and mirrormq serve --join", "%w", err)
+	case errors.Is(err, broker.ErrLost):
+		return exit.Errorf(exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
+	case errors.Is(err, broker.ErrDefinitions):
+		return exit.Errorf(exit.Usage, "nothing of the file took effect", "%w", err)
+	case errors.Is(err, log.ErrLocked):
+		return exit.Errorf(exit.Failure, "another broker uses this --data directory; stop it, or give this one another", "%w", err)
+	case errors.Is(err, log.ErrDamaged):
+		return exit.Errorf(exit.Damaged, "see mirrormq log verify; "+damagedHint, "%w", err)
+	case errors.Is(err, syscall.EADDRINUSE):
+		return exit.Errorf(exit.Failure, listenerOf(err)+" listens there; stop it, or choose another --amqp, --http or --backbone", "%w", err)
+	case errors.Is(err, os.ErrPermission):
+		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
+	}
+	// Don't leave this to classify, which would report a listener's error as a lost connection.
+	return exit.Errorf(exit.Failure, diskHint(err), "%w", err)
+}
+
+// diskHint returns the hint for a full or failing disk, or "" for other errors.
+func diskHint(err error) string {
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return "make room in the file system of --data, 16 MiB at least, and start the broker again; nothing that was confirmed is lost"
+	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS):
+		return "the disk of --data can't be read or written (see dmesg): start the broker again when it can"
+	}
+	return ""
+}
+
+// startProfiler serves Go's profiler at address, if there is one. The function
+// it returns stops it and waits.
+func startProfiler(address string, logger *slog.Logger) (stop func(), err error) {
+	if address == "" || address == "-" {
+		return func() {}, nil
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, exit.Errorf(exit.Failure, "choose another --pprof address", "--pprof: %w", err)
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			logger.Error("profiler stopped", "error", err)
+		}
+	}()
+	logger.Info("profiler is on", "address", "http://"+l.Addr().String()+"/debug/pprof/")
+	return func() {
+		_ = server.Close() // A profile under way is cut off.
+		<-done
+	}, nil
+}

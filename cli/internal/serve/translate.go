@@ -1,0 +1,124 @@
+package serve
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/rabbitconf"
+	"github.com/mirrormq/mirrormq/internal/savedtext"
+)
+
+// TranslateCommand returns the command "translate".
+func TranslateCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "translate",
+		Usage:     "convert a rabbitmq.conf to a configuration for mirrormq serve",
+		ArgsUsage: "FILE",
+		Description: `Prints YAML for mirrormq serve --config. Each line names the setting that it comes
+from. Settings without a counterpart become comments that say why. Use - for
+standard input. For users, queues and policies, use mirrormq definitions import.
+
+Included files are read too, and so is the directory conf.d beside a rabbitmq.conf.
+If leaving out a setting would weaken security, the command names it, writes no YAML
+and ends with exit code 2. --allow-weaker confirms that you accept this.
+
+Examples:
+   mirrormq translate /etc/rabbitmq/rabbitmq.conf > mirrormq.yaml
+   mirrormq serve --check --config mirrormq.yaml`,
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "allow-weaker", Usage: "translate even if the result is less secure"}},
+		Action: func(c *cli.Context) error {
+			args, err := cmdline.Positional(c, "a rabbitmq.conf, or - for standard input")
+			if err != nil {
+				return err
+			}
+			return translate(c, args[0])
+		},
+	}
+}
+
+func translate(c *cli.Context, path string) error {
+	file, err := files.OpenInput(c, path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	text, err := files.Await(c.Context, func() ([]byte, error) { return savedtext.Read(file, maxConfig) })
+	if err == nil {
+		err = savedtext.Check(text)
+	}
+	var settings []rabbitconf.Setting
+	if err == nil {
+		settings, err = rabbitconf.Parse(path, string(text))
+	}
+	if err != nil {
+		return exit.Usagef("%s: %w", path, err)
+	}
+	translation := rabbitconf.Translate(settings)
+	if err := tellLosses(c, translation.Left); err != nil {
+		return err
+	}
+	config, err := translated(translation)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprint(ui.Escaping(c.App.Writer), config)
+	return err
+}
+
+// tellLosses prints the important settings that were left out. It fails if that weakens security,
+// unless --allow-weaker is set.
+func tellLosses(c *cli.Context, left []rabbitconf.Left) error {
+	var risky int64
+	for _, l := range left {
+		if l.Loss != rabbitconf.Harmless {
+			ui.Say(c, "%s", lossText(l))
+		}
+		if l.Loss == rabbitconf.Risky {
+			risky++
+		}
+	}
+	if risky > 0 && !c.Bool("allow-weaker") {
+		return exit.Errorf(exit.Usage, "change these settings, or accept their loss with --allow-weaker", "leaving out %s would weaken security", ui.Plural(risky, "setting"))
+	}
+	return nil
+}
+
+func lossText(l rabbitconf.Left) string {
+	if l.Loss == rabbitconf.Risky {
+		l.Why = "LESS SECURE: " + l.Why
+	}
+	return ui.VisibleCell(fmt.Sprintf("%s, %s: %s", l.Place(), l.Key, l.Why))
+}
+
+// translated formats a translation as a configuration file.
+func translated(t rabbitconf.Translation) (string, error) {
+	var b strings.Builder
+	for _, f := range t.Flags {
+		value, err := yaml.Marshal(f.Value)
+		if err != nil {
+			return "", err
+		}
+		if strings.Contains(f.Value, "\n") { // The comment would become part of a YAML block scalar.
+			value = fmt.Appendf(nil, "%q", f.Value)
+		}
+		from := f.Note
+		if f.From.Line > 0 {
+			from = strings.TrimSuffix(fmt.Sprintf("%s, %s; %s", ui.VisibleCell(f.From.Place()), f.From.Key, f.Note), "; ")
+		}
+		fmt.Fprintf(&b, "%s: %s # %s\n", f.Name, strings.TrimSpace(string(value)), from)
+	}
+	if len(t.Left) > 0 {
+		b.WriteString("\n# Without a counterpart:\n")
+	}
+	for _, l := range t.Left {
+		fmt.Fprintf(&b, "#   %s\n", lossText(l))
+	}
+	return b.String(), nil
+}

@@ -1,0 +1,95 @@
+// Package ui prints text, tables, JSON and progress for the user. It escapes control characters in
+// output that reaches a terminal.
+package ui
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+)
+
+// WarnOfBlanks prints the warning of BlanksAround for newly created objects.
+func WarnOfBlanks(c *cli.Context, names ...string) {
+	if text := BlanksAround(names...); text != "" {
+		Say(c, "%s", text)
+	}
+}
+
+// StatusPrinter returns a function that prints a line for the user, clearing any progress line first.
+func StatusPrinter(w io.Writer) func(format string, args ...any) {
+	begin := ""
+	if IsTerminal(w) {
+		begin = "\r" + ClearLine // There may be a line of progress.
+	}
+	return func(format string, args ...any) { _, _ = fmt.Fprintln(w, begin+Visible(fmt.Sprintf(format, args...))) }
+}
+
+// Table prints rows in columns under a header. The header is made bold after alignment, because
+// tabwriter would count the escape codes as width.
+func Table(w io.Writer, header []string, rows [][]string) error {
+	var b strings.Builder
+	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, row := range append([][]string{header}, rows...) {
+		if ForTerminal(w) {
+			row = slices.Clone(row)
+			for i := range row {
+				row[i] = VisibleCell(row[i])
+			}
+		}
+		if _, err := fmt.Fprintln(t, strings.Join(row, "\t")); err != nil {
+			return err
+		}
+	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	head, rest, _ := strings.Cut(b.String(), "\n")
+	_, err := fmt.Fprintf(w, "%s\n%s", StyleOf(w).Bold(head), rest)
+	return err
+}
+
+// PrintJSON prints v indented.
+func PrintJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(Escaping(w))
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+// Report prints result as JSON if --json is set, and the formatted text otherwise.
+func Report(c *cli.Context, result any, format string, args ...any) error {
+	if c.Bool("json") {
+		return PrintJSON(c.App.Writer, result)
+	}
+	Say(c, format, args...)
+	return nil
+}
+
+// Lines prints lines and keeps the first error.
+type Lines struct {
+	W   io.Writer
+	Err error
+}
+
+// Line prints a formatted line.
+func (l *Lines) Line(format string, args ...any) {
+	if l.Err == nil {
+		_, l.Err = fmt.Fprintf(l.W, format+"\n", args...)
+	}
+}
+
+// Table prints rows in columns under a header.
+func (l *Lines) Table(header []string, rows [][]string) {
+	if l.Err == nil {
+		l.Err = Table(l.W, header, rows)
+	}
+}
+
+// Say prints a line for the user to standard error.
+func Say(c *cli.Context, format string, args ...any) {
+	_, _ = fmt.Fprintf(Escaping(c.App.ErrWriter), AsTyped(format)+"\n", args...)
+}

@@ -1,0 +1,104 @@
+package ui
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// BlankWarning ends the text of BlanksAround.
+const BlankWarning = "begins or ends with a blank, which counts"
+
+// BlanksAround returns a warning about the first name that begins or ends with white space, or ""
+// if there is none. Such white space is invisible, but is part of the name.
+func BlanksAround(names ...string) string {
+	for _, name := range names {
+		if name != strings.TrimSpace(name) {
+			return strconv.Quote(name) + " " + BlankWarning
+		}
+	}
+	return ""
+}
+
+// ProgramName returns the name that this program was invoked by if it begins with "./", and
+// "mirrormq" otherwise.
+func ProgramName() string {
+	if strings.HasPrefix(os.Args[0], "./") {
+		return os.Args[0]
+	}
+	return "mirrormq"
+}
+
+// AsTyped replaces "mirrormq" with ProgramName in the commands that text suggests, because a user
+// who has just built the program types ./mirrormq. Paths that end in "mirrormq" are left alone.
+func AsTyped(text string) string {
+	if ProgramName() == "mirrormq" {
+		return text
+	}
+	return ownName.ReplaceAllStringFunc(text, func(found string) string {
+		return strings.TrimSuffix(found, "mirrormq ") + ProgramName() + " "
+	})
+}
+
+var ownName = regexp.MustCompile(`(^|[\s` + "`" + `'"(])mirrormq `)
+
+// Thousands prints n as 1,234,567.
+func Thousands[N int | int64 | uint64](n N) string {
+	s := strconv.FormatInt(int64(n), 10)
+	start := 0
+	if s[0] == '-' {
+		start = 1
+	}
+	for i := len(s) - 3; i > start; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// PerSecond prints n things in d as a rate.
+func PerSecond(n int64, d time.Duration) string {
+	if d <= 0 {
+		return "0/s"
+	}
+	rate := float64(n) / d.Seconds()
+	if rate < 10 {
+		return fmt.Sprintf("%.1f/s", rate)
+	}
+	return Thousands(int64(rate)) + "/s"
+}
+
+// Plural prints a count with its noun.
+func Plural[N int | int64 | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return Thousands(n) + " " + noun + "s"
+}
+
+// PrintableName quotes a name that is empty or could garble a terminal or a table.
+func PrintableName(name string) string {
+	quoted := strconv.Quote(name)
+	if quoted == `"`+name+`"` && name != "" {
+		return name
+	}
+	return quoted
+}
+
+// ShellWord quotes s, if necessary, so that it is safe to print and a shell reads it as one word.
+func ShellWord(s string) string {
+	plain := func(r rune) bool {
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-/:@%+,=", r)
+	}
+	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) < 0 {
+		return s
+	}
+	if strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) || r == utf8.RuneError }) {
+		quoted := strconv.Quote(s)
+		return "$'" + strings.ReplaceAll(quoted[1:len(quoted)-1], "'", `\'`) + "'"
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
