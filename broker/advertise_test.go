@@ -1,14 +1,10 @@
 package broker
 
 import (
-	"fmt"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
-
-	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // standsAt is a fake listener with a fixed address.
@@ -62,51 +58,5 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 		if err := validAdvertised(right); err != nil {
 			t.Errorf("the valid address %q was refused: %v", right, err)
 		}
-	}
-}
-
-func TestClientsAreToldTheClustersAddresses(t *testing.T) {
-	c := startCluster(t, 3)
-	told := func(name string) []string {
-		conn, err := amqp091.Dial("amqp://guest:guest@" + c.address(name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		list, _ := conn.Properties["cluster_nodes"].([]any)
-		var urls []string
-		for _, u := range list {
-			urls = append(urls, fmt.Sprint(u))
-		}
-		return urls
-	}
-	all := func(name string) func() bool {
-		return func() bool {
-			urls := told(name)
-			if len(urls) > 0 && urls[0] != "amqp://"+c.address(name) {
-				t.Fatalf("%s lists %s first, want its own address", name, urls[0])
-			}
-			var want []string
-			for _, name := range c.names {
-				want = append(want, "amqp://"+c.address(name))
-			}
-			slices.Sort(urls)
-			return slices.Equal(urls, slices.Sorted(slices.Values(want)))
-		}
-	}
-	for _, name := range c.names {
-		c.eventually("what "+name+" tells", all(name))
-	}
-	// After a restart the broker listens on another port, and the old port is no longer advertised.
-	gone := c.address("b3")
-	c.stop("b3")
-	c.eventually("b3 comes last", func() bool { return told("b1")[2] == "amqp://"+gone })
-	c.start("b3")
-	for _, name := range c.names {
-		c.eventually("what "+name+" tells now", all(name))
-	}
-	// Loopback addresses are useless to a remote client.
-	if urls := c.brokers["b1"].cluster.ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
-		t.Errorf("a remote client gets the addresses %v, want none", urls)
 	}
 }

@@ -1,38 +1,12 @@
 package broker
 
 import (
-	"maps"
 	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/freeport"
 )
-
-// b2 is a founder and b3 has joined. Each changes its address while the other is stopped, so each
-// knows only the other's old address.
-func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
-	c := startMembers(t, 2)
-	c.join("b3")
-	c.eventually("b3 to vote, and b2's first address", func() bool {
-		return c.brokers["b1"].layout.Members().Member(3).State == topology.Active && len(c.brokers["b1"].layout.Members().Member(2).Announced) > 0
-	})
-	c.stop("b2", "b3")
-	b2, b3 := c.configs["b2"], c.configs["b3"]
-	b2.Cluster = maps.Clone(b2.Cluster)
-	b2.Cluster["b2"] = freeAddress(t, b2.Cluster)
-	b3.Backbone = freeAddress(t, b2.Cluster)
-	c.configs["b2"], c.configs["b3"] = b2, b3
-	c.start("b2", "b3")
-	for name, b := range c.brokers {
-		c.eventually(name+" to know the new addresses", func() bool {
-			return b.cluster.Address("b2") == b2.Cluster["b2"] && b.cluster.Address("b3") == b3.Backbone
-		})
-	}
-	c.stop("b1")
-	c.leader(entry.Topology)
-}
 
 func TestAMemberThatStartsAgainKnowsItsAddress(t *testing.T) {
 	for _, c := range []struct{ listens, former, want string }{
@@ -40,7 +14,7 @@ func TestAMemberThatStartsAgainKnowsItsAddress(t *testing.T) {
 		{"0.0.0.0:7000", "b2.example:6222", "b2.example:7000"},
 		{"0.0.0.0:6222", "203.0.113.2:6222", "127.0.0.1:6222"}, // The machine has lost that address.
 	} {
-		if got := currentAddress(c.listens, c.former, []string{freeAddress(t, nil), c.former}); got != c.want {
+		if got := currentAddress(c.listens, c.former, []string{freeAddress(t), c.former}); got != c.want {
 			t.Errorf("listening on %s, formerly at %s: got %s, want %s", c.listens, c.former, got, c.want)
 		}
 	}
@@ -54,7 +28,7 @@ func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.
 		{"127.0.0.1:6222", "203.0.113.2:6222", "127.0.0.1:6222"},
 		{"0.0.0.0:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
 	} {
-		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: []string{freeAddress(t, nil)}}
+		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: []string{freeAddress(t)}}
 		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().Changed()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
 		if err := cluster.KeepSurvivor(config.Data, m); err != nil {
@@ -81,4 +55,13 @@ func TestALoopbackAddressCanNotJoinAnotherMachine(t *testing.T) {
 			t.Errorf("%s joins %s: got %v, want a refusal: %v", c.listens, c.join, err, c.refused)
 		}
 	}
+}
+
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	addresses, err := freeport.Addresses(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addresses[0]
 }

@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
 // catchupTest is a cluster in which one mirror misses more than the log retains. A queue holds
@@ -22,12 +24,12 @@ const passingBytes = 100 << 20
 
 func newCatchupTest(t *testing.T) *catchupTest {
 	c := &catchupTest{testCluster: startCluster(t, 3)}
-	for _, name := range c.names {
-		g := c.brokers[name].groups.Get(1)
+	for _, name := range c.Names {
+		g := c.Brokers[name].Groups().Get(1)
 		g.Loop().Call(func() { g.Checkpoints().SetMinBytes(1 << 20) })
 	}
-	c.leader = c.testCluster.leader(1)
-	others := c.others(c.leader)
+	c.leader = c.PreferredLeader(bt.FirstGroup)
+	others := c.Others(c.leader)
 	c.away, c.third = others[0], others[1]
 	c.wait(30, 100)
 	c.applied(1, c.leader, c.away, c.third)
@@ -37,42 +39,42 @@ func newCatchupTest(t *testing.T) *catchupTest {
 // channel opens a connection with a channel to a broker, with both queues
 // declared.
 func (c *catchupTest) channel(name string) (*amqp091.Channel, func()) {
-	c.t.Helper()
-	connection, err := amqp091.Dial("amqp://guest:guest@" + c.address(name) + "/")
+	c.T.Helper()
+	connection, err := amqp091.Dial("amqp://guest:guest@" + c.Address(name) + "/")
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	channel, err := connection.Channel()
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	for _, q := range []string{"waiting", "passing"} {
 		if _, err := channel.QueueDeclare(q, true, false, false, false, nil); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 	return channel, func() { connection.Close() }
 }
 
-// publish publishes bodies through a living broker and waits for their confirms.
-func (c *catchupTest) publish(queue string, bodies ...[]byte) {
-	c.t.Helper()
-	channel, hangUp := c.channel(c.others(c.away)[0])
+// publishBodies publishes bodies through a living broker and waits for their confirms.
+func (c *catchupTest) publishBodies(queue string, bodies ...[]byte) {
+	c.T.Helper()
+	channel, hangUp := c.channel(c.Others(c.away)[0])
 	defer hangUp()
 	if err := channel.Confirm(false); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	confirms := channel.NotifyPublish(make(chan amqp091.Confirmation, 10))
 	for window := range slices.Chunk(bodies, 10) {
 		for _, body := range window {
-			err := channel.PublishWithContext(c.t.Context(), "", queue, false, false, amqp091.Publishing{DeliveryMode: 2, Body: body})
+			err := channel.PublishWithContext(c.T.Context(), "", queue, false, false, amqp091.Publishing{DeliveryMode: 2, Body: body})
 			if err != nil {
-				c.t.Fatal(err)
+				c.T.Fatal(err)
 			}
 		}
 		for range window {
 			if confirm := <-confirms; !confirm.Ack {
-				c.t.Fatalf("%s: publish %d was not confirmed", queue, confirm.DeliveryTag)
+				c.T.Fatalf("%s: publish %d was not confirmed", queue, confirm.DeliveryTag)
 			}
 		}
 	}
@@ -80,14 +82,14 @@ func (c *catchupTest) publish(queue string, bodies ...[]byte) {
 
 // miss cuts the running mirror off from raft until it has missed more than the log retains.
 func (c *catchupTest) miss() (missed uint64) {
-	c.t.Helper()
+	c.T.Helper()
 	c.dropRaftFrom(c.leader, c.away)
 	c.dropRaftFrom(c.third, c.away)
 	missed = c.last()
 	c.wait(200, 100<<10)
 	c.pass(missed)
-	c.leader = c.testCluster.leader(1, c.away)
-	c.third = c.others(c.leader, c.away)[0]
+	c.leader = c.Leader(1, c.away)
+	c.third = c.Others(c.leader, c.away)[0]
 	c.acceptRaftFrom(c.leader, c.away)
 	c.acceptRaftFrom(c.third, c.away)
 	return missed
@@ -95,125 +97,114 @@ func (c *catchupTest) miss() (missed uint64) {
 
 // wait publishes messages that stay in their queue.
 func (c *catchupTest) wait(n, size int) {
-	c.t.Helper()
+	c.T.Helper()
 	first := len(c.waiting)
 	for i := range n {
 		c.waiting = append(c.waiting, bytes.Repeat(fmt.Appendf(nil, "message %d;", first+i), size/10))
 	}
-	c.publish("waiting", c.waiting[first:]...)
+	c.publishBodies("waiting", c.waiting[first:]...)
 }
 
 // pass publishes and consumes messages until the log no longer has the entries that the mirror
 // missed.
 func (c *catchupTest) pass(missed uint64) {
-	c.t.Helper()
+	c.T.Helper()
 	piece := make([][]byte, 10)
 	for i := range piece {
 		piece[i] = make([]byte, 100<<10)
 	}
 	for range passingBytes / (len(piece) * len(piece[0])) / 2 {
-		c.publish("passing", piece...)
+		c.publishBodies("passing", piece...)
 	}
 	c.wait(30, 1000)
 	for range passingBytes / (len(piece) * len(piece[0])) / 2 {
-		c.publish("passing", piece...)
+		c.publishBodies("passing", piece...)
 	}
 	channel, hangUp := c.channel(c.leader)
 	defer hangUp()
 	if _, err := channel.QueuePurge("passing", false); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.eventually("the floor", func() bool {
-		return c.brokers[c.leader].log.Floor(1).Index > missed && c.brokers[c.third].log.Floor(1).Index > missed
+	c.Eventually("the floor", func() bool {
+		return c.Brokers[c.leader].Log().Floor(1).Index > missed && c.Brokers[c.third].Log().Floor(1).Index > missed
 	})
 }
 
 // last returns the group's last index in the mirror's log.
 func (c *catchupTest) last() uint64 {
-	_, last, _ := c.brokers[c.away].log.Bounds(1)
+	_, last, _ := c.Brokers[c.away].Log().Bounds(1)
 	return last.Index
 }
 
 // arriving waits until a checkpoint is on its way to the mirror.
 func (c *catchupTest) arriving() {
-	c.t.Helper()
-	c.eventually("a transfer", func() bool { return c.brokers[c.away].cluster.Transfers().Receiving(1) })
+	c.T.Helper()
+	c.Eventually("a transfer", func() bool { return c.Brokers[c.away].Cluster().Transfers().Receiving(1) })
 }
 
 // installed waits until the mirror's log has a checkpoint beyond the missed index.
 func (c *catchupTest) installed(missed uint64) {
-	c.t.Helper()
-	c.eventually("a checkpoint", func() bool { return c.brokers[c.away].log.Floor(1).Index > missed })
-}
-
-// lead makes the mirror the leader.
-func (c *catchupTest) lead() {
-	c.t.Helper()
-	c.eventually("the mirror to lead", func() bool {
-		leader := c.testCluster.leader(1)
-		if leader == c.away {
-			return true
-		}
-		b := c.brokers[leader]
-		b.servers.Get(1).OnLoop(func() { _ = b.cluster.TransferLeader(1, c.away) }) // Refused while another transfer is in progress.
-		return false
-	})
+	c.T.Helper()
+	c.Eventually("a checkpoint", func() bool { return c.Brokers[c.away].Log().Floor(1).Index > missed })
 }
 
 // serve makes the mirror the leader and checks that it delivers all waiting messages.
 func (c *catchupTest) serve() {
-	c.t.Helper()
-	c.lead()
+	c.T.Helper()
+	c.Transfer(bt.FirstGroup, c.away)
 	channel, hangUp := c.channel(c.away)
 	defer hangUp()
 	deliveries, err := channel.Consume("waiting", "", true, false, false, false, nil)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	for i, body := range c.waiting {
 		if d, ok := <-deliveries; !ok || !bytes.Equal(d.Body, body) {
-			c.t.Fatalf("message %d is %.30q (%v), want %.30q", i, d.Body, ok, body)
+			c.T.Fatalf(bt.BrokenPromise+"message %d is %.30q (%v), want %.30q", i, d.Body, ok, body)
 		}
 	}
 }
 
 func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
+	t.Parallel()
 	c := newCatchupTest(t)
 	missed := c.last()
-	c.stop(c.away)
+	c.Stop(c.away)
 	c.pass(missed)
-	c.start(c.away)
+	c.Start(c.away)
 	c.installed(missed)
 	c.wait(30, 100)
 	for _, name := range []string{c.leader, c.third} { // The mirror takes over from each of the other two.
-		c.stop(name)
-		c.lead()
-		c.start(name)
+		c.Stop(name)
+		c.Transfer(bt.FirstGroup, c.away)
+		c.Start(name)
 	}
-	c.stop(c.away) // The checkpoint survives a restart.
-	c.start(c.away)
+	c.Stop(c.away) // The checkpoint survives a restart.
+	c.Start(c.away)
 	c.serve()
 }
 
 func TestAMirrorCatchesUpThoughTheLeaderIsLostMeanwhile(t *testing.T) {
+	t.Parallel()
 	c := newCatchupTest(t)
 	missed := c.miss()
 	c.arriving()
 	c.cut(c.leader)
-	c.eventually("another leader", func() bool { return c.testCluster.leader(1, c.leader) == c.third })
+	c.Eventually("another leader", func() bool { return c.Leader(1, c.leader) == c.third })
 	c.installed(missed)
-	c.stop(c.leader)
-	c.start(c.leader)
+	c.Stop(c.leader)
+	c.Start(c.leader)
 	c.applied(1, c.third, c.away)
 	c.serve()
 }
 
 func TestAMirrorThatStopsWhileItCatchesUpBeginsAnew(t *testing.T) {
+	t.Parallel()
 	c := newCatchupTest(t)
 	missed := c.miss()
 	c.arriving()
-	c.stop(c.away)
-	c.start(c.away)
+	c.Stop(c.away)
+	c.Start(c.away)
 	c.installed(missed)
 	c.serve()
 }

@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"bytes"
@@ -9,12 +9,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
-
-	amqp091 "github.com/rabbitmq/amqp091-go"
-
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -53,9 +55,9 @@ func (w deleteWatcher) Apply(term, index uint64, payload []byte) error {
 	return err
 }
 
-func watchDeletes(t *testing.T, b *Broker, before func(), after func(messages uint64)) {
+func watchDeletes(t *testing.T, b *broker.Broker, before func(), after func(messages uint64)) {
 	t.Helper()
-	for _, g := range b.groups.All() {
+	for _, g := range b.Groups().All() {
 		watch := func() error {
 			var state bytes.Buffer
 			if err := g.State().Checkpoint(&state); err != nil {
@@ -66,7 +68,7 @@ func watchDeletes(t *testing.T, b *Broker, before func(), after func(messages ui
 			return err
 		}
 		failed, err := raftgroup.Ask(t.Context(), g.Loop(), watch)
-		must(t, errors.Join(failed, err))
+		bt.Must(t, errors.Join(failed, err))
 	}
 }
 
@@ -82,36 +84,37 @@ func refused(t *testing.T, err error, code int) bool {
 
 // besideDeletes runs rounds with a new queue each, on a single broker and on a cluster. Two clients
 // act concurrently; in the cluster they use different brokers.
-func besideDeletes(t *testing.T, round func(t *testing.T, leader *Broker, name string, one, other deadLetterClient)) {
-	play := func(t *testing.T, leader, b1, b2 *Broker) {
-		one, other := dial(t, b1.AMQPAddr().String()), dial(t, b2.AMQPAddr().String())
+func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker, name string, one, other bt.Client)) {
+	play := func(t *testing.T, leader, b1, b2 *broker.Broker) {
+		one, other := bt.Dial(t, b1.AMQPAddr().String()), bt.Dial(t, b2.AMQPAddr().String())
 		for i := range 100 {
-			c1, c2 := deadLetterClient{openChannel(t, one), t}, deadLetterClient{openChannel(t, other), t}
+			c1, c2 := bt.Client{Channel: bt.OpenChannel(t, one), T: t}, bt.Client{Channel: bt.OpenChannel(t, other), T: t}
 			name := fmt.Sprint("q", i)
-			c1.declare(name, nil)
+			c1.Declare(name, nil)
 			round(t, leader, name, c1, c2)
 			c1.Close()
 			c2.Close()
 		}
 	}
 	t.Run("one broker", func(t *testing.T) {
-		b := deadLetterBroker(t, t.TempDir())
+		b := bt.StartIn(t, t.TempDir())
 		play(t, b, b, b)
 	})
 	t.Run("a cluster", func(t *testing.T) {
 		cluster := startCluster(t, 3)
-		leader := cluster.leader(firstGroup)
-		mirrors := cluster.others(leader)
-		play(t, cluster.brokers[leader], cluster.brokers[mirrors[0]], cluster.brokers[mirrors[1]])
+		leader := cluster.PreferredLeader(bt.FirstGroup)
+		mirrors := cluster.Others(leader)
+		play(t, cluster.Brokers[leader], cluster.Brokers[mirrors[0]], cluster.Brokers[mirrors[1]])
 	})
 }
 
 // Regression: the if-empty check ran before the deletion. Messages published in between were
 // confirmed, and then deleted with the queue.
 func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
+	t.Parallel()
 	var taken atomic.Uint64
-	var watched *Broker
-	besideDeletes(t, func(t *testing.T, leader *Broker, name string, publisher, deleter deadLetterClient) {
+	var watched *broker.Broker
+	besideDeletes(t, func(t *testing.T, leader *broker.Broker, name string, publisher, deleter bt.Client) {
 		if watched != leader {
 			watchDeletes(t, leader, func() {}, func(messages uint64) { taken.Add(messages) })
 			watched = leader
@@ -119,15 +122,15 @@ func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
 		before := taken.Load()
 		var deleted error
 		var both sync.WaitGroup
-		both.Go(func() { publisher.confirmed(name, texts("1 2 3 4")...) })
+		both.Go(func() { publisher.PublishConfirmed(name, bt.Texts("1 2 3 4")...) })
 		both.Go(func() { _, deleted = deleter.QueueDelete(name, false, true, false) })
 		both.Wait()
 		if refused(t, deleted, amqp091.PreconditionFailed) {
-			if n := publisher.messages(name); n != 4 {
-				t.Errorf("%s was not deleted, and has %d of 4 messages", name, n)
+			if n := publisher.Messages(name); n != 4 {
+				t.Errorf(bt.BrokenPromise+"%s was not deleted, and has %d of 4 messages", name, n)
 			}
 		} else if n := taken.Load() - before; n > 0 {
-			t.Errorf("%s was deleted with %d messages", name, n)
+			t.Errorf(bt.BrokenPromise+"%s was deleted with %d messages", name, n)
 		}
 	})
 }
@@ -135,13 +138,14 @@ func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
 // Regression: the if-unused check ran before the deletion. A client that got consume-ok in between
 // lost its queue and the messages in it.
 func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
-	besideDeletes(t, func(t *testing.T, _ *Broker, name string, consumer, deleter deadLetterClient) {
+	t.Parallel()
+	besideDeletes(t, func(t *testing.T, _ *broker.Broker, name string, consumer, deleter bt.Client) {
 		var consumed, deleted error
 		var deliveries <-chan amqp091.Delivery
 		var both sync.WaitGroup
 		both.Go(func() {
 			if deliveries, consumed = consumer.Consume(name, "", true, false, false, false, nil); consumed == nil {
-				consumer.confirmed(name, texts("mine")...)
+				consumer.PublishConfirmed(name, bt.Texts("mine")...)
 			}
 		})
 		both.Go(func() { _, deleted = deleter.QueueDelete(name, true, false, false) })
@@ -151,8 +155,8 @@ func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
 			t.Fatalf("%s: consume: %v, delete: %v; want exactly one to succeed", name, consumed, deleted)
 		}
 		if used {
-			if d := next(t, deliveries); string(d.Body) != "mine" {
-				t.Errorf("%s: got %q, want mine", name, d.Body)
+			if d := bt.Next(t, deliveries); string(d.Body) != "mine" {
+				t.Errorf(bt.BrokenPromise+"%s: got %q, want mine", name, d.Body)
 			}
 		}
 	})
@@ -161,48 +165,116 @@ func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
 // Regression: a queue stayed registered if its client disconnected during the deletion. Publishes
 // to it were confirmed and dropped until the next sweep.
 func TestADeletionWhoseClientIsGoneIsFinished(t *testing.T) {
-	b := deadLetterBroker(t, t.TempDir())
-	deadLetterChannel(t, b).declare("q", nil)
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	bt.NewClient(t, b).Declare("q", nil)
 	ctx, leave := context.WithCancel(t.Context())
 	left := make(chan struct{})
 	watchDeletes(t, b, func() { leave(); <-left }, func(uint64) {})
-	if _, err := b.metadata.DeleteQueue(ctx, b.metadata.Queue("/", "q"), false, false); !errors.Is(err, context.Canceled) {
+	if _, err := b.Metadata().DeleteQueue(ctx, b.Metadata().Queue("/", "q"), false, false); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 	close(left)
-	until(t, "it is registered no more", func() bool { return b.metadata.Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "it is registered no more", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }
 
 // Regression: cancelling an auto-delete queue's last consumer waited for the queue's dead letters
 // without a time limit.
 func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
-	b := memoryBroker(t, 1)
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
-	c := openChannelRaw(t, address)
-	c.declare("dead", durableQueue)
-	c.declare("q", func(m *amqp.QueueDeclare) {
+	c := bt.OpenChannelRaw(t, address)
+	c.Declare("dead", bt.DurableQueue)
+	c.Declare("q", func(m *amqp.QueueDeclare) {
 		m.Exclusive, m.AutoDelete = false, true
 		m.Arguments = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 	})
-	w := b.gateways.Get(b.metadata.Queue("/", "dead").Group)
+	w := b.Gateways().Get(b.Metadata().Queue("/", "dead").Group)
 	there := w.Connect
 	connect := func(way func(string) func(*gateway.Message) bool) {
 		w.Configure(func(c *gateway.Config) { c.Connect = way })
-		w.LinkBroken(b.config.Name)
+		w.LinkBroken(b.Config().Name)
 	}
 	connect(func(string) func(*gateway.Message) bool { return nil })
-	call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "last"})
-	c.publish("", "q", "dies")
-	d, _ := c.delivery()
-	c.send(1, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
-	call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "last"})
-	if b.metadata.Queue("/", "q") == nil {
+	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "last"})
+	c.Publish("", "q", "dies")
+	d, _ := c.Delivery()
+	c.Send(1, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
+	bt.Call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "last"})
+	if b.Metadata().Queue("/", "q") == nil {
 		t.Error("the queue is deleted before its dead letters have reached their target")
 	}
 	connect(there)
-	w.LinkRestored(b.config.Name)
-	until(t, "the queue is deleted", func() bool { return b.metadata.Queue("/", "q") == nil })
-	if _, _, body := c.get("dead"); body != "dies" {
-		t.Errorf("the dead letter is %q, want dies", body)
+	w.LinkRestored(b.Config().Name)
+	bt.Within(t, 2*bt.Timeout, "the queue is deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	if _, _, body := c.Get("dead"); body != "dies" {
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want dies", body)
+	}
+}
+
+// A leader deletes a queue from its group but fails to unregister it. The next leader or the next
+// declare finishes the deletion.
+func TestADeletionIsFinished(t *testing.T) {
+	t.Parallel()
+	cluster := startCluster(t, 3)
+	leader := cluster.PreferredLeader(bt.FirstGroup)
+	mirrors := cluster.Others(leader)
+	b := cluster.Brokers[mirrors[0]]
+	c := bt.NewClient(t, b)
+	remove := func(name string) {
+		t.Helper()
+		c.Declare(name, bt.ExpiresAfter(60000))
+		q := b.Metadata().Queue("/", name)
+		_, err := b.Gateways().Get(q.Group).SubmitAndWait(t.Context(), queue.AppendDelete(raftgroup.TakeOps(), q.ID, false))
+		bt.Must(t, err)
+	}
+	remove("declared")
+	c.Declare("declared", bt.ExpiresAfter(60000))
+	c.PublishConfirmed("declared", bt.Texts("there")...)
+	c.ExpectQueue("declared", "there")
+	remove("looked at")
+	if _, err := c.QueueDeclarePassive("looked at", true, false, false, false, nil); err == nil {
+		t.Error("a passive declare found the deleted queue")
+	}
+	c = bt.NewClient(t, b)
+	remove("inherited")
+	cluster.cut(leader)
+	cluster.Leader(bt.FirstGroup, leader)
+	bt.AwaitDeleted(t, b, "inherited")
+}
+
+// A group's leader that can't reach the topology's leader doesn't know the newest queues. They may
+// be registered and hold confirmed messages, so it must not remove them.
+func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	g, ctx := b.Groups().Get(1), t.Context()
+	const stray = entry.QueueID(7)
+	if _, err := b.Gateways().Get(g.ID()).SubmitAndWait(ctx, queue.AppendCreate(raftgroup.TakeOps(), stray, queue.Settings{})); err != nil {
+		t.Fatal(err)
+	}
+	there := func() bool {
+		is, _ := raftgroup.Ask(t.Context(), g.Loop(), func() bool { _, there := g.State().Queue(stray); return there })
+		return is
+	}
+	w, name := b.Gateways().Get(entry.Topology), b.Config().Name
+	way := w.Connect
+	set := func(port func(string) func(*gateway.Message) bool) {
+		w.Configure(func(c *gateway.Config) { c.Connect = port })
+	}
+	set(func(string) func(*gateway.Message) bool { return nil })
+	w.LinkBroken(name)
+	soon, cancel := context.WithCancel(ctx)
+	cancel()
+	unregistered := map[entry.QueueID]bool{stray: true}
+	left, err := b.Metadata().Reconcile(soon, g, unregistered)
+	if err == nil || !left[stray] || !there() {
+		t.Errorf("Reconcile returned %v, left %v, queue exists: %v; want an error and the queue kept", err, left, there())
+	}
+	set(way)
+	w.LinkRestored(name)
+	if _, err := b.Metadata().Reconcile(ctx, g, unregistered); err != nil || there() {
+		t.Errorf("Reconcile returned %v, queue exists: %v; want the queue removed", err, there())
 	}
 }

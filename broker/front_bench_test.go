@@ -1,8 +1,10 @@
-package broker
+package broker_test
 
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
@@ -10,16 +12,16 @@ import (
 // with confirms, and another consumes and acks. It uses 1 KiB bodies, windows of 500 and an
 // in-memory group. The time includes the clients.
 func BenchmarkFront(b *testing.B) {
-	_, address := serveFront(b, memoryBroker(b, 1))
+	_, address := serveFront(b, broker.StartInMemory(b, 1))
 	const window = 500
-	p, c := openChannelRaw(b, address), openChannelRaw(b, address)
-	for _, client := range []*rawClient{p, c} {
-		client.socket.patience = 0
+	p, c := bt.OpenChannelRaw(b, address), bt.OpenChannelRaw(b, address)
+	for _, client := range []*bt.Raw{p, c} {
+		client.Socket.Timeout = 0
 	}
-	p.declare("q", durableQueue)
-	call[*amqp.ConfirmSelectOk](p, &amqp.ConfirmSelect{})
-	call[*amqp.BasicQosOk](c, &amqp.BasicQos{PrefetchCount: window})
-	call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q"})
+	p.Declare("q", bt.DurableQueue)
+	bt.Call[*amqp.ConfirmSelectOk](p, &amqp.ConfirmSelect{})
+	bt.Call[*amqp.BasicQosOk](c, &amqp.BasicQos{PrefetchCount: window})
+	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q"})
 	message := amqp.AppendPublish(nil, 1, nil, []byte("q"), false)
 	message = amqp.AppendContent(message, 1, 131072, []byte{0x10, 0, 2}, make([]byte, 1024))
 	b.SetBytes(1024)
@@ -37,8 +39,8 @@ func BenchmarkFront(b *testing.B) {
 			batch = append(batch, message...)
 			sent++
 		}
-		p.write(batch)
-		f := p.frame()
+		p.Write(batch)
+		f := p.Frame()
 		for {
 			var v amqp.BasicAck
 			if err := v.Parse(f.Payload[4:]); err != nil {
@@ -46,31 +48,31 @@ func BenchmarkFront(b *testing.B) {
 				return
 			}
 			confirmed = max(confirmed, int(v.DeliveryTag))
-			if !p.reader.Buffered() {
+			if !p.Reader.Buffered() {
 				break
 			}
-			f = p.frame()
+			f = p.Frame()
 		}
 	}
 	<-consumed
 }
 
 // consumeBench acks n deliveries one by one.
-func consumeBench(c *rawClient, n int) {
+func consumeBench(c *bt.Raw, n int) {
 	var acks []byte
 	for tag := uint64(0); tag < uint64(n); {
-		f, err := c.reader.Next()
+		f, err := c.Reader.Next()
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 			return
 		}
 		if f.Type == amqp.FrameBody {
 			tag++
 			acks = amqp.AppendAck(acks, 1, tag, false)
 		}
-		if !c.reader.Buffered() {
-			if _, err := c.socket.Write(acks); err != nil {
-				c.t.Error(err)
+		if !c.Reader.Buffered() {
+			if _, err := c.Socket.Write(acks); err != nil {
+				c.T.Error(err)
 				return
 			}
 			acks = acks[:0]

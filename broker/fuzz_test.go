@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"context"
@@ -8,14 +8,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
 // pipeEnd is an end of a net.Pipe with a loopback address, which the user guest requires.
 type pipeEnd struct{ net.Conn }
 
-func (pipeEnd) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
+func (pipeEnd) LocalAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
+
 func (pipeEnd) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50000} }
 
 // opening returns the bytes that open a connection and channel 1.
@@ -36,7 +39,7 @@ func opening() []byte {
 func wrapped(input []byte) (out []byte) {
 	for len(input) > 2 {
 		kind, n := 1+input[0]%3, min(int(input[1]), len(input)-2)
-		out = append(out, rawFrame(kind, 1, input[2:2+n], amqp.FrameEnd)...)
+		out = append(out, bt.RawFrame(kind, 1, input[2:2+n], amqp.FrameEnd)...)
 		input = input[2+n:]
 	}
 	return out
@@ -46,8 +49,8 @@ func wrapped(input []byte) (out []byte) {
 // wrapped in frames). The connection must end when the client leaves, and the next client must be
 // served.
 func FuzzConnection(f *testing.F) {
-	b := memoryBroker(f, 2)
-	server := amqpserver.New(b.metadata, testFrontConfig(b))
+	b := broker.StartInMemory(f, 2)
+	server := amqpserver.New(b.Metadata(), testFrontConfig(b))
 	frames := func(methods ...amqp.Method) (out []byte) {
 		for _, m := range methods {
 			out = amqp.AppendMethod(out, 1, m)
@@ -90,12 +93,12 @@ func FuzzConnection(f *testing.F) {
 		case 2:
 			input = append(opening(), wrapped(input)...)
 		}
-		here.SetWriteDeadline(time.Now().Add(patience))
+		here.SetWriteDeadline(time.Now().Add(bt.Timeout))
 		here.Write(input)
 		here.Close()
 		select {
 		case <-served:
-		case <-time.After(patience):
+		case <-time.After(bt.Timeout):
 			t.Fatal("the connection does not end")
 		}
 		reading.Wait()

@@ -1,79 +1,24 @@
-package broker
+package broker_test
 
 import (
 	"context"
-	"io"
-	"log/slog"
-	"net"
 	"os"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
-	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/management"
-	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// memoryBroker returns a broker with in-memory groups, for testing connections without a log. Only
-// the consensus is stubbed.
-func memoryBroker(t testing.TB, groups int) *Broker {
-	t.Helper()
-	var out io.Writer = io.Discard
-	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
-		out = os.Stderr
-	}
-	b := &Broker{
-		config: Config{Groups: groups}.withDefaults(), session: 1, boot: 1,
-		counters:      &queuegroup.Counters{},
-		failedChannel: make(chan struct{}), failed: make(chan error, 1),
-		logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})),
-	}
-	b.context, b.cancel = context.WithCancel(context.Background())
-	b.openBodies()
-	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
-	b.openGateways(b.layout.Members())
-	b.makeTopology(b.loopConfig(entry.Volatile, "topology"), topology.New())
-	b.metadata.Loop().SetConsensus(raftgroup.NewMemoryLog())
-	b.metadata.Join(nil, raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{Logger: b.logger}), nil)
-	b.metadata.OnDeleted = func(_, _ []string) {} // The broker has no AMQP server.
-	b.metadata.OnMembers = func(*topology.Members) {}
-	b.deadLetters.TopologyReady()
-	b.background.Go(func() { b.deadLetters.Run(b.context) })
-	b.openMemoryGroup(b.layout.VolatileGroup(b.config.Name), b.loopConfig(entry.Volatile, "volatile"))
-	for id := range groups {
-		b.openMemoryGroup(entry.GroupID(id+1), b.loopConfig(entry.Volatile, "queues"))
-	}
-	go b.metadata.Loop().Run()
-	for _, g := range b.groups.All() {
-		go g.Loop().Run()
-	}
-	for _, w := range b.gateways.All() {
-		if err := w.AwaitLeader(b.context); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Cleanup(func() {
-		b.cancel()
-		b.background.Wait()
-		for _, g := range b.groups.All() {
-			g.Loop().Stop()
-		}
-		b.metadata.Loop().Stop()
-		for _, w := range b.gateways.All() {
-			w.Stop(raftgroup.ErrStopping)
-		}
-	})
-	return b
-}
+func TestMain(m *testing.M) { os.Exit(bt.Run(m)) }
 
 // testFrontConfig returns the AMQP server configuration that most tests use.
-func testFrontConfig(b *Broker) amqpserver.Config {
-	c := b.amqpConfig()
+func testFrontConfig(b *broker.Broker) amqpserver.Config {
+	c := b.AMQPConfig()
 	c.Name, c.Version, c.Copies = "test", "0", 1
 	c.MaxMessageSize, c.ChannelMax, c.FrameMax, c.Heartbeat = 16<<20, 2047, 131072, time.Minute
 	c.Slots = 1     // With one slot, a goroutine that waits without releasing it blocks all others.
@@ -83,20 +28,20 @@ func testFrontConfig(b *Broker) amqpserver.Config {
 
 // serveFront starts an AMQP server for the broker on a free port, and returns the server and its
 // address.
-func serveFront(t testing.TB, b *Broker, change ...func(*amqpserver.Config)) (*amqpserver.Server, string) {
+func serveFront(t testing.TB, b *broker.Broker, change ...func(*amqpserver.Config)) (*amqpserver.Server, string) {
 	t.Helper()
 	config := testFrontConfig(b)
 	for _, f := range change {
 		f(&config)
 	}
-	return serveMetadata(t, b.metadata, config)
+	return serveMetadata(t, b.Metadata(), config)
 }
 
 // serveMetadata is like serveFront, but lets the test replace the metadata and the configuration.
 func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config) (*amqpserver.Server, string) {
 	t.Helper()
 	f := amqpserver.New(m, config)
-	l := listenLoopback(t)
+	l := bt.ListenLoopback(t)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(l) }()
 	t.Cleanup(func() {
@@ -108,15 +53,6 @@ func serveMetadata(t testing.TB, m amqpserver.Metadata, config amqpserver.Config
 		}
 	})
 	return f, l.Addr().String()
-}
-
-func listenLoopback(t testing.TB) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
 }
 
 type groupID = entry.GroupID
@@ -150,12 +86,4 @@ type refusingOver struct{ amqpserver.Group }
 
 func (refusingOver) Submit(sub *raftgroup.Submission) {
 	go sub.Complete(raftgroup.Outcome{Err: raftgroup.ErrStopping})
-}
-
-// sourceOf returns an HTTP API source for a broker, however that was started.
-func sourceOf(b *Broker) *management.Source {
-	s := management.New(b.managementConfig())
-	s.Open(b.components())
-	s.Serve(b.server)
-	return s
 }

@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -20,29 +22,30 @@ import (
 // Regression: if clients left while the majority was away for longer than --publish-timeout, their
 // in-memory queues stayed until the broker restarted.
 func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
+	t.Parallel()
 	const timeout = 200 * time.Millisecond
-	c := startCluster(t, 3, func(c *Config) { c.PublishTimeout = timeout })
-	owner, consumer := openChannelRaw(t, c.address("b1")), openChannelRaw(t, c.address("b1"))
-	owner.declare("exclusive", func(m *amqp.QueueDeclare) { m.Exclusive = true })
-	consumer.declare("auto-delete", func(m *amqp.QueueDeclare) { m.Exclusive, m.AutoDelete = false, true })
-	call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "auto-delete"})
-	c.stop("b2", "b3")
-	c.eventually("the last broker to lead no more", func() bool { // Otherwise its proposals would commit later.
-		loop := c.brokers["b1"].metadata.Loop()
+	c := startCluster(t, 3, func(c *broker.Config) { c.PublishTimeout = timeout })
+	owner, consumer := bt.OpenChannelRaw(t, c.Address("b1")), bt.OpenChannelRaw(t, c.Address("b1"))
+	owner.Declare("exclusive", func(m *amqp.QueueDeclare) { m.Exclusive = true })
+	consumer.Declare("auto-delete", func(m *amqp.QueueDeclare) { m.Exclusive, m.AutoDelete = false, true })
+	bt.Call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "auto-delete"})
+	c.Stop("b2", "b3")
+	c.Eventually("the last broker to lead no more", func() bool { // Otherwise its proposals would commit later.
+		loop := c.Brokers["b1"].Metadata().Loop()
 		leads, err := raftgroup.Ask(t.Context(), loop, func() bool { return loop.Term() != 0 })
 		return err == nil && !leads
 	})
-	owner.socket.Close()
-	consumer.socket.Close()
-	c.eventually("the queue to be unlocked", func() bool {
-		_, err := openChannel(t, dial(t, c.address("b1"))).QueueDeclare("exclusive", false, false, true, false, nil)
+	owner.Socket.Close()
+	consumer.Socket.Close()
+	c.Eventually("the queue to be unlocked", func() bool {
+		_, err := bt.OpenChannel(t, bt.Dial(t, c.Address("b1"))).QueueDeclare("exclusive", false, false, true, false, nil)
 		refusal, ok := errors.AsType[*amqp091.Error](err)
 		return ok && refusal.Code == amqp091.InternalError
 	})
 	<-time.After(10 * timeout)
-	c.start("b2", "b3")
-	c.eventually("the queues to go", func() bool {
-		metadata := c.brokers["b2"].metadata
+	c.Start("b2", "b3")
+	c.Eventually("the queues to go", func() bool {
+		metadata := c.Brokers["b2"].Metadata()
 		return metadata.Queue("/", "exclusive") == nil && metadata.Queue("/", "auto-delete") == nil
 	})
 }
@@ -59,14 +62,15 @@ type frontStore interface {
 // Regression: a client's delete failed because its broker was cut off. Hours later the queue was
 // deleted anyway, with all messages confirmed since.
 func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
-	b := memoryBroker(t, 1)
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
-	c := openChannelRaw(t, address)
-	c.declare("q", durableQueue)
-	c.publish("", "q", "kept")
-	m, q, front := b.metadata, b.metadata.Queue("/", "q"), frontStore(b.metadata)
-	until(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
-	reachAll := cutOffFromLeaders(b, b.gateways.Keys()...)
+	c := bt.OpenChannelRaw(t, address)
+	c.Declare("q", bt.DurableQueue)
+	c.Publish("", "q", "kept")
+	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
+	bt.Eventually(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
+	reachAll := cutOffFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
 	change := func(ops []byte) error {
@@ -88,25 +92,25 @@ func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 	}
 	version := front.Version()
 	reachAll()
-	must(t, m.Learn(t.Context()))
+	bt.Must(t, m.Learn(t.Context()))
 	if n, _, err := front.QueueCounts(t.Context(), q); n != 1 || err != nil || front.Version() != version {
-		t.Errorf("the queue has %d messages, %v; the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
+		t.Errorf(bt.BrokenPromise+"the queue has %d messages, %v; the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
 	}
 }
 
 // cutOffFromLeaders disconnects a broker's gateways from the groups' leaders until reach is called.
-func cutOffFromLeaders(b *Broker, groups ...entry.GroupID) (reach func()) {
+func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func()) {
 	ways := make(map[*gateway.Client]func(string) func(*gateway.Message) bool)
 	for _, g := range groups {
-		w := b.gateways.Get(g)
+		w := b.Gateways().Get(g)
 		ways[w] = w.Connect
 		w.Configure(func(c *gateway.Config) { c.Connect = func(string) func(*gateway.Message) bool { return nil } })
-		w.LinkBroken(b.config.Name)
+		w.LinkBroken(b.Config().Name)
 	}
 	return func() {
 		for w, way := range ways {
 			w.Configure(func(c *gateway.Config) { c.Connect = way })
-			w.LinkRestored(b.config.Name)
+			w.LinkRestored(b.Config().Name)
 		}
 	}
 }
@@ -115,12 +119,13 @@ func cutOffFromLeaders(b *Broker, groups ...entry.GroupID) (reach func()) {
 // registered, so another broker recreated it, and clients filled it. Then the first broker came
 // back and unregistered it.
 func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
-	b := memoryBroker(t, 1)
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
-	c := openChannelRaw(t, address)
-	c.declare("made again", durableQueue)
-	c.declare("gone", durableQueue)
-	m, front := b.metadata, frontStore(b.metadata)
+	c := bt.OpenChannelRaw(t, address)
+	c.Declare("made again", bt.DurableQueue)
+	c.Declare("gone", bt.DurableQueue)
+	m, front := b.Metadata(), frontStore(b.Metadata())
 	again, gone := m.Queue("/", "made again"), m.Queue("/", "gone")
 	reach := cutOffFromLeaders(b, entry.Topology)
 	for _, q := range []*topology.Queue{again, gone} {
@@ -133,26 +138,27 @@ func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 			t.Errorf("counting %s returned %v, want ErrNoQueue", q.Name, err)
 		}
 	}
-	_, err := b.gateways.Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
-	must(t, err)
-	c.publish("", "made again", "kept")
-	until(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
+	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
+	bt.Must(t, err)
+	c.Publish("", "made again", "kept")
+	bt.Eventually(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
 	reach()
-	until(t, "the other queue is registered no more", func() bool { return m.Queue("/", "gone") == nil })
+	bt.Within(t, 2*bt.Timeout, "the other queue is registered no more", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {
-		t.Error("the queue is gone with its message")
+		t.Error(bt.BrokenPromise + "the queue is gone with its message")
 	}
 }
 
 // Regression: each client that reconnected and tried to declare its queue added another pending
 // removal to the gateway.
 func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
-	b := memoryBroker(t, 1)
-	m, front := b.metadata, frontStore(b.metadata)
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	m, front := b.Metadata(), frontStore(b.Metadata())
 	q, _, err := m.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
-	must(t, err)
-	_, err = b.gateways.Get(q.Group).Delete(t.Context(), q.ID, false, false)
-	must(t, err)
+	bt.Must(t, err)
+	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
+	bt.Must(t, err)
 	reach := cutOffFromLeaders(b, entry.Topology)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -161,20 +167,21 @@ func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
 		_, _ = m.DeleteQueue(told, q, false, false)
 		_ = front.DeleteOwned(told, fmt.Sprint(i))
 	}
-	if submissions, _ := b.gateways.Get(entry.Topology).Pending(); submissions > 1 {
+	if submissions, _ := b.Gateways().Get(entry.Topology).Pending(); submissions > 1 {
 		t.Errorf("%d submissions are pending, want at most 1", submissions)
 	}
 	reach()
-	until(t, "the queue is registered no more", func() bool { return m.Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "the queue is registered no more", func() bool { return m.Queue("/", "q") == nil })
 }
 
 // Regression: a broker that was cut off right after deleting a queue left it registered for a
 // minute. Publishes were confirmed and dropped.
 func TestTheLeaderFinishesTheDeletionOfABrokerThatIsCutOff(t *testing.T) {
-	b := memoryBroker(t, 1)
-	q, _, err := b.metadata.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
-	must(t, err)
-	_, err = b.gateways.Get(q.Group).Delete(t.Context(), q.ID, false, false)
-	must(t, err)
-	until(t, "the queue is registered no more", func() bool { return b.metadata.Queue("/", "q") == nil })
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})
+	bt.Must(t, err)
+	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
+	bt.Must(t, err)
+	bt.Within(t, 2*bt.Timeout, "the queue is registered no more", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }

@@ -1,76 +1,79 @@
-package broker
+package broker_test
 
 import (
 	"fmt"
 	"testing"
 
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
 // Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. A publish to
 // both that queue and a durable one was nacked.
 func TestNobodyWaitsForTheQueuesOfAKilledBroker(t *testing.T) {
+	t.Parallel()
 	for _, victim := range []string{"b1", "b2"} {
 		t.Run(victim, func(t *testing.T) {
+			t.Parallel()
 			c := startCluster(t, 3)
-			there := openChannelRaw(t, c.address(victim))
+			there := bt.OpenChannelRaw(t, c.Address(victim))
 			shared := func(m *amqp.QueueDeclare) { m.Exclusive = false }
 			missing := func(queue string) string { return fmt.Sprintf("NOT_FOUND - no queue '%s' in vhost '/'", queue) }
-			notFound := func(queue string) func(*rawClient) {
-				return func(client *rawClient) { client.channelError(404, missing(queue)) }
+			notFound := func(queue string) func(*bt.Raw) {
+				return func(client *bt.Raw) { client.ExpectChannelError(404, missing(queue)) }
 			}
 			asked := []struct {
 				queue  string
 				ask    amqp.Method
-				expect func(*rawClient)
+				expect func(*bt.Raw)
 			}{
 				{"consumed", &amqp.BasicConsume{Queue: "consumed"}, notFound("consumed")},
 				{"got", &amqp.BasicGet{Queue: "got"}, notFound("got")},
 				{"purged", &amqp.QueuePurge{Queue: "purged"}, notFound("purged")},
 				{"looked for", &amqp.QueueDeclare{Queue: "looked for", Passive: true}, notFound("looked for")},
-				{"deleted", &amqp.QueueDelete{Queue: "deleted"}, func(client *rawClient) { receive[*amqp.QueueDeleteOk](client, 1) }},
-				{"declared", &amqp.QueueDeclare{Queue: "declared"}, func(client *rawClient) {
-					if ok := receive[*amqp.QueueDeclareOk](client, 1); ok.MessageCount != 0 {
+				{"deleted", &amqp.QueueDelete{Queue: "deleted"}, func(client *bt.Raw) { bt.Receive[*amqp.QueueDeleteOk](client, 1) }},
+				{"declared", &amqp.QueueDeclare{Queue: "declared"}, func(client *bt.Raw) {
+					if ok := bt.Receive[*amqp.QueueDeclareOk](client, 1); ok.MessageCount != 0 {
 						t.Errorf("a new queue has %d messages", ok.MessageCount)
 					}
 				}},
-				{"owned", &amqp.QueueDeclare{Queue: "owned", Exclusive: true}, func(client *rawClient) { receive[*amqp.QueueDeclareOk](client, 1) }},
+				{"owned", &amqp.QueueDeclare{Queue: "owned", Exclusive: true}, func(client *bt.Raw) { bt.Receive[*amqp.QueueDeclareOk](client, 1) }},
 			}
-			var clients []*rawClient
+			var clients []*bt.Raw
 			for _, a := range asked {
-				there.declare(a.queue, func(m *amqp.QueueDeclare) { m.Exclusive = a.queue == "owned" })
-				there.publish("", a.queue, "goes with it")
-				clients = append(clients, openChannelRaw(t, c.address("b3")))
+				there.Declare(a.queue, func(m *amqp.QueueDeclare) { m.Exclusive = a.queue == "owned" })
+				there.Publish("", a.queue, "goes with it")
+				clients = append(clients, bt.OpenChannelRaw(t, c.Address("b3")))
 			}
-			there.declare("watched", shared)
-			watcher, closing := openChannelRaw(t, c.address("b3")), openChannelRaw(t, c.address("b3"))
-			for _, client := range []*rawClient{watcher, closing} {
-				call[*amqp.BasicConsumeOk](client, &amqp.BasicConsume{Queue: "watched", ConsumerTag: "watcher"})
+			there.Declare("watched", shared)
+			watcher, closing := bt.OpenChannelRaw(t, c.Address("b3")), bt.OpenChannelRaw(t, c.Address("b3"))
+			for _, client := range []*bt.Raw{watcher, closing} {
+				bt.Call[*amqp.BasicConsumeOk](client, &amqp.BasicConsume{Queue: "watched", ConsumerTag: "watcher"})
 			}
-			publisher := openChannelRaw(t, c.address("b3"))
-			publisher.declare("keep", durableQueue)
+			publisher := bt.OpenChannelRaw(t, c.Address("b3"))
+			publisher.Declare("keep", bt.DurableQueue)
 			for _, queue := range []string{"keep", "watched"} {
-				call[*amqp.QueueBindOk](publisher, &amqp.QueueBind{Queue: queue, Exchange: "amq.fanout"})
+				bt.Call[*amqp.QueueBindOk](publisher, &amqp.QueueBind{Queue: queue, Exchange: "amq.fanout"})
 			}
-			call[*amqp.ConfirmSelectOk](publisher, &amqp.ConfirmSelect{})
+			bt.Call[*amqp.ConfirmSelectOk](publisher, &amqp.ConfirmSelect{})
 
 			c.cut(victim)
-			publisher.publish("amq.fanout", "", "kept")
-			closing.send(1, &amqp.ChannelClose{})
+			publisher.Publish("amq.fanout", "", "kept")
+			closing.Send(1, &amqp.ChannelClose{})
 			for i, a := range asked {
-				clients[i].send(1, a.ask)
+				clients[i].Send(1, a.ask)
 			}
-			publisher.acked(1)
-			receive[*amqp.ChannelCloseOk](closing, 1)
-			if m := receive[*amqp.BasicCancel](watcher, 1); m.ConsumerTag != "watcher" {
+			publisher.ExpectAck(1)
+			bt.Receive[*amqp.ChannelCloseOk](closing, 1)
+			if m := bt.Receive[*amqp.BasicCancel](watcher, 1); m.ConsumerTag != "watcher" {
 				t.Errorf("basic.cancel is %+v, want the tag watcher", m)
 			}
 			for i, a := range asked {
 				t.Log(a.queue)
 				a.expect(clients[i])
 			}
-			if _, _, body := publisher.get("keep"); body != "kept" {
-				t.Errorf("queue keep has %q, want kept", body)
+			if _, _, body := publisher.Get("keep"); body != "kept" {
+				t.Errorf(bt.BrokenPromise+"queue keep has %q, want kept", body)
 			}
 		})
 	}

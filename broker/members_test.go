@@ -1,75 +1,162 @@
-package broker
+package broker_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"net"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/log"
 )
 
-// A broker starts with more groups than the cluster has. Running brokers open the new groups at
-// once, and a stopped broker opens them when it comes back.
-func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
+func TestClientsAreToldTheClustersAddresses(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
-	groups := func(name string) int { return c.brokers[name].layout.Groups() }
-	c.eventually("the members", func() bool { return c.brokers["b2"].metadata.Members() != nil })
-	c.stop("b3")
-	c.stop("b1")
-	config := c.configs["b1"]
-	config.Groups = 4
-	c.configs["b1"] = config
-	c.start("b1")
-	c.eventually("the groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
-	p := confirming(t, c.address("b2"))
-	c.leader(firstGroup + 3) // New queues wait for it.
-	for n := range 8 {
-		p.declare(fmt.Sprint(n), durableQueue)
-		p.publish("", fmt.Sprint(n), "1")
-		p.acked(uint64(n) + 1)
+	told := func(name string) []string {
+		conn, err := amqp091.Dial("amqp://guest:guest@" + c.Address(name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		list, _ := conn.Properties["cluster_nodes"].([]any)
+		var urls []string
+		for _, u := range list {
+			urls = append(urls, fmt.Sprint(u))
+		}
+		return urls
 	}
-	c.start("b3")
-	b := c.brokers["b3"]
-	p = confirming(t, c.address("b3"))
-	used := make(map[entry.GroupID]bool)
-	for n := range 8 {
-		used[b.metadata.Queue("/", fmt.Sprint(n)).Group] = true
-		if got := p.drain(fmt.Sprint(n)); len(got) != 1 {
-			t.Errorf("queue %d has %q, want 1 message", n, got)
+	all := func(name string) func() bool {
+		return func() bool {
+			urls := told(name)
+			if len(urls) > 0 && urls[0] != "amqp://"+c.Address(name) {
+				t.Fatalf("%s lists %s first, want its own address", name, urls[0])
+			}
+			var want []string
+			for _, name := range c.Names {
+				want = append(want, "amqp://"+c.Address(name))
+			}
+			slices.Sort(urls)
+			return slices.Equal(urls, slices.Sorted(slices.Values(want)))
 		}
 	}
-	if groups("b3") != 4 || len(used) != 4 {
-		t.Errorf("%d groups, queues are in %v; want 4 groups, all used", groups("b3"), used)
+	for _, name := range c.Names {
+		c.Eventually("what "+name+" tells", all(name))
 	}
-	for id := range b.layout.QueueGroups() {
-		if b.groups.Get(id) == nil {
-			t.Errorf("the broker has not opened group %d", id)
-		}
+	// After a restart the broker listens on another port, and the old port is no longer advertised.
+	gone := c.Address("b3")
+	c.Stop("b3")
+	c.Eventually("b3 comes last", func() bool { return told("b1")[2] == "amqp://"+gone })
+	c.Start("b3")
+	for _, name := range c.Names {
+		c.Eventually("what "+name+" tells now", all(name))
 	}
+	// Loopback addresses are useless to a remote client.
+	if urls := c.Brokers["b1"].Cluster().ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
+		t.Errorf("a remote client gets the addresses %v, want none", urls)
+	}
+}
+
+// b2 is a founder and b3 has joined. Each changes its address while the other is stopped, so each
+// knows only the other's old address.
+func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 2)
+	c.Join("b3")
+	c.Eventually("b3 to vote, and b2's first address", func() bool {
+		return c.Brokers["b1"].Layout().Members().Member(3).State == topology.Active && len(c.Brokers["b1"].Layout().Members().Member(2).Announced) > 0
+	})
+	c.Stop("b2", "b3")
+	b2, b3 := c.Configs["b2"], c.Configs["b3"]
+	b2.Cluster = maps.Clone(b2.Cluster)
+	b2.Cluster["b2"] = bt.FreeAddress(t)
+	b3.Backbone = bt.FreeAddress(t)
+	c.Configs["b2"], c.Configs["b3"] = b2, b3
+	c.Start("b2", "b3")
+	for name, b := range c.Brokers {
+		c.Eventually(name+" to know the new addresses", func() bool {
+			return b.Cluster().Address("b2") == b2.Cluster["b2"] && b.Cluster().Address("b3") == b3.Backbone
+		})
+	}
+	c.Stop("b1")
+	c.Leader(entry.Topology)
 }
 
 // The cluster's stored members override a broker's flags.
 func TestTheClustersMembersComeBeforeTheFlags(t *testing.T) {
-	c := startCluster(t, 3)
-	c.eventually("the members", func() bool {
-		return !slices.ContainsFunc(c.names, func(name string) bool { return c.brokers[name].metadata.Members() == nil })
-	})
-	before := c.brokers["b3"].metadata.Members()
-	c.stop("b3") // The broker persists the members before it stops.
-	config := c.configs["b3"]
-	config.Copies, config.Cluster = 2, map[string]string{"b3": config.Cluster["b3"], "b1": config.Cluster["b1"], "b4": "127.0.0.1:1"}
-	c.configs["b3"] = config
-	c.start("b3")
-	b := c.brokers["b3"]
-	if names := b.layout.Names(); !slices.Equal(names, c.names) || b.layout.Copies() != 3 || b.config.Cluster["b2"] != c.configs["b2"].Cluster["b2"] {
-		t.Errorf("brokers %q at %v, %d copies; want the stored members and 3 copies", names, b.config.Cluster, b.layout.Copies())
+	t.Parallel()
+	c := startFormedCluster(t, 3)
+	before := c.Brokers["b3"].Metadata().Members()
+	c.Stop("b3") // The broker persists the members before it stops.
+	config := c.Configs["b3"]
+	config.Copies, config.Cluster = 2, map[string]string{"b3": config.Cluster["b3"], "b1": config.Cluster["b1"], "b4": bt.FreeAddress(t)}
+	c.Configs["b3"] = config
+	c.Start("b3")
+	b := c.Brokers["b3"]
+	if names := b.Layout().Names(); !slices.Equal(names, c.Names) || b.Layout().Copies() != 3 || b.Config().Cluster["b2"] != c.Configs["b2"].Cluster["b2"] {
+		t.Errorf("brokers %q at %v, %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Copies())
 	}
-	c.eventually("the members again", func() bool { m := b.metadata.Members(); return m != nil && m.Cluster == before.Cluster })
-	for i, m := range b.metadata.Members().Brokers {
-		if m.Number != uint64(i+1) || m.State != topology.Active || m.RaftID() != c.brokers[m.Name].layout.ID() || len(m.AMQP) == 0 {
+	c.Eventually("the members again", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
+	for i, m := range b.Metadata().Members().Brokers {
+		if m.Number != uint64(i+1) || m.State != topology.Active || m.RaftID() != c.Brokers[m.Name].Layout().ID() || len(m.AMQP) == 0 {
 			t.Errorf("the member is %+v, want it active, with its number, raft id and AMQP address", m)
 		}
 	}
-	c.leader(entry.Topology)
+	c.Leader(entry.Topology)
+}
+
+// Until others have joined there is only one copy, so no other broker could replace a damaged log.
+func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 1, bt.Standalone)
+	b := c.Brokers["b1"]
+	at := bt.FreeAddress(t)
+	c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: "of what was one broker"}, 200)
+	b.ReadFailed(fmt.Errorf("one message: %w", log.ErrDamaged))
+	if err := b.WhyFailed(); err != nil {
+		t.Errorf("the broker failed with %v, want it to keep running", err)
+	}
+	if copies := b.Layout().PresentCopies(); copies != 1 {
+		t.Errorf("ack quorums assume %d copies, want 1", copies)
+	}
+}
+
+func TestAnInterruptedRecoveryIsDoneAgain(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3)
+	p := bt.Confirming(t, c.Address("b1"))
+	p.Declare("q", bt.DurableQueue)
+	p.Publish("", "q", "1")
+	p.ExpectAcks(1, 1)
+	c.Stop("b1", "b2", "b3")
+	s := bt.OpenSurvivor(t, c.Configs["b1"].Data)
+	members, err := s.Layout().Survivor("")
+	if err = errors.Join(err, cluster.KeepSurvivor(c.Configs["b1"].Data, members), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if b, err := broker.Start(ctx, c.Configs["b1"]); err == nil || !strings.Contains(err.Error(), "recover was interrupted") {
+		if err == nil {
+			_ = b.Stop(ctx)
+		}
+		t.Errorf("Start returned %v, want an error about the interrupted recovery", err)
+	}
+	if err := bt.OpenSurvivor(t, c.Configs["b1"].Data).Begin(""); err != nil {
+		t.Fatal(err)
+	}
+	c.Start("b1")
+	bt.Confirming(t, c.Address("b1")).ExpectQueue("q", "1")
 }

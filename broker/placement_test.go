@@ -1,56 +1,162 @@
-package broker
+package broker_test
 
 import (
 	"fmt"
-	"sync"
+	"slices"
 	"testing"
+	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
-	const groups, queues = 4, 40
-	b := memoryBroker(t, groups)
-	declare := func(name string) {
-		if _, _, err := b.metadata.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: name, Durable: true}); err != nil {
-			t.Error(err)
-		}
-	}
-	var wait sync.WaitGroup
-	for i := range queues {
-		wait.Go(func() { declare(fmt.Sprint("q", i)) })
-	}
-	wait.Wait()
-	even := func(want int) {
-		t.Helper()
-		b.metadata.View(func(s *topology.State) {
-			for id := entry.GroupID(1); id <= groups; id++ {
-				if n := s.QueuesIn(id); n != want {
-					t.Errorf("group %d has %d queues, want %d", id, n, want)
-				}
-			}
-		})
-	}
-	even(queues / groups)
+// moveTest is a cluster with one queue group, whose copies the test places.
+type moveTest struct {
+	*testCluster
+	p    *bt.Raw
+	sent uint64
+}
 
-	// Deleting queues makes room in their group.
-	emptied := b.metadata.Queue("/", "q0").Group
-	deleted := 0
-	for i := range queues {
-		if q := b.metadata.Queue("/", fmt.Sprint("q", i)); q.Group == emptied {
-			if _, err := b.metadata.DeleteQueue(t.Context(), q, false, false); err != nil {
-				t.Fatal(err)
-			}
-			deleted++
+func newMoveTest(t *testing.T, brokers, copies int) *moveTest {
+	t.Helper()
+	c := &moveTest{testCluster: startFormedCluster(t, brokers, func(c *broker.Config) { c.Copies = copies })}
+	return c
+}
+
+// placed returns the brokers with a copy of the group, and the brokers without.
+func (c *moveTest) placed() (has, free []uint64) {
+	m := c.Brokers[c.Running()[0]].Layout().Members()
+	for _, b := range m.Brokers {
+		if !slices.Contains(m.Groups[bt.FirstGroup].Brokers, b.Number) {
+			free = append(free, b.Number)
 		}
 	}
-	for i := range deleted {
-		name := fmt.Sprint("new", i)
-		declare(name)
-		if q := b.metadata.Queue("/", name); q.Group != emptied {
-			t.Errorf("%s is in group %d, though %d has fewer queues", name, q.Group, emptied)
+	return slices.Clone(m.Groups[bt.FirstGroup].Brokers), free
+}
+
+func brokerName(number uint64) string { return fmt.Sprint("b", number) }
+
+// place moves the group's copies to these brokers.
+func (c *moveTest) place(brokers ...uint64) {
+	c.T.Helper()
+	c.changeMembers(c.Running()[0], func(m *topology.Members) {
+		p := &m.Groups[bt.FirstGroup]
+		p.Before, p.Brokers = p.Brokers, brokers
+	})
+}
+
+// connect sends later publishes through the named broker.
+func (c *moveTest) connect(name string) { c.p = bt.Confirming(c.T, c.Address(name)) }
+
+// publishNext publishes n messages and waits for their confirms, whose tags start at first.
+func (c *moveTest) publishNext(first, n uint64) {
+	c.T.Helper()
+	for range n {
+		c.p.Publish("", "q", fmt.Sprint(c.sent))
+		c.sent++
+	}
+	c.p.ExpectAcks(first, first+n-1)
+}
+
+// allThere consumes through the named broker and expects all messages in order.
+func (c *moveTest) allThere(name string) {
+	c.T.Helper()
+	bt.Confirming(c.T, c.Address(name)).ExpectQueue("q", bt.Numbers(int(c.sent))...)
+}
+
+// A broker is away while the group's copies move. It comes back with its stale copy while the group
+// has no majority and another former member starts an empty copy. The two must not elect a leader.
+func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
+	t.Parallel()
+	c := newMoveTest(t, 5, 3)
+	has, free := c.placed()
+	x, y, z, v, w := has[0], has[1], has[2], free[0], free[1]
+	c.connect(brokerName(x))
+	c.p.Declare("q", bt.DurableQueue)
+	c.publishNext(1, 100)
+	c.Stop(brokerName(z))
+	c.place(x, y, v)
+	c.AwaitCopies(3)
+	c.place(x, v, w)
+	c.AwaitCopies(3)
+	c.publishNext(101, 100)
+	c.Stop(brokerName(v), brokerName(w))
+	c.Start(brokerName(z))
+	c.place(x, y, v)
+	c.Eventually("the copy that begins anew", func() bool { return c.Brokers[brokerName(y)].Groups().Get(bt.FirstGroup) != nil })
+	over, look := time.After(3*time.Second), time.NewTicker(10*time.Millisecond)
+	defer look.Stop()
+	for looks := true; looks; {
+		select {
+		case <-look.C:
+		case <-over:
+			looks = false
+		}
+		if leader, _ := c.Brokers[brokerName(z)].Gateways().Get(bt.FirstGroup).Known(); leader == brokerName(z) || leader == brokerName(y) {
+			t.Fatalf("%s leads with a stale copy", leader)
 		}
 	}
-	even(queues / groups)
+	c.Start(brokerName(v), brokerName(w))
+	c.AwaitCopies(3)
+	c.connect(brokerName(x))
+	c.publishNext(1, 100)
+	c.allThere(brokerName(y))
+}
+
+// The broker that receives a copy is cut off as soon as it can vote. No other broker drops its copy
+// in exchange.
+func TestNoCopyIsGivenUpForOneThatIsLost(t *testing.T) {
+	t.Parallel()
+	c := newMoveTest(t, 4, 3)
+	has, free := c.placed()
+	leader := c.Leader(bt.FirstGroup)
+	c.connect(leader)
+	c.p.Declare("q", bt.DurableQueue)
+	c.publishNext(1, 300)
+	goes := has[slices.IndexFunc(has, func(n uint64) bool { return brokerName(n) != leader })]
+	stay := slices.DeleteFunc(slices.Clone(has), func(n uint64) bool { return n == goes })
+	c.place(append(stay, free[0])...)
+	c.Eventually("the new copy", func() bool { return c.Brokers[brokerName(free[0])].Groups().Get(bt.FirstGroup) != nil })
+	c.cut(brokerName(free[0]))
+	<-time.After(2 * time.Second) // There is no event to wait for: the test checks that nothing happens.
+	if c.Brokers[leader].Layout().HasCopy(brokerName(goes), bt.FirstGroup) != (c.Brokers[brokerName(goes)].Groups().Get(bt.FirstGroup) != nil) {
+		t.Errorf("%s has given its copy up", brokerName(goes))
+	}
+	c.publishNext(301, 100)
+	c.allThere(leader)
+}
+
+// A replaced broker has a different raft id, but drops copies like any other.
+func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
+	t.Parallel()
+	c := &catchupTest{testCluster: startFormedCluster(t, 4)}
+	m := &moveTest{testCluster: c.testCluster}
+	has, free := m.placed()
+	c.leader = c.PreferredLeader(bt.FirstGroup)
+	mirrors := slices.DeleteFunc(slices.Clone(has), func(n uint64) bool { return brokerName(n) == c.leader })
+	c.away, c.third = brokerName(mirrors[0]), brokerName(mirrors[1])
+	c.Stop(c.away)
+	c.approve(c.loseData())
+	m.place(slices.DeleteFunc(append(free, has...), func(n uint64) bool { return n == mirrors[0] })...)
+	c.AwaitCopies(3)
+	if c.Brokers[c.away].Groups().Get(bt.FirstGroup) != nil {
+		t.Errorf("%s still has the group", c.away)
+	}
+}
+
+// An admitted broker that never starts doesn't raise the quorum: two of three are still enough for
+// a change.
+func TestABrokerThatNeverComesHasNoVote(t *testing.T) {
+	t.Parallel()
+	c := newMoveTest(t, 3, 3)
+	c.enter("a0")
+	c.Stop("b3")
+	c.connect("b1")
+	c.p.Declare("q", bt.DurableQueue)
+	c.publishNext(1, 10)
+	c.Start("b3") // The newcomer's name sorts before the founders' names.
+	c.allThere("b3")
+	c.Leader(entry.Topology)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestALoopThatStandsStillIsToldOf(t *testing.T) {
-	b := memoryBroker(t, 1)
+	b := StartInMemory(t, 1)
 	b.config.Data = t.TempDir()
 	check := func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -41,7 +41,7 @@ func TestALoopThatStandsStillIsToldOf(t *testing.T) {
 
 func TestALogThatStandsStillIsToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := memoryBroker(t, 1)
+		b := StartInMemory(t, 1)
 		b.config.Data = t.TempDir()
 		var err error
 		if b.log, err = log.Open(b.config.Data+"/log", log.Options{}); err != nil {

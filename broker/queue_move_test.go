@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"fmt"
@@ -10,27 +10,90 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/entry"
-	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func init() { keepMoved = 50 * time.Millisecond }
-
-// moveQueue moves a queue through a broker, and waits until the former group has dropped the queue.
-func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
-	c.t.Helper()
-	b := c.brokers[by]
-	q := b.metadata.Queue("/", name)
-	moved, err := b.metadata.MoveQueues(c.t.Context(), []entry.QueueID{q.ID}, to)
-	if err != nil || len(moved) != 1 {
-		c.t.Fatalf("queue %s does not move from %d to %d: %v", name, q.Group, to, err)
+// The keys survive a transaction, moving the message to another queue, moving the queue to another
+// group, a restart, and a backup.
+func TestBCCKeysStayWithAMessageUntilItDies(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
+	ch := bt.NewClient(t, c.Brokers["b1"])
+	ch.Declare("first", nil)
+	ch.Declare("work", amqp091.Table{"x-dead-letter-exchange": "amq.direct"})
+	ch.Declare("dead", nil)
+	ch.Bind("dead", "secret", "amq.direct")
+	bt.Must(t, ch.Tx())
+	ch.Send("", "nowhere", amqp091.Publishing{Headers: amqp091.Table{"BCC": []any{"first", "secret"}}, Body: []byte("m")})
+	bt.Must(t, ch.TxCommit())
+	bt.MoveAll(t, c.Brokers["b1"], "first", "work")
+	c.moveQueue("b1", "work", 3-c.Brokers["b1"].Metadata().Queue("/", "work").Group)
+	if shown := bt.Request(t, c.Brokers["b1"], bt.Guest, "GET", "queues/%2f/work/messages", "", 200); strings.Contains(shown, "secret") {
+		t.Errorf("the HTTP API shows %s, want no BCC key", shown)
 	}
-	c.eventually(fmt.Sprint("queue in group ", to), func() bool { return b.metadata.Queue("/", name).Home() == topology.Home{Group: to} })
+	saved := bt.BackupOf(t, c.Brokers["b1"], "")
+	c.Stop(c.Names...)
+	c.Start(c.Names...)
+
+	dies := func() {
+		t.Helper()
+		ch := bt.NewClient(t, c.Brokers["b2"])
+		for _, queue := range []string{"work", "dead"} {
+			d := bt.Next(t, ch.Subscribe(queue))
+			if string(d.Body) != "m" || d.Headers["BCC"] != nil {
+				t.Errorf("queue %s delivers %q with the headers %v, want m without BCC", queue, d.Body, d.Headers)
+			}
+			bt.Must(t, d.Reject(false))
+		}
+		for _, queue := range []string{"work", "dead"} {
+			bt.ValueOf[int](t)(ch.QueueDelete(queue, false, false, false))
+		}
+	}
+	dies()
+	bt.RestoreTo(t, c.Brokers["b2"], "", saved, 200)
+	dies()
+}
+
+func TestDeadLettersKeepTheOrderOfRejectionsInTwoGroups(t *testing.T) {
+	t.Parallel()
+	const half = 5
+	cluster := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
+	b := cluster.Brokers["b1"]
+	c := bt.NewClient(t, b)
+	c.Declare("dead", nil)
+	c.Declare("q", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	deliveries := c.Subscribe("q")
+	receive := func(first int) (got []amqp091.Delivery) {
+		for i := range half {
+			c.Send("", "q", amqp091.Publishing{Body: []byte(strconv.Itoa(first + 2*i))})
+			got = append(got, bt.Next(t, deliveries))
+		}
+		return got
+	}
+	even := receive(0)
+	q := b.Metadata().Queue("/", "q")
+	cluster.Eventually("the queue to move", func() bool {
+		_, _ = b.Metadata().MoveQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses.
+		return b.Metadata().Queue("/", "q").Group != q.Group
+	})
+	for i, odd := range receive(1) {
+		bt.Must(t, even[i].Reject(false))
+		bt.Must(t, odd.Reject(false))
+	}
+	dead := c.Subscribe("dead")
+	for want := range 2 * half {
+		if got := string(bt.Next(t, dead).Body); got != strconv.Itoa(want) {
+			t.Fatalf(bt.BrokenPromise+"dead letter %s came, want %d", got, want)
+		}
+	}
 }
 
 // moveLoad runs clients on all brokers that publish to a queue and consume from it.
 type moveLoad struct {
-	t         *testing.T
+	test      *testing.T
 	mu        sync.Mutex
 	published map[string]int // confirmed publishes, by publisher
 	got       map[string]int // how often each message was delivered
@@ -57,7 +120,7 @@ var ways = map[string]struct {
 	"b3": {"", "nowhere", amqp091.Table{"CC": []any{"moved"}}},
 }
 
-func (l *moveLoad) publish(ch *amqp091.Channel, name string) {
+func (l *moveLoad) runPublisher(ch *amqp091.Channel, name string) {
 	if err := ch.Confirm(false); err != nil {
 		l.problem("%v", err)
 		return
@@ -76,11 +139,11 @@ func (l *moveLoad) publish(ch *amqp091.Channel, name string) {
 			return
 		}
 		if n%20 == 0 {
-			if ok, err := confirm.WaitContext(l.t.Context()); !ok || err != nil {
+			if ok, err := confirm.WaitContext(l.test.Context()); !ok || err != nil {
 				l.problem("%s/%d: confirmed %v, error %v; want a confirm", name, n, ok, err)
 			}
 		}
-		if took := time.Since(began); took > patience/2 {
+		if took := time.Since(began); took > bt.Timeout/2 {
 			l.problem("the confirm of %s/%d took too long: %v", name, n, took)
 		}
 		l.mu.Lock()
@@ -89,7 +152,7 @@ func (l *moveLoad) publish(ch *amqp091.Channel, name string) {
 	}
 }
 
-func (l *moveLoad) consume(ch *amqp091.Channel) {
+func (l *moveLoad) runConsumer(ch *amqp091.Channel) {
 	if err := ch.Qos(30, 0, false); err != nil {
 		l.problem("%v", err)
 		return
@@ -104,7 +167,7 @@ func (l *moveLoad) consume(ch *amqp091.Channel) {
 		publisher, number, _ := strings.Cut(string(d.Body), "/")
 		n, _ := strconv.Atoi(number)
 		if n <= last[publisher] || d.Redelivered {
-			l.problem("%s arrived after %d, redelivered %v; want publish order and no redelivery", d.Body, last[publisher], d.Redelivered)
+			l.problem(bt.BrokenPromise+"%s arrived after %d, redelivered %v; want publish order and no redelivery", d.Body, last[publisher], d.Redelivered)
 		}
 		last[publisher] = n
 		l.mu.Lock()
@@ -129,53 +192,79 @@ func (l *moveLoad) left() (left int) {
 	return left
 }
 
-func connectTo(t *testing.T, address string) *amqp091.Channel {
-	t.Helper()
-	conn, err := amqp091.Dial("amqp://guest:guest@" + address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	ch, err := conn.Channel()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ch
-}
-
 func TestAQueueMovesUnderItsClients(t *testing.T) {
-	c := startCluster(t, 3, func(c *Config) { c.Groups = 3 })
-	c.eventually("the members", func() bool { return c.brokers["b1"].metadata.Members() != nil })
-	ch := connectTo(t, c.address("b1"))
+	t.Parallel()
+	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 3 })
+	ch := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
 	if _, err := ch.QueueDeclare("moved", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := ch.QueueBind("moved", "", "amq.headers", false, ways["b2"].headers); err != nil {
 		t.Fatal(err)
 	}
-	l := &moveLoad{t: t, published: make(map[string]int), got: make(map[string]int), done: make(chan struct{})}
-	for _, name := range c.names {
-		publisher, consumer := connectTo(t, c.address(name)), connectTo(t, c.address(name))
-		l.working.Go(func() { l.publish(publisher, name) })
-		go l.consume(consumer)
+	l := &moveLoad{test: t, published: make(map[string]int), got: make(map[string]int), done: make(chan struct{})}
+	for _, name := range c.Names {
+		publisher, consumer := bt.OpenChannel(t, bt.Dial(t, c.Address(name))), bt.OpenChannel(t, bt.Dial(t, c.Address(name)))
+		l.working.Go(func() { l.runPublisher(publisher, name) })
+		go l.runConsumer(consumer)
 	}
 	const moves = 7
 	for n := range moves {
-		from := c.brokers["b1"].metadata.Queue("/", "moved").Group
-		c.moveQueue(c.names[n%3], "moved", from%3+1)
+		from := c.Brokers["b1"].Metadata().Queue("/", "moved").Group
+		c.moveQueue(c.Names[n%3], "moved", from%3+1)
 	}
 	close(l.done)
 	l.working.Wait()
-	c.eventually("all messages consumed", func() bool { return l.left() == 0 })
+	c.Eventually("the last message ("+bt.BrokenPromise+"one is lost)", func() bool { return l.left() == 0 })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for body, n := range l.got {
 		if n > 1 {
-			l.problems = append(l.problems, fmt.Sprintf("%s came %d times", body, n))
+			l.problems = append(l.problems, fmt.Sprintf(bt.BrokenPromise+"%s came %d times", body, n))
 		}
 	}
 	for _, p := range l.problems {
 		t.Error(p)
 	}
 	t.Logf("%d messages, %v", len(l.got), l.published)
+}
+
+func TestAQueuesTotalsOutlastItsLeaderAndItsGroup(t *testing.T) {
+	t.Parallel()
+	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
+	_, err := bt.OpenChannel(t, bt.Dial(t, c.Address("b1"))).QueueDeclare("q", true, false, false, false, nil)
+	bt.Must(t, err)
+	shows := func(name string, want uint64) {
+		t.Helper()
+		c.Eventually(fmt.Sprintf("%d publishes, deliveries and acks at %s", want, name), func() bool {
+			q, _, err := c.Brokers[name].Source().Queue("/", "q")
+			return err == nil && !q.Stale && q.Ready+q.Unacked == 0 && q.Publish == want && q.Deliver == want && q.Ack == want
+		})
+	}
+	passMessage := func(total uint64) {
+		t.Helper()
+		ch := bt.OpenChannel(t, bt.Dial(t, c.Address(c.Running()[0])))
+		deliveries, err := ch.Consume("q", "", false, false, false, false, nil)
+		bt.Must(t, err)
+		bt.Must(t, ch.Publish("", "q", false, false, amqp091.Publishing{}))
+		bt.Must(t, bt.Next(t, deliveries).Ack(false))
+		bt.Must(t, ch.Close())
+		for _, name := range c.Running() {
+			shows(name, total)
+			for _, q := range admin.Source(c.Brokers[name].Source()).LedQueues() {
+				if !q.Stale && max(q.Publish, q.Deliver, q.Ack) > 1 {
+					t.Errorf("the metrics of %s count %+v, want nothing from former leaders", name, q.Counters)
+				}
+			}
+		}
+	}
+	from := c.Brokers["b1"].Metadata().Queue("/", "q").Group
+	to := from%2 + 1
+	passMessage(1)
+	c.moveQueue("b1", "q", to)
+	passMessage(2)
+	leader := c.Leader(to)
+	c.Stop(leader)
+	c.Leader(to, leader)
+	passMessage(3)
 }

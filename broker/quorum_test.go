@@ -1,11 +1,13 @@
-package broker
+package broker_test
 
 import (
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -21,34 +23,35 @@ const (
 func fiveCopies(c *amqpserver.Config) { c.Copies = 5 }
 
 func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
-	_, address := serveFront(t, memoryBroker(t, 1), fiveCopies)
-	c := openChannelRaw(t, address)
+	t.Parallel()
+	_, address := serveFront(t, broker.StartInMemory(t, 1), fiveCopies)
+	c := bt.OpenChannelRaw(t, address)
 	declare := func(q any, change ...func(*amqp.QueueDeclare)) {
 		m := &amqp.QueueDeclare{Queue: "q"}
-		ackQuorum(q)(m)
+		bt.AckQuorum(q)(m)
 		for _, f := range change {
 			f(m)
 		}
-		c.send(1, m)
+		c.Send(1, m)
 	}
 	declare(int32(6))
-	c.channelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the 5 copies of its group")
-	c.openChannel(1)
+	c.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the 5 copies of its group")
+	c.OpenChannel(1)
 	declare("most")
-	if m := receive[*amqp.ChannelClose](c, 1); m.ReplyCode != 406 || !strings.Contains(m.ReplyText, "x-ack-quorum") {
+	if m := bt.Receive[*amqp.ChannelClose](c, 1); m.ReplyCode != 406 || !strings.Contains(m.ReplyText, "x-ack-quorum") {
 		t.Errorf("got %+v, want 406 about x-ack-quorum", m)
 	}
-	c.send(1, &amqp.ChannelCloseOk{})
-	c.openChannel(1)
+	c.Send(1, &amqp.ChannelCloseOk{})
+	c.OpenChannel(1)
 	// In memory there is one copy, and no quorum applies.
 	declare(int32(6), func(m *amqp.QueueDeclare) { m.Durable = false })
-	receive[*amqp.QueueDeclareOk](c, 1)
-	call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
-	c.publish("", "q", "a")
-	c.publish("", "q", "b", atLeast("all"))
-	c.acks(1, 2)
-	c.publish("", "q", "c", atLeast("most"))
-	c.channelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5")
+	bt.Receive[*amqp.QueueDeclareOk](c, 1)
+	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
+	c.Publish("", "q", "a")
+	c.Publish("", "q", "b", bt.AtLeast("all"))
+	c.ExpectAcks(1, 2)
+	c.Publish("", "q", "c", bt.AtLeast("most"))
+	c.ExpectChannelError(406, "PRECONDITION_FAILED - invalid x-ack-quorum header: it must be leader, majority, all or a number of copies from 1 to 5")
 }
 
 // quorumRecorder records the quorum of each submission to a group.
@@ -68,17 +71,18 @@ func (r quorumRecorder) Submit(s *raftgroup.Submission) {
 // Publishes share a submission only if they have the same quorum. Ops that need no confirm, such as
 // acks, use the majority.
 func TestASubmissionHasOneQuorum(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var quorums []replicate.Quorum
-	_, address := serveFront(t, memoryBroker(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
+	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
 		return quorumRecorder{g, &mu, &quorums}
 	}), fiveCopies)
-	c := openChannelRaw(t, address)
+	c := bt.OpenChannelRaw(t, address)
 	for name, q := range map[string]any{"weak": "leader", "two": 2, "usual": "majority"} {
-		c.declare(name, ackQuorum(q))
+		c.Declare(name, bt.AckQuorum(q))
 	}
-	call[*amqp.QueueBindOk](c, &amqp.QueueBind{Queue: "weak", Exchange: "amq.fanout"})
-	call[*amqp.QueueBindOk](c, &amqp.QueueBind{Queue: "two", Exchange: "amq.fanout"})
+	bt.Call[*amqp.QueueBindOk](c, &amqp.QueueBind{Queue: "weak", Exchange: "amq.fanout"})
+	bt.Call[*amqp.QueueBindOk](c, &amqp.QueueBind{Queue: "two", Exchange: "amq.fanout"})
 	expect := func(what string, want ...replicate.Quorum) {
 		t.Helper()
 		mu.Lock()
@@ -97,7 +101,7 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 	publish := func(exchange, key string, least any) []byte {
 		m, p := &amqp.BasicPublish{Exchange: exchange, RoutingKey: key}, &amqp.Properties{}
 		if least != nil {
-			atLeast(least)(m, p)
+			bt.AtLeast(least)(m, p)
 		}
 		return amqp.AppendContent(amqp.AppendMethod(nil, 1, m), 1, 4096, p.Append(nil), []byte("body"))
 	}
@@ -107,52 +111,40 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 		for _, f := range frames {
 			b = append(b, f...)
 		}
-		c.write(b)
+		c.Write(b)
 	}
 
 	send(publish("", "weak", nil), publish("", "weak", "all"))
-	c.silent()
+	c.ExpectSilence()
 	expect("without confirms", atMajority)
 
-	call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
+	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
 	send(publish("", "usual", nil), publish("", "usual", nil), publish("", "usual", "all"), publish("", "usual", nil))
-	c.acks(1, 4)
+	c.ExpectAcks(1, 4)
 	expect("a strong one among usual ones", atMajority, atAll, atMajority)
 	send(publish("", "weak", nil), publish("", "weak", 2), publish("amq.fanout", "", nil))
-	c.acks(5, 7)
+	c.ExpectAcks(5, 7)
 	expect("weak ones, and the stronger of two queues", atLeader, atMajority, 2)
-	c.publish("", "weak", strings.Repeat("x", 300_000), atLeast(4))
-	c.acks(8, 8)
+	c.Publish("", "weak", strings.Repeat("x", 300_000), bt.AtLeast(4))
+	c.ExpectAcks(8, 8)
 	expect("a large one by itself", 4)
-	c.publish("", "weak", strings.Repeat("x", 9_000))
-	c.acks(9, 9)
+	c.Publish("", "weak", strings.Repeat("x", 9_000))
+	c.ExpectAcks(9, 9)
 	expect("one of several frames", atLeader)
-	ok, _, _ := c.get("weak")
-	c.send(1, &amqp.BasicAck{DeliveryTag: ok.DeliveryTag})
-	c.silent()
+	ok, _, _ := c.Get("weak")
+	c.Send(1, &amqp.BasicAck{DeliveryTag: ok.DeliveryTag})
+	c.ExpectSilence()
 	expect("an ack", atMajority)
 
-	d := openChannelRaw(t, address)
-	call[*amqp.TxSelectOk](d, &amqp.TxSelect{})
-	d.publish("", "weak", "a")
-	d.publish("amq.fanout", "", "b")
-	call[*amqp.TxCommitOk](d, &amqp.TxCommit{})
+	d := bt.OpenChannelRaw(t, address)
+	bt.Call[*amqp.TxSelectOk](d, &amqp.TxSelect{})
+	d.Publish("", "weak", "a")
+	d.Publish("amq.fanout", "", "b")
+	bt.Call[*amqp.TxCommitOk](d, &amqp.TxCommit{})
 	expect("a transaction", 2)
-	ok, _, _ = d.get("weak")
-	d.publish("", "weak", "c")
-	d.send(1, &amqp.BasicAck{DeliveryTag: ok.DeliveryTag})
-	call[*amqp.TxCommitOk](d, &amqp.TxCommit{})
+	ok, _, _ = d.Get("weak")
+	d.Publish("", "weak", "c")
+	d.Send(1, &amqp.BasicAck{DeliveryTag: ok.DeliveryTag})
+	bt.Call[*amqp.TxCommitOk](d, &amqp.TxCommit{})
 	expect("one with an ack", atMajority)
-}
-
-func TestEachQueueDeletionIsCountedOnce(t *testing.T) {
-	b, address := startBroker(t)
-	c := openChannelRaw(t, address)
-	for _, name := range []string{"a", "b", "c"} {
-		c.declare(name, durableQueue)
-		call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: name})
-	}
-	if n := b.counters.QueuesDeleted.Load(); n != 3 {
-		t.Errorf("%d deletions were counted, want 3", n)
-	}
 }

@@ -1,4 +1,4 @@
-package broker
+package broker_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -16,22 +18,22 @@ import (
 
 // loseData restarts the mirror without its data. The returned channel receives the result of Start.
 func (c *catchupTest) loseData() <-chan error {
-	c.t.Helper()
-	config := c.configs[c.away]
-	config.Data = c.t.TempDir()
-	c.configs[c.away] = config
+	c.T.Helper()
+	config := c.Configs[c.away]
+	config.Data = c.T.TempDir()
+	c.Configs[c.away] = config
 	started := make(chan error, 1)
 	go func() {
-		b, err := startAgain(c.t.Context(), config)
+		b, err := bt.StartRetrying(c.T.Context(), config)
 		if err == nil {
-			c.t.Cleanup(func() { _ = b.Stop(c.t.Context()) }) // In case the test fails before it stops the broker.
-			c.brokers[c.away] = b
+			c.T.Cleanup(func() { _ = b.Stop(c.T.Context()) }) // In case the test fails before it stops the broker.
+			c.Brokers[c.away] = b
 		}
 		started <- err
 	}()
 	for _, name := range []string{c.leader, c.third} {
-		seen := c.brokers[name].cluster
-		c.eventually("a replacement that waits", func() bool { return cluster.IsReplacement(seen.Incarnation(c.away)) && !seen.Trusted(c.away) })
+		seen := c.Brokers[name].Cluster()
+		c.Eventually("a replacement that waits", func() bool { return cluster.IsReplacement(seen.Incarnation(c.away)) && !seen.Trusted(c.away) })
 	}
 	return started
 }
@@ -39,45 +41,46 @@ func (c *catchupTest) loseData() <-chan error {
 // approve admits the mirror as an operator would. It retries, because the request is refused during
 // an election, which can happen on a busy machine.
 func (c *catchupTest) approve(started <-chan error) {
-	c.t.Helper()
-	c.eventually("the replacement to be let in", func() bool {
-		err := (sourceOf(c.brokers[c.third])).Replace(c.t.Context(), c.away)
+	c.T.Helper()
+	c.Eventually("the replacement to be let in", func() bool {
+		err := c.Brokers[c.third].Source().Replace(c.T.Context(), c.away)
 		if err != nil && !strings.Contains(err.Error(), "has no leader") {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		return err == nil
 	})
 	if err := <-started; err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // replace admits the mirror, and waits until it votes in all groups.
 func (c *catchupTest) replace(started <-chan error) {
-	c.t.Helper()
+	c.T.Helper()
 	c.approve(started)
-	for _, name := range c.names {
-		err := c.brokers[name].cluster.AwaitMembers(c.t.Context(), c.away, func(m replicate.Members) bool {
-			return len(m.Voters) == 3 && slices.Contains(m.Voters, c.brokers[c.away].layout.ID()) && len(m.Learners) == 0
+	for _, name := range c.Names {
+		err := c.Brokers[name].Cluster().AwaitMembers(c.T.Context(), c.away, func(m replicate.Members) bool {
+			return len(m.Voters) == 3 && slices.Contains(m.Voters, c.Brokers[c.away].Layout().ID()) && len(m.Learners) == 0
 		})
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 }
 
 // votes checks that the mirror votes, by making a commit depend on it.
 func (c *catchupTest) votes() {
-	c.t.Helper()
-	c.stop(c.third)
+	c.T.Helper()
+	c.Stop(c.third)
 	c.wait(30, 100)
-	c.start(c.third)
+	c.Start(c.third)
 }
 
 func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) {
+	t.Parallel()
 	c := newCatchupTest(t)
 	missed := c.last()
-	c.stop(c.away)
+	c.Stop(c.away)
 	c.pass(missed)
 	started := c.loseData()
 	select {
@@ -87,44 +90,35 @@ func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) 
 	}
 	c.wait(30, 100)
 	c.replace(started)
-	c.lead()
+	c.Transfer(bt.FirstGroup, c.away)
 	c.votes()
-	c.stop(c.away) // Its new identity survives a restart.
-	c.start(c.away)
+	c.Stop(c.away) // Its new identity survives a restart.
+	c.Start(c.away)
 	c.votes()
 	c.serve()
-	if err := (sourceOf(c.brokers[c.leader])).Replace(t.Context(), c.third); !errors.Is(err, httpapi.ErrRefused) {
+	if err := c.Brokers[c.leader].Source().Replace(t.Context(), c.third); !errors.Is(err, httpapi.ErrRefused) {
 		t.Errorf("replacing a healthy broker returned %v, want ErrRefused", err)
 	}
 }
 
-// A replacement learns about brokers that it has not met yet, because one of them may have lost its
-// data by the time they meet.
-func TestAReplacementIsToldOfTheOthers(t *testing.T) {
-	c := &catchupTest{testCluster: startCluster(t, 3)}
-	c.leader = c.testCluster.leader(1)
-	others := c.others(c.leader)
-	c.away, c.third = others[0], others[1]
-	c.stop(c.away)
-	c.replace(c.loseData())
-	c.eventually("what it knows of the others", func() bool {
-		var incarnations map[string]uint64
-		content, _ := os.ReadFile(filepath.Join(c.configs[c.away].Data, "peers.json"))
-		return json.Unmarshal(content, &incarnations) == nil && incarnations[c.leader] != 0 && incarnations[c.third] != 0
-	})
-}
-
 func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
+	t.Parallel()
 	c := &catchupTest{testCluster: startCluster(t, 3)}
-	c.leader = c.testCluster.leader(1)
-	others := c.others(c.leader)
+	c.leader = c.PreferredLeader(bt.FirstGroup)
+	others := c.Others(c.leader)
 	c.away, c.third = others[0], others[1]
 	c.wait(30, 100)
 	for range 2 {
-		c.stop(c.away)
+		c.Stop(c.away)
 		c.wait(30, 100)
 		c.replace(c.loseData())
-		c.lead()
+		// The replacement records the others, because one of them may lose its data before they meet again.
+		c.Eventually("the replacement to know the others", func() bool {
+			var incarnations map[string]uint64
+			content, _ := os.ReadFile(filepath.Join(c.Configs[c.away].Data, "peers.json"))
+			return json.Unmarshal(content, &incarnations) == nil && incarnations[c.leader] != 0 && incarnations[c.third] != 0
+		})
+		c.Transfer(bt.FirstGroup, c.away)
 		c.votes()
 	}
 	c.serve()
@@ -132,20 +126,21 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 
 // An empty directory does not know how many copies and groups its cluster has.
 func TestAReplacementTakesItsClustersCopiesAndGroups(t *testing.T) {
-	c := &catchupTest{testCluster: startCluster(t, 5, func(c *Config) { c.Copies, c.Groups = 5, 2 })}
-	c.leader = c.testCluster.leader(1)
-	c.away = c.others(c.leader)[0]
-	c.third = c.others(c.leader, c.away)[0]
-	c.stop(c.away)
-	config := c.configs[c.away]
+	t.Parallel()
+	c := &catchupTest{testCluster: startCluster(t, 5, func(c *broker.Config) { c.Copies, c.Groups = 5, 2 })}
+	c.leader = c.PreferredLeader(bt.FirstGroup)
+	c.away = c.Others(c.leader)[0]
+	c.third = c.Others(c.leader, c.away)[0]
+	c.Stop(c.away)
+	config := c.Configs[c.away]
 	config.Copies, config.Groups = 3, 1
-	c.configs[c.away] = config
+	c.Configs[c.away] = config
 	started := c.loseData()
 	c.approve(started)
-	if m := c.brokers[c.away].layout; m.Copies() != 5 || m.Groups() != 2 {
+	if m := c.Brokers[c.away].Layout(); m.Copies() != 5 || m.Groups() != 2 {
 		t.Errorf("%d copies, %d groups; want 5 and 2", m.Copies(), m.Groups())
 	}
 	// It restarts with its original flags, which are now ignored.
-	c.stop(c.away)
-	c.start(c.away)
+	c.Stop(c.away)
+	c.Start(c.away)
 }

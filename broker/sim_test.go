@@ -286,10 +286,12 @@ func (s *simulation) tell(format string, args ...any) {
 	}
 }
 
+// fatalf ends the run. Every failure has the text of brokertest.BrokenPromise: load can't cause one, so
+// CI must not retry it.
 func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Helper()
 	s.processor.end()
-	s.t.Fatalf("seed %d, %s, step %d, at %v: %s", s.seed, s.plan.name, s.counts.steps, s.now, fmt.Sprintf(format, args...))
+	s.t.Fatalf("BROKEN PROMISE: seed %d, %s, step %d, at %v: %s", s.seed, s.plan.name, s.counts.steps, s.now, fmt.Sprintf(format, args...))
 }
 
 // pass advances virtual time.

@@ -7,12 +7,16 @@ import (
 	"go/importer"
 	"go/types"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 )
+
+// brokertest is the harness of the broker's tests. Only tests use its names.
+const brokertest = "broker/internal/brokertest"
 
 // below lists the packages that each package of the broker may import. Think twice before
 // you add a dependency.
@@ -39,7 +43,7 @@ var below = map[string][]string{
 func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 	const inside = "broker/internal/"
 	for _, s := range sources(t) {
-		if s.test || !within(s.room, "broker/internal") {
+		if s.test || s.room == brokertest || !within(s.room, "broker/internal") {
 			continue
 		}
 		allowed, listed := below[s.room]
@@ -121,19 +125,25 @@ func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 	uses := map[string]*outsideUse{}
 	rooms := map[string][]source{}
 	for _, s := range sources(t) {
-		if within(s.room, "broker") && !strings.HasSuffix(s.file.Name.Name, "_test") {
+		if name := s.file.Name.Name; name == "broker_test" {
+			rooms[name] = append(rooms[name], s)
+		} else if within(s.room, "broker") && !strings.HasSuffix(name, "_test") {
 			rooms[s.room] = append(rooms[s.room], s)
 		}
 	}
-	for room, files := range rooms {
-		fileset := files[0].fileset
-		config := types.Config{Importer: importer.ForCompiler(fileset, "gc", find), Error: func(error) {}}
+	imports := testImporter{importer.ForCompiler(fileset, "gc", find), map[string]*types.Package{}}
+	for _, room := range slices.Sorted(maps.Keys(rooms)) { // broker comes before brokertest, and that before its users.
+		files := rooms[room]
+		config := types.Config{Importer: imports, Error: func(error) {}}
 		info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
 		var parsed []*ast.File
 		for _, s := range files {
 			parsed = append(parsed, s.file)
 		}
 		checked, _ := config.Check(module+"/"+room, fileset, parsed, info)
+		if room == "broker" || room == brokertest {
+			imports.checked[checked.Path()] = checked
+		}
 		owners := map[*types.Package]map[types.Object]string{}
 		for _, s := range files {
 			ast.Inspect(s.file, func(node ast.Node) bool {
@@ -142,7 +152,7 @@ func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 					return true
 				}
 				o := info.Uses[id]
-				if o.Pkg() == nil || o.Pkg() == checked || !strings.HasPrefix(o.Pkg().Path(), module+"/broker/internal/") {
+				if o.Pkg() == nil || o.Pkg() == checked || o.Pkg().Path() == module+"/"+brokertest || !strings.HasPrefix(o.Pkg().Path(), module+"/broker/internal/") {
 					return true
 				}
 				if owners[o.Pkg()] == nil {
@@ -154,6 +164,20 @@ func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 		}
 	}
 	return uses
+}
+
+// testImporter prefers packages that were checked with their test files, so that the names in
+// export_test.go resolve.
+type testImporter struct {
+	types.Importer
+	checked map[string]*types.Package
+}
+
+func (i testImporter) Import(path string) (*types.Package, error) {
+	if p := i.checked[path]; p != nil {
+		return p, nil
+	}
+	return i.Importer.Import(path)
 }
 
 func note(uses map[string]*outsideUse, o types.Object, owner string, s source, id *ast.Ident) {

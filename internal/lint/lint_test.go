@@ -63,6 +63,9 @@ func sources(t *testing.T) []source {
 	return all
 }
 
+// fileset is shared, because the type checker needs distinct positions for the files of a package.
+var fileset = token.NewFileSet()
+
 func parse(name string) (source, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -72,7 +75,6 @@ func parse(name string) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	fileset := token.NewFileSet()
 	file, err := parser.ParseFile(fileset, name, text, parser.ParseComments)
 	if err != nil {
 		return source{}, err

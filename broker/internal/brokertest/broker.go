@@ -1,0 +1,116 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// FirstGroup is the id of the first queue group.
+const FirstGroup entry.GroupID = 1
+
+func newConfig(t testing.TB, name string) broker.Config {
+	c := broker.Config{Name: name, Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Fsync: "never"}
+	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
+		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("broker", name)
+	}
+	return c
+}
+
+// StartBroker starts a standalone broker with an empty directory, and returns it with its AMQP address.
+func StartBroker(t testing.TB, change ...func(*broker.Config)) (*broker.Broker, string) {
+	t.Helper()
+	c := newConfig(t, "b1")
+	for _, f := range change {
+		f(&c)
+	}
+	b, err := broker.Start(t.Context(), c)
+	Must(t, err)
+	t.Cleanup(func() { StopBroker(t, b) })
+	return b, b.AMQPAddr().String()
+}
+
+// StartIn starts a standalone broker with two queue groups in a data directory. It syncs every write.
+func StartIn(t testing.TB, data string) *broker.Broker {
+	t.Helper()
+	b, _ := StartBroker(t, func(c *broker.Config) { c.Data, c.Groups, c.Fsync = data, 2, "always" })
+	return b
+}
+
+// StopBroker stops a broker as SIGTERM does.
+func StopBroker(t testing.TB, b *broker.Broker) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
+	if err := b.Stop(ctx); err != nil {
+		t.Errorf("stop: %v", err)
+	}
+}
+
+// FreeAddress returns a loopback address that is reserved until the test ends, even while its broker
+// is stopped. The UDP port with the same number is the lock between tests, and between their
+// processes. The range is below the ephemeral ports and the range of package freeport.
+func FreeAddress(t testing.TB) string {
+	t.Helper()
+	const lowest, count = 7000, 3000
+	for range count {
+		address := fmt.Sprint("127.0.0.1:", lowest+rand.IntN(count))
+		lock, err := net.ListenPacket("udp", address)
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { lock.Close() })
+		if l, err := net.Listen("tcp", address); err == nil {
+			l.Close()
+			return address
+		}
+	}
+	t.Fatalf("no free port from %d to %d", lowest, lowest+count)
+	return ""
+}
+
+// CrashCopy copies a running broker's data directory, as a kill would leave it. If the broker
+// renames a temporary file during the copy, the copy starts over.
+func CrashCopy(t *testing.T, data string) string {
+	t.Helper()
+	for {
+		left := filepath.Join(t.TempDir(), "data")
+		err := os.CopyFS(left, os.DirFS(data))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		Must(t, err)
+		return left
+	}
+}
+
+// ListenLoopback listens on a free port.
+func ListenLoopback(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// OpenSurvivor opens a stopped broker's data for recovery, until the test ends.
+func OpenSurvivor(t *testing.T, data string) *broker.Survivor {
+	t.Helper()
+	s, err := broker.OpenSurvivor(data, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}

@@ -1,0 +1,146 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker"
+)
+
+// Cluster is the brokers b1…bN, each with its own directory and ports, over a real backbone.
+type Cluster struct {
+	T        testing.TB
+	Names    []string
+	Configs  map[string]broker.Config
+	Brokers  map[string]*broker.Broker // the running brokers
+	Isolated map[string]bool           // the brokers that can't reach a majority
+}
+
+// StartCluster starts n brokers with one queue group. They are stopped when the test ends.
+func StartCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
+	t.Helper()
+	c := &Cluster{T: t, Configs: map[string]broker.Config{}, Brokers: map[string]*broker.Broker{}, Isolated: map[string]bool{}}
+	addresses := make(map[string]string)
+	for i := range n {
+		name := fmt.Sprintf("b%d", i+1)
+		c.Names = append(c.Names, name)
+		addresses[name] = FreeAddress(t)
+	}
+	for _, name := range c.Names {
+		config := newConfig(t, name)
+		config.Groups, config.Cluster, config.ClusterSecret = 1, addresses, "of this test"
+		config.PublishTimeout = 20 * Timeout // A busy machine is no reason to nack.
+		for _, f := range change {
+			f(&config)
+		}
+		c.Configs[name] = config
+	}
+	t.Cleanup(func() { c.Stop(c.Running()...) })
+	c.Start(c.Names...)
+	return c
+}
+
+// StartFormedCluster is like StartCluster, but also waits until the members can be changed.
+func StartFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
+	t.Helper()
+	c := StartCluster(t, n, change...)
+	for _, b := range c.Brokers {
+		AwaitFormed(t, b)
+	}
+	return c
+}
+
+// Eventually waits until a condition holds.
+func (c *Cluster) Eventually(what string, holds func() bool) {
+	c.T.Helper()
+	Eventually(c.T, what, holds)
+}
+
+// Start starts brokers concurrently, because each waits for the others.
+func (c *Cluster) Start(names ...string) {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*Timeout)
+	defer cancel()
+	var mu sync.Mutex
+	c.Each(names, func(name string) error {
+		b, err := StartRetrying(ctx, c.Configs[name])
+		if err == nil {
+			mu.Lock()
+			c.Brokers[name], c.Isolated[name] = b, false
+			mu.Unlock()
+		}
+		return err
+	})
+}
+
+// StartRetrying starts a broker, and restarts it if it discovers that it is a replacement.
+func StartRetrying(ctx context.Context, config broker.Config) (*broker.Broker, error) {
+	b, err := broker.Start(ctx, config)
+	if errors.Is(err, broker.ErrNewcomer) {
+		b, err = broker.Start(ctx, config)
+	}
+	return b, err
+}
+
+// Stop stops brokers as SIGTERM does, and waits. A cut-off broker gets a short timeout, since it
+// can't finish its pending work.
+func (c *Cluster) Stop(names ...string) {
+	c.T.Helper()
+	stopping := make(map[string]*broker.Broker)
+	for _, name := range names {
+		stopping[name] = c.Brokers[name]
+		delete(c.Brokers, name)
+	}
+	c.Each(names, func(name string) error {
+		grace := Timeout
+		if c.Isolated[name] {
+			grace = 100 * time.Millisecond
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), grace)
+		defer cancel()
+		return stopping[name].Stop(ctx)
+	})
+}
+
+// Each calls f for each name at the same time, and waits.
+func (c *Cluster) Each(names []string, f func(name string) error) {
+	c.T.Helper()
+	var wait sync.WaitGroup
+	for _, name := range names {
+		wait.Go(func() {
+			if err := f(name); err != nil {
+				c.T.Errorf("broker %s: %v", name, err)
+			}
+		})
+	}
+	wait.Wait()
+	if c.T.Failed() {
+		c.T.FailNow()
+	}
+}
+
+// Running returns the names of the running brokers.
+func (c *Cluster) Running() (names []string) {
+	for _, name := range c.Names {
+		if c.Brokers[name] != nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Others returns the running brokers except the given ones.
+func (c *Cluster) Others(but ...string) []string {
+	return slices.DeleteFunc(c.Running(), func(name string) bool { return slices.Contains(but, name) })
+}
+
+// Address returns a running broker's AMQP address.
+func (c *Cluster) Address(name string) string { return c.Brokers[name].AMQPAddr().String() }
+
+// Standalone makes the only broker of a Cluster start without a backbone.
+func Standalone(c *broker.Config) { c.Cluster, c.ClusterSecret = nil, "" }

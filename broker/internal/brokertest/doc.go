@@ -1,0 +1,15 @@
+// Package brokertest starts brokers and clusters in a test's process, and drives them through the
+// public Go API, AMQP and HTTP. Tests import it as bt.
+//
+//	StartBroker, StartCluster   brokers on free loopback ports, stopped when the test ends
+//	Raw                         an AMQP client that sends and expects single frames
+//	Client                      a channel of amqp091-go whose every step must succeed
+//	Request, Get                the HTTP API
+//	Eventually                  waits for a condition
+//
+// The packages in broker/tests use nothing else. The tests in broker itself also inject faults and
+// inspect state, through broker/export_test.go.
+//
+// Each test has its own brokers and calls t.Parallel, unless it measures the whole process. Set
+// MIRRORMQ_TEST_LOG=1 to see the brokers' logs.
+package brokertest

@@ -1,0 +1,114 @@
+package brokertest
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+)
+
+// Timeout is how long a test waits for one answer from a broker.
+const Timeout = 10 * time.Second
+
+// longTimeout is how long a test waits for something that may take several elections.
+const longTimeout = 5 * Timeout
+
+// BrokenPromise begins the text of every failure that means a lost, doubled or reordered message.
+// CI never retries a test that prints it.
+const BrokenPromise = "BROKEN PROMISE: "
+
+// Run runs a package's tests and returns the exit code. It fails if they leave a goroutine behind.
+func Run(m *testing.M) int {
+	code := m.Run()
+	if code != 0 || flag.Lookup("test.fuzz").Value.String() != "" { // The fuzzer keeps goroutines of its own.
+		return code
+	}
+	http.DefaultClient.CloseIdleConnections()
+	var leak error
+	if !poll(Timeout, func() bool { leak = goleak.Find(); return leak == nil }) {
+		fmt.Fprintln(os.Stderr, "FAIL:", leak)
+		return 1
+	}
+	return 0
+}
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Eventually waits until a condition holds. what names the condition if the wait times out.
+func Eventually(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	Within(t, longTimeout, what, holds)
+}
+
+// Within is Eventually for a test that is about the time limit.
+func Within(t testing.TB, limit time.Duration, what string, holds func() bool) {
+	t.Helper()
+	if !poll(limit, holds) {
+		t.Fatalf("timed out after %v waiting for: %s", limit, what)
+	}
+}
+
+// poll reports whether a condition holds within a limit. Its pauses grow, so that a long wait leaves
+// the processors to other tests.
+func poll(limit time.Duration, holds func() bool) bool {
+	for began := time.Now(); !holds(); {
+		waited := time.Since(began)
+		if waited > limit {
+			return false
+		}
+		<-time.After(min(time.Millisecond+waited/8, 100*time.Millisecond))
+	}
+	return true
+}
+
+// ExpectMessages checks that a queue delivered exactly the wanted bodies, in order.
+func ExpectMessages(t testing.TB, queue string, got, want []string) {
+	t.Helper()
+	i := 0
+	for i < len(got) && i < len(want) && got[i] == want[i] {
+		i++
+	}
+	if i < len(got) || i < len(want) {
+		const shown = 10
+		t.Errorf(BrokenPromise+"queue %s has %d messages, want %d; from position %d on it has %.40q, want %.40q",
+			queue, len(got), len(want), i, got[i:min(i+shown, len(got))], want[i:min(i+shown, len(want))])
+	}
+}
+
+// Numbers returns the bodies "0" to "n-1".
+func Numbers(n int) (bodies []string) {
+	for i := range n {
+		bodies = append(bodies, strconv.Itoa(i))
+	}
+	return bodies
+}
+
+// Size returns full, or short under -short, which the run with the race detector uses.
+func Size(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
+// ValueOf returns a function that ends the test on an error, and otherwise returns the value.
+func ValueOf[T any](t testing.TB) func(v T, err error) T {
+	return func(v T, err error) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}

@@ -1,0 +1,169 @@
+package brokertest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// Status returns the cluster as the broker "at" sees it.
+func (c *Cluster) Status(at string) httpapi.Cluster {
+	c.T.Helper()
+	return Get[httpapi.Cluster](c.T, c.Brokers[at], "cluster")
+}
+
+// Member returns a member as the broker "at" sees it, or the zero value if there is none.
+func (c *Cluster) Member(at, name string) httpapi.Broker {
+	c.T.Helper()
+	for _, b := range c.Status(at).Brokers {
+		if b.Name == name {
+			return b
+		}
+	}
+	return httpapi.Broker{}
+}
+
+// Reaches reports whether the broker "at" is connected to another and lets it take part.
+func (c *Cluster) Reaches(at, name string) bool {
+	c.T.Helper()
+	m := c.Member(at, name)
+	return m.Running && !m.DataLost
+}
+
+// Group returns a group as the broker "at" sees it. It waits if the status omits the group, as it does
+// while the group's loop is busy.
+func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
+	c.T.Helper()
+	c.Eventually(fmt.Sprintf("group %d at %s", id, at), func() bool {
+		for _, g = range c.Status(at).Groups {
+			if g.ID == uint32(id) {
+				return true
+			}
+		}
+		return false
+	})
+	return g
+}
+
+// HasCopy reports whether a broker runs a copy of a group.
+func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
+	c.T.Helper()
+	return c.Group(name, g).Role != noCopy
+}
+
+// noCopy is a group's role on a broker without a copy of it.
+const noCopy = "none"
+
+// Leader waits until all running brokers agree on a group's leader, and returns it. The brokers in
+// but are neither asked nor accepted as the leader.
+func (c *Cluster) Leader(g entry.GroupID, but ...string) (leader string) {
+	c.T.Helper()
+	names := c.Others(but...)
+	c.Eventually(fmt.Sprintf("a leader of group %d", g), func() bool {
+		leader = c.Group(names[0], g).Leader
+		return slices.Contains(names, leader) && !slices.ContainsFunc(names[1:], func(name string) bool { return c.Group(name, g).Leader != leader })
+	})
+	return leader
+}
+
+// PreferredLeader waits until a group's preferred broker leads it, and returns that broker. Any other
+// leader would transfer its leadership in the middle of the test.
+func (c *Cluster) PreferredLeader(g entry.GroupID) string {
+	c.T.Helper()
+	preferred := c.Group(c.Running()[0], g).Preferred
+	c.Transfer(g, preferred)
+	return preferred
+}
+
+// Transfer makes a broker the leader of a group. It retries, because a request is refused during an
+// election or another transfer.
+func (c *Cluster) Transfer(g entry.GroupID, to string) {
+	c.T.Helper()
+	c.Eventually(fmt.Sprintf("%s to lead group %d", to, g), func() bool {
+		leader := c.Leader(g)
+		if leader != to {
+			Try(c.T, c.Brokers[leader], Guest, "POST", "cluster/transfer", fmt.Sprintf(`{"group":%d,"to":%q}`, g, to))
+		}
+		return leader == to
+	})
+}
+
+// Post sends an operator's request to /api/cluster/ACTION at a broker, and expects a status. It returns
+// the reason of a refusal.
+func (c *Cluster) Post(at, action string, request any, want int) string {
+	c.T.Helper()
+	body, err := json.Marshal(request)
+	Must(c.T, err)
+	return Decode[struct{ Reason string }](c.T, Request(c.T, c.Brokers[at], Guest, "POST", "cluster/"+action, string(body), want)).Reason
+}
+
+// AwaitCopies waits until each queue group has the given number of copies, on the brokers that the
+// topology names.
+func (c *Cluster) AwaitCopies(copies int) {
+	c.T.Helper()
+	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
+		for _, name := range c.Running() {
+			for _, g := range c.Status(name).Groups {
+				if g.Kind == "queues" && (len(g.Members) != copies || g.Moves != nil || (g.Role != noCopy) != slices.Contains(g.Members, name)) {
+					return false
+				}
+			}
+		}
+		return true
+	})
+}
+
+// Outsider returns a running broker that is not a member of a group.
+func (c *Cluster) Outsider(g entry.GroupID) string {
+	c.T.Helper()
+	return c.Others(c.Group(c.Running()[0], g).Members...)[0]
+}
+
+// IsRemoved reports whether the broker "at" knows that the named broker is no longer a member.
+func (c *Cluster) IsRemoved(name, at string) bool {
+	c.T.Helper()
+	return c.Member(at, name).State == ""
+}
+
+// Remove removes a broker through b1, and waits until the broker has ended.
+func (c *Cluster) Remove(name string) {
+	c.T.Helper()
+	c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)
+	c.AwaitRemoval(name)
+}
+
+// Join starts another broker, which joins the others.
+func (c *Cluster) Join(name string) {
+	c.T.Helper()
+	c.JoinAt(name, c.Configs["b1"].ClusterSecret, c.Configs["b1"].Cluster["b1"], c.Configs["b1"].Cluster["b2"])
+}
+
+// JoinAt starts another broker, which joins through the given backbone addresses.
+func (c *Cluster) JoinAt(name, secret string, at ...string) {
+	c.T.Helper()
+	config := c.Configs["b1"]
+	config.Name, config.Data, config.Cluster = name, c.T.TempDir(), nil
+	config.Join, config.ClusterSecret = at, secret
+	config.Backbone = FreeAddress(c.T)
+	config.Copies, config.Groups = 0, 0
+	c.Names, c.Configs[name] = append(c.Names, name), config
+	c.Start(name)
+}
+
+// AwaitRemoval waits until b1 knows that a broker is removed, and that broker has ended.
+func (c *Cluster) AwaitRemoval(name string) {
+	c.T.Helper()
+	c.Eventually(name+" to be removed", func() bool { return c.IsRemoved(name, "b1") })
+	if c.Brokers[name] == nil {
+		return
+	}
+	if err := <-c.Brokers[name].Failed(); !errors.Is(err, broker.ErrRemoved) {
+		c.T.Errorf("%s ends with %v, want ErrRemoved", name, err)
+	}
+	c.Stop(name)
+}

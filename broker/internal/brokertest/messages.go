@@ -1,0 +1,117 @@
+package brokertest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+)
+
+// PublishConfirmed publishes a message and waits for its confirm.
+func PublishConfirmed(t testing.TB, ch *amqp091.Channel, queue string, body []byte) {
+	t.Helper()
+	if err := ch.Confirm(false); err != nil {
+		t.Fatal(err)
+	}
+	confirm := ValueOf[*amqp091.DeferredConfirmation](t)(ch.PublishWithDeferredConfirm("", queue, false, false, amqp091.Publishing{DeliveryMode: 2, Body: body}))
+	if !confirm.Wait() {
+		t.Fatal("a publish was refused")
+	}
+}
+
+// Next is the next delivery of a consumer.
+func Next(t *testing.T, deliveries <-chan amqp091.Delivery) amqp091.Delivery {
+	t.Helper()
+	select {
+	case d, ok := <-deliveries:
+		if !ok {
+			t.Fatal("the channel closed")
+		}
+		return d
+	case <-time.After(longTimeout):
+		t.Fatal(BrokenPromise + "no delivery came")
+	}
+	panic("unreachable")
+}
+
+// DeadLettering returns the arguments of a quorum queue that dead-letters to the queue "dead".
+func DeadLettering(arguments amqp091.Table) amqp091.Table {
+	table := amqp091.Table{
+		"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
+	}
+	for k, v := range arguments {
+		table[k] = v
+	}
+	return table
+}
+
+// LastDeath describes a message's latest death.
+func LastDeath(d amqp091.Delivery) string {
+	deaths, _ := d.Headers["x-death"].([]any)
+	if len(deaths) == 0 {
+		return "not died"
+	}
+	death, _ := deaths[0].(amqp091.Table)
+	return fmt.Sprint(death["queue"], " ", death["reason"], " ", death["count"])
+}
+
+// Texts returns one message for each word in bodies.
+func Texts(bodies string) (messages []amqp091.Publishing) {
+	for body := range strings.FieldsSeq(bodies) {
+		messages = append(messages, amqp091.Publishing{Body: []byte(body), ContentType: "text/plain"})
+	}
+	return messages
+}
+
+// Expiring is a message with an expiration.
+func Expiring(body, expiration string) amqp091.Publishing {
+	return amqp091.Publishing{Body: []byte(body), Expiration: expiration}
+}
+
+// Prioritized returns messages with the given priorities. Each body is "PRIORITY-POSITION".
+func Prioritized(priorities ...uint8) (messages []amqp091.Publishing) {
+	for i, p := range priorities {
+		messages = append(messages, amqp091.Publishing{Priority: p, Body: fmt.Appendf(nil, "%d-%d", p, i)})
+	}
+	return messages
+}
+
+// Marked returns a delivery's body, with a star if it is redelivered.
+func Marked(d amqp091.Delivery) string {
+	if d.Redelivered {
+		return string(d.Body) + "*"
+	}
+	return string(d.Body)
+}
+
+// ExpiresAfter returns the arguments of a queue that expires when unused for the given time.
+func ExpiresAfter(milliseconds int32) amqp091.Table { return amqp091.Table{"x-expires": milliseconds} }
+
+// SingleActive holds the arguments of a queue with a single active consumer.
+var SingleActive = amqp091.Table{"x-single-active-consumer": true}
+
+// ExpectRange expects messages first…last-1 in order, acks them, and returns the last.
+func ExpectRange(t *testing.T, deliveries <-chan amqp091.Delivery, first, last int) (d amqp091.Delivery) {
+	t.Helper()
+	for i := first; i < last; i++ {
+		if d = Next(t, deliveries); string(d.Body) != fmt.Sprint(i) {
+			t.Fatalf(BrokenPromise+"got %s, want %d", Marked(d), i)
+		}
+		Must(t, d.Ack(false))
+	}
+	return d
+}
+
+// ExpectNoDelivery checks that no delivery waits for a consumer.
+func ExpectNoDelivery(t *testing.T, who string, deliveries <-chan amqp091.Delivery) {
+	t.Helper()
+	select {
+	case d, open := <-deliveries:
+		if open {
+			t.Fatalf(BrokenPromise+"%s got %s, want no delivery", who, Marked(d))
+		}
+	default:
+	}
+}

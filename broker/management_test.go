@@ -1,0 +1,256 @@
+package broker_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/messages"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/backup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Earlier versions accepted arguments of any size. Existing objects with large arguments keep
+// working, and clients can still redeclare them.
+func TestOnlyWhatIsNewHasALimitOfItsArguments(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	note := strings.Repeat("n", 100_000)
+	old := amqp.Table{"note": note}
+	exchange, err := topology.AppendDeclareExchange(raftgroup.TakeOps(), &topology.Exchange{Vhost: "/", Name: "old", Kind: "headers", Durable: true, Arguments: old})
+	bt.Must(t, err)
+	_, err = b.Metadata().Change(t.Context(), exchange)
+	bt.Must(t, err)
+	_, _, err = b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "old", Durable: true, Arguments: old, Type: "classic"})
+	bt.Must(t, err)
+	binding, err := topology.AppendBind(raftgroup.TakeOps(), &topology.Binding{Vhost: "/", Source: "old", Destination: "old", Arguments: old})
+	bt.Must(t, err)
+	_, err = b.Metadata().Change(t.Context(), binding)
+	bt.Must(t, err)
+
+	declare := map[string]func(c bt.Client, name string) error{
+		"exchange": func(c bt.Client, name string) error {
+			return c.ExchangeDeclare(name, "headers", true, false, false, false, amqp091.Table{"note": note})
+		},
+		"queue": func(c bt.Client, name string) error {
+			_, err := c.QueueDeclare(name, true, false, false, false, amqp091.Table{"note": note})
+			return err
+		},
+		"binding": func(c bt.Client, name string) error {
+			return c.QueueBind("old", "", "old", false, amqp091.Table{"note": note + name[3:]})
+		},
+	}
+	for what, do := range declare {
+		if err := do(bt.NewClient(t, b), "old"); err != nil {
+			t.Errorf("redeclaring an existing %s: %v", what, err)
+		}
+		err := do(bt.NewClient(t, b), "new one")
+		if !refused(t, err, 406) || !strings.Contains(err.Error(), "at most 8192 are allowed") {
+			t.Errorf("new %s: got %v, want 406 for too large arguments", what, err)
+		}
+	}
+}
+
+// stopping stops a broker once a backup has begun.
+type stopping struct {
+	bytes.Buffer
+	interrupt func()
+}
+
+func (w *stopping) Write(b []byte) (int, error) {
+	if w.Len() > 1<<20 && w.interrupt != nil {
+		w.interrupt()
+		w.interrupt = nil
+	}
+	return w.Buffer.Write(b)
+}
+
+// A backup that reads from another broker fails when that broker stops, and the error names it.
+func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 1, 1 })
+	leader := c.PreferredLeader(1)
+	ch := bt.OpenChannel(t, bt.Dial(t, c.Address(leader)))
+	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare("q", true, false, false, false, nil))
+	for range 40 {
+		bt.PublishConfirmed(t, ch, "q", make([]byte, 200_000))
+	}
+	asked := c.Brokers[c.Others(leader)[0]]
+	source := admin.Source(asked.Source())
+	out := &stopping{interrupt: func() { c.Stop(leader) }}
+	err := source.Backup(t.Context(), topology.Selection{}, out)
+	if err == nil || !strings.Contains(err.Error(), "read from "+leader) {
+		t.Errorf("the backup ended with %v, want an error that names the stopped broker", err)
+	}
+	r := bt.ValueOf[*backup.Reader](t)(backup.NewReader(&out.Buffer))
+	if _, err := r.Summarize(func(uint64) {}); !errors.Is(err, backup.ErrBroken) {
+		t.Errorf("reading the partial backup returned %v, want ErrBroken", err)
+	}
+	soon, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := source.Backup(soon, topology.Selection{}, io.Discard); err == nil {
+		t.Error("a backup succeeded while the broker was stopped")
+	}
+	c.Start(leader)
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err != nil {
+		t.Errorf("backup after the broker's restart: %v", err)
+	}
+
+	c.Brokers[leader].Alarmed("low on disk")
+	c.Eventually("the alarm is known", func() bool { return asked.AnyAlarm() != "" })
+	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
+		t.Errorf("a backup during a disk alarm returned %v, want an error that names the alarm", err)
+	}
+	c.Brokers[leader].Alarmed("")
+}
+
+// An import is atomic, even if the leader changes.
+func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
+	t.Parallel()
+	const n = 3000
+	queues := make([]string, n)
+	for i := range queues {
+		queues[i] = fmt.Sprintf(`{"name":"q%d","vhost":"new"}`, i)
+	}
+	text := `{"vhosts":[{"name":"new"}],"queues":[` + strings.Join(queues, ",") + `]}`
+	c := startCluster(t, 3)
+	leader := c.PreferredLeader(0)
+	at := c.Brokers[c.Others(leader)[0]]
+	d, err := admin.ReadDefinitions([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	imported := make(chan struct{})
+	go func() {
+		defer close(imported)
+		done, err := admin.Importer(at.Source()).Import(t.Context(), d, "guest")
+		t.Logf("made %d: %v", done.Made, err)
+	}()
+	<-time.After(20 * time.Millisecond)
+	c.cut(leader)
+	<-imported
+	c.Eventually("it is whole, or nothing", func() bool {
+		count, vhost := 0, false
+		at.Metadata().View(func(s *topology.State) {
+			count = len(s.Queues("new"))
+			_, vhost = s.Vhost("new")
+		})
+		if count > 0 && count < n || vhost != (count == n) {
+			t.Fatalf("%d of %d queues exist, vhost exists: %v; want all or nothing", count, n, vhost)
+		}
+		return true
+	})
+	bt.Request(t, at, bt.Guest, "POST", "definitions", text, 204)
+	bt.Request(t, at, bt.Guest, "GET", "queues/new/q7", "", 200)
+}
+
+// A cut-off broker can stop even though the messages that it is moving can't be confirmed.
+func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	leader := c.PreferredLeader(bt.FirstGroup)
+	ch := bt.OpenChannel(t, bt.Dial(t, c.Address(leader)))
+	bt.Must(t, ch.Confirm(false))
+	for _, name := range []string{"from", "to"} {
+		bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare(name, true, false, false, false, nil))
+	}
+	for i := range 3000 {
+		bt.Must(t, ch.Publish("", "from", false, false, amqp091.Publishing{DeliveryMode: 2, Body: fmt.Append(nil, i)}))
+	}
+	b := c.Brokers[leader]
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		for source := admin.Messages(b.Source()); ctx.Err() == nil; {
+			_, _ = source.MoveMessages(ctx, messages.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
+		}
+	}()
+	c.Eventually("the first of them", func() bool {
+		return !strings.Contains(bt.Request(t, b, bt.Guest, "GET", "queues/%2f/to", "", 200), `"messages":0,`)
+	})
+	c.cut(leader)
+	cancel()
+	c.Stop(leader)
+	<-ended
+}
+
+// Other brokers send requests as soon as there is a link, even to a broker that is still starting.
+func TestAStartingBrokerIsAskedForQueues(t *testing.T) {
+	t.Parallel()
+	b, address := bt.StartBroker(t)
+	if _, err := bt.OpenChannel(t, bt.Dial(t, address)).QueueDeclare("mine", false, false, true, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	starting := admin.Source(b.StartingSource())
+	q, consumers, err := starting.Queue("/", "mine")
+	if err != nil || !q.Exclusive || len(consumers) > 0 || len(starting.Queues()) != 1 {
+		t.Errorf("got the queue %+v, %v; want one exclusive queue without consumers", q, err)
+	}
+}
+
+func TestQueuesAreCountedInParts(t *testing.T) {
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	ids := make([]entry.QueueID, 2*gateway.MaxCounted+3)
+	for i := range ids {
+		ids[i] = entry.QueueID(i + 1)
+	}
+	counts, err := b.Gateways().Get(1).CountNow(t.Context(), ids)
+	if err != nil || len(counts) != len(ids) {
+		t.Fatalf("got %d counts, want %d (error: %v)", len(counts), len(ids), err)
+	}
+	if counts, err = b.Gateways().Get(1).CountNow(t.Context(), nil); err != nil || len(counts) != 0 {
+		t.Errorf("counting no queues returned %v, %v; want nothing", counts, err)
+	}
+}
+
+func TestACancelledCallIsNotSent(t *testing.T) {
+	t.Parallel()
+	w := gateway.NewClient(gateway.Config{Group: 1, Session: 1, Voters: 3})
+	w.Connect = func(string) func(*gateway.Message) bool { return nil }
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := w.CountNow(ctx, []entry.QueueID{1}); !errors.Is(err, context.Canceled) {
+		t.Errorf("CountNow without a leader returned %v, want context.Canceled", err)
+	}
+	if _, calls := w.Pending(); calls != 0 {
+		t.Errorf("%d calls are pending for the next leader, want 0", calls)
+	}
+}
+
+func TestAGroupOfOneBrokerIsNotTransferred(t *testing.T) {
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	b.SetReady()
+	s := b.Source()
+	if err := s.Transfer(t.Context(), 1, b.Config().Name); !errors.Is(err, httpapi.ErrRefused) || !errors.Is(err, gateway.ErrOneCopy) {
+		t.Errorf("a transfer on a single broker returned %v, want ErrRefused and ErrOneCopy", err)
+	}
+	if err := s.Transfer(t.Context(), 7, b.Config().Name); !errors.Is(err, httpapi.ErrNotFound) {
+		t.Errorf("a transfer of an unknown group returned %v, want ErrNotFound", err)
+	}
+	if err := s.Transfer(t.Context(), 1, "b9"); !errors.Is(err, httpapi.ErrRefused) {
+		t.Errorf("a transfer to an unknown broker returned %v, want ErrRefused", err)
+	}
+	// The leader also refuses a gateway that asks it directly.
+	var refused gateway.RemoteError
+	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneCopy.Error() {
+		t.Errorf("a transfer through the gateway returned %v, want ErrOneCopy", err)
+	}
+}

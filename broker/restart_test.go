@@ -1,0 +1,215 @@
+package broker_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// bodies returns the bodies of a queue's ready messages.
+func bodies(c bt.Client, queue string) map[string]bool {
+	c.T.Helper()
+	found := make(map[string]bool)
+	left := c.Messages(queue)
+	for deliveries := c.Subscribe(queue); left > 0; left-- {
+		found[string(bt.Next(c.T, deliveries).Body)] = true
+	}
+	return found
+}
+
+// A broker that stops while it dead-letters loses nothing. Each message is in the source or the
+// target queue, even after a stop without grace.
+func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
+	t.Parallel()
+	for _, grace := range []time.Duration{0, 10 * time.Second} {
+		t.Run(grace.String(), func(t *testing.T) {
+			data := t.TempDir()
+			b := bt.StartIn(t, data)
+			c := bt.NewClient(t, b)
+			c.DeclareExchange("dlx", "fanout")
+			c.Declare("work", amqp091.Table{"x-dead-letter-exchange": "dlx"})
+			for i := range 3 {
+				c.Declare(fmt.Sprint("dead", i), nil)
+				c.Bind(fmt.Sprint("dead", i), "", "dlx")
+			}
+			const n = 2000
+			for i := range n {
+				c.Send("", "work", amqp091.Publishing{Body: strconv.AppendInt(nil, int64(i), 10)})
+			}
+			work := c.Subscribe("work")
+			var last amqp091.Delivery
+			for range n {
+				last = bt.Next(t, work)
+			}
+			bt.Must(t, last.Nack(true, false))
+			bt.Must(t, c.Qos(1, 0, false)) // The answer shows that the nack was read.
+			ctx, cancel := context.WithTimeout(context.Background(), grace)
+			defer cancel()
+			if err := b.Stop(ctx); err != nil && grace > 0 {
+				t.Fatal(err)
+			}
+
+			b = bt.StartIn(t, data)
+			c = bt.NewClient(t, b)
+			left := bodies(c, "work")
+			b.Groups().Get(b.Metadata().Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
+			if grace > 0 && len(left) > 0 {
+				t.Errorf(bt.BrokenPromise+"%d messages are in their queue again", len(left))
+			}
+			for i := range 3 {
+				found := bodies(c, fmt.Sprint("dead", i))
+				maps.Copy(found, left)
+				if len(found) != n {
+					t.Errorf(bt.BrokenPromise+"want %d messages for dead%d, found %d", n, i, len(found))
+				}
+			}
+		})
+	}
+}
+
+// expiries returns the expiry times of a queue's messages.
+func expiries(t *testing.T, b *broker.Broker, name string) []int64 {
+	t.Helper()
+	q := b.Metadata().Queue("/", name)
+	g := b.Groups().Get(q.Group)
+	times, err := raftgroup.Ask(t.Context(), g.Loop(), func() (times []int64) {
+		g.State().Each(q.ID, 0, func(m queue.Message) bool {
+			at, _ := g.State().Expiry(q.ID, m.ID)
+			times = append(times, at)
+			return true
+		})
+		return times
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return times
+}
+
+func TestExpiryOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	b := bt.StartIn(t, data)
+	c := bt.NewClient(t, b)
+	c.Declare("ttl", amqp091.Table{"x-message-ttl": int32(60000)})
+	c.Declare("soon", nil)
+	before := time.Now()
+	c.PublishConfirmed("ttl", amqp091.Publishing{}, bt.Expiring("", "30000"), amqp091.Publishing{})
+	c.PublishConfirmed("soon", bt.Expiring("", "2500"), bt.Expiring("", "3600000"))
+	ttl, soon := expiries(t, b, "ttl"), expiries(t, b, "soon")
+	for i, want := range []time.Duration{time.Minute, 30 * time.Second, time.Minute} {
+		if at := time.Unix(0, ttl[i]); at.Before(before.Add(want)) || at.After(time.Now().Add(want)) {
+			t.Errorf("message %d expires %v after it was published, want %v", i, at.Sub(before), want)
+		}
+	}
+	bt.StopBroker(t, b)
+
+	b = bt.StartIn(t, data)
+	if again := expiries(t, b, "ttl"); !slices.Equal(again, ttl) {
+		t.Errorf("after the restart the messages expire at %v, want %v", again, ttl)
+	}
+	bt.Eventually(t, "the first has expired", func() bool { return bt.Queue(t, b, "soon").Messages == 1 })
+	if time.Now().UnixNano() < soon[0] {
+		t.Error("the message expired too early")
+	}
+	if again := expiries(t, b, "soon"); again[0] != soon[1] {
+		t.Errorf("the second message expires at %v, want %v", again[0], soon[1])
+	}
+}
+
+// A crash leaves a checkpoint and the log after it. A clean stop leaves a complete checkpoint.
+func TestProducersAreRememberedOverARestart(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	b, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "-"})
+	bt.Must(t, err)
+	p := bt.NewProducer(t, b.AMQPAddr().String(), "p")
+	p.Declare("q", nil)
+	p.PublishSequences("q", 1, 2, 4)
+	g := b.Groups().Get(bt.FirstGroup)
+	g.Loop().Call(g.Checkpoints().Request)
+	g.Loop().Wake()
+	bt.Eventually(t, "a checkpoint", func() bool { return b.Log().Floor(bt.FirstGroup).Index > 0 })
+	p.PublishSequences("q", 5)
+	crashed := bt.CrashCopy(t, data)
+	bt.StopBroker(t, b)
+	for _, left := range []string{data, crashed} {
+		p = bt.NewProducer(t, bt.StartIn(t, left).AMQPAddr().String(), "p")
+		p.PublishSequences("q", 1, 2, 3, 4, 5, 6)
+		p.ExpectSequences("q", 1, 2, 4, 5, 3, 6)
+	}
+}
+
+// A checkpoint ends at a fixed entry. It must not include entries that are applied before it is
+// written, or a restart would apply them twice.
+func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
+	t.Parallel()
+	b := broker.StartInMemory(t, 1)
+	var before uint64
+	var write func() *bytes.Buffer
+	taken := make(chan struct{})
+	b.Metadata().Loop().Call(func() {
+		b.Metadata().View(func(s *topology.State) { before = s.Applied() })
+		snapshot := b.Metadata().Checkpoints().State().Snapshot()
+		write = func() *bytes.Buffer {
+			var w bytes.Buffer
+			if err := snapshot(&w); err != nil {
+				t.Error(err)
+			}
+			return &w
+		}
+		close(taken)
+	})
+	<-taken
+	if _, err := b.Metadata().Change(t.Context(), topology.AppendPutVhost(raftgroup.TakeOps(), topology.Vhost{Name: "later"})); err != nil {
+		t.Fatal(err)
+	}
+	state, err := topology.Restore(write())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, there := state.Vhost("later"); there || state.Applied() != before {
+		t.Errorf("the checkpoint is at %d, want %d; has the later vhost: %v, want false", state.Applied(), before, there)
+	}
+}
+
+// Otherwise the log would keep every declare and delete for ever.
+func TestTheLogKeepsNoChangesOfTheTopologyBelowItsCheckpoint(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	b := bt.StartIn(t, data)
+	for i := range 20 {
+		name := fmt.Sprint("temporary", i)
+		ops := topology.AppendPutVhost(raftgroup.TakeOps(), topology.Vhost{Name: name})
+		_, err := b.Metadata().Change(t.Context(), topology.AppendDeleteVhost(ops, name))
+		bt.Must(t, err)
+	}
+	freed := func() bool {
+		floor, live := b.Log().Floor(entry.Topology), 0
+		b.Log().LiveEntries(entry.Topology, 0, floor.Index, func(uint64) bool {
+			live++
+			return true
+		})
+		return floor.Index > 20 && live == 0
+	}
+	b.CheckpointNow()
+	bt.Eventually(t, "nothing is kept below the checkpoint", freed)
+	bt.Must(t, b.Stop(t.Context()))
+	// A restart finds the entries that were not compacted yet.
+	b = bt.StartIn(t, data)
+	bt.Eventually(t, "nothing is kept after a restart", freed)
+}

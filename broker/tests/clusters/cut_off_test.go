@@ -1,0 +1,111 @@
+package clusters
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/amqp"
+)
+
+// Regression: a broker without a majority rejected correct passwords with 401, took 30 seconds to
+// answer a declare, and reported that it was ready. A broker that started alone let clients wait
+// for ever.
+func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
+	t.Parallel()
+	taken := make(map[string]string)
+	address := func(name string) string {
+		taken[name] = bt.FreeAddress(t)
+		return taken[name]
+	}
+	c := bt.StartCluster(t, 3, func(config *broker.Config) {
+		config.AMQP, config.HTTP = address(config.Name+" amqp"), address(config.Name+" http")
+	})
+	const missing = "b1 has no majority of the brokers: it can't reach b2, b3"
+	get := func(user, path string) (code int, text string) {
+		return bt.Fetch(t, user+":guest", "GET", "http://"+taken["b1 http"]+path, "")
+	}
+	expect := func(user, path string, want int, text string) {
+		t.Helper()
+		if code, got := get(user, path); code != want || text != "" && got != text {
+			t.Errorf("%s as %s: %d %s, want %d %s", path, user, code, got, want, text)
+		}
+	}
+
+	expect("nobody", "/readyz", 200, "ok\n")
+	declaring, getting := bt.OpenChannelRaw(t, taken["b1 amqp"]), bt.OpenChannelRaw(t, taken["b1 amqp"])
+	declaring.Declare("q", bt.DurableQueue)
+	c.Stop("b2", "b3")
+	declaring.Send(1, &amqp.QueueDeclare{Queue: "new", Durable: true})
+	getting.Send(1, &amqp.BasicGet{Queue: "q"})
+	for _, client := range []*bt.Raw{declaring, getting} {
+		client.ExpectConnectionError(541, "INTERNAL_ERROR - "+missing)
+	}
+	expect("nobody", "/readyz", 503, missing+"\n")
+	c.Stop("b1")
+
+	type result struct {
+		broker *broker.Broker
+		err    error
+	}
+	started, alone := make(chan result, 1), make(chan *broker.Broker, 1)
+	config := c.Configs["b1"]
+	config.OnCutOff = func(b *broker.Broker) { alone <- b }
+	go func() {
+		b, err := broker.Start(t.Context(), config)
+		started <- result{b, err}
+	}()
+	c.Eventually("b1 to say what it waits for", func() bool {
+		code, text := get("nobody", "/readyz")
+		return code == 503 && text == missing+"\n"
+	})
+	c.Eventually("clients to be refused", func() bool {
+		conn, err := net.Dial("tcp", taken["b1 amqp"])
+		if err == nil {
+			conn.Close()
+		}
+		return err != nil
+	})
+	waiting := <-alone
+	if condition := waiting.Condition(); condition != "clients have to wait: "+missing {
+		t.Errorf("Condition is %q, want it to name the missing brokers", condition)
+	}
+	bt.Must(t, waiting.CheckProgress(t.Context()))
+	expect("guest", "/api/cluster", 200, "")
+	expect("nobody", "/api/cluster", 503, fmt.Sprintf(`{"error":"not_ready","reason":%q}`, missing))
+	c.Start("b2")
+	r := <-started
+	bt.Must(t, r.err)
+	c.Brokers["b1"] = r.broker
+	bt.OpenChannelRaw(t, taken["b1 amqp"])
+}
+
+// Regression: a broker that was stopped while waiting for the others warned of unfinished work in
+// every group, although it never had clients.
+func TestABrokerThatHadNoClientsLeavesNothingUndone(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	addresses := make(map[string]string)
+	for _, name := range []string{"b1", "b2"} {
+		addresses[name] = bt.FreeAddress(t)
+	}
+	var warnings bytes.Buffer
+	_, err := broker.Start(ctx, broker.Config{
+		Name: "b1", Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", Cluster: addresses, ClusterSecret: "the one of this test",
+		Logger:   slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		OnCutOff: func(*broker.Broker) { stop() },
+	})
+	if err == nil {
+		t.Fatal("Start succeeded without a majority")
+	}
+	if said := warnings.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "clients are refused") {
+		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
+	}
+}

@@ -1,0 +1,88 @@
+package management
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+func TestMetricsUnderRabbitMQsNames(t *testing.T) {
+	t.Parallel()
+	metrics := bt.FreeAddress(t)
+	b, address := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus = metrics })
+	bt.Request(t, b, bt.Guest, "PUT", "vhosts/shop", "", 201)
+	bt.Request(t, b, bt.Guest, "PUT", "queues/shop/orders", `{"durable":true}`, 201)
+	ch := bt.OpenChannel(t, bt.Dial(t, address))
+	if _, err := ch.QueueDeclare("a \"b\" \\c", true, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, size := range []int{100, 101, 300_000} { // The last is assembled from frames.
+		bt.PublishConfirmed(t, ch, "a \"b\" \\c", make([]byte, size))
+	}
+	get := func(path string) string {
+		r, err := http.Get("http://" + metrics + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		text, err := io.ReadAll(r.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprintf("%d\n%s", r.StatusCode, text)
+	}
+	if err := ch.Publish("", "nowhere", false, false, amqp091.Publishing{Body: make([]byte, 300_000)}); err != nil {
+		t.Fatal(err)
+	}
+	bt.PublishConfirmed(t, ch, "a \"b\" \\c", nil)
+	const ofOrders = `queue_messages_ready{queue="orders",vhost="shop"} 0`
+	const ofOther = `queue_messages_ready{queue="a \"b\" \\c",vhost="/"} 4`
+	for _, c := range []struct {
+		path          string
+		wanted, other []string
+	}{
+		{"/metrics", []string{
+			"rabbitmq_queue_messages_ready 4", `rabbitmq_message_size_bytes_bucket{protocol="amqp091",le="100"} 2`,
+			`rabbitmq_message_size_bytes_bucket{protocol="amqp091",le="1000"} 3`, `rabbitmq_message_size_bytes_sum{protocol="amqp091"} 600201`,
+		}, []string{"orders"}},
+		{"/metrics/per-object", []string{"\nrabbitmq_" + ofOrders, "\nrabbitmq_" + ofOther}, nil},
+		{"/metrics/detailed", []string{`rabbitmq_endpoint="detailed"`}, []string{"queue_messages"}},
+		{"/metrics/detailed?family=queue_coarse_metrics&family=queue_metrics&family=queue_consumer_count&vhost=shop&family=none", []string{"rabbitmq_detailed_" + ofOrders}, []string{"connections", ofOther}},
+		{"/metrics/detailed?family=exchange_names&vhost=shop", []string{`rabbitmq_cluster_exchange_name{exchange="amq.fanout",type="fanout",vhost="shop"} 1`}, []string{`vhost="/"`}},
+		{"/metrics/memory-breakdown", []string{"rabbitmq_memory_"}, []string{"queue"}},
+	} {
+		got := get(c.path)
+		for _, text := range c.wanted {
+			if !strings.HasPrefix(got, "200") || !strings.Contains(got, text) {
+				t.Errorf("%s: no %s in %.2000s", c.path, text, got)
+			}
+		}
+		for _, text := range c.other {
+			if strings.Contains(got, text) {
+				t.Errorf("%s contains %s, want it absent", c.path, text)
+			}
+		}
+	}
+	if got := get("/api/overview"); !strings.HasPrefix(got, "404") {
+		t.Errorf("/api/overview on the metrics port answered %s, want 404", got)
+	}
+}
+
+func TestABrokerDoesWithoutATakenMetricsPort(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	_, address := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus = taken.Addr().String() })
+	bt.OpenChannel(t, bt.Dial(t, address))
+}

@@ -1,0 +1,126 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// While clients publish, a broker is drained, stopped, started and given its share again. Then it
+// is removed. It can't start with its old data, and joins again with an empty directory.
+func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
+	p := bt.Confirming(t, c.Address("b1"))
+	const queues, each = 5, 200
+	for q := range queues {
+		p.Declare(fmt.Sprint("q", q), bt.DurableQueue)
+	}
+	sent := 0
+	publish := func() {
+		for range each {
+			p.Publish("", fmt.Sprint("q", sent%queues), fmt.Sprint(sent))
+			sent++
+		}
+	}
+	// under runs do between publishes, and waits until done holds and all publishes are confirmed.
+	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
+		t.Helper()
+		first := uint64(sent + 1)
+		publish()
+		do()
+		publish()
+		c.Eventually(what, func() bool {
+			return done(c.Member("b2", "b4")) && c.Status("b2").MovesLeft == 0
+		})
+		publish()
+		p.ExpectAcks(first, uint64(sent))
+	}
+	hasShare := func(b4 httpapi.Broker) bool { return b4.Copies > 2 }
+	isRemoved := func(b4 httpapi.Broker) bool { return b4.State == "" }
+	change := func(action string) func() {
+		return func() { c.Post("b2", action, httpapi.Member{Broker: "b4"}, 200) }
+	}
+
+	under("joined", func() { c.Join("b4") }, hasShare)
+	under("drained", change("drain"), func(b4 httpapi.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
+	c.Stop("b4")
+	under("away", func() {}, func(b4 httpapi.Broker) bool { return b4.Copies == 0 })
+	c.Start("b4")
+	under("back", change("undrain"), hasShare)
+	place := func() { c.Post("b2", "place", httpapi.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
+	under("placed", place, func(httpapi.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
+	removed := c.Brokers["b4"]
+	under("removed", change("remove"), isRemoved)
+	if err := <-removed.Failed(); !errors.Is(err, broker.ErrRemoved) {
+		t.Errorf("the removed broker ends with %v, want ErrRemoved", err)
+	}
+	c.Stop("b4")
+	if b, err := broker.Start(t.Context(), c.Configs["b4"]); err == nil || !strings.Contains(err.Error(), "removed from") {
+		t.Errorf("starting a removed broker returned %v, %v; want a refusal", b, err)
+	}
+	c.Post("b2", "remove", httpapi.Member{Broker: "b4"}, 404)
+	config := c.Configs["b4"]
+	config.Data = t.TempDir()
+	c.Configs["b4"] = config
+	under("joined again", func() { c.Start("b4") }, hasShare)
+	c.Stop("b4")
+	under("removed while away", change("remove"), isRemoved)
+	if b, err := broker.Start(t.Context(), c.Configs["b4"]); !errors.Is(err, broker.ErrRemoved) {
+		t.Errorf("starting a broker that was removed while away returned %v, %v; want ErrRemoved", b, err)
+	}
+
+	reader := bt.Confirming(t, c.Address("b3"))
+	for q := range queues {
+		var want []string
+		for n := q; n < sent; n += queues {
+			want = append(want, fmt.Sprint(n))
+		}
+		reader.ExpectQueue(fmt.Sprint("q", q), want...)
+	}
+}
+
+func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 3, 1 })
+	p := bt.Confirming(t, c.Address("b1"))
+	var lost []string
+	for q := range 12 {
+		name := fmt.Sprint("q", q)
+		p.Declare(name, bt.DurableQueue)
+		if c.HasCopy("b3", bt.GroupOf(t, c.Brokers["b1"], name)) {
+			lost = append(lost, fmt.Sprintf("%q in %q", name, "/"))
+		}
+	}
+	c.Stop("b3")
+	c.Eventually("b3 to be away", func() bool { return !c.Reaches("b1", "b3") })
+	reason := c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 409)
+	if len(lost) == 0 || !strings.Contains(reason, strings.Join(lost[:min(len(lost), 10)], ", ")) {
+		t.Errorf("the removal returned %v, want a refusal that names the queues %q", reason, lost)
+	}
+}
+
+func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{"b2", "b3", "b1"}}, 200) // b2 and b3 prefer each other as leaders.
+	c.Post("b1", "drain", httpapi.Member{Broker: "b3"}, 200)
+	c.Eventually("b3 to be drained", func() bool { return c.Member("b1", "b3").MayStop })
+	c.Post("b1", "drain", httpapi.Member{Broker: "b2"}, 200)
+	c.Eventually("b1 to lead both groups", func() bool { return c.Member("b1", "b1").Leads == 2 })
+	p := bt.Confirming(t, c.Address("b1"))
+	p.Declare("q", bt.DurableQueue, func(m *amqp.QueueDeclare) { m.Arguments = amqp.Table{"x-ack-quorum": int32(3)} })
+	p.Publish("", "q", "all three are up to date")
+	p.ExpectAck(1)
+	if c.Member("b1", "b2").MayStop {
+		t.Error("b2 may be stopped, want it to wait while b3 is drained")
+	}
+	c.Post("b1", "undrain", httpapi.Member{Broker: "b3"}, 200)
+	c.Eventually("b2 to be drained", func() bool { return c.Member("b1", "b2").MayStop })
+}

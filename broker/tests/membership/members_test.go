@@ -1,0 +1,112 @@
+package membership
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+)
+
+// A broker starts with more groups than the cluster has. Running brokers open the new groups at
+// once, and a stopped broker opens them when it comes back.
+func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3)
+	groups := func(name string) int { return len(c.Status(name).Groups) - 1 }
+	c.Stop("b3")
+	c.Stop("b1")
+	config := c.Configs["b1"]
+	config.Groups = 4
+	c.Configs["b1"] = config
+	c.Start("b1")
+	c.Eventually("the groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
+	p := bt.Confirming(t, c.Address("b2"))
+	c.Leader(bt.FirstGroup + 3) // New queues wait for it.
+	for n := range 8 {
+		p.Declare(fmt.Sprint(n), bt.DurableQueue)
+		p.Publish("", fmt.Sprint(n), "1")
+		p.ExpectAck(uint64(n) + 1)
+	}
+	c.Start("b3")
+	b := c.Brokers["b3"]
+	p = bt.Confirming(t, c.Address("b3"))
+	used := make(map[entry.GroupID]bool)
+	for n := range 8 {
+		used[bt.GroupOf(t, b, fmt.Sprint(n))] = true
+		if got := p.Drain(fmt.Sprint(n)); len(got) != 1 {
+			t.Errorf(bt.BrokenPromise+"queue %d has %q, want 1 message", n, got)
+		}
+	}
+	if groups("b3") != 4 || len(used) != 4 {
+		t.Errorf("%d groups, queues are in %v; want 4 groups, all used", groups("b3"), used)
+	}
+	for id := range used {
+		if !c.HasCopy("b3", id) {
+			t.Errorf("the broker has not opened group %d", id)
+		}
+	}
+}
+
+// The only copy moves away from the group's founder and back. The founder's log is then empty, and
+// must not be mistaken for the group's log.
+func TestTheOnlyCopyComesBack(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Copies = 1 })
+	founder := c.Group("b1", bt.FirstGroup).Members[0]
+	others := c.Others(founder)
+	p := bt.Confirming(t, c.Address(others[1]))
+	p.Declare("q", bt.DurableQueue)
+	publish := func(from, to uint64) {
+		for n := from; n < to; n++ {
+			p.Publish("", "q", fmt.Sprint(n))
+		}
+		p.ExpectAcks(from+1, to)
+	}
+	place := func(name string) {
+		c.Post("b1", "place", httpapi.GroupPlace{Group: 1, Brokers: []string{name}}, 200)
+		c.AwaitCopies(1)
+	}
+	publish(0, 300)
+	place(others[0])
+	publish(300, 400)
+	place(founder)
+	publish(400, 500)
+	p.ExpectQueue("q", bt.Numbers(500)...)
+}
+
+// Copies are dropped and recreated while clients of all brokers publish and consume. The clients
+// notice nothing.
+func TestCopiesMoveUnderLoad(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 3 })
+	const rounds, each = 6, 200
+	clients := make(map[string]*bt.Raw)
+	for _, name := range c.Names {
+		p := bt.Confirming(t, c.Address(name))
+		p.Declare("q "+name, bt.DurableQueue)
+		clients[name] = p
+	}
+	sent := 0
+	for round := range rounds {
+		copies := 3 - (round+1)%2*2 // 1 and 3
+		c.Post(c.Names[round%3], "settings", httpapi.ClusterSettings{Copies: copies}, 200)
+		for n := range each {
+			for _, name := range c.Names {
+				clients[name].Publish("", "q "+name, fmt.Sprint(sent+n))
+			}
+		}
+		c.AwaitCopies(copies)
+		for _, name := range c.Names {
+			clients[name].ExpectAcks(uint64(sent)+1, uint64(sent+each))
+		}
+		sent += each
+	}
+	for i, name := range c.Names {
+		reader := bt.Confirming(t, c.Address(c.Names[(i+1)%3]))
+		reader.ExpectQueue("q "+name, bt.Numbers(sent)...)
+	}
+	c.Leader(entry.Topology)
+}

@@ -1,0 +1,53 @@
+package queues
+
+import (
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+func TestBehaviourDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("dead", nil)
+	c.Declare("q", bt.DeadLettering(amqp091.Table{"x-delivery-limit": int32(2)}))
+	c.Declare("plain", amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(0)})
+	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("poison"), Headers: amqp091.Table{"a": "b"}}, amqp091.Publishing{Body: []byte("behind")})
+	c.PublishConfirmed("plain", amqp091.Publishing{Body: []byte("dropped")})
+
+	// The message is requeued by a nack, by a reject, and by a lost connection.
+	give := []func(*amqp091.Connection, amqp091.Delivery){
+		func(_ *amqp091.Connection, d amqp091.Delivery) { bt.Must(t, d.Nack(false, true)) },
+		func(_ *amqp091.Connection, d amqp091.Delivery) { bt.Must(t, d.Reject(true)) },
+		func(connection *amqp091.Connection, _ amqp091.Delivery) { bt.Must(t, connection.Close()) },
+	}
+	for i, back := range give {
+		connection := bt.Dial(t, b.AMQPAddr().String())
+		channel := bt.OpenChannel(t, connection)
+		d, ok, err := channel.Get("q", false)
+		bt.Must(t, err)
+		count, counted := d.Headers["x-delivery-count"]
+		if !ok || string(d.Body) != "poison" || d.Redelivered != (i > 0) || counted != (i > 0) || counted && count != int64(i) {
+			t.Fatalf("delivery %d: %q, redelivered %v, headers %v; want poison, with redeliveries marked and counted", i, d.Body, d.Redelivered, d.Headers)
+		}
+		back(connection, d)
+		if i < 2 {
+			// Wait for the requeue before the next step.
+			bt.Eventually(t, "the message is requeued", func() bool { return c.Messages("q") == 2 })
+		}
+	}
+	d := bt.Next(t, c.Subscribe("dead"))
+	if string(d.Body) != "poison" || bt.LastDeath(d) != "q delivery_limit 1" || d.Headers["x-first-death-reason"] != "delivery_limit" || d.Headers["a"] != "b" {
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
+	}
+	if d := bt.Next(t, c.Subscribe("q")); string(d.Body) != "behind" || d.Redelivered {
+		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want behind, not redelivered", d.Body, d.Redelivered)
+	}
+
+	// Without a dead-letter exchange it is dropped.
+	bt.Must(t, bt.Next(t, c.Subscribe("plain")).Nack(false, true))
+	bt.AwaitEmpty(t, b, "plain")
+}

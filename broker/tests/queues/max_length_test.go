@@ -1,0 +1,208 @@
+package queues
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+// declareTransient declares a queue that is in memory.
+func declareTransient(c bt.Client, name string, arguments amqp091.Table) {
+	c.T.Helper()
+	_, err := c.QueueDeclare(name, false, false, true, false, arguments)
+	bt.Must(c.T, err)
+}
+
+func TestBehaviourMaxLengthDropsTheHead(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("classic", amqp091.Table{"x-max-length": int32(2)})
+	c.Declare("quorum", amqp091.Table{"x-max-length": int64(2), "x-queue-type": "quorum", "x-overflow": "drop-head"})
+	declareTransient(c, "memory", amqp091.Table{"x-max-length": int32(2)})
+	c.Declare("bytes", amqp091.Table{"x-max-length-bytes": int32(8)})
+	c.Declare("none", amqp091.Table{"x-max-length": int32(0)})
+	for _, q := range []string{"classic", "quorum", "memory", "bytes", "none"} {
+		c.PublishConfirmed(q, bt.Texts("aaa bbb ccc ddd eee")...)
+		if q == "none" {
+			c.ExpectQueue(q, "")
+		} else {
+			c.ExpectQueue(q, "ddd eee")
+		}
+		bt.AwaitEmpty(t, b, q)
+	}
+	// With a limit of 0, a message survives only if a consumer takes it at once.
+	deliveries := c.Subscribe("none")
+	c.PublishConfirmed("none", bt.Texts("taken")...)
+	if d := bt.Next(t, deliveries); string(d.Body) != "taken" {
+		t.Errorf(bt.BrokenPromise+"got %q, want taken", d.Body)
+	}
+}
+
+func TestBehaviourMaxLengthCountsWhatIsReady(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("dead", nil)
+	c.Declare("q", bt.DeadLettering(amqp091.Table{"x-max-length": int32(1)}))
+	bt.Must(t, c.Qos(2, 0, false))
+	deliveries := c.Subscribe("q")
+	c.PublishConfirmed("q", bt.Texts("1 2")...)
+	first, second := bt.Next(t, deliveries), bt.Next(t, deliveries)
+	c.PublishConfirmed("q", bt.Texts("3 4")...)
+	d := bt.Next(t, c.Subscribe("dead"))
+	if string(d.Body) != "3" || bt.LastDeath(d) != "q maxlen 1" || d.Headers["x-first-death-reason"] != "maxlen" {
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want 3 with one maxlen death", d.Body, d.Headers)
+	}
+	// A requeued message counts as ready again, and is the oldest.
+	bt.Must(t, c.Cancel(first.ConsumerTag, false))
+	bt.Must(t, second.Nack(false, true))
+	bt.Eventually(t, "it has left", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
+	bt.Must(t, first.Ack(false))
+	c.ExpectQueue("q", "4")
+}
+
+func TestBehaviourRejectPublish(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("length", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish", "x-queue-type": "quorum"})
+	c.Declare("bytes", amqp091.Table{"x-max-length-bytes": int32(6), "x-overflow": "reject-publish"})
+	declareTransient(c, "memory", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"})
+	for _, q := range []string{"length", "bytes", "memory"} {
+		if acked := c.PublishAll("", q, bt.Texts("aaa bbb ccc ddd")...); fmt.Sprint(acked) != "[true true false false]" {
+			t.Errorf("%s: acked %v, want only the first two", q, acked)
+		}
+		// Unacked messages don't count; requeued messages do.
+		d, _, err := c.Get(q, false)
+		bt.Must(t, err)
+		if acked := c.PublishAll("", q, bt.Texts("eee fff")...); fmt.Sprint(acked) != "[true false]" {
+			t.Errorf("%s: acked %v, want only the first", q, acked)
+		}
+		bt.Must(t, d.Nack(false, true))
+		bt.Eventually(t, "it is there again", func() bool { return c.Messages(q) == 3 })
+		if acked := c.PublishAll("", q, bt.Texts("ggg")...); fmt.Sprint(acked) != "[false]" {
+			t.Errorf("%s: acked %v, want a nack", q, acked)
+		}
+		c.ExpectQueue(q, "aaa bbb eee")
+		if acked := c.PublishAll("", q, bt.Texts("hhh")...); fmt.Sprint(acked) != "[true]" {
+			t.Errorf("%s: acked %v, want an ack", q, acked)
+		}
+		c.ExpectQueue(q, "hhh")
+	}
+}
+
+// One of several queues refuses a message: the others get it, and it is nacked.
+func TestBehaviourRejectPublishOfOneQueue(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.DeclareExchange("all", "fanout")
+	full := amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"}
+	c.Declare("full", full)
+	c.Bind("full", "", "all")
+	groups := make(map[any]bool)
+	for i := 0; len(groups) < 2; i++ {
+		name := fmt.Sprint("plain-", i)
+		c.Declare(name, nil)
+		c.Bind(name, "", "all")
+		groups[bt.GroupOf(t, b, name)] = true
+	}
+	if acked := c.PublishAll("all", "", bt.Texts("a b c")...); fmt.Sprint(acked) != "[true false false]" {
+		t.Errorf("acked %v, want only the first", acked)
+	}
+	c.ExpectQueue("full", "a")
+	c.ExpectQueue("plain-0", "a b c")
+
+	// As in RabbitMQ, the commit fails if part of a transaction is refused.
+	tx := bt.NewClient(t, b)
+	bt.Must(t, tx.Tx())
+	for _, m := range bt.Texts("d e") {
+		tx.Send("", "full", m)
+	}
+	if err := tx.TxCommit(); err == nil || !strings.Contains(err.Error(), "partial tx completion") {
+		t.Errorf("the commit returned %v, want 'partial tx completion'", err)
+	}
+	c.ExpectQueue("full", "d")
+}
+
+func TestBehaviourRejectPublishDLX(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("dead", nil)
+	arguments := bt.DeadLettering(amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish-dlx"})
+	delete(arguments, "x-queue-type")
+	c.Declare("q", arguments)
+	if acked := c.PublishAll("", "q", bt.Texts("a b c")...); fmt.Sprint(acked) != "[true false false]" {
+		t.Errorf("acked %v, want only the first", acked)
+	}
+	deliveries := c.Subscribe("dead")
+	for _, want := range []string{"b", "c"} {
+		if d := bt.Next(t, deliveries); string(d.Body) != want || bt.LastDeath(d) != "q maxlen 1" {
+			t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want %q with one maxlen death", d.Body, d.Headers, want)
+		}
+	}
+	c.ExpectQueue("q", "a")
+	bt.AwaitEmpty(t, b, "q")
+}
+
+// A dead letter that a full queue refuses is lost, as with RabbitMQ's at-most-once strategy. If
+// that queue dead-letters refused messages, the dead letter is forwarded.
+func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
+	t.Parallel()
+	b := bt.StartIn(t, t.TempDir())
+	c := bt.NewClient(t, b)
+	c.Declare("last", nil)
+	arguments := amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"}
+	c.Declare("drops", arguments)
+	arguments = amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish-dlx"}
+	arguments["x-dead-letter-exchange"], arguments["x-dead-letter-routing-key"] = "", "last"
+	c.Declare("passes on", arguments)
+	for _, to := range []string{"drops", "passes on"} {
+		source := "source of " + to
+		c.Declare(source, amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to})
+		c.PublishConfirmed(source, bt.Texts("a b")...)
+		for range 2 {
+			d, _, err := c.Get(source, false)
+			bt.Must(t, err)
+			bt.Must(t, d.Nack(false, false))
+		}
+		bt.AwaitEmpty(t, b, source)
+		c.ExpectQueue(to, "a")
+	}
+	if d := bt.Next(t, c.Subscribe("last")); string(d.Body) != "b" || d.Headers["x-last-death-reason"] != "maxlen" {
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want b with the last reason maxlen", d.Body, d.Headers)
+	}
+}
+
+// A producer's refused publish is enqueued in none of its queues, so the same sequence may be used
+// again.
+func TestARejectedSequenceMayBePublishedAgain(t *testing.T) {
+	t.Parallel()
+	_, address := bt.StartBroker(t)
+	p := bt.NewProducer(t, address, "p")
+	p.Declare("full", amqp091.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
+	p.Declare("plain", nil)
+	p.DeclareExchange("all", "fanout")
+	p.Bind("full", "", "all")
+	p.Bind("plain", "", "all")
+	for i, want := range []bool{true, false, false} {
+		acked := p.PublishAll("all", "", p.Message(int64(min(i, 1)+1)))
+		if acked[0] != want {
+			t.Errorf("publish %d: acked %v, want %v", i, acked, want)
+		}
+	}
+	p.ExpectQueue("full", "1")
+	for range 2 {
+		if acked := p.PublishAll("all", "", p.Message(2)); !acked[0] {
+			t.Error("the repeated publish was nacked, want an ack")
+		}
+	}
+	p.ExpectQueue("full", "2")
+	p.ExpectQueue("plain", "1 2")
+}
