@@ -137,7 +137,7 @@ func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload [
 	}
 	if len(payload) < int(d.total) {
 		if l.partial == nil {
-			l.partial = unzeroed(int(d.total))[:0]
+			l.partial = make([]byte, 0, d.total)
 		}
 		l.partial = append(l.partial, payload...)
 		if len(l.partial) < int(d.total) {

@@ -249,7 +249,7 @@ func (l *local) message(r *bufio.Reader, rest []byte) error {
 		_, err = r.Discard(size + len(lineEnd))
 		return err
 	}
-	frame := unzeroed(size)
+	frame := make([]byte, size)
 	if _, err := io.ReadFull(r, frame); err != nil {
 		return err
 	}
