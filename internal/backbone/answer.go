@@ -11,16 +11,16 @@ import (
 // Every reply to a request begins with one of these bytes.
 const (
 	answerFollows byte = 1 + iota // the rest is the answer
-	answerWorks                   // the request is still being processed
+	answerPending                 // the request is still being processed
 	answerNone                    // this broker has no answer; another may
 	answerFails                   // permanent failure; the rest is the reason
 )
 
 const (
-	// worksEvery is how often a broker sends answerWorks. After quietFor without any reply, the
+	// keepaliveInterval is how often a broker sends answerPending. After quietFor without any reply, the
 	// caller tries another broker.
-	worksEvery = 500 * time.Millisecond
-	quietFor   = 5 * time.Second
+	keepaliveInterval = 500 * time.Millisecond
+	quietFor          = 5 * time.Second
 	// maxAnswers bounds concurrent requests. Further requests are dropped, and their senders retry.
 	maxAnswers = 16
 )
@@ -75,9 +75,9 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 	}
 	answer := make(chan []byte, 1)
 	b.answers.running.Go(func() { answer <- b.config.Answer(ctx, request) })
-	works := time.NewTicker(worksEvery)
+	works := time.NewTicker(keepaliveInterval)
 	defer works.Stop()
-	for say(answerWorks, nil); ; {
+	for say(answerPending, nil); ; {
 		select {
 		case text := <-answer:
 			switch limit := b.frameSize(1); {
@@ -91,7 +91,7 @@ func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
 			}
 			return
 		case <-works.C:
-			say(answerWorks, nil)
+			say(answerPending, nil)
 		case <-ctx.Done():
 			return
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 const (
@@ -50,7 +52,7 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 	} else if err := tryListening(c.Listen); err != nil {
 		return nil, err
 	}
-	why, told := errors.New("no broker was reached yet"), time.Time{}
+	why, warned := errors.New("no broker was reached yet"), time.Time{}
 	for {
 		answer, err := attempt()
 		if err == nil {
@@ -60,16 +62,12 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 			return nil, fmt.Errorf("backbone: %w", err)
 		}
 		if end, ends := ctx.Deadline(); ctx.Err() == nil && (!ends || time.Now().Before(end)) {
-			if why = err; time.Since(told) > tellEvery {
+			if why = err; time.Since(warned) > warnInterval {
 				c.Logger.Warn("the cluster does not answer yet: retrying", "err", err)
-				told = time.Now()
+				warned = time.Now()
 			}
 		}
-		pause := time.NewTimer(askPause)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-			pause.Stop()
+		if base.Sleep(ctx, askPause) != nil {
 			return nil, fmt.Errorf("backbone: no answer from the cluster: %w; %w", why, ctx.Err())
 		}
 	}
@@ -104,7 +102,7 @@ func askRoutes(ctx context.Context, c Config, addresses []string, request []byte
 		}
 		problems = append(problems, fmt.Errorf("%s: %w", r.address, err))
 	}
-	return nil, joined{problems}
+	return nil, multiError{problems}
 }
 
 // logIn logs in to all addresses in parallel and returns the successful connections. A refusal is
@@ -139,10 +137,10 @@ func logIn(ctx context.Context, c Config, addresses []string) (in []*route, prob
 	return in, problems
 }
 
-// joined combines the errors of several addresses into one line.
-type joined struct{ errs []error }
+// multiError combines the errors of several addresses into one line.
+type multiError struct{ errs []error }
 
-func (j joined) Error() string {
+func (j multiError) Error() string {
 	texts := make([]string, len(j.errs))
 	for i, err := range j.errs {
 		texts[i] = err.Error()
@@ -150,4 +148,4 @@ func (j joined) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-func (j joined) Unwrap() []error { return j.errs }
+func (j multiError) Unwrap() []error { return j.errs }

@@ -210,10 +210,10 @@ func TestAnAnswerIsAwaitedWhileItsBrokerWorksOnIt(t *testing.T) {
 					return nil, ctx.Err()
 				}
 				said++
-				<-time.After(worksEvery)
-				return []byte{answerWorks}, nil
+				<-time.After(keepaliveInterval)
+				return []byte{answerPending}, nil
 			})
-			if took, want := time.Since(began), time.Duration(works)*worksEvery+quietFor; err == nil || took != want {
+			if took, want := time.Since(began), time.Duration(works)*keepaliveInterval+quietFor; err == nil || took != want {
 				t.Errorf("awaitAnswer gave up after %v, want %v: %v", took, want, err)
 			}
 		})

@@ -5,20 +5,19 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net/url"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 )
 
 // askNATS sends the request through the external servers, which deliver it to one broker.
 func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
+	hosts, _ := c.natsHosts() // The URLs were validated.
 	nc, err := nats.Connect(c.NATS, append(c.remoteTLS(), nats.Name("mirrormq "+c.Name+" asks to join"), nats.Timeout(reachTime), nats.NoReconnect())...)
 	if err != nil {
 		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) {
 			err = refusal{err}
 		}
-		return nil, fmt.Errorf("NATS at %s: %w", natsHosts(c.NATS), certain(ctx, err))
+		return nil, fmt.Errorf("NATS at %s: %w", hosts, markPermanent(ctx, err))
 	}
 	defer nc.Close()
 	inbox := askSubject(c.Cluster) + "." + rand.Text()
@@ -40,21 +39,7 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 		err = errors.New("no broker there accepts join requests: the release is too old, or no broker is ready yet")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("through NATS at %s: %w", natsHosts(c.NATS), err)
+		return nil, fmt.Errorf("through NATS at %s: %w", hosts, err)
 	}
 	return answer, nil
-}
-
-// natsHosts returns only the hosts of a list of URLs, which may contain passwords.
-func natsHosts(urls string) string {
-	var hosts []string
-	for text := range strings.SplitSeq(urls, ",") {
-		if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
-			text = "nats://" + text
-		}
-		if u, err := url.Parse(text); err == nil {
-			hosts = append(hosts, u.Host)
-		}
-	}
-	return strings.Join(hosts, ", ")
 }

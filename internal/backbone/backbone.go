@@ -2,11 +2,12 @@ package backbone
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Backbone connects one broker to all others. Its methods may be called by any
@@ -33,7 +34,6 @@ type Backbone struct {
 	began    time.Time
 
 	serverPayload atomic.Int64 // the NATS server's limit; 0 while unknown
-	counters      counters
 
 	closing   atomic.Bool // Leave or Close was called
 	once      sync.Once
@@ -92,7 +92,7 @@ func (b *Backbone) start() error {
 
 // newBackbone makes everything that needs no network.
 func newBackbone(config Config) *Backbone {
-	b := &Backbone{config: config, epoch: randomNonZero(), began: time.Now()}
+	b := &Backbone{config: config, epoch: base.RandomID(), began: time.Now()}
 	r := newRoster(config)
 	b.rosterNow.Store(r)
 	b.self = r.numbers[config.Name]
@@ -161,7 +161,6 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 	}
 	bytes := append(appendHead(make([]byte, 0, headSize+len(payload)), b.head(kindDatagram)), payload...)
 	if !b.conns[c].w.datagram(item{subject: b.subject(c, set), to: set, bytes: bytes}) {
-		b.counters.dropped.Add(1)
 		return ErrFull
 	}
 	return nil
@@ -346,11 +345,7 @@ func (b *Backbone) control(c Class, to uint8, k kind, v control) {
 	b.conns[c].w.control(item{subject: b.subject(c, 1<<to), to: 1 << to, bytes: appendControl(nil, b.head(k), v)})
 }
 
-// errMalformed is only logged. The frame is from a broker of this cluster, so it is a
-// bug or another version.
-var errMalformed = errors.New("malformed frame")
-
+// malformed logs a frame that a peer should not have sent: it has a bug or another version.
 func (b *Backbone) malformed(c Class, from uint8) {
-	b.counters.malformed.Add(1)
-	b.config.Logger.Warn("ignored a frame from another broker", "class", c.String(), "from", b.name(from), "err", errMalformed)
+	b.config.Logger.Warn("ignored a frame from another broker", "class", c.String(), "from", b.name(from), "err", errFrame)
 }

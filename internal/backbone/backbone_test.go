@@ -73,8 +73,8 @@ func TestALinkKeepsTheOrderOfMessagesForOneAndForSeveral(t *testing.T) {
 			}
 		}
 	}
-	if s := b1.b.Status(); s.SentFrames != n {
-		t.Errorf("%d frames for %d messages, want one per message for any number of recipients", s.SentFrames, n)
+	if frames := b1.frames.Load(); frames != n {
+		t.Errorf("%d frames for %d messages, want one per message for any number of recipients", frames, n)
 	}
 }
 
@@ -117,8 +117,8 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 	if err := b1.b.SendLink(Replication, []string{"b2"}, make([]byte, 257<<20)); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("sending 257 MiB returned %v, want ErrTooLarge", err)
 	}
-	if s := b1.b.Status(); s.Broken != 0 {
-		t.Errorf("%d links broke, want 0", s.Broken)
+	if n := b1.count("broken", "b2") + b1.count("broken", "b3"); n != 0 {
+		t.Errorf("%d links broke, want 0", n)
 	}
 }
 

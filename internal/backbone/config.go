@@ -1,9 +1,8 @@
 package backbone
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -108,33 +107,17 @@ var ErrConfig = errors.New("backbone: bad configuration")
 
 // withDefaults replaces zero fields by their defaults.
 func (c Config) withDefaults() Config {
-	if c.Listen == "" {
-		c.Listen = c.Peers[c.Name]
-	}
+	c.Listen = cmp.Or(c.Listen, c.Peers[c.Name])
 	if c.Founders == nil {
 		c.Founders = slices.Sorted(maps.Keys(c.Peers))
 	}
-	if c.Cluster == "" {
-		c.Cluster = "mirrormq"
-	}
-	if c.MaxPayload == 0 {
-		c.MaxPayload = mebibyte
-	}
-	if c.Part == 0 {
-		c.Part = 28 << 10
-	}
-	if c.MaxMessage == 0 {
-		c.MaxMessage = 256 * mebibyte
-	}
-	if c.Window == 0 {
-		c.Window = 16 * mebibyte
-	}
-	if c.Transit == 0 {
-		c.Transit = 4 * mebibyte
-	}
-	if c.Silence == 0 {
-		c.Silence = time.Second
-	}
+	c.Cluster = cmp.Or(c.Cluster, "mirrormq")
+	c.MaxPayload = cmp.Or(c.MaxPayload, mebibyte)
+	c.Part = cmp.Or(c.Part, 28<<10)
+	c.MaxMessage = cmp.Or(c.MaxMessage, 256*mebibyte)
+	c.Window = cmp.Or(c.Window, 16*mebibyte)
+	c.Transit = cmp.Or(c.Transit, 4*mebibyte)
+	c.Silence = cmp.Or(c.Silence, time.Second)
 	if c.Beat == nil {
 		c.Beat = func() []byte { return nil }
 	}
@@ -204,12 +187,9 @@ func (c Config) ValidateLinks() error { return c.withDefaults().validateLinks() 
 
 func (c Config) validateLinks() error {
 	if c.NATS != "" {
-		return c.validateNATS()
+		_, err := c.natsHosts()
+		return err
 	}
-	return c.validateAddresses()
-}
-
-func (c Config) validateAddresses() error {
 	for name, address := range c.Peers {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			return fmt.Errorf("%w: peer %s: %v", ErrConfig, name, err)
@@ -225,20 +205,23 @@ func (c Config) validateAddresses() error {
 	return nil
 }
 
-// validateNATS checks the URLs. It does not include net/url's error, which may quote part of the
-// password.
-func (c Config) validateNATS() error {
+// natsHosts returns the hosts of the URLs in c.NATS, without their passwords. Its error omits
+// net/url's, which may quote part of a password.
+func (c Config) natsHosts() (string, error) {
+	var hosts []string
 	for i, text := range strings.Split(c.NATS, ",") {
 		text = strings.TrimSpace(text)
 		if text != "" && !strings.Contains(text, "://") {
 			text = "nats://" + text // The same default as in nats.go.
 		}
-		if u, err := url.Parse(text); err != nil || text != "" && u.Hostname() == "" {
-			return fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
+		u, err := url.Parse(text)
+		if err != nil || text != "" && u.Hostname() == "" {
+			return "", fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
 				ErrConfig, i+1)
 		}
+		hosts = append(hosts, u.Host)
 	}
-	return nil
+	return strings.Join(hosts, ", "), nil
 }
 
 // IsLoopback reports whether only this machine can reach a host. It does no DNS lookup.
@@ -251,15 +234,4 @@ func isToken(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
 	})
-}
-
-// randomNonZero draws a random epoch.
-func randomNonZero() uint64 {
-	var b [8]byte
-	for {
-		rand.Read(b[:]) // never fails (crypto/rand)
-		if n := binary.LittleEndian.Uint64(b[:]); n != 0 {
-			return n
-		}
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -29,13 +30,9 @@ type natsConn interface {
 
 func newConn(b *Backbone, class Class) *conn {
 	c := &conn{class: class, b: b}
-	hold := false
-	for _, held := range b.config.HoldBroken {
-		hold = hold || held == class
-	}
 	c.w = newWriter(c.publish, c.flush)
-	c.out = newOutgoing(b, class, c.w, hold)
-	c.in = newIncoming(b, class, c.w)
+	c.out = newOutgoing(b, class, c.w, slices.Contains(b.config.HoldBroken, class))
+	c.in = newIncoming(b, class)
 	return c
 }
 
@@ -64,15 +61,7 @@ func (c *conn) publish(i item) {
 		}
 	}
 	err := c.publishToAll(i)
-	if i.frame == nil {
-		return
-	}
-	if err == nil {
-		c.b.counters.sentBytes.Add(uint64(len(i.bytes)))
-		c.b.counters.sentFrames.Add(1)
-		return
-	}
-	if !c.b.enter() {
+	if err == nil || i.frame == nil || !c.b.enter() {
 		return
 	}
 	defer c.b.exit()
@@ -117,7 +106,7 @@ func (c *conn) receive(frame []byte) {
 func (c *conn) receiveFrame(b []byte, via uint8) {
 	h, rest, err := parseHead(b)
 	if err != nil || h.sender == c.b.self {
-		c.b.counters.malformed.Add(1)
+		c.b.config.Logger.Debug("ignored a frame without a valid sender", "class", c.class.String(), "err", errFrame)
 		return
 	}
 	if !c.b.roster().has(h.sender) {
@@ -144,8 +133,6 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 		c.receiveDatagram(h, rest)
 	case kindData:
 		if c.b.heardBy[h.sender].Load() == h.epoch {
-			c.b.counters.receivedBytes.Add(uint64(len(b)))
-			c.b.counters.receivedFrames.Add(1)
 			c.in.data(h.sender, h.epoch, rest)
 		}
 	default:
@@ -165,7 +152,7 @@ func (c *conn) receiveMember(h head, rest []byte, via uint8) {
 		c.b.malformed(c.class, h.sender)
 		return
 	}
-	e := event{peer: h.sender, epoch: h.epoch, incarnation: v.incarnation, heard: v.heard, pair: v.pair, straight: v.straight, via: via}
+	e := event{peer: h.sender, epoch: h.epoch, incarnation: v.incarnation, heard: v.heard, pair: v.pair, direct: v.direct, via: via}
 	switch h.kind {
 	case kindLeave:
 		e.kind = eventLeave

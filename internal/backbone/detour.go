@@ -25,8 +25,8 @@ const (
 	// On a busy machine hellos are late on every path, and each change of path breaks the links.
 	busyProvedAfter = 2 * time.Second
 	busyFor         = 10 * time.Second
-	// straightFor is how long the direct route must work before it is used again.
-	straightFor = time.Second
+	// directFor is how long the direct route must work before it is used again.
+	directFor = time.Second
 	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
 	// dialed about once a second.
 	firstDetourAfter = 2 * time.Second
@@ -34,8 +34,8 @@ const (
 	searchEvery = 5
 )
 
-// peerWay chooses the path to a peer. It is pure: time is an argument.
-type peerWay struct {
+// peerPath chooses the path to a peer. It is pure: time is an argument.
+type peerPath struct {
 	heard  time.Time             // last direct hello
 	mutual time.Time             // last direct hello saying that the peer also hears this broker directly
 	since  time.Time             // start of the current unbroken run of mutual hellos
@@ -47,13 +47,13 @@ type peerWay struct {
 
 const noDetour = maxBrokers
 
-func newWay(now time.Time) *peerWay {
-	return &peerWay{mutual: now.Add(firstDetourAfter - detourAfter), via: noDetour}
+func newPath(now time.Time) *peerPath {
+	return &peerPath{mutual: now.Add(firstDetourAfter - detourAfter), via: noDetour}
 }
 
 // hello records a hello from the peer. via is the broker that relayed it, or noDetour. hearsUs is
 // true if the peer hears this broker directly.
-func (w *peerWay) hello(now time.Time, via uint8, hearsUs bool) {
+func (w *peerPath) hello(now time.Time, via uint8, hearsUs bool) {
 	if via != noDetour {
 		if w.by[via] = now; w.others.IsZero() {
 			w.others = now
@@ -71,7 +71,7 @@ func (w *peerWay) hello(now time.Time, via uint8, hearsUs bool) {
 
 // pause discounts the time for which this process was paused. A pause must neither make a working
 // route look cut, nor make a cut route look healthy.
-func (w *peerWay) pause(now time.Time, late time.Duration) {
+func (w *peerPath) pause(now time.Time, late time.Duration) {
 	if late == 0 {
 		return
 	}
@@ -85,7 +85,7 @@ func (w *peerWay) pause(now time.Time, late time.Duration) {
 }
 
 // isDetourProved reports whether only relayed hellos have arrived for long enough.
-func (w *peerWay) isDetourProved(now time.Time) bool {
+func (w *peerPath) isDetourProved(now time.Time) bool {
 	needed := provedAfter
 	if now.Sub(w.paused) < busyFor {
 		needed = busyProvedAfter
@@ -94,12 +94,12 @@ func (w *peerWay) isDetourProved(now time.Time) bool {
 }
 
 // isCut reports whether the direct route fails in either direction.
-func (w *peerWay) isCut(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
+func (w *peerPath) isCut(now time.Time) bool { return now.Sub(w.mutual) > detourAfter }
 
 // choose returns the relay to use for the peer, or noDetour for the direct route.
-func (w *peerWay) choose(now time.Time) uint8 {
+func (w *peerPath) choose(now time.Time) uint8 {
 	switch {
-	case !w.isCut(now) && (w.via == noDetour || now.Sub(w.since) > straightFor):
+	case !w.isCut(now) && (w.via == noDetour || now.Sub(w.since) > directFor):
 		w.via = noDetour
 	case w.via == noDetour && !w.isDetourProved(now):
 	case w.via == noDetour || now.Sub(w.by[w.via]) > detourAfter:
@@ -132,20 +132,20 @@ func (d *detours) take(n, via uint8) (changed bool) {
 
 func (d *detours) has(n uint8) bool { return d.set.Load()&(1<<n) != 0 }
 
-// chooseWays finds detours for cut routes, and ends detours that are no longer needed.
-func (m *membership) chooseWays(now time.Time, late time.Duration) {
+// choosePaths finds detours for cut routes, and ends detours that are no longer needed.
+func (m *membership) choosePaths(now time.Time, late time.Duration) {
 	allowed := m.b.config.Detours()
 	for _, n := range m.b.roster().others {
-		w := m.way(n)
+		w := m.path(n)
 		if w.pause(now, late); !allowed {
 			w.mutual = now
 		}
-		m.chooseWay(n, now)
+		m.choosePath(n, now)
 	}
 }
 
-func (m *membership) chooseWay(n uint8, now time.Time) {
-	via := m.way(n).choose(now)
+func (m *membership) choosePath(n uint8, now time.Time) {
+	via := m.path(n).choose(now)
 	switch {
 	case !m.b.detours.take(n, via):
 	case via == noDetour:
@@ -157,19 +157,19 @@ func (m *membership) chooseWay(n uint8, now time.Time) {
 
 // helloOnDetours sends a hello to a peer through all other brokers if the direct route is cut.
 func (m *membership) helloOnDetours(n uint8, hello []byte) {
-	if !m.b.config.Detours() || !m.way(n).isCut(time.Now()) && !m.b.detours.has(n) ||
+	if !m.b.config.Detours() || !m.path(n).isCut(time.Now()) && !m.b.detours.has(n) ||
 		m.b.epochs[n].Load() == 0 && m.hellos%searchEvery != 0 {
 		return
 	}
 	for _, v := range m.b.roster().others {
 		if v != n && m.b.epochs[v].Load() != 0 && !m.b.detours.has(v) {
-			m.b.conns[Beats].w.control(m.b.passOn(Beats, n, v, hello))
+			m.b.conns[Beats].w.control(m.b.wrapForRelay(Beats, n, v, hello))
 		}
 	}
 }
 
-// passOn wraps a frame in a detour frame addressed to the relay via.
-func (b *Backbone) passOn(c Class, to, via uint8, frame []byte) item {
+// wrapForRelay wraps a frame in a detour frame addressed to the relay via.
+func (b *Backbone) wrapForRelay(c Class, to, via uint8, frame []byte) item {
 	bytes := append(appendHead(make([]byte, 0, detourSize+len(frame)), b.head(kindDetour)), to, via)
 	return item{subject: b.subject(c, 1<<via), bytes: append(bytes, frame...)}
 }
@@ -181,7 +181,7 @@ func (c *conn) publishOnDetours(i item, set uint64) item {
 	for left := set; left != 0; left &= left - 1 {
 		n := uint8(bits.TrailingZeros64(left))
 		// The ends of the link detect any loss.
-		_ = c.bus.publish(c.b.passOn(c.class, n, uint8(c.b.detours.via[n].Load()), i.bytes))
+		_ = c.bus.publish(c.b.wrapForRelay(c.class, n, uint8(c.b.detours.via[n].Load()), i.bytes))
 	}
 	i.to &^= set
 	i.subject = ""

@@ -32,7 +32,7 @@ func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			began := time.Now()
-			w := newWay(began)
+			w := newPath(began)
 			for k, s := range steps {
 				now := began.Add(time.Duration(s.ms) * time.Millisecond)
 				if s.via != noHello {
@@ -78,8 +78,8 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 			}
 
 			w.between("b1", "b2", wirePasses)
-			b1.awaitStraight(t, "b2")
-			b2.awaitStraight(t, "b1")
+			b1.awaitDirect(t, "b2")
+			b2.awaitDirect(t, "b1")
 			c.awaitMesh()
 			arrived, broken2 := b2.count("message", "b1"), b1.count("broken", "b2")
 			b1.sendAll(t, []string{"b2"}, []byte("again"))
@@ -132,11 +132,11 @@ func (r *recorder) awaitArrival(t testing.TB, to *recorder, messages, broken int
 	}
 }
 
-func (r *recorder) awaitDetour(t testing.TB, to string) { t.Helper(); r.awaitWay(t, to, true) }
+func (r *recorder) awaitDetour(t testing.TB, to string) { t.Helper(); r.awaitPath(t, to, true) }
 
-func (r *recorder) awaitStraight(t testing.TB, to string) { t.Helper(); r.awaitWay(t, to, false) }
+func (r *recorder) awaitDirect(t testing.TB, to string) { t.Helper(); r.awaitPath(t, to, false) }
 
-func (r *recorder) awaitWay(t testing.TB, to string, detour bool) {
+func (r *recorder) awaitPath(t testing.TB, to string, detour bool) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
 	ticker := time.NewTicker(5 * time.Millisecond)
@@ -151,7 +151,7 @@ func (r *recorder) awaitWay(t testing.TB, to string, detour bool) {
 
 func TestLateHellosOnABusyMachineProveNoCut(t *testing.T) {
 	paused := time.Now()
-	w := newWay(paused.Add(-time.Minute))
+	w := newPath(paused.Add(-time.Minute))
 	w.pause(paused, lateAfter)
 	for since := time.Duration(0); since <= busyProvedAfter; since += helloEvery {
 		w.hello(paused.Add(since), 3, false)

@@ -45,8 +45,8 @@ const (
 	// show in deadChecks consecutive checks, because a closing route, or a paused broker that is
 	// about to be redialed, looks the same.
 	routeCheck = 500 * time.Millisecond
-	// calmRouteCheck replaces routeCheck while all peers are up.
-	calmRouteCheck = 2 * time.Second
+	// idleRouteCheck replaces routeCheck while all peers are up.
+	idleRouteCheck = 2 * time.Second
 	deadChecks     = 4
 	// startPause is the time between attempts to restart the server.
 	startPause = time.Second
@@ -88,7 +88,7 @@ func (b *Backbone) watchRoutes() {
 			b.restartEmbedded()
 		}
 		if len(found) == 0 && b.allUp() {
-			ticker.Next(calmRouteCheck)
+			ticker.Next(idleRouteCheck)
 		} else {
 			ticker.Next(routeCheck)
 		}

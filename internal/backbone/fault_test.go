@@ -155,8 +155,8 @@ func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
 	w.between("b1", "b2", wirePasses)
 	b1.awaitCount(t, "up", "b2", 2)
 	c.awaitMesh()
-	if s := b1.b.Status(); s.Peers[0].Links[Replication].Waiting != 0 {
-		t.Errorf("the peer's status is %+v, want no bytes waiting on the new link", s.Peers[0])
+	if s := b1.b.conns[Replication].out.status(1); s.Waiting != 0 {
+		t.Errorf("the link's status is %+v, want no bytes waiting on the new link", s)
 	}
 }
 

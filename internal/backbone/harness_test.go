@@ -1,10 +1,12 @@
 package backbone
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,6 +37,7 @@ type recorder struct {
 	watch    func(h happening)
 	drop     func(i item) bool // reports whether to drop a published item
 	echo     chan struct{}     // if set, datagrams are echoed and replies are signaled here
+	frames   atomic.Int64      // data frames written; one for several peers counts once
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -234,11 +237,13 @@ func (c *cluster) start(name string, prepare ...func(r *recorder)) *recorder {
 	defer r.mu.Unlock()
 	b := newBackbone(config.withDefaults())
 	for _, conn := range b.conns {
-		if publish := conn.w.publish; r.drop != nil {
-			conn.w.publish = func(i item) {
-				if !r.drop(i) {
-					publish(i)
-				}
+		publish := conn.w.publish
+		conn.w.publish = func(i item) {
+			if i.frame != nil {
+				r.frames.Add(1)
+			}
+			if r.drop == nil || !r.drop(i) {
+				publish(i)
 			}
 		}
 	}
@@ -294,4 +299,38 @@ func (c *cluster) stop(name string) {
 			c.t.Error(err)
 		}
 	}
+}
+
+// linkStatus is the sending end of a link.
+type linkStatus struct {
+	Open bool
+	// Waiting is the part of the window in use: the bytes that the peer has not consumed, plus 64 for
+	// each message. InTransit is the bytes written that have not arrived. Queued is the number of
+	// frames not yet written.
+	Waiting, InTransit int64
+	Queued             int
+}
+
+func (o *outgoing) status(n uint8) linkStatus {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	l := &o.mu.links[n]
+	return linkStatus{
+		Open: l.state == linkOpen, Waiting: l.cost - l.consumed,
+		InTransit: int64(l.sent - l.received), Queued: l.queue.len(),
+	}
+}
+
+// malformedFrames is a log writer that counts the frames that a backbone could not parse.
+type malformedFrames struct{ atomic.Uint64 }
+
+func (m *malformedFrames) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(errFrame.Error())) {
+		m.Add(1)
+	}
+	return len(line), nil
+}
+
+func (m *malformedFrames) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(m, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }

@@ -51,7 +51,7 @@ type target struct {
 // fields each kind uses.
 type control struct {
 	incarnation, heard uint64 // hello
-	straight           bool   // hello: the recipient is heard without a detour. Not sent before format level 1
+	direct             bool   // hello: the recipient is heard without a detour. Not sent before format level 1
 	pair               uint64 // hello, unless both are founders: see pairOf
 	yours              uint64 // left, open, probe, ack, gap: the recipient's epoch
 	generation         uint32 // open, probe, ack, gap
@@ -92,12 +92,12 @@ func appendControl(dst []byte, h head, c control) []byte {
 		dst = le.AppendUint64(le.AppendUint64(dst, c.incarnation), c.heard)
 		switch {
 		case c.pair != 0:
-			straight := byte(0)
-			if c.straight {
-				straight = 1
+			direct := byte(0)
+			if c.direct {
+				direct = 1
 			}
-			dst = le.AppendUint64(append(dst, straight), c.pair)
-		case c.straight:
+			dst = le.AppendUint64(append(dst, direct), c.pair)
+		case c.direct:
 			dst = append(dst, 1)
 		}
 		return dst
@@ -179,11 +179,11 @@ func parseLongHello(b []byte) (control, error) {
 		return control{}, errFrame
 	}
 	le := binary.LittleEndian
-	c := control{incarnation: le.Uint64(b), heard: le.Uint64(b[8:]), straight: b[size-1] == 1}
+	c := control{incarnation: le.Uint64(b), heard: le.Uint64(b[8:]), direct: b[size-1] == 1}
 	if len(b) == long {
 		c.pair = le.Uint64(b[size:])
 	}
-	if c.pair == 0 && (len(b) == long || !c.straight) {
+	if c.pair == 0 && (len(b) == long || !c.direct) {
 		return control{}, errFrame // Only the shortest encoding is valid.
 	}
 	return c, nil

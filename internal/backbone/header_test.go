@@ -28,7 +28,7 @@ func TestFramesReadBackAsWritten(t *testing.T) {
 		}
 	}
 
-	for _, c := range []control{{heard: 1, pair: 2}, {heard: 1, pair: 2, straight: true}, {heard: 1, straight: true}} {
+	for _, c := range []control{{heard: 1, pair: 2}, {heard: 1, pair: 2, direct: true}, {heard: 1, direct: true}} {
 		b := appendControl(nil, head{kind: kindHello}, c)
 		if got, err := parseControl(kindHello, b[headSize:]); err != nil || got != c {
 			t.Errorf("the hello %+v decodes as %+v, %v; want it unchanged", c, got, err)
@@ -156,7 +156,7 @@ func TestOnlyAPartOfAMessageIsAPart(t *testing.T) {
 
 func TestABeatGoesAlongWithAHello(t *testing.T) {
 	h := head{kind: kindHello, sender: 2, epoch: 9}
-	for _, hello := range []control{{incarnation: 3, heard: 4}, {incarnation: 3, heard: 4, straight: true, pair: 5}} {
+	for _, hello := range []control{{incarnation: 3, heard: 4}, {incarnation: 3, heard: 4, direct: true, pair: 5}} {
 		frame := appendBeat(appendControl(nil, h, hello), []byte("datagram"))
 		got, rest, err := parseHead(frame)
 		if err != nil || got.kind != kindBeat || got.sender != h.sender || got.epoch != h.epoch {

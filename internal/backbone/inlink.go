@@ -29,15 +29,14 @@ type inLink struct {
 type incoming struct {
 	class Class
 	b     *Backbone
-	w     *writer
 	mu    struct {
 		sync.Mutex
 		links []inLink // by broker number
 	}
 }
 
-func newIncoming(b *Backbone, c Class, w *writer) *incoming {
-	in := &incoming{class: c, b: b, w: w}
+func newIncoming(b *Backbone, c Class) *incoming {
+	in := &incoming{class: c, b: b}
 	in.mu.links = make([]inLink, maxBrokers)
 	return in
 }
@@ -58,7 +57,6 @@ func (in *incoming) open(from uint8, epoch uint64, generation uint32) {
 	in.sendAck(from, l)
 	in.mu.Unlock()
 	if reset {
-		in.b.counters.reset.Add(1)
 		in.b.config.Handler.LinkReset(in.class, in.b.name(from))
 	}
 }
@@ -75,20 +73,12 @@ func (l *inLink) begin(epoch uint64, generation uint32) {
 // sendAck sends the received and consumed counts. REQUIRES: mu held.
 func (in *incoming) sendAck(to uint8, l *inLink) {
 	l.ackedReceived, l.ackedConsumed = l.received, l.consumed
-	in.w.control(item{
-		subject: in.b.subject(in.class, 1<<to), to: 1 << to,
-		bytes: appendControl(nil, in.b.head(kindAck), control{
-			yours: l.epoch, generation: l.generation, received: l.received, consumed: l.consumed,
-		}),
-	})
+	in.b.control(in.class, to, kindAck, control{yours: l.epoch, generation: l.generation, received: l.received, consumed: l.consumed})
 }
 
 // sendGap tells the sender that a generation has lost frames. REQUIRES: mu held.
 func (in *incoming) sendGap(to uint8, epoch uint64, generation uint32) {
-	in.w.control(item{
-		subject: in.b.subject(in.class, 1<<to), to: 1 << to,
-		bytes: appendControl(nil, in.b.head(kindGap), control{yours: epoch, generation: generation}),
-	})
+	in.b.control(in.class, to, kindGap, control{yours: epoch, generation: generation})
 }
 
 // data handles one frame, and passes on the message that it completes.
@@ -153,7 +143,6 @@ func (in *incoming) accept(from uint8, epoch uint64, t target, d data, payload [
 // breakLink ends a generation in which a frame is missing. REQUIRES: mu held.
 func (in *incoming) breakLink(from uint8, l *inLink) {
 	l.broken, l.partial = true, nil
-	in.b.counters.gaps.Add(1)
 	in.sendGap(from, l.epoch, l.generation)
 }
 

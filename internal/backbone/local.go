@@ -24,9 +24,9 @@ const (
 	handshakeTime = 10 * time.Second
 	// readBytes is the size of one read; the server writes no more at once.
 	readBytes = 64 << 10
-	// joinBytes bounds the small items that are copied together for one write. A write
+	// batchBytes bounds the small items that are copied together for one write. A write
 	// costs two switches between goroutines, as much as copying 8 KiB.
-	joinBytes = 16 << 10
+	batchBytes = 16 << 10
 )
 
 // The ids of our subscriptions.
@@ -53,9 +53,9 @@ var (
 type local struct {
 	c *conn
 
-	// joined buffers the items for the next write, line is a buffer for a PUB line. Only
+	// pending buffers the items for the next write, line is a buffer for a PUB line. Only
 	// the writer's goroutine uses them.
-	joined, line []byte
+	pending, line []byte
 	// requests is the prefix that marks a join request's line; nil if this connection gets none.
 	requests []byte
 
@@ -309,12 +309,12 @@ func (l *local) publish(i item) error {
 		return errNotConnected
 	}
 	if i.subject == "" {
-		l.joined = append(l.joined, i.bytes...)
+		l.pending = append(l.pending, i.bytes...)
 		return nil
 	}
 	l.line = appendPublishLine(l.line[:0], i)
-	if len(l.joined)+len(l.line)+len(i.bytes) <= joinBytes {
-		l.joined = append(append(append(l.joined, l.line...), i.bytes...), lineEnd...)
+	if len(l.pending)+len(l.line)+len(i.bytes) <= batchBytes {
+		l.pending = append(append(append(l.pending, l.line...), i.bytes...), lineEnd...)
 		return nil
 	}
 	if err := l.flush(); err != nil {
@@ -325,13 +325,13 @@ func (l *local) publish(i item) error {
 			return l.write(pipe, whole)
 		}
 	}
-	l.joined = append(append(append(l.joined, l.line...), i.bytes...), lineEnd...)
+	l.pending = append(append(append(l.pending, l.line...), i.bytes...), lineEnd...)
 	return l.flush()
 }
 
 // flush writes the buffered items.
 func (l *local) flush() error {
-	if len(l.joined) == 0 {
+	if len(l.pending) == 0 {
 		return nil
 	}
 	l.mu.Lock()
@@ -339,11 +339,11 @@ func (l *local) flush() error {
 	l.mu.Unlock()
 	err := errNotConnected
 	if pipe != nil {
-		err = l.write(pipe, l.joined)
+		err = l.write(pipe, l.pending)
 	}
-	l.joined = l.joined[:0]
-	if cap(l.joined) > 4*joinBytes {
-		l.joined = nil
+	l.pending = l.pending[:0]
+	if cap(l.pending) > 4*batchBytes {
+		l.pending = nil
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
 }
 
 // TestWhatTheServerSays parses lines of the client protocol. The payloads are not valid frames, so
-// the malformed counter shows how many arrived.
+// the number of malformed frames shows how many arrived.
 func TestWhatTheServerSays(t *testing.T) {
 	for _, row := range []struct {
 		says   string
@@ -70,13 +70,14 @@ func TestWhatTheServerSays(t *testing.T) {
 		{"what\r\n", 0, errProtocol},
 		{strings.Repeat("x", readBytes+1), 0, bufio.ErrBufferFull},
 	} {
-		b := newBackbone(Config{Name: "b1", Peers: map[string]string{"b1": "", "b2": ""}}.withDefaults())
+		var malformed malformedFrames
+		b := newBackbone(Config{Logger: malformed.logger(), Name: "b1", Peers: map[string]string{"b1": "", "b2": ""}}.withDefaults())
 		l := &local{c: b.conns[Gateway]}
 		err := l.read(bufio.NewReaderSize(strings.NewReader(row.says), readBytes))
 		if !errors.Is(err, row.err) {
 			t.Errorf("%.40q: read returned %v, want %v", row.says, err, row.err)
 		}
-		if n := b.counters.malformed.Load(); n != row.frames {
+		if n := malformed.Load(); n != row.frames {
 			t.Errorf("%.40q: %d frames arrived, want %d", row.says, n, row.frames)
 		}
 	}
@@ -100,7 +101,7 @@ func TestWhatIsPublished(t *testing.T) {
 	l := &local{c: b.conns[Gateway]}
 	wire := &wireRecorder{}
 	l.mu.pipe = wire
-	large := strings.Repeat("y", joinBytes)
+	large := strings.Repeat("y", batchBytes)
 	frame := gather([][]byte{[]byte(large)}, len(large), maxPayload, publishRoom+1)[0]
 	frame.setHeader([]byte("h"))
 	for _, i := range []item{

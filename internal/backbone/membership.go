@@ -8,7 +8,7 @@ import (
 
 const (
 	tickEvery  = 50 * time.Millisecond
-	calmTick   = 100 * time.Millisecond // replaces tickEvery while no link has data in flight
+	idleTick   = 100 * time.Millisecond // replaces tickEvery while no link has data in flight
 	aloneTick  = time.Second            // replaces tickEvery while there are no peers
 	helloEvery = 100 * time.Millisecond
 	lateAfter  = 250 * time.Millisecond // a tick this late means that the process was paused
@@ -23,7 +23,7 @@ type event struct {
 	incarnation uint64
 	heard       uint64
 	pair        uint64 // see pairOf
-	straight    bool   // the peer hears this broker without a detour
+	direct      bool   // the peer hears this broker without a detour
 	via         uint8  // the broker that relayed the hello, or noDetour
 }
 
@@ -35,7 +35,7 @@ const (
 	eventLeft
 	eventUnreachable
 	eventRouteLost
-	eventMet // there is a new peer
+	eventPeerAdded // there is a new peer
 )
 
 // membership knows which peers are up. Its goroutine owns the peers and calls PeerUp
@@ -48,8 +48,8 @@ type membership struct {
 	stop     chan struct{}
 	done     chan struct{}
 
-	peers        [maxBrokers]peer     // by broker number; this broker's is unused
-	ways         [maxBrokers]*peerWay // by broker number; created lazily by way
+	peers        [maxBrokers]peer      // by broker number; this broker's is unused
+	paths        [maxBrokers]*peerPath // by broker number; created lazily by path
 	leaving      chan struct{}
 	leaveUnacked map[uint8]bool // peers that have not answered this broker's leave
 	helloSlot    int64          // the multiple of helloEvery in which all peers were last sent a hello
@@ -63,12 +63,12 @@ func newMembership(b *Backbone) *membership {
 	}
 }
 
-// way returns the path state for peer n.
-func (m *membership) way(n uint8) *peerWay {
-	if m.ways[n] == nil {
-		m.ways[n] = newWay(time.Now())
+// path returns the path state for peer n.
+func (m *membership) path(n uint8) *peerPath {
+	if m.paths[n] == nil {
+		m.paths[n] = newPath(time.Now())
 	}
-	return m.ways[n]
+	return m.paths[n]
 }
 
 // post queues an event, or drops it if the queue is full. Its sender repeats it, or the
@@ -118,7 +118,7 @@ func (m *membership) run() {
 }
 
 func (m *membership) handle(e event, now time.Time) {
-	if e.kind == eventMet {
+	if e.kind == eventPeerAdded {
 		m.helloAll()
 		return
 	}
@@ -136,8 +136,8 @@ func (m *membership) handle(e event, now time.Time) {
 	p := &m.peers[e.peer]
 	switch e.kind {
 	case eventHello:
-		if m.way(e.peer).hello(now, e.via, e.straight); e.via != noDetour {
-			m.chooseWay(e.peer, now) // Choose now, before the direct route is reported lost again.
+		if m.path(e.peer).hello(now, e.via, e.direct); e.via != noDetour {
+			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 		}
 		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it lost us or was restarted")
 	case eventLeave:
@@ -193,14 +193,14 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 		p := &m.peers[n]
 		m.apply(n, p.tick(now, late, m.b.config.Silence), "it is silent")
 	}
-	m.chooseWays(now, late)
+	m.choosePaths(now, late)
 	if slot := now.UnixNano() / int64(helloEvery); slot != m.helloSlot || late > 0 { // The first tick in each slot.
 		m.helloSlot = slot
 		m.hellos++
 		m.beatAll()
 		m.leaveAll()
 	}
-	if interval = calmTick; len(others) == 0 {
+	if interval = idleTick; len(others) == 0 {
 		interval = aloneTick
 	}
 	for _, c := range m.b.conns {
@@ -265,11 +265,11 @@ func (m *membership) hello(n uint8, beat []byte) {
 	if m.leaving != nil {
 		return
 	}
-	w := m.way(n)
+	w := m.path(n)
 	hello := appendControl(nil, m.b.head(kindHello), control{
 		incarnation: m.b.config.Incarnation, heard: m.peers[n].heardEpoch(),
-		pair:     m.b.roster().pairs[n],
-		straight: m.b.config.Detours() && time.Since(w.heard) <= detourAfter,
+		pair:   m.b.roster().pairs[n],
+		direct: m.b.config.Detours() && time.Since(w.heard) <= detourAfter,
 	})
 	frame := hello
 	if len(beat) > 0 && m.b.epochs[n].Load() != 0 {

@@ -23,8 +23,8 @@ const (
 	dialEvery = 5 * time.Second
 	// findTime is the timeout for a dialed broker to send its name.
 	findTime = time.Second
-	// tellEvery is how often the log says that a name can't be resolved.
-	tellEvery = 30 * time.Second
+	// warnInterval is how often the log says that a name can't be resolved.
+	warnInterval = 30 * time.Second
 )
 
 // awaitAddress waits until the host name in the listen address resolves to this machine. DNS may
@@ -33,7 +33,7 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 	host, _, _ := net.SplitHostPort(address) // It was validated.
 	ticker := time.NewTicker(startPause)
 	defer ticker.Stop()
-	told := time.Time{}
+	warned := time.Time{}
 	for {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 		if err == nil {
@@ -42,9 +42,9 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 		if !Awaits(address, err) {
 			return nil // Starting the server will report the error.
 		}
-		if time.Since(told) > tellEvery {
+		if time.Since(warned) > warnInterval {
 			logger.Warn("waiting until the name in this broker's backbone address resolves to this machine", "host", host, "err", err)
-			told = time.Now()
+			warned = time.Now()
 		}
 		select {
 		case <-ticker.C:
@@ -66,14 +66,14 @@ type dials struct {
 	logger *slog.Logger
 	mu     struct {
 		sync.Mutex
-		last map[string]time.Time // by host
-		told map[string]time.Time // by host: when a failed lookup was last logged
+		last   map[string]time.Time // by host
+		warned map[string]time.Time // by host: when a failed lookup was last logged
 	}
 }
 
 func newDials(logger *slog.Logger) *dials {
 	d := &dials{logger: logger}
-	d.mu.last, d.mu.told = make(map[string]time.Time), make(map[string]time.Time)
+	d.mu.last, d.mu.warned = make(map[string]time.Time), make(map[string]time.Time)
 	return d
 }
 
@@ -107,8 +107,8 @@ func (d *dials) note(host string) {
 func (d *dials) unresolved(host, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if time.Since(d.mu.told[host]) > tellEvery {
-		d.mu.told[host] = time.Now()
+	if time.Since(d.mu.warned[host]) > warnInterval {
+		d.mu.warned[host] = time.Now()
 		d.logger.Warn("the name of another broker can't be resolved yet: retrying", "host", host, "err", why)
 	}
 }

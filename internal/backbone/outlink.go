@@ -301,7 +301,6 @@ func (o *outgoing) lostAll(why string) {
 }
 
 func (o *outgoing) broken(n uint8, why string) {
-	o.b.counters.broken.Add(1)
 	o.b.config.Logger.Info("a link's messages may be lost",
 		"class", o.class.String(), "to", o.b.name(n), "because", why)
 	o.b.config.Handler.LinkBroken(o.class, o.b.name(n))

@@ -147,10 +147,10 @@ func (x *chaos) finish() {
 // owed names a link whose credit has not come back.
 func (c *cluster) owed() string {
 	for name, r := range c.live {
-		for _, p := range r.b.Status().Peers {
-			for class, l := range p.Links {
-				if l.Waiting != 0 || l.InTransit != 0 || l.Queued != 0 {
-					return fmt.Sprintf("%s to %s, %s: %+v", name, p.Name, Class(class), l)
+		for _, n := range r.b.roster().others {
+			for _, conn := range r.b.conns {
+				if l := conn.out.status(n); l.Waiting != 0 || l.InTransit != 0 || l.Queued != 0 {
+					return fmt.Sprintf("%s to %s, %s: %+v", name, r.b.name(n), conn.class, l)
 				}
 			}
 		}

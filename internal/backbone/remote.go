@@ -60,12 +60,12 @@ func (c Config) remoteTLS() []nats.Option {
 // once a minute. Only one class logs, since all use the same servers and credentials. nats.go calls
 // the handler on one goroutine.
 func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
-	last, told := "", time.Time{}
+	last, warned := "", time.Time{}
 	return func(_ *nats.Conn, err error) {
-		if class != Beats || err == nil || errors.Is(err, nats.ErrNoServers) || err.Error() == last && time.Since(told) < time.Minute {
+		if class != Beats || err == nil || errors.Is(err, nats.ErrNoServers) || err.Error() == last && time.Since(warned) < time.Minute {
 			return
 		}
-		last, told = err.Error(), time.Now()
+		last, warned = err.Error(), time.Now()
 		logger.Warn("can't connect to NATS: retrying", "err", err)
 	}
 }

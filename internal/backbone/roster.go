@@ -113,7 +113,7 @@ func (b *Backbone) AddPeer(name string, place uint8, address string) error {
 		}
 	}
 	b.rosterNow.Store(r.with(b.config, name, place, address))
-	b.members.post(event{kind: eventMet})
+	b.members.post(event{kind: eventPeerAdded})
 	return nil
 }
 
@@ -156,12 +156,12 @@ func (m *membership) remove(name string) {
 		c.in.forget(n)
 	}
 	b.callbacks.Unlock()
-	m.peers[n], m.ways[n] = peer{}, nil
+	m.peers[n], m.paths[n] = peer{}, nil
 	for _, other := range b.roster().others {
-		w := m.way(other)
+		w := m.path(other)
 		if w.by[n] = (time.Time{}); w.via == n {
 			w.via = noDetour
-			m.chooseWay(other, time.Now())
+			m.choosePath(other, time.Now())
 		}
 	}
 }

@@ -123,8 +123,9 @@ func TestBrokersJoinAndLeaveWhileTheOthersGoOn(t *testing.T) {
 
 // joinAndLeave returns the number of losses reported to the brokers.
 func joinAndLeave(t *testing.T) (lost int) {
+	var malformed malformedFrames
 	// Many brokers in one busy process are slow. Don't mistake that for a lost peer.
-	c := newCluster(t, 5, func(c *Config) { c.Silence = 20 * time.Second })
+	c := newCluster(t, 5, func(c *Config) { c.Silence, c.Logger = 20*time.Second, malformed.logger() })
 	c.late("b4", "b5")
 	x := &traffic{ledger: newLedger(), stop: make(chan struct{})}
 	for _, name := range []string{"b1", "b2", "b3"} {
@@ -168,15 +169,15 @@ func joinAndLeave(t *testing.T) (lost int) {
 		t.Errorf("messages did not arrive: %s", missing)
 	}
 	b1 := c.live["b1"]
-	if s := b1.b.Status(); len(s.Peers) != 3 || s.Malformed != 0 {
-		t.Errorf("b1's status is %+v, want 3 peers and no malformed frames", s)
+	if peers := len(b1.b.roster().others); peers != 3 || malformed.Load() != 0 {
+		t.Errorf("b1 has %d peers, and %d frames were malformed; want 3 and 0", peers, malformed.Load())
 	}
-	frames := b1.b.Status().SentFrames
+	frames := b1.frames.Load()
 	if err := b1.b.SendLink(Gateway, []string{"b2", "b4", "b5"}, x.sending(Gateway, "b1", nil)); err != nil {
 		t.Fatal(err)
 	}
 	c.awaitIdle()
-	if n := b1.b.Status().SentFrames - frames; n != 1 {
+	if n := b1.frames.Load() - frames; n != 1 {
 		t.Errorf("%d frames for a message to founders and joined brokers, want 1", n)
 	}
 	return 0
@@ -222,7 +223,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	if err := b1.b.SendLink(Transfer, []string{"b3"}, nil); !errors.Is(err, ErrUnknownPeer) {
 		t.Errorf("sending to a removed broker returned %v, want ErrUnknownPeer", err)
 	}
-	if l := b1.b.conns[Transfer].out.status(2); l != (LinkStatus{}) {
+	if l := b1.b.conns[Transfer].out.status(2); l != (linkStatus{}) {
 		t.Errorf("the removed link's status is %+v, want the zero value", l)
 	}
 	// b3 is unaware of its removal. It keeps sending until it sees its peers as down.
@@ -342,7 +343,7 @@ func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
 	c.live["b3"].awaitCount(t, "message", "b1", 1)
 	// Without b3 there is no relay.
 	b1.b.RemovePeer("b3")
-	b1.awaitStraight(t, "b2")
+	b1.awaitDirect(t, "b2")
 	b1.awaitCount(t, "down", "b2", 1)
 }
 

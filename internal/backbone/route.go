@@ -63,7 +63,7 @@ func (r *route) until(ctx context.Context) (release func()) {
 func (r *route) logIn(ctx context.Context, c Config) error {
 	if t, ok := r.Conn.(*tls.Conn); ok {
 		if err := t.HandshakeContext(ctx); err != nil {
-			return certain(ctx, err)
+			return markPermanent(ctx, err)
 		}
 	}
 	line, err := readLine(r.r)
@@ -72,7 +72,7 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 	case err != nil && ctx.Err() != nil && c.TLS == nil:
 		return errors.New("it listens and says nothing: does it want TLS?")
 	case err != nil:
-		return certain(ctx, err)
+		return markPermanent(ctx, err)
 	case !is || json.Unmarshal(text, &remote) != nil:
 		return errors.New("it is not a broker's backbone address")
 	case remote.Cluster != c.Cluster:
@@ -85,12 +85,12 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 	if err := r.say("CONNECT", hello); err != nil {
 		return err
 	}
-	return r.settle(nil)
+	return r.flush(nil)
 }
 
-// certain marks certificate and other TLS errors as permanent refusals. It returns network errors,
+// markPermanent marks certificate and other TLS errors as permanent refusals. It returns network errors,
 // and errors after ctx has ended, unchanged.
-func certain(ctx context.Context, err error) error {
+func markPermanent(ctx context.Context, err error) error {
 	var network net.Error
 	if remote := strings.Contains(err.Error(), "remote error: tls"); !remote && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
 		return err
@@ -106,9 +106,9 @@ func (r *route) say(verb string, content any) error {
 	return err
 }
 
-// settle sends PING and waits for PONG, which proves that the server has processed all earlier
+// flush sends PING and waits for PONG, which proves that the server has processed all earlier
 // lines. Other lines are passed to heard.
-func (r *route) settle(heard func(line []byte)) error {
+func (r *route) flush(heard func(line []byte)) error {
 	if _, err := io.WriteString(r, "PING\r\n"); err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (r *route) register(ctx context.Context, subject string) (takes bool, err e
 	}); err != nil {
 		return false, err
 	}
-	err = r.settle(func(line []byte) { takes = takes || string(line) == "RS+ "+subject })
+	err = r.flush(func(line []byte) { takes = takes || string(line) == "RS+ "+subject })
 	return takes, err
 }
 

@@ -183,7 +183,7 @@ type serverLogger struct {
 	mu struct {
 		sync.Mutex
 		reason string // the last reason that refused logged
-		told   time.Time
+		warned time.Time
 	}
 }
 
@@ -214,10 +214,10 @@ func (l *serverLogger) refused(text string) {
 	reason := text[strings.LastIndex(text, " - ")+1:] // Strip the address and connection id.
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if reason == l.mu.reason && time.Since(l.mu.told) < 10*time.Second {
+	if reason == l.mu.reason && time.Since(l.mu.warned) < 10*time.Second {
 		return
 	}
-	l.mu.reason, l.mu.told = reason, time.Now()
+	l.mu.reason, l.mu.warned = reason, time.Now()
 	l.logger.Warn(text)
 }
 
