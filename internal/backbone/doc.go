@@ -11,7 +11,8 @@
 //
 // An external cluster is reached with nats.go. The embedded server is reached with our own client
 // ([local]) over an in-process pipe. For each class, a writer goroutine writes to the pipe and a
-// reader goroutine calls the handler, with no other goroutine in between.
+// reader goroutine calls the handler, with no other goroutine in between. nats_internals.go lists
+// where this package relies on more than the server's public API, and why.
 //
 // # Cost of a message
 //
@@ -33,7 +34,7 @@
 //
 // Peers may be given by host name. Names are resolved at each connection attempt, so a broker that
 // comes back with a new IP address is found. A name may not resolve at first, or may resolve to the
-// wrong broker for a while: see Backbone.forgotten.
+// wrong broker for a while: see Backbone.watchDials.
 //
 // # Joining and leaving
 //
@@ -74,8 +75,7 @@
 //
 // The fifth broker subscribes only to mirrormq.CLUSTER.HASH.CLASS-joined.*.1.>. A subject thus
 // depends only on its recipients, and no broker has to resubscribe when others join. A message for
-// both founders and joined brokers is published twice, once per kind of subject. Founders running
-// release 0.1 need not know the second kind.
+// both founders and joined brokers is published twice, once per kind of subject.
 //
 // # Frames
 //

@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
 	"github.com/mirrormq/mirrormq/internal/testdns"
@@ -87,31 +91,39 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			c, dns := newNamedCluster(t, len(test.stale))
 			named(t, dns, test.stale...)
-			for name := range c.configs {
-				c.start(name)
+			redialed := &lines{wake: make(chan struct{}, 1), want: "dialing a broker again"}
+			servers, dials := map[string]*embedded{}, map[string]*dialLogger{}
+			for name, config := range c.configs {
+				config.Logger = slog.New(slog.NewTextHandler(redialed, nil))
+				c.configs[name] = config
+				r := c.start(name)
+				servers[name], dials[name] = r.b.embedded(), logDials(r.b)
 			}
-			for _, r := range c.live {
-				r.awaitServer(t, "stops dialing", func(_, host string) bool { return r.b.embedded().dials.ended(host) })
+			for name, r := range c.live {
+				r.awaitServer(t, "stops dialing", func(string) bool { return dials[name].ended() })
 			}
 			named(t, dns, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}[:len(test.stale)]...)
 			c.awaitMesh()
-			for _, r := range c.live {
-				r.awaitServer(t, "has routes to all", func(name, _ string) bool { return r.b.embedded().hasRoutes(name) })
+			redialed.await(t)
+			for self, r := range c.live {
+				r.awaitServer(t, "has routes to all", func(name string) bool { return r.b.embedded().hasRoutes(name) })
+				if r.b.embedded() != servers[self] {
+					t.Errorf("%s has restarted its server, want only a redial", self)
+				}
 			}
 		})
 	}
 }
 
 // awaitServer waits until the condition holds for every peer.
-func (r *recorder) awaitServer(t *testing.T, what string, holds func(name, host string) bool) {
+func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string) bool) {
 	t.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for begun := time.Now(); ; <-ticker.C {
 		all := true
-		for name, address := range r.b.config.Peers {
-			host, _, _ := net.SplitHostPort(address)
-			all = all && (name == r.b.config.Name || holds(name, host))
+		for name := range r.b.config.Peers {
+			all = all && (name == r.b.config.Name || holds(name))
 		}
 		if all {
 			return
@@ -122,7 +134,7 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name, host 
 	}
 }
 
-// The server keeps dialing after a refused login. Restarting it would only break its other routes.
+// The server keeps dialing after a refused login.
 func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 	c, dns := newNamedCluster(t, 2)
 	named(t, dns, "127.0.0.1", "127.0.0.2")
@@ -131,24 +143,36 @@ func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
 	c.configs["b2"] = stranger
 	b1 := c.start("b1")
 	c.start("b2")
-	if !b1.b.leadsTo(b1.b.config.Peers["b2"], "b2") {
-		t.Error("leadsTo did not find b2 at its address")
+	if is, err := b1.b.isForgotten(t.Context(), 1); is || !errors.Is(err, ErrRefused) {
+		t.Errorf("isForgotten = %t, %v; want false and ErrRefused", is, err)
 	}
-	dials, ticker := b1.b.embedded().dials, time.NewTicker(10*time.Millisecond)
-	defer ticker.Stop()
-	newest := func() time.Time {
-		dials.mu.Lock()
-		defer dials.mu.Unlock()
-		return dials.mu.last["b2.test"]
-	}
-	for times, last := 0, newest(); times < 3; <-ticker.C {
-		if now := newest(); now != last {
-			times, last = times+1, now
-		} else if time.Since(last) > dialEvery && !last.IsZero() {
-			t.Fatal("b2 is no longer dialed")
-		}
+	dials := logDials(b1.b)
+	b1.awaitServer(t, "has dialed each route three times", func(string) bool { return dials.count.Load() >= 3*(classes+1) })
+}
+
+// dialLogger records a server's attempts to dial, which only its debug log shows.
+type dialLogger struct {
+	server.Logger
+	count atomic.Int64
+	last  atomic.Pointer[time.Time]
+}
+
+func logDials(b *Backbone) *dialLogger {
+	l := &dialLogger{Logger: b.embedded().Logger()}
+	l.last.Store(new(time.Now()))
+	b.embedded().SetLoggerV2(l, true, false, false)
+	return l
+}
+
+func (l *dialLogger) Debugf(format string, _ ...any) {
+	if strings.HasPrefix(format, "Trying to connect to route") {
+		l.count.Add(1)
+		l.last.Store(new(time.Now()))
 	}
 }
+
+// ended reports whether the server has stopped dialing. It normally dials once a second.
+func (l *dialLogger) ended() bool { return time.Since(*l.last.Load()) > 5*time.Second }
 
 func TestAnOwnNameIsWaitedFor(t *testing.T) {
 	c, dns := newNamedCluster(t, 1)

@@ -6,13 +6,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -36,7 +34,7 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 	if err != nil {
 		return nil, nil, fmt.Errorf("backbone: embedded server: %w", err)
 	}
-	s.SetLoggerV2(logger, true, false, false) // Dial attempts are logged only at debug level.
+	s.SetLoggerV2(logger, false, false, false)
 	s.Start()
 	for deadline := time.Now().Add(10 * time.Second); !s.ReadyForConnections(50 * time.Millisecond); {
 		select {
@@ -54,18 +52,6 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 		}
 	}
 	return s, options, nil
-}
-
-// tryListening returns an error if it can't listen on address.
-func tryListening(address string) error {
-	l, err := net.Listen("tcp", address)
-	if err == nil {
-		err = l.Close()
-	}
-	if err != nil {
-		return fmt.Errorf("backbone: listen for routes: %w", err)
-	}
-	return nil
 }
 
 // serverOptions returns the embedded server's options: routes to all peers, and one account per
@@ -171,72 +157,3 @@ func (l routeLogin) Check(c server.ClientAuthentication) bool {
 	secret := l.next()
 	return secret != "" && is(routePassword(l.cluster, secret))
 }
-
-// serverLogger forwards the embedded server's log lines. Most repeat the backbone's own, so they
-// get level debug. It also watches for closed routes, which the server reports only in its log.
-type serverLogger struct {
-	logger    *slog.Logger
-	routeLost func()
-	fatal     chan string
-	dials     *dials
-
-	mu struct {
-		sync.Mutex
-		reason string // the last reason that refused logged
-		warned time.Time
-	}
-}
-
-func newServerLogger(logger *slog.Logger, routeLost func()) *serverLogger {
-	return &serverLogger{logger: logger.With("from", "nats-server"), routeLost: routeLost, fatal: make(chan string, 1), dials: newDials(logger)}
-}
-
-func (l *serverLogger) Noticef(format string, args ...any) {
-	l.watch(fmt.Sprintf(format, args...))
-}
-
-func (l *serverLogger) Warnf(format string, args ...any) {
-	l.watch(fmt.Sprintf(format, args...))
-}
-
-func (l *serverLogger) Errorf(format string, args ...any) {
-	l.dials.watch(format, args)
-	text := fmt.Sprintf(format, args...)
-	if strings.Contains(text, "authentication error") || strings.Contains(text, "TLS") {
-		l.refused(text)
-	}
-	l.watch(text)
-}
-
-// refused logs a failed login, incoming or outgoing. Brokers retry several times a second, so the
-// same reason is logged only every ten seconds.
-func (l *serverLogger) refused(text string) {
-	reason := text[strings.LastIndex(text, " - ")+1:] // Strip the address and connection id.
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if reason == l.mu.reason && time.Since(l.mu.warned) < 10*time.Second {
-		return
-	}
-	l.mu.reason, l.mu.warned = reason, time.Now()
-	l.logger.Warn(text)
-}
-
-func (l *serverLogger) watch(text string) {
-	if strings.Contains(text, "Router connection closed") {
-		l.routeLost()
-	}
-	l.logger.Debug(text)
-}
-
-func (l *serverLogger) Fatalf(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	l.logger.Error(text)
-	select {
-	case l.fatal <- text:
-	default:
-	}
-}
-
-// Debugf gets a few lines a second, and more only while there are no routes.
-func (l *serverLogger) Debugf(format string, args ...any) { l.dials.watch(format, args) }
-func (l *serverLogger) Tracef(string, ...any)             {}

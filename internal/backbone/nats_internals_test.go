@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net"
 	"runtime"
 	"slices"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/mirrormq/mirrormq/internal/testcert"
 )
 
 // routeTo is a route connection that a test makes, without a server behind it.
@@ -106,13 +109,13 @@ func (l *stoppingLogger) Debugf(format string, args ...any) {
 // registering it. nats-server 2.15 holds no lock between those steps.
 func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
-	for range 10 {
+	for began := time.Now(); time.Since(began) < patience; {
 		closeUnregistered(t, b, id, class)
 		if slices.ContainsFunc(b.embedded().deadRoutes(), func(r *server.RouteInfo) bool { return r.RemoteID == id }) {
 			return
 		}
 	}
-	t.Skip("the server forgets routes that close before they are registered: restarting it is no longer needed")
+	t.Fatal("the server forgets routes that close before they are registered: restarting it is no longer needed")
 }
 
 // closeUnregistered interleaves three goroutines on one processor. The first holds the server's
@@ -122,6 +125,8 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	// A panic, because the server may be blocked in the logger and could not be stopped.
+	defer time.AfterFunc(patience, func() { panic("the server no longer logs the lines that this test waits for") }).Stop()
 	var routes [3]*routeTo
 	for i := range routes {
 		routes[i] = dialRoute(t, b)
@@ -199,5 +204,51 @@ func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
 			}
 			b2.awaitCount(t, "message", "b1", 1)
 		})
+	}
+}
+
+func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
+	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
+	for want, change := range map[string]func(*Config){
+		"a route is lost":      func(*Config) {},
+		"authentication error": func(c *Config) { c.Secret = "another" },
+		"TLS":                  func(c *Config) { c.TLS = certificatesOf(t, stranger, "b2") },
+	} {
+		t.Run(want, func(t *testing.T) {
+			log := &lines{wake: make(chan struct{}, 1), want: want}
+			logger := slog.New(slog.NewTextHandler(log, nil))
+			config := Config{Name: "b1", Listen: "127.0.0.1:0", Secret: "test", TLS: certificatesOf(t, ours, "b1")}.withDefaults()
+			s, _, err := startServer(config, newServerLogger(logger, func() { logger.Info("a route is lost") }))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.WaitForShutdown()
+			defer s.Shutdown()
+			change(&config)
+			if r, err := openRoute(t.Context(), config, s.ClusterAddr().String()); err == nil {
+				if _, err := r.register(t.Context(), askSubject(config.Cluster)); err != nil || len(log.wake) > 0 {
+					t.Errorf("register returned %v with %d reports, want an open route and no report yet", err, len(log.wake))
+				}
+				r.Close()
+			}
+			log.await(t)
+		})
+	}
+}
+
+// A redial closes connections, so one check must not trigger it: the server itself soon dials a
+// broker that has become reachable again.
+func TestABrokerThatTheServerStillDialsIsNotForgotten(t *testing.T) {
+	c := newCluster(t, 2, nil)
+	w := c.wire()
+	c.startAll()
+	b1 := c.live["b1"]
+	w.between("b1", "b2", wireCut)
+	b1.awaitCount(t, "down", "b2", 1)
+	for _, mode := range []wire{wireCut, wirePasses} {
+		w[[2]string{"b1", "b2"}].set(mode)
+		if is, _ := b1.b.isForgotten(t.Context(), 1); is {
+			t.Errorf("b2 counts as forgotten with the proxy in mode %d, want it left to the server", mode)
+		}
 	}
 }

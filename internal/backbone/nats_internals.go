@@ -1,0 +1,453 @@
+package backbone
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/pulse"
+)
+
+// This file holds all that relies on nats-server beyond its public API, as of version 2.15. The
+// tests run the real server, and fail if another version words or does these things differently.
+//
+//  1. serverLogger reads log texts. No callback or event reports a closed or refused route. Without
+//     the text, a killed leader would be noticed only with the next hello, up to 100 ms later.
+//     Test: TestTheServerLogsClosedAndRefusedRoutes.
+//  2. watchRoutes restarts the server if it keeps a dead route. No call removes such a route.
+//     Test: TestARouteThatTheServerTakesForOpenIsMadeAnew.
+//  3. watchDials finds brokers that the server has stopped dialing, which it does not report.
+//     Test: TestNamesThatHaveLedToOthersAreLookedUpAgain.
+//  4. route speaks the protocol between servers, because a broker's backbone address accepts no
+//     other. Tests: TestOneBrokerAnswersWhoWantsToJoin, TestWhoIsRefusedHearsWhyAtOnce.
+
+// serverLogger forwards the embedded server's log lines. Most repeat the backbone's own, so they
+// get level debug. It also watches for closed routes, which the server reports only in its log.
+type serverLogger struct {
+	logger    *slog.Logger
+	routeLost func()
+	fatal     chan string
+
+	mu struct {
+		sync.Mutex
+		reason string // the last reason that refused logged
+		warned time.Time
+	}
+}
+
+func newServerLogger(logger *slog.Logger, routeLost func()) *serverLogger {
+	return &serverLogger{logger: logger.With("from", "nats-server"), routeLost: routeLost, fatal: make(chan string, 1)}
+}
+
+func (l *serverLogger) Noticef(format string, args ...any) {
+	l.watch(fmt.Sprintf(format, args...))
+}
+
+func (l *serverLogger) Warnf(format string, args ...any) {
+	l.watch(fmt.Sprintf(format, args...))
+}
+
+func (l *serverLogger) Errorf(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if strings.Contains(text, "authentication error") || strings.Contains(text, "TLS") {
+		l.refused(text)
+	}
+	l.watch(text)
+}
+
+// refused logs a failed login, incoming or outgoing. Brokers retry several times a second, so the
+// same reason is logged only every ten seconds.
+func (l *serverLogger) refused(text string) {
+	reason := text[strings.LastIndex(text, " - ")+1:] // Strip the address and connection id.
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if reason == l.mu.reason && time.Since(l.mu.warned) < 10*time.Second {
+		return
+	}
+	l.mu.reason, l.mu.warned = reason, time.Now()
+	l.logger.Warn(text)
+}
+
+func (l *serverLogger) watch(text string) {
+	if strings.Contains(text, "Router connection closed") {
+		l.routeLost()
+	}
+	l.logger.Debug(text)
+}
+
+func (l *serverLogger) Fatalf(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	l.logger.Error(text)
+	select {
+	case l.fatal <- text:
+	default:
+	}
+}
+
+func (l *serverLogger) Debugf(string, ...any) {}
+func (l *serverLogger) Tracef(string, ...any) {}
+
+const (
+	// routeCheck is the interval between checks for dead routes and forgotten brokers. A problem must
+	// show in deadChecks consecutive checks, because a closing route, or a paused broker that is
+	// about to be redialed, looks the same.
+	routeCheck = 500 * time.Millisecond
+	deadChecks = 4
+	// idleRouteCheck replaces routeCheck while all peers are up.
+	idleRouteCheck = 2 * time.Second
+	// startPause is the time between attempts to start the server.
+	startPause = time.Second
+)
+
+// checkInterval returns the time until the next check of the routes.
+func (b *Backbone) checkInterval() time.Duration {
+	if slices.ContainsFunc(b.roster().others, func(n uint8) bool { return b.epochs[n].Load() == 0 }) {
+		return routeCheck
+	}
+	return idleRouteCheck
+}
+
+// watchRoutes makes all changes to the running server. It follows changes of address, redials
+// forgotten brokers, and restarts the server if it has a dead route.
+//
+// The server checks a new route connection and registers it later. A connection that closes
+// in between, as happens on an overloaded machine, stays registered. The server then refuses every
+// later connection of that class to the same broker as a duplicate. Only a restart clears this. A
+// restarted server has a new id, so a restart also helps if the dead route is in the peer's server.
+func (b *Backbone) watchRoutes() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	forgotten := make(chan string)
+	b.watching.Go(func() { b.watchDials(ctx, forgotten) })
+	ticker := pulse.New(routeCheck)
+	defer ticker.Stop()
+	var found map[uint64]int // by route: the consecutive checks in which it was dead
+	for {
+		select {
+		case <-ticker.C:
+		case name := <-forgotten:
+			err := b.embedded().redial(name)
+			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped, as it does after a name has resolved to the wrong host", "broker", name, "err", err)
+			continue
+		case <-b.members.stop:
+			return
+		}
+		before := found
+		found = make(map[uint64]int)
+		for _, r := range b.embedded().deadRoutes() {
+			if found[r.Rid] = before[r.Rid] + 1; found[r.Rid] == deadChecks {
+				b.config.Logger.Warn("restarting the NATS server: a closed route to a broker is still registered and blocks new ones",
+					"broker", r.RemoteName, "class", r.Account)
+				b.restartEmbedded()
+				break
+			}
+		}
+		if err := b.embedded().updateRoutes(b.config.Name, b.roster()); err != nil {
+			b.config.Logger.Error("the NATS server goes on dialing an address that a broker has left", "err", err)
+		}
+		if len(found) == 0 {
+			ticker.Next(b.checkInterval())
+		} else {
+			ticker.Next(routeCheck)
+		}
+	}
+}
+
+// deadRoutes returns the registered routes of any class that no longer have a socket.
+func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
+	routes, err := e.Routez(nil)
+	if err != nil {
+		return nil // It never fails.
+	}
+	for _, r := range routes.Routes {
+		// Skip the default account's routes, which are unused, and Ask's, whose names are never reused.
+		if r.IP == "" && r.Account != "" && !strings.HasPrefix(r.RemoteName, askerName) {
+			dead = append(dead, r)
+		}
+	}
+	return dead
+}
+
+// restartEmbedded starts another server at the same address. All links break; our own
+// connections find the new server by themselves.
+func (b *Backbone) restartEmbedded() {
+	listen := b.Addr()
+	b.embedded().Shutdown()
+	b.embedded().WaitForShutdown()
+	for {
+		err := b.startEmbedded(listen)
+		if err == nil {
+			return
+		}
+		b.config.Logger.Error("no other broker can be reached: the NATS server does not start", "err", err)
+		pause := time.NewTimer(startPause)
+		select {
+		case <-pause.C:
+		case <-b.members.stop:
+			pause.Stop()
+			return
+		}
+	}
+}
+
+// watchDials reports brokers that the server has stopped dialing, and logs names that don't
+// resolve. It has its own goroutine, because it waits for hosts that may not answer.
+//
+// While brokers change addresses, a name may resolve to this broker or to a peer that already has a
+// route. The server closes such a connection as a duplicate and never resolves the name again. If
+// the other broker has done the same, both wait forever.
+func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
+	ticker := pulse.New(routeCheck)
+	defer ticker.Stop()
+	var warned [maxBrokers]time.Time
+	for ; ; ticker.Next(b.checkInterval()) {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		for _, n := range b.roster().others {
+			is, err := b.isForgotten(ctx, n)
+			if lookup, failed := errors.AsType[*net.DNSError](err); failed && ctx.Err() == nil && time.Since(warned[n]) > warnInterval {
+				warned[n] = time.Now()
+				b.config.Logger.Warn("the name of another broker can't be resolved yet: retrying", "host", lookup.Name, "err", lookup)
+			}
+			if is {
+				select {
+				case forgotten <- b.name(n):
+				case <-ctx.Done():
+				}
+			}
+		}
+	}
+}
+
+// isForgotten reports whether the server lacks a route to broker n, although that broker has
+// accepted our login in deadChecks consecutive checks. The error says why a login failed.
+func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
+	for checks := 0; ; checks++ {
+		r, s := b.roster(), b.embedded()
+		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
+			return false, nil // The peer is the side that dials, or is connected directly.
+		}
+		if checks == deadChecks {
+			return true, nil
+		}
+		probe, err := openRoute(ctx, b.config, r.addresses[n])
+		if err != nil {
+			return false, err
+		}
+		_ = probe.Close()
+		if probe.broker != r.names[n] || base.Sleep(ctx, routeCheck) != nil {
+			return false, nil
+		}
+	}
+}
+
+// askerName is the prefix of the server name that Ask's routes use.
+const askerName = "asks-to-join-"
+
+// route is a connection to a broker's NATS server that behaves like another server of its cluster
+// (docs.nats.io, "NATS Cluster Protocol"). Ask uses one, for the class Beats only, instead of
+// running a server. This lets Ask wait until the connection is registered before closing it. A
+// connection closed earlier may stay registered forever (see watchRoutes), and the other broker
+// would break all its links to clear it.
+type route struct {
+	net.Conn
+	address string
+	broker  string // the name that the other end announced
+	cluster string
+	id      string
+	r       *bufio.Reader
+}
+
+// openRoute connects and logs in. The other server does not register the connection yet.
+func openRoute(ctx context.Context, c Config, address string) (*route, error) {
+	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	if c.TLS != nil {
+		conn = tls.Client(conn, c.TLS.Link())
+	}
+	r := &route{Conn: conn, address: address, cluster: c.Cluster, id: askerName + rand.Text(), r: bufio.NewReaderSize(conn, readBytes)}
+	defer r.until(ctx)()
+	if err := r.logIn(ctx, c); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// until makes reads and writes fail once ctx ends. Calling release detaches ctx.
+func (r *route) until(ctx context.Context) (release func()) {
+	_ = r.SetDeadline(time.Time{})
+	stop := context.AfterFunc(ctx, func() { _ = r.SetDeadline(time.Unix(1, 0)) })
+	return func() { stop() }
+}
+
+func (r *route) logIn(ctx context.Context, c Config) error {
+	if t, ok := r.Conn.(*tls.Conn); ok {
+		if err := t.HandshakeContext(ctx); err != nil {
+			return markPermanent(ctx, err)
+		}
+	}
+	line, err := readLine(r.r)
+	var remote server.Info
+	switch text, is := bytes.CutPrefix(line, []byte("INFO ")); {
+	case err != nil && ctx.Err() != nil && c.TLS == nil:
+		return errors.New("it listens and says nothing: does it want TLS?")
+	case err != nil:
+		return markPermanent(ctx, err)
+	case !is || json.Unmarshal(text, &remote) != nil:
+		return errors.New("it is not a broker's backbone address")
+	case remote.Cluster != c.Cluster:
+		return refusal{fmt.Errorf("it belongs to the cluster %q, not %q", remote.Cluster, c.Cluster)}
+	}
+	r.broker = remote.Name
+	hello := map[string]any{"name": r.id, "cluster": c.Cluster, "headers": true}
+	if c.TLS == nil || c.Secret != "" {
+		hello["user"], hello["pass"] = routeUser, routePassword(c.Cluster, c.Secret)
+	}
+	if err := r.say("CONNECT", hello); err != nil {
+		return err
+	}
+	return r.flush(nil)
+}
+
+// markPermanent marks certificate and other TLS errors as permanent refusals. It returns network errors,
+// and errors after ctx has ended, unchanged.
+func markPermanent(ctx context.Context, err error) error {
+	var network net.Error
+	if remote := strings.Contains(err.Error(), "remote error: tls"); !remote && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
+		return err
+	}
+	return refusal{err}
+}
+
+func (r *route) say(verb string, content any) error {
+	text, err := json.Marshal(content)
+	if err == nil {
+		_, err = fmt.Fprintf(r, "%s %s\r\n", verb, text)
+	}
+	return err
+}
+
+// flush sends PING and waits for PONG, which proves that the server has processed all earlier
+// lines. Other lines are passed to heard.
+func (r *route) flush(heard func(line []byte)) error {
+	if _, err := io.WriteString(r, "PING\r\n"); err != nil {
+		return err
+	}
+	for {
+		line, err := r.line()
+		switch {
+		case err != nil:
+			return err
+		case string(line) == "PONG":
+			return nil
+		case heard != nil:
+			heard(line)
+		}
+	}
+}
+
+// line returns the next protocol line. It answers PING and turns -ERR into an error.
+func (r *route) line() ([]byte, error) {
+	for {
+		line, err := readLine(r.r)
+		switch verb, rest, _ := bytes.Cut(line, []byte(" ")); {
+		case err != nil:
+			return nil, err
+		case string(verb) == "PING":
+			if _, err := r.Write(pong); err != nil {
+				return nil, err
+			}
+		case string(verb) == "-ERR" && bytes.Contains(rest, []byte("Authorization")):
+			return nil, refusal{errors.New("the cluster has a different secret")}
+		case string(verb) == "-ERR":
+			return nil, errors.New(string(bytes.Trim(rest, "'")))
+		default:
+			return line, nil
+		}
+	}
+}
+
+// register registers the connection as a route of the class Beats, and reports whether the broker
+// subscribes to subject.
+func (r *route) register(ctx context.Context, subject string) (takes bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, quietFor)
+	defer cancel()
+	defer r.until(ctx)()
+	const noGossip = 1 // Don't announce this route to the other servers.
+	if err := r.say("INFO", server.Info{
+		ID: r.id, Name: r.id, Cluster: r.cluster, Headers: true, Proto: 1, Host: "127.0.0.1", Port: 1,
+		RoutePoolSize: 1, RouteAccount: Beats.String(), GossipMode: noGossip,
+	}); err != nil {
+		return false, err
+	}
+	err = r.flush(func(line []byte) { takes = takes || string(line) == "RS+ "+subject })
+	return takes, err
+}
+
+// ask sends a request, and returns the answer.
+func (r *route) ask(ctx context.Context, subject string, request []byte) ([]byte, error) {
+	takes, err := r.register(ctx, subject)
+	if err != nil {
+		return nil, err
+	}
+	if !takes {
+		return nil, errors.New("it accepts no join requests: its release is too old, or it is not ready yet")
+	}
+	inbox := subject + "." + r.id
+	message := fmt.Appendf(nil, "RS+ %s\r\nRMSG %s %s %d\r\n%s\r\n", inbox, subject, inbox, len(request), request)
+	sent := false
+	return awaitAnswer(ctx, func(ctx context.Context) ([]byte, error) {
+		defer r.until(ctx)()
+		if !sent {
+			if _, err := r.Write(message); err != nil {
+				return nil, err
+			}
+			sent = true
+		}
+		return r.message()
+	})
+}
+
+// message returns the payload of the next RMSG.
+func (r *route) message() ([]byte, error) {
+	for {
+		line, err := r.line()
+		if err != nil {
+			return nil, err
+		}
+		rest, is := bytes.CutPrefix(line, []byte("RMSG "))
+		if !is {
+			continue
+		}
+		size, err := payloadSize(rest)
+		if err != nil {
+			return nil, err
+		}
+		message := make([]byte, size+len(lineEnd))
+		_, err = io.ReadFull(r.r, message)
+		return message[:size], err
+	}
+}
