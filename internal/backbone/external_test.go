@@ -197,3 +197,11 @@ func TestCredentialsThatAreRefusedForAWhileAreTriedAgain(t *testing.T) {
 	refused.await(t)
 	c.awaitMesh()
 }
+
+func TestAJoiningBrokerWaitsForAnExternalNATS(t *testing.T) {
+	c := newCluster(t, 0, nil)
+	config := Config{Name: "new", NATS: "nats://" + freePorts(t, 1)[0]}
+	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("while NATS is down Ask returned %v, want retries until the deadline", err)
+	}
+}
