@@ -43,6 +43,7 @@ func (c *cluster) ask(config Config, addresses []string, patience time.Duration)
 }
 
 func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
+	t.Parallel()
 	var answered atomic.Int64
 	c := newCluster(t, 3, answering(&answered))
 	c.startAll()
@@ -72,6 +73,7 @@ func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
 }
 
 func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
+	t.Parallel()
 	var answered atomic.Int64
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for _, test := range []struct {
@@ -112,6 +114,7 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 }
 
 func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, nil)
 	b1 := c.start("b1") // Like an earlier release, b1 accepts no join requests.
 	config, addresses := c.asker()
@@ -153,6 +156,7 @@ func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 }
 
 func TestAnotherBrokerIsAskedWhereOneDies(t *testing.T) {
+	t.Parallel()
 	asked := make(chan string, 2)
 	slow := make(chan struct{})
 	c := newCluster(t, 2, func(c *Config) {
@@ -184,6 +188,7 @@ func TestAnotherBrokerIsAskedWhereOneDies(t *testing.T) {
 }
 
 func TestABrokerWithoutAnAnswerIsAskedAgain(t *testing.T) {
+	t.Parallel()
 	var asked atomic.Int64
 	c := newCluster(t, 1, func(c *Config) {
 		c.Answer = func(context.Context, []byte) []byte {
@@ -221,6 +226,7 @@ func TestAnAnswerIsAwaitedWhileItsBrokerWorksOnIt(t *testing.T) {
 }
 
 func TestWhatIsTooLargeIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) {
 		c.MaxPayload = 1024
 		c.Answer = func(context.Context, []byte) []byte { return make([]byte, 1025) }

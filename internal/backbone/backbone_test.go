@@ -12,6 +12,7 @@ import (
 )
 
 func TestThreeBrokersHearOneAnother(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	for _, r := range c.live {
@@ -42,6 +43,7 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 }
 
 func TestALinkKeepsTheOrderOfMessagesForOneAndForSeveral(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b1 := c.live["b1"]
@@ -123,6 +125,7 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 }
 
 func TestAReceiverThatTakesNothingFillsItsLink(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	c.startAll(func(r *recorder) { r.take = false })
 	b1, b2 := c.live["b1"], c.live["b2"]
@@ -206,6 +209,7 @@ func TestAKilledBrokerIsDownAtOnceAndUpAgainWithAnotherLife(t *testing.T) {
 }
 
 func TestAnAnnouncedLeaveIsKnownToAllBeforeItReturns(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -232,6 +236,7 @@ func TestAnAnnouncedLeaveIsKnownToAllBeforeItReturns(t *testing.T) {
 }
 
 func TestCloseTwiceAndLeaveAfterClose(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	r := c.start("b1")
 	r.b.Close()

@@ -47,8 +47,10 @@ func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 }
 
 func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
+	t.Parallel()
 	for name, mode := range map[string]wire{"closed": wireCut, "silent": wireSwallows} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 			w := c.wire()
 			c.startAll()

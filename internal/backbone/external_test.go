@@ -16,25 +16,33 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// externalServer is the nats-server of the module that we embed, built and run
-// as a process of its own.
+// externalServer is the nats-server of the module that we embed, in a process of its own.
 type externalServer struct {
 	t       *testing.T
-	binary  string
 	address string
 	process *exec.Cmd
 }
 
+// externalConfig is the environment variable that turns the test binary into a NATS server. It
+// names the configuration file.
+const externalConfig = "MIRRORMQ_TEST_NATS_CONFIG"
+
+func runExternalServer(config string) {
+	options, err := server.ProcessConfigFile(config)
+	if err != nil {
+		panic(err)
+	}
+	s, err := server.NewServer(options)
+	if err != nil {
+		panic(err)
+	}
+	s.Start()
+	s.WaitForShutdown()
+	os.Exit(0)
+}
+
 func newExternalServer(t *testing.T) *externalServer {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("builds nats-server")
-	}
-	s := &externalServer{t: t, binary: filepath.Join(t.TempDir(), "nats-server"), address: freePorts(t, 1)[0]}
-	build := exec.Command("go", "build", "-o", s.binary, "github.com/nats-io/nats-server/v2")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build nats-server: %v\n%s", err, out)
-	}
+	s := &externalServer{t: t, address: freePorts(t, 1)[0]}
 	t.Cleanup(s.kill)
 	return s
 }
@@ -46,7 +54,8 @@ func (s *externalServer) start() {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
-	s.process = exec.Command(s.binary, "-c", config)
+	s.process = exec.Command(os.Args[0])
+	s.process.Env = append(os.Environ(), externalConfig+"="+config)
 	if err := s.process.Start(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -138,6 +147,7 @@ func newNATS(t *testing.T, options server.Options) *server.Server {
 }
 
 func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
+	t.Parallel()
 	s := newNATS(t, server.Options{Username: "broker", Password: "secret"})
 	var answered atomic.Int64
 	c := newCluster(t, 4, func(c *Config) {
@@ -183,6 +193,7 @@ func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
 }
 
 func TestCredentialsThatAreRefusedForAWhileAreTriedAgain(t *testing.T) {
+	t.Parallel()
 	logins := &lateLogins{}
 	logins.left.Store(2 * 4 * int64(classes)) // By default nats.go gives up at a connection's second refusal.
 	s := newNATS(t, server.Options{CustomClientAuthentication: logins})
@@ -199,6 +210,7 @@ func TestCredentialsThatAreRefusedForAWhileAreTriedAgain(t *testing.T) {
 }
 
 func TestAJoiningBrokerWaitsForAnExternalNATS(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 0, nil)
 	config := Config{Name: "new", NATS: "nats://" + freePorts(t, 1)[0]}
 	if _, err := c.ask(config, nil, askPause); !errors.Is(err, context.DeadlineExceeded) {

@@ -46,6 +46,7 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 }
 
 func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, nil)
 	var dead atomic.Bool
 	c.startAll(func(r *recorder) {
@@ -78,6 +79,7 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 }
 
 func TestARestartedBrokerDoesNotGetAroundACut(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	w := c.wire()
 	c.startAll()
@@ -130,6 +132,7 @@ func TestASwallowedRouteIsDownAfterItsSilence(t *testing.T) {
 }
 
 func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window, c.Transit = 4<<20, 2<<20 })
 	w := c.wire()
 	c.startAll(func(r *recorder) { r.forget = true })
@@ -161,6 +164,7 @@ func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
 }
 
 func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, func(c *Config) { c.HoldBroken = []Class{Gateway} })
 	w := c.wire()
 	c.startAll()
@@ -191,6 +195,7 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 // TestALostFrameIsFound takes frames out of the stream between the writer and
 // NATS, as a server that drops them would.
 func TestALostFrameIsFound(t *testing.T) {
+	t.Parallel()
 	for _, lastOne := range []bool{false, true} {
 		t.Run(fmt.Sprintf("the last one %t", lastOne), func(t *testing.T) {
 			c := newCluster(t, 2, nil)

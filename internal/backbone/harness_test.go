@@ -2,8 +2,10 @@ package backbone
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -13,9 +15,28 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/testdns"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// dns resolves all names in this process.
+var dns *testdns.Server
+
+func TestMain(m *testing.M) {
+	if config := os.Getenv(externalConfig); config != "" {
+		runExternalServer(config)
+	}
+	// Most tests wait for timers, so more of them can run at once than there are cores. Tests that
+	// measure time or keep the cores busy don't call Parallel.
+	err := flag.Set("test.parallel", "6")
+	if err == nil {
+		dns, err = testdns.Listen("127.0.0.1:0")
+	}
+	if err != nil {
+		panic(err)
+	}
+	net.DefaultResolver = dns.Resolver()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
+}
 
 const patience = 60 * time.Second
 
@@ -176,12 +197,20 @@ func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
 	r.await(t, fmt.Sprintf("%d × %s %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
 }
 
-// freePorts returns addresses that were free a moment ago.
-func freePorts(t testing.TB, n int) []string {
+// usedPorts holds the addresses that tests have got. A stopped broker's port is free, but in use.
+var usedPorts sync.Map
+
+// freePorts returns addresses that were free a moment ago, and that no other test has.
+func freePorts(t testing.TB, n int) (addresses []string) {
 	t.Helper()
-	addresses, err := freeport.Addresses(n)
-	if err != nil {
-		t.Fatal(err)
+	for len(addresses) < n {
+		free, err := freeport.Addresses(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, used := usedPorts.LoadOrStore(free[0], true); !used {
+			addresses = append(addresses, free[0])
+		}
 	}
 	return addresses
 }

@@ -14,6 +14,7 @@ import (
 
 // The embedded server closes every client, as it does when a client reads nothing for 10 s.
 func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b1, b2 := c.live["b1"], c.live["b2"]

@@ -12,54 +12,37 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-
-	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/testdns"
 )
 
 // newNamedCluster configures brokers b1…bn on 127.0.0.1…n, all with the same port. Their host names
-// are b1.test and so on, and don't resolve yet.
-func newNamedCluster(t *testing.T, n int) (*cluster, *testdns.Server) {
+// are b1.DOMAIN and so on, and don't resolve yet.
+func newNamedCluster(t *testing.T, n int) (c *cluster, domain string) {
 	t.Helper()
-	dns, err := testdns.Listen("127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	machines := net.DefaultResolver
-	net.DefaultResolver = dns.Resolver()
-	t.Cleanup(func() {
-		net.DefaultResolver = machines
-		if err := dns.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	addresses, err := freeport.On("127.0.0.1", 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, _ := net.SplitHostPort(addresses[0])
+	_, port, _ := net.SplitHostPort(freePorts(t, 1)[0])
+	domain = "p" + port + ".test"
 	return newCluster(t, n, func(c *Config) {
 		c.Listen = net.JoinHostPort("127.0.0."+c.Name[1:], port)
 		c.Detours = func() bool { return true }
 		for name := range c.Peers {
-			c.Peers[name] = net.JoinHostPort(name+".test", port)
+			c.Peers[name] = net.JoinHostPort(name+"."+domain, port)
 		}
-	}), dns
+	}), domain
 }
 
-// named gives each of the names b1.test and so on an address, "" for none.
-func named(t *testing.T, dns *testdns.Server, addresses ...string) {
+// named gives each of the names b1.DOMAIN and so on an address, "" for none.
+func named(t *testing.T, domain string, addresses ...string) {
 	t.Helper()
 	for i, address := range addresses {
-		if err := dns.Set(fmt.Sprintf("b%d.test", i+1), address); err != nil {
+		if err := dns.Set(fmt.Sprintf("b%d.%s", i+1, domain), address); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
+	t.Parallel()
 	unknown := &lines{wake: make(chan struct{}, 1), want: "can't be resolved yet"}
-	c, dns := newNamedCluster(t, 2)
+	c, domain := newNamedCluster(t, 2)
 	b1, b2 := c.configs["b1"], c.configs["b2"]
 	b1.Logger = slog.New(slog.NewTextHandler(unknown, nil))
 	b2.Peers["b1"] = freePorts(t, 1)[0] // Nothing listens there, so b1 has to find b2.
@@ -67,7 +50,7 @@ func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
 	c.start("b1")
 	unknown.await(t)
 	c.start("b2")
-	named(t, dns, "", "127.0.0.2")
+	named(t, domain, "", "127.0.0.2")
 	c.awaitMesh()
 
 	c.stop("b2")
@@ -75,12 +58,13 @@ func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
 	b2.Listen = net.JoinHostPort("127.0.0.3", port)
 	c.configs["b2"] = b2
 	c.start("b2")
-	named(t, dns, "", "127.0.0.3")
+	named(t, domain, "", "127.0.0.3")
 	c.awaitMesh()
 }
 
 // At first, the names of each broker's peers resolve to the wrong peer or to the broker itself.
 func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name  string
 		stale []string
@@ -89,8 +73,9 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 		{"to a third one", []string{"127.0.0.3", "127.0.0.3", "127.0.0.3"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c, dns := newNamedCluster(t, len(test.stale))
-			named(t, dns, test.stale...)
+			t.Parallel()
+			c, domain := newNamedCluster(t, len(test.stale))
+			named(t, domain, test.stale...)
 			redialed := &lines{wake: make(chan struct{}, 1), want: "dialing a broker again"}
 			servers, dials := map[string]*embedded{}, map[string]*dialLogger{}
 			for name, config := range c.configs {
@@ -102,7 +87,7 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 			for name, r := range c.live {
 				r.awaitServer(t, "stops dialing", func(string) bool { return dials[name].ended() })
 			}
-			named(t, dns, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}[:len(test.stale)]...)
+			named(t, domain, []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}[:len(test.stale)]...)
 			c.awaitMesh()
 			redialed.await(t)
 			for self, r := range c.live {
@@ -136,8 +121,9 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string
 
 // The server keeps dialing after a refused login.
 func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
-	c, dns := newNamedCluster(t, 2)
-	named(t, dns, "127.0.0.1", "127.0.0.2")
+	t.Parallel()
+	c, domain := newNamedCluster(t, 2)
+	named(t, domain, "127.0.0.1", "127.0.0.2")
 	stranger := c.configs["b2"]
 	stranger.Secret = "another"
 	c.configs["b2"] = stranger
@@ -175,10 +161,11 @@ func (l *dialLogger) Debugf(format string, _ ...any) {
 func (l *dialLogger) ended() bool { return time.Since(*l.last.Load()) > 5*time.Second }
 
 func TestAnOwnNameIsWaitedFor(t *testing.T) {
-	c, dns := newNamedCluster(t, 1)
+	t.Parallel()
+	c, domain := newNamedCluster(t, 1)
 	address := c.configs["b1"].Peers["b1"]
 	for _, leadsTo := range []string{"", "192.0.2.1"} { // The second address belongs to no host.
-		named(t, dns, leadsTo)
+		named(t, domain, leadsTo)
 		waits := &lines{wake: make(chan struct{}, 1), want: "waiting until the name"}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
@@ -189,7 +176,7 @@ func TestAnOwnNameIsWaitedFor(t *testing.T) {
 			t.Errorf("with the name resolving to %q, Start returned %v, want context.Canceled", leadsTo, err)
 		}
 	}
-	named(t, dns, "127.0.0.1")
+	named(t, domain, "127.0.0.1")
 	if err := awaitAddress(t.Context(), address, slog.New(slog.DiscardHandler)); err != nil {
 		t.Error(err)
 	}

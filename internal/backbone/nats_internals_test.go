@@ -197,6 +197,7 @@ func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
 			w.between("b1", "b2", wireHeld)
 			b1, b2 := c.start("b1"), c.start("b2")
 			leaveDeadRoute(t, b1.b, b2.b.embedded().ID(), class)
+			t.Parallel() // Only now: leaveDeadRoute needs the process for itself.
 			w.between("b1", "b2", wirePasses)
 			c.awaitMesh()
 			if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("again")); err != nil {
@@ -208,6 +209,7 @@ func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
 }
 
 func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
+	t.Parallel()
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for want, change := range map[string]func(*Config){
 		"a route is lost":      func(*Config) {},
@@ -239,6 +241,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 // A redial closes connections, so one check must not trigger it: the server itself soon dials a
 // broker that has become reachable again.
 func TestABrokerThatTheServerStillDialsIsNotForgotten(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, nil)
 	w := c.wire()
 	c.startAll()

@@ -15,6 +15,7 @@ import (
 // get LinkBroken after sending it. MIRRORMQ_SEED repeats a run's choices (not its timing);
 // MIRRORMQ_DURATION lengthens the run.
 func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
+	t.Parallel()
 	seed, duration := uint64(time.Now().UnixNano()), 6*time.Second
 	if s, err := strconv.ParseUint(os.Getenv("MIRRORMQ_SEED"), 10, 64); err == nil {
 		seed = s

@@ -111,6 +111,7 @@ func (x *traffic) between(from, to string) (n uint64) {
 
 // An overloaded machine can also break links, so the test makes several attempts.
 func TestBrokersJoinAndLeaveWhileTheOthersGoOn(t *testing.T) {
+	t.Parallel()
 	const attempts = 4
 	for attempt := range attempts {
 		lost := 0
@@ -207,6 +208,7 @@ func (c *cluster) awaitIdle() {
 }
 
 func TestARemovedBrokerIsIgnored(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	w := c.wire()
 	c.startAll()
@@ -277,6 +279,7 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 
 // b3 is removed and does not know it. b4 takes over its place.
 func TestAPlaceThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 4, nil)
 	c.late("b3", "b4")
 	c.configs["b4"].Places["b4"] = 2
@@ -308,6 +311,7 @@ func TestAPlaceThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
 }
 
 func TestARestartedFounderMeetsWhoJoined(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.late("b3")
 	c.start("b1")
@@ -326,6 +330,7 @@ func TestARestartedFounderMeetsWhoJoined(t *testing.T) {
 }
 
 func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 	w := c.wire()
 	c.late("b3")

@@ -34,6 +34,7 @@ func certificatesFor(t *testing.T, a *testcert.Authority, name, host string) *ce
 }
 
 func TestRoutesWithMutualTLS(t *testing.T) {
+	t.Parallel()
 	good, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	c := newCluster(t, 3, func(c *Config) {
 		c.Secret = ""
@@ -71,6 +72,7 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 }
 
 func TestABrokerWithAnotherSecretIsRefused(t *testing.T) {
+	t.Parallel()
 	refused := &lines{wake: make(chan struct{}, 1), want: "authentication error"}
 	c := newCluster(t, 3, func(c *Config) {
 		if c.Name == "b3" {
@@ -149,6 +151,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 }
 
 func TestTheNextSecretLetsBrokersIn(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, func(c *Config) {
 		c.Secret, c.NextSecret = "old", func() string { return "new" }
 		if c.Name == "b2" {
