@@ -284,7 +284,7 @@ func (b *simBackbone) Leave(context.Context) error { return nil }
 
 // begin records the places of the brokers that are known when a process starts.
 func (b *simBackbone) begin(c backbone.Config) {
-	b.places, b.beat = maps.Clone(c.Places), c.Beat
+	b.places, b.beat = maps.Clone(c.Slots), c.Beat
 	for i, name := range c.Founders {
 		if _, there := c.Peers[name]; there {
 			b.places[name] = uint8(i)

@@ -27,11 +27,11 @@ type Config struct {
 	// With NATS the addresses are not used.
 	Peers map[string]string
 	// Founders are the sorted names of the brokers that created the cluster. They determine the
-	// subjects and the first places. A founder that has left stays here but is not in Peers.
+	// subjects and the first slots. A founder that has left stays here but is not in Peers.
 	// Default: the names of Peers.
 	Founders []string
-	// Places holds the places of the Peers that joined later, by name: from len(Founders) to 63.
-	Places map[string]uint8
+	// Slots holds the slots of the Peers that joined later, by name: from len(Founders) to 63.
+	Slots map[string]uint8
 	// Listen is the address for routes (host:port). Default: this broker's in Peers.
 	// Without TLS and Secret it must be a loopback address.
 	Listen string
@@ -51,7 +51,7 @@ type Config struct {
 	// Transit per broker. Its max_payload bounds the size of frames.
 	NATS string
 
-	// Answer handles a request from a broker that has no place yet (see Ask), and returns at most
+	// Answer handles a request from a broker that has no slot yet (see Ask), and returns at most
 	// MaxPayload bytes. A nil result makes the sender retry, at another broker if possible. Answer
 	// runs on its own goroutine and may take seconds. Close cancels its context and waits for it.
 	// Default: no broker can join.
@@ -150,34 +150,34 @@ func (c Config) validate() error {
 	case c.Window < 1 || c.Transit < 1 || c.Silence < 0:
 		return fmt.Errorf("%w: negative Window, Transit or Silence", ErrConfig)
 	}
-	if err := c.validatePlaces(); err != nil {
+	if err := c.validateSlots(); err != nil {
 		return err
 	}
 	return c.validateLinks()
 }
 
-// validatePlaces checks that every peer has a unique place.
-func (c Config) validatePlaces() error {
+// validateSlots checks that every peer has a unique slot.
+func (c Config) validateSlots() error {
 	if !slices.IsSorted(c.Founders) || len(slices.Compact(slices.Clone(c.Founders))) != len(c.Founders) || len(c.Founders) > maxBrokers {
 		return fmt.Errorf("%w: founders %q: sorted, each once, at most %d", ErrConfig, c.Founders, maxBrokers)
 	}
 	taken := map[uint8]string{}
 	for name := range c.Peers {
 		_, founder := slices.BinarySearch(c.Founders, name)
-		place, joined := c.Places[name]
+		slot, joined := c.Slots[name]
 		switch {
 		case founder && joined:
-			return fmt.Errorf("%w: %s is a founder, but also has place %d in Places", ErrConfig, name, place)
+			return fmt.Errorf("%w: %s is a founder, but also has slot %d in Slots", ErrConfig, name, slot)
 		case founder:
 			continue
 		case !joined:
-			return fmt.Errorf("%w: %s is not a founder, and has no place", ErrConfig, name)
-		case int(place) < len(c.Founders) || place >= maxBrokers:
-			return fmt.Errorf("%w: place %d of %s: %d to %d are for joined brokers", ErrConfig, place, name, len(c.Founders), maxBrokers-1)
-		case taken[place] != "":
-			return fmt.Errorf("%w: %s and %s have place %d", ErrConfig, min(name, taken[place]), max(name, taken[place]), place)
+			return fmt.Errorf("%w: %s is not a founder, and has no slot", ErrConfig, name)
+		case int(slot) < len(c.Founders) || slot >= maxBrokers:
+			return fmt.Errorf("%w: slot %d of %s: %d to %d are for joined brokers", ErrConfig, slot, name, len(c.Founders), maxBrokers-1)
+		case taken[slot] != "":
+			return fmt.Errorf("%w: %s and %s have slot %d", ErrConfig, min(name, taken[slot]), max(name, taken[slot]), slot)
 		}
-		taken[place] = name
+		taken[slot] = name
 	}
 	return nil
 }

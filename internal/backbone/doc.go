@@ -38,18 +38,18 @@
 //
 // # Joining and leaving
 //
-// Each broker has a number, also called its place. The founders, which created the cluster, are
-// numbered in the order of their names. A broker that joins later gets a higher place, up to 63,
+// Each broker has a number, also called its slot. The founders, which created the cluster, are
+// numbered in the order of their names. A broker that joins later gets a higher slot, up to 63,
 // and keeps it. No broker is ever renumbered, so existing links are not disturbed. Package cluster
 // reports joins and removals (AddPeer, RemovePeer); a [roster] is a snapshot of the members.
 //
 // A broker that joins or starts dials all the brokers it knows. A running NATS server does not dial
 // new brokers; they dial it. It stops dialing brokers that left, and follows changes of address.
 //
-// The place of a joined broker may be reused after its removal, while that broker is still running
+// The slot of a joined broker may be reused after its removal, while that broker is still running
 // and unaware of it. Hellos from and to joined brokers therefore carry a hash of both ends' names.
 //
-// A broker without a place can't subscribe or send. It can use [Ask] to send one request to a
+// A broker without a slot can't subscribe or send. It can use [Ask] to send one request to a
 // member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
 // have the secret or a certificate. The subject has no hash, because the caller does not know the
 // founders yet:
@@ -68,7 +68,7 @@
 // of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
 // hear each other, so they can't confuse their brokers.
 //
-// Brokers that joined later have separate subjects. Their tokens run from the first place after the
+// Brokers that joined later have separate subjects. Their tokens run from the first slot after the
 // founders to the last recipient:
 //
 //	mirrormq.CLUSTER.HASH.CLASS-joined.0.1.end      to the fifth, with three founders

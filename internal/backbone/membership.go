@@ -131,7 +131,7 @@ func (m *membership) handle(e event, now time.Time) {
 	}
 	r := m.b.roster()
 	if !r.has(e.peer) || e.kind == eventHello && e.pair != r.pairs[e.peer] {
-		return // The peer has left, or its place now belongs to another broker.
+		return // The peer has left, or its slot now belongs to another broker.
 	}
 	p := &m.peers[e.peer]
 	switch e.kind {

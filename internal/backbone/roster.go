@@ -28,7 +28,7 @@ func newRoster(c Config) *roster {
 	for _, name := range slices.Sorted(maps.Keys(c.Peers)) {
 		n, founder := slices.BinarySearch(c.Founders, name)
 		if !founder {
-			n = int(c.Places[name])
+			n = int(c.Slots[name])
 		}
 		r = r.with(c, name, uint8(n), c.Peers[name])
 	}
@@ -88,31 +88,31 @@ func pairOf(c Config, other string) uint64 {
 	return h.Sum64() | 1
 }
 
-// AddPeer adds a broker. A joined broker needs a free place from len(Config.Founders) to 63; a
-// founder that comes back needs its original place. Calling AddPeer again with the same name and
-// place changes the address. It does not block. Errors wrap ErrConfig.
-func (b *Backbone) AddPeer(name string, place uint8, address string) error {
+// AddPeer adds a broker. A joined broker needs a free slot from len(Config.Founders) to 63; a
+// founder that comes back needs its original slot. Calling AddPeer again with the same name and
+// slot changes the address. It does not block. Errors wrap ErrConfig.
+func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	b.joining.Lock()
 	defer b.joining.Unlock()
 	r := b.roster()
 	own, founder := slices.BinarySearch(b.config.Founders, name)
 	before, known := r.numbers[name]
 	switch {
-	case founder && int(place) != own:
-		return fmt.Errorf("%w: %s is a founder: its place is %d, not %d", ErrConfig, name, own, place)
-	case !founder && (int(place) < len(b.config.Founders) || place >= maxBrokers):
-		return fmt.Errorf("%w: place %d of %s: %d to %d are for joined brokers", ErrConfig, place, name, len(b.config.Founders), maxBrokers-1)
-	case known && before != place:
-		return fmt.Errorf("%w: %s has place %d, not %d", ErrConfig, name, before, place)
-	case !known && (r.has(place) || place == b.self):
-		return fmt.Errorf("%w: place %d of %s is taken by %s", ErrConfig, place, name, r.names[place])
+	case founder && int(slot) != own:
+		return fmt.Errorf("%w: %s is a founder: its slot is %d, not %d", ErrConfig, name, own, slot)
+	case !founder && (int(slot) < len(b.config.Founders) || slot >= maxBrokers):
+		return fmt.Errorf("%w: slot %d of %s: %d to %d are for joined brokers", ErrConfig, slot, name, len(b.config.Founders), maxBrokers-1)
+	case known && before != slot:
+		return fmt.Errorf("%w: %s has slot %d, not %d", ErrConfig, name, before, slot)
+	case !known && (r.has(slot) || slot == b.self):
+		return fmt.Errorf("%w: slot %d of %s is taken by %s", ErrConfig, slot, name, r.names[slot])
 	}
 	if b.config.NATS == "" {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			return fmt.Errorf("%w: peer %s: %v", ErrConfig, name, err)
 		}
 	}
-	b.rosterNow.Store(r.with(b.config, name, place, address))
+	b.rosterNow.Store(r.with(b.config, name, slot, address))
 	b.members.post(event{kind: eventPeerAdded})
 	return nil
 }

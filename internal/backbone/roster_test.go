@@ -16,10 +16,10 @@ func (c *cluster) late(names ...string) {
 	founders := slices.DeleteFunc(slices.Sorted(maps.Keys(c.configs)), func(name string) bool { return slices.Contains(names, name) })
 	for name, config := range c.configs {
 		c.joining[name] = config
-		config.Founders, config.Places, config.Peers = founders, map[string]uint8{}, maps.Clone(config.Peers)
+		config.Founders, config.Slots, config.Peers = founders, map[string]uint8{}, maps.Clone(config.Peers)
 		for k, other := range names {
 			if other == name {
-				config.Places[name] = uint8(len(founders) + k)
+				config.Slots[name] = uint8(len(founders) + k)
 			} else {
 				delete(config.Peers, other)
 			}
@@ -34,8 +34,8 @@ func (c *cluster) join(name string, prepare ...func(r *recorder)) *recorder {
 	own := c.configs[name]
 	for other := range c.live {
 		c.introduce(name, other)
-		if place, joined := c.configs[other].Places[other]; joined {
-			own.Peers[other], own.Places[other] = c.joining[name].Peers[other], place
+		if slot, joined := c.configs[other].Slots[other]; joined {
+			own.Peers[other], own.Slots[other] = c.joining[name].Peers[other], slot
 		}
 	}
 	return c.start(name, prepare...)
@@ -44,9 +44,9 @@ func (c *cluster) join(name string, prepare ...func(r *recorder)) *recorder {
 // introduce adds a joining broker to a running broker's peers.
 func (c *cluster) introduce(name, to string) {
 	c.t.Helper()
-	config, place, address := c.configs[to], c.configs[name].Places[name], c.joining[to].Peers[name]
-	config.Peers[name], config.Places[name] = address, place // For its next start.
-	if err := c.live[to].b.AddPeer(name, place, address); err != nil {
+	config, slot, address := c.configs[to], c.configs[name].Slots[name], c.joining[to].Peers[name]
+	config.Peers[name], config.Slots[name] = address, slot // For its next start.
+	if err := c.live[to].b.AddPeer(name, slot, address); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -243,7 +243,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 		r.awaitNoDials(t, "b3")
 	}
 
-	// b3 comes back at its old place, with fresh state.
+	// b3 comes back at its old slot, with fresh state.
 	c.stop("b3")
 	for _, r := range []*recorder{b1, b2} {
 		if err := r.b.AddPeer("b3", 2, r.b.config.Peers["b3"]); err != nil {
@@ -277,12 +277,12 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 	}
 }
 
-// b3 is removed and does not know it. b4 takes over its place.
-func TestAPlaceThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
+// b3 is removed and does not know it. b4 takes over its slot.
+func TestASlotThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, nil)
 	c.late("b3", "b4")
-	c.configs["b4"].Places["b4"] = 2
+	c.configs["b4"].Slots["b4"] = 2
 	c.start("b1")
 	c.start("b2")
 	b3 := c.join("b3")
@@ -352,21 +352,21 @@ func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 }
 
-func TestPlacesThatCannotBeAreRefused(t *testing.T) {
-	good := Config{Name: "a", Handler: newRecorder(), Founders: []string{"a", "c"}, Places: map[string]uint8{"b": 2}, Peers: map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0"}}
+func TestSlotsThatCannotBeAreRefused(t *testing.T) {
+	good := Config{Name: "a", Handler: newRecorder(), Founders: []string{"a", "c"}, Slots: map[string]uint8{"b": 2}, Peers: map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0"}}
 	if err := good.withDefaults().validate(); err != nil {
 		t.Fatal(err)
 	}
 	for what, change := range map[string]func(c *Config){
-		"unsorted founders":       func(c *Config) { c.Founders = []string{"c", "a"} },
-		"a founder twice":         func(c *Config) { c.Founders = []string{"a", "a"} },
-		"no place":                func(c *Config) { c.Places = nil },
-		"a founder's place":       func(c *Config) { c.Places = map[string]uint8{"b": 1} },
-		"a place beyond the last": func(c *Config) { c.Places = map[string]uint8{"b": 64} },
-		"a founder that joined":   func(c *Config) { c.Places = map[string]uint8{"b": 2, "a": 3} },
-		"one place for two": func(c *Config) {
+		"unsorted founders":      func(c *Config) { c.Founders = []string{"c", "a"} },
+		"a founder twice":        func(c *Config) { c.Founders = []string{"a", "a"} },
+		"no slot":                func(c *Config) { c.Slots = nil },
+		"a founder's slot":       func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
+		"a slot beyond the last": func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
+		"a founder that joined":  func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
+		"one slot for two": func(c *Config) {
 			c.Peers = map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0", "d": "127.0.0.1:0"}
-			c.Places = map[string]uint8{"b": 2, "d": 2}
+			c.Slots = map[string]uint8{"b": 2, "d": 2}
 		},
 	} {
 		config := good
@@ -379,7 +379,7 @@ func TestPlacesThatCannotBeAreRefused(t *testing.T) {
 	b := newBackbone(good.withDefaults())
 	for _, row := range []struct {
 		name    string
-		place   uint8
+		slot    uint8
 		address string
 		fits    bool
 	}{
@@ -394,9 +394,9 @@ func TestPlacesThatCannotBeAreRefused(t *testing.T) {
 		{"c", 1, "127.0.0.1:1", true},
 		{"a", 0, "127.0.0.1:1", true},
 	} {
-		err := b.AddPeer(row.name, row.place, row.address)
+		err := b.AddPeer(row.name, row.slot, row.address)
 		if fits := err == nil; fits != row.fits || err != nil && !errors.Is(err, ErrConfig) {
-			t.Errorf("%+v: AddPeer returned %v, want nil if the place fits and ErrConfig otherwise", row, err)
+			t.Errorf("%+v: AddPeer returned %v, want nil if the slot fits and ErrConfig otherwise", row, err)
 		}
 	}
 	want := map[string]string{"a": "127.0.0.1:1", "b": "127.0.0.1:0", "c": "127.0.0.1:1", "d": "127.0.0.1:2"}

@@ -103,7 +103,7 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 	return groups, err
 }
 
-// captureInOrder captures the groups, taking a moving queue's former group before its new one. A
+// captureInOrder captures the groups, taking a relocated queue's former group before its new one. A
 // message in transit between the two is then in at least one capture.
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
 	left := make(map[entry.GroupID][]entry.GroupID) // destination group to former groups

@@ -24,8 +24,8 @@ const (
 	// submissions in flight.
 	submissionBytes = 256 << 10
 	maxSubmissions  = 16
-	// alarmPatience is how long a restore waits for a resource alarm to end.
-	alarmPatience = 30 * time.Second
+	// alarmTimeout is how long a restore waits for a resource alarm to end.
+	alarmTimeout = 30 * time.Second
 )
 
 // targets maps a queue's id in the backup to the queue that receives its messages.
@@ -46,10 +46,10 @@ func (t targets) add(s *Store, of entry.QueueID, q *topology.Queue) {
 // enqueuer submits messages to their groups, in their order.
 type enqueuer struct {
 	*restoration
-	context context.Context
-	pending map[entry.GroupID]*raftgroup.Submission
-	places  chan struct{} // semaphore: one element per submission in flight
-	moves   uint64        // value of Metadata.Moves when targets was last updated
+	context     context.Context
+	pending     map[entry.GroupID]*raftgroup.Submission
+	slots       chan struct{} // semaphore: one element per submission in flight
+	relocations uint64        // value of Metadata.Moves when targets was last updated
 
 	mu  sync.Mutex
 	err error // of the first submission that failed
@@ -57,7 +57,7 @@ type enqueuer struct {
 
 // enqueue enqueues all remaining messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
-	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*raftgroup.Submission), places: make(chan struct{}, maxSubmissions)}
+	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*raftgroup.Submission), slots: make(chan struct{}, maxSubmissions)}
 	var m backup.Message
 	for {
 		err := r.Next(&m)
@@ -79,7 +79,7 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 			return err
 		}
 	}
-	for range cap(e.places) { // Wait for all submissions in flight.
+	for range cap(e.slots) { // Wait for all submissions in flight.
 		if err := e.take(); err != nil {
 			return err
 		}
@@ -89,11 +89,11 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 
 // follow updates the targets if queues have changed groups.
 func (e *enqueuer) follow() error {
-	moves := e.Metadata.Moves()
-	if moves == e.moves {
+	relocations := e.Metadata.Moves()
+	if relocations == e.relocations {
 		return nil
 	}
-	e.moves = moves
+	e.relocations = relocations
 	for group := range e.pending {
 		if err := e.submit(group); err != nil {
 			return err
@@ -192,7 +192,7 @@ func (e *enqueuer) submit(group entry.GroupID) error {
 			e.err = errors.Join(e.err, fmt.Errorf("group %d: %w", group, o.Err))
 			e.mu.Unlock()
 		}
-		<-e.places
+		<-e.slots
 	}
 	e.Gateways.Get(group).Submit(s)
 	return nil
@@ -201,7 +201,7 @@ func (e *enqueuer) submit(group entry.GroupID) error {
 // take acquires a slot for one submission.
 func (e *enqueuer) take() error {
 	select {
-	case e.places <- struct{}{}:
+	case e.slots <- struct{}{}:
 		return e.failed()
 	case <-e.context.Done():
 		return context.Cause(e.context)
@@ -218,7 +218,7 @@ func (e *enqueuer) failed() error {
 func (e *enqueuer) awaitAlarm() error {
 	alarm := e.Alarm()
 	for since := time.Now(); alarm != ""; alarm = e.Alarm() {
-		if time.Since(since) > alarmPatience {
+		if time.Since(since) > alarmTimeout {
 			return fmt.Errorf("publishers have to wait: %s", alarm)
 		}
 		if err := base.Sleep(e.context, time.Second); err != nil {

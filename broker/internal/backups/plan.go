@@ -26,9 +26,9 @@ type plan struct {
 	// dropsGuest is true if the default guest user will be deleted: the backup has no guest, and has
 	// another user that can manage users.
 	dropsGuest bool
-	// there maps queues of the backup to their existing counterparts.
-	there map[*topology.Queue]*topology.Queue
-	kept  int
+	// existing maps queues of the backup to their existing counterparts.
+	existing map[*topology.Queue]*topology.Queue
+	kept     int
 	// conflicts describes the objects that exist but differ from the backup.
 	conflicts []string
 }
@@ -63,7 +63,7 @@ func (p *plan) check(difference *amqp.Error) {
 // compare builds a plan by comparing the backup with the current topology. by is the restoring
 // user.
 func compare(wanted, now *topology.State, by string) *plan {
-	p := &plan{there: make(map[*topology.Queue]*topology.Queue)}
+	p := &plan{existing: make(map[*topology.Queue]*topology.Queue)}
 	for _, v := range wanted.Vhosts() {
 		p.compareVhost(wanted, now, v)
 	}
@@ -74,7 +74,7 @@ func compare(wanted, now *topology.State, by string) *plan {
 			continue
 		}
 		p.check(topology.CheckQueueEquivalent(existing, q))
-		p.there[q] = existing
+		p.existing[q] = existing
 	}
 	p.comparePolicies(wanted, now)
 	p.compareUsers(wanted, now, by)
@@ -175,16 +175,16 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	}
 }
 
-// atOnce is how many queues are declared or counted concurrently.
-const atOnce = 32
+// concurrency is how many queues are declared or counted concurrently.
+const concurrency = 32
 
-// eachAtOnce calls f for each element of list, atOnce at a time, and returns the first error.
-func eachAtOnce[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
+// eachConcurrently calls f for each element of list, concurrency at a time, and returns the first error.
+func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	work := make(chan T)
 	var working sync.WaitGroup
-	for range min(atOnce, len(list)) {
+	for range min(concurrency, len(list)) {
 		working.Go(func() {
 			for one := range work {
 				if err := f(ctx, one); err != nil {
@@ -208,12 +208,12 @@ func eachAtOnce[T any](ctx context.Context, list []T, f func(context.Context, T)
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
 	var there []*topology.Queue
-	for _, q := range p.there {
+	for _, q := range p.existing {
 		there = append(there, q)
 	}
 	slices.SortFunc(there, func(a, b *topology.Queue) int { return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name) })
 	found := make(map[*topology.Queue]uint64)
-	err := eachAtOnce(ctx, there, func(ctx context.Context, q *topology.Queue) error {
+	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)
 		defer cancel()
 		g := s.Gateways.Get(q.Group)

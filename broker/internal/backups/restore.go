@@ -105,7 +105,7 @@ func (j *restoration) run(ctx context.Context, r *backup.Reader) error {
 	if err := j.enqueue(ctx, r); err != nil {
 		return err
 	}
-	return j.open(ctx)
+	return j.grantAccess(ctx)
 }
 
 // declare makes vhosts, exchanges and queues.
@@ -124,10 +124,10 @@ func (j *restoration) declare(ctx context.Context) error {
 		return err
 	}
 	j.done.Vhosts, j.done.Exchanges = len(j.plan.vhosts), len(j.plan.exchanges)
-	for of, q := range j.plan.there {
+	for of, q := range j.plan.existing {
 		j.targets.add(j.Store, of.ID, q)
 	}
-	return eachAtOnce(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
+	return eachConcurrently(ctx, j.plan.queues, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := j.CallContext(ctx)
 		defer cancel()
 		made, created, err := j.Metadata.DeclareQueue(ctx, topology.Queue{
@@ -162,9 +162,9 @@ func (j *restoration) bind(ctx context.Context) error {
 	return err
 }
 
-// open creates users, permissions and rules, which lets clients in. If there are no permissions to
+// grantAccess creates users, permissions and rules, which lets clients in. If there are no permissions to
 // restore, the restoring user gets full access to the restored vhosts, as their creator would.
-func (j *restoration) open(ctx context.Context) error {
+func (j *restoration) grantAccess(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx}
 	for _, u := range j.plan.users {
 		c.add(topology.AppendPutUser(c.ops, u), nil)
@@ -195,7 +195,7 @@ func (j *restoration) undo(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTime)
 	defer cancel()
 	var left atomic.Int64
-	_ = eachAtOnce(ctx, j.made, func(ctx context.Context, q *topology.Queue) error {
+	_ = eachConcurrently(ctx, j.made, func(ctx context.Context, q *topology.Queue) error {
 		if _, err := j.Metadata.DeleteQueue(ctx, q, false, false); err != nil {
 			left.Add(1)
 		}
@@ -204,7 +204,7 @@ func (j *restoration) undo(ctx context.Context) string {
 	switch {
 	case ctx.Err() != nil || left.Load() > 0:
 		return fmt.Sprintf("; some of the %d queues that were made are still there, with a part of their messages: delete them", len(j.made))
-	case j.done.Messages > 0 && len(j.plan.there) > 0:
+	case j.done.Messages > 0 && len(j.plan.existing) > 0:
 		return "; the queues that were made are deleted again, and existing queues may have received some messages"
 	}
 	return "; the queues that were made are deleted again"

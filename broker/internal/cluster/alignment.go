@@ -33,7 +33,7 @@ func (c *Cluster) Announced() Announced {
 // The topology's leader calls Align, from format level 1 on.
 func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Announced) *topology.Members {
 	if known == nil {
-		return m.defined(raft, told)
+		return m.initialMembers(raft, told)
 	}
 	next, changed := known.Changed(), false
 	for i := range next.Brokers {
@@ -75,8 +75,8 @@ func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft repli
 	return ids
 }
 
-// defined returns the first version of the topology's members.
-func (m *Layout) defined(raft replicate.Members, told Announced) *topology.Members {
+// initialMembers returns the first version of the topology's members.
+func (m *Layout) initialMembers(raft replicate.Members, told Announced) *topology.Members {
 	first := withGroups(m.Members(), told.Groups).Changed()
 	first.Cluster = base.RandomID()
 	for i := range first.Brokers {

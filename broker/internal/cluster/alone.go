@@ -135,9 +135,9 @@ func (l *laterBackbone) Close() error {
 	return nil
 }
 
-func (l *laterBackbone) AddPeer(name string, place uint8, address string) error {
+func (l *laterBackbone) AddPeer(name string, slot uint8, address string) error {
 	if b := l.opened.Load(); b != nil {
-		return (*b).AddPeer(name, place, address)
+		return (*b).AddPeer(name, slot, address)
 	}
 	return nil
 }

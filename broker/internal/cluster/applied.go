@@ -21,21 +21,21 @@ type appliedIndexes struct {
 	changed sync.Cond
 	byName  map[string]uint64
 	phases  map[string]Phase // of the other brokers, since they last connected
-	// settled holds a topology index per broker. For queues that changed groups up to that index, the
+	// flushed holds a topology index per broker. For queues that changed groups up to that index, the
 	// broker has no publish in flight to the former group.
-	settled map[string]uint64
+	flushed map[string]uint64
 }
 
 func newAppliedIndexes() *appliedIndexes {
-	a := &appliedIndexes{byName: make(map[string]uint64), phases: make(map[string]Phase), settled: make(map[string]uint64)}
+	a := &appliedIndexes{byName: make(map[string]uint64), phases: make(map[string]Phase), flushed: make(map[string]uint64)}
 	a.changed.L = &a.mu
 	return a
 }
 
-func (a *appliedIndexes) set(name string, index, settled uint64, phase Phase) {
+func (a *appliedIndexes) set(name string, index, flushed uint64, phase Phase) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.byName[name], a.settled[name], a.phases[name] = index, settled, phase
+	a.byName[name], a.flushed[name], a.phases[name] = index, flushed, phase
 	a.changed.Broadcast()
 }
 
@@ -48,7 +48,7 @@ func (a *appliedIndexes) peerLost(name string) {
 }
 
 // await waits until every broker returned by living has reached index in the given map, a.byName or
-// a.settled. It returns false if ctx ends or applyTimeout passes first.
+// a.flushed. It returns false if ctx ends or applyTimeout passes first.
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
@@ -73,14 +73,14 @@ func isBehind(in map[string]uint64, index uint64, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return in[name] < index })
 }
 
-// AnnounceApplied sends this broker's applied index, settled index and startup phase to all other
+// AnnounceApplied sends this broker's applied index, flushed index and startup phase to all other
 // brokers. See appliedIndexes.
-func (c *Cluster) AnnounceApplied(index, settled uint64, phase Phase) {
-	c.applied.set(c.Layout.self, index, settled, phase)
+func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
+	c.applied.set(c.Layout.self, index, flushed, phase)
 	for _, name := range c.others() {
 		c.SendTo(name, gateway.ToGateway, &gateway.Message{
 			Kind: gateway.MsgApplied, Call: uint64(phase), Seq: index, N: uint64(c.Layout.Copies()), M: uint64(c.Layout.Groups()), Code: topology.FormatLevel,
-			Numbers: []uint64{settled},
+			Numbers: []uint64{flushed},
 		})
 	}
 }
@@ -91,11 +91,11 @@ func (c *Cluster) AwaitApplied(ctx context.Context, index uint64) {
 	c.applied.await(ctx, c.applied.byName, index, c.Living)
 }
 
-// AwaitSettled waits until no broker has a publish in flight that was routed before the topology's
+// AwaitFlushed waits until no broker has a publish in flight that was routed before the topology's
 // entry at index. It returns false after applyTimeout. Unreachable brokers count too, because they
 // may have such publishes.
-func (c *Cluster) AwaitSettled(ctx context.Context, index uint64) bool {
-	return c.applied.await(ctx, c.applied.settled, index, c.publishing)
+func (c *Cluster) AwaitFlushed(ctx context.Context, index uint64) bool {
+	return c.applied.await(ctx, c.applied.flushed, index, c.publishing)
 }
 
 // publishing returns the brokers whose clients may publish: all members, and removed brokers that
@@ -110,10 +110,10 @@ func (c *Cluster) publishing() []string {
 	return names
 }
 
-// SettledEverywhere is like AwaitSettled but does not wait.
-func (c *Cluster) SettledEverywhere(index uint64) bool {
+// FlushedEverywhere is like AwaitFlushed but does not wait.
+func (c *Cluster) FlushedEverywhere(index uint64) bool {
 	names := c.publishing()
 	c.applied.mu.Lock()
 	defer c.applied.mu.Unlock()
-	return !isBehind(c.applied.settled, index, names)
+	return !isBehind(c.applied.flushed, index, names)
 }

@@ -34,7 +34,7 @@ type Backbone interface {
 	Reopen(c backbone.Class, to string)
 	Leave(context.Context) error
 	Close() error
-	AddPeer(name string, place uint8, address string) error
+	AddPeer(name string, slot uint8, address string) error
 	RemovePeer(name string)
 }
 
@@ -65,8 +65,8 @@ type Cluster struct {
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
-	// movedBack is true if this broker was started at one of its former addresses.
-	movedBack bool
+	// atFormerAddress is true if this broker was started at one of its former addresses.
+	atFormerAddress bool
 
 	// elections has an entry for each group with a copy on this broker.
 	elections      base.Table[entry.GroupID, *election]
@@ -78,10 +78,10 @@ type Cluster struct {
 	bodies         *bodies.Source
 	missed         missed
 
-	// meeting is held while the backbone's peers change. parting holds the removed brokers that are
+	// changingPeers is held while the backbone's peers change. disconnecting holds the removed brokers that are
 	// still peers.
-	meeting sync.Mutex
-	parting map[string]topology.Member
+	changingPeers sync.Mutex
+	disconnecting map[string]topology.Member
 
 	mu struct {
 		sync.Mutex
@@ -145,7 +145,7 @@ type Config struct {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp   func()
 	OnPeerDown func(name string)
-	// OnSettled is called on the loop of a group led here, once the group has moved. at holds the
+	// OnSettled is called on the loop of a group led here, once the group is rebalanced. at holds the
 	// numbers of its brokers.
 	OnSettled func(g entry.GroupID, at []uint64)
 }
@@ -164,11 +164,11 @@ func New(config Config) (*Cluster, error) {
 	c := &Cluster{
 		Config: config, began: time.Now(), statuses: newStatuses(config.Layout.self, config.Addresses),
 		beater: elect.NewBeater(elect.DefaultHang), balanceLimiter: &elect.BalanceLimiter{},
-		applied: newAppliedIndexes(), parting: make(map[string]topology.Member), open: make(chan struct{}),
+		applied: newAppliedIndexes(), disconnecting: make(map[string]topology.Member), open: make(chan struct{}),
 	}
 	c.link.Store(&config.Link)
 	if _, self := c.member(c.Layout.self); self != nil {
-		c.movedBack = hasLeft(self, c.Given[self.Name])
+		c.atFormerAddress = hasLeft(self, c.Given[self.Name])
 	}
 	c.mu.promotions = elect.NewHistory(maxPromotions)
 	c.mu.refusals = make(map[string]map[entry.GroupID]uint64)

@@ -38,21 +38,21 @@ func (e *election) updateVoters(now time.Time) {
 	if e.group == entry.Topology {
 		e.cluster.admitReplacements(e.node.Members())
 	}
-	if at := e.standing(); at != e.told || !e.votes.Load() {
+	if at := e.membershipVersion(); at != e.told || !e.votes.Load() {
 		e.told = at
 		e.tellVoters(now, e.node.Members())
 	}
 }
 
-// standing identifies a version of the layout and of raft's membership. Together they determine the
+// membershipVersion identifies a version of the layout and of raft's membership. Together they determine the
 // members and their names.
-type standing struct {
+type membershipVersion struct {
 	layout  *view
 	changes int
 }
 
-func (e *election) standing() standing {
-	return standing{e.cluster.Layout.at.Load(), e.node.MemberChanges()}
+func (e *election) membershipVersion() membershipVersion {
+	return membershipVersion{e.cluster.Layout.at.Load(), e.node.MemberChanges()}
 }
 
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
@@ -77,8 +77,8 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 // proposeChange proposes the next membership change if this broker leads. After the last change it
 // proposes an empty entry: see replicate.Node.MembersDurable. It is called at each tick.
 func (e *election) proposeChange(now time.Time) {
-	at := e.standing()
-	if e.node.Status().Role != replicate.Leader || at == e.settledAt && len(e.cluster.peers.replacements(now)) == 0 {
+	at := e.membershipVersion()
+	if e.node.Status().Role != replicate.Leader || at == e.stableAt && len(e.cluster.peers.replacements(now)) == 0 {
 		return
 	}
 	m := e.node.Members()
@@ -89,7 +89,7 @@ func (e *election) proposeChange(now time.Time) {
 		wanted := layout.wantedIDs(e.group)
 		maps.DeleteFunc(wanted, func(name string, _ uint64) bool { return layout.drains(name) }) // A draining broker would hand leadership back.
 		if len(wanted) > 0 {
-			e.handOn(now, wanted)
+			e.transferLeadership(now, wanted)
 		}
 	}
 	kind, id, any := e.nextChange(now, m)
@@ -99,8 +99,8 @@ func (e *election) proposeChange(now time.Time) {
 		return
 	}
 	if !any {
-		if e.reportSettled(now, m); e.isSettled(m) {
-			e.settledAt = at
+		if e.reportRebalanced(now, m); e.hasWantedMembers(m) {
+			e.stableAt = at
 		}
 		return
 	}
@@ -145,14 +145,14 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 			return raftpb.ConfChangeAddNode, l.ID, true
 		}
 	}
-	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newOnesThere(wanted) {
+	if layout.Members().Version == 0 || !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
 		return 0, 0, false
 	}
 	for _, id := range slices.Concat(m.Learners, m.Voters) {
 		switch name := layout.Name(id); {
 		case name == "" || wanted[name] == id:
 		case id == layout.id:
-			e.handOn(now, wanted)
+			e.transferLeadership(now, wanted)
 		case !e.canSpare(id, m):
 		default:
 			return raftpb.ConfChangeRemoveNode, id, true
@@ -172,11 +172,11 @@ func (e *election) awaits(name string) bool {
 	return e.isNew(name) || name == layout.self || e.cluster.Trusted(name)
 }
 
-// isNew reports whether the group is moving and the named broker is getting a new copy.
+// isNew reports whether the group is being rebalanced and the named broker is getting a new copy.
 func (e *election) isNew(name string) bool {
 	layout := e.cluster.Layout
-	p, moves := layout.move(e.group)
-	return moves && !slices.Contains(p.Before, layout.at.Load().number[name])
+	p, rebalancing := layout.placement(e.group)
+	return rebalancing && !slices.Contains(p.Before, layout.at.Load().number[name])
 }
 
 // awaitedVote reports whether every awaited broker is a voter under its id in ids.
@@ -203,11 +203,11 @@ func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	return there > (len(m.Voters)-1)/2
 }
 
-// isSettled reports whether the group has exactly the wanted members and no change is pending.
-func (e *election) isSettled(m replicate.Members) bool {
+// hasWantedMembers reports whether the group has exactly the wanted members and no change is pending.
+func (e *election) hasWantedMembers(m replicate.Members) bool {
 	layout := e.cluster.Layout
 	wanted := layout.wantedIDs(e.group)
-	if _, moves := layout.move(e.group); moves || layout.drains(layout.self) || len(m.Learners)+len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
+	if _, rebalancing := layout.placement(e.group); rebalancing || layout.drains(layout.self) || len(m.Learners)+len(m.VotersOutgoing) > 0 || len(m.Voters) != len(wanted) {
 		return false
 	}
 	for _, id := range wanted {
@@ -218,10 +218,10 @@ func (e *election) isSettled(m replicate.Members) bool {
 	return true
 }
 
-// newOnesThere reports whether the new copies of a moving group have caught up to the last
+// newCopiesCaughtUp reports whether the new copies of a group have caught up to the last
 // membership change. After that the group no longer needs the old copies.
-func (e *election) newOnesThere(ids map[string]uint64) bool {
-	if _, moves := e.cluster.Layout.move(e.group); !moves {
+func (e *election) newCopiesCaughtUp(ids map[string]uint64) bool {
+	if _, rebalancing := e.cluster.Layout.placement(e.group); !rebalancing {
 		return true
 	}
 	for _, l := range e.node.Mirrors(nil) {
@@ -233,14 +233,14 @@ func (e *election) newOnesThere(ids map[string]uint64) bool {
 	return true
 }
 
-// reportSettled calls OnSettled once a moving group has reached its destination.
-func (e *election) reportSettled(now time.Time, m replicate.Members) {
-	p, moves := e.cluster.Layout.move(e.group)
-	if !moves || now.Sub(e.settled) < proposalTimeout || len(m.VotersOutgoing) > 0 {
+// reportRebalanced calls OnSettled once a group's members match its new placement.
+func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
+	p, rebalancing := e.cluster.Layout.placement(e.group)
+	if !rebalancing || now.Sub(e.reportedAt) < proposalTimeout || len(m.VotersOutgoing) > 0 {
 		return
 	}
 	wanted := e.cluster.Layout.wantedIDs(e.group)
-	if !e.awaitedVote(wanted, m) || !e.newOnesThere(wanted) {
+	if !e.awaitedVote(wanted, m) || !e.newCopiesCaughtUp(wanted) {
 		return
 	}
 	for _, id := range slices.Concat(m.Voters, m.Learners) {
@@ -248,16 +248,16 @@ func (e *election) reportSettled(now time.Time, m replicate.Members) {
 			return
 		}
 	}
-	e.settled = now
+	e.reportedAt = now
 	e.cluster.OnSettled(e.group, p.Brokers)
 }
 
-// handOn transfers leadership because this broker is losing its copy or is draining.
-func (e *election) handOn(now time.Time, wanted map[string]uint64) {
-	if now.Sub(e.handedOn) < proposalTimeout {
+// transferLeadership transfers leadership because this broker is losing its copy or is draining.
+func (e *election) transferLeadership(now time.Time, wanted map[string]uint64) {
+	if now.Sub(e.transferredAt) < proposalTimeout {
 		return
 	}
-	e.handedOn = now
+	e.transferredAt = now
 	brokers := slices.Clone(e.cluster.Layout.BrokersOf(e.group))
 	e.elector.PassOn(now, slices.DeleteFunc(brokers, func(name string) bool { return wanted[name] == 0 || name == e.cluster.Layout.self }))
 }

@@ -2,10 +2,29 @@
 // are reachable and trusted, carries their messages, decides which brokers hold and lead each
 // group, and readmits a broker that has lost its data.
 //
+// # Which brokers have a copy of a group?
+//
+// The topology's members record this as the group's placement, and [Layout] is this broker's view
+// of them. The founders of a new cluster compute the first placement from their names
+// (placement.go). Later, [Rebalance] or an operator (pin.go) changes it. assignment.go answers
+// another question: which group gets a new queue.
+//
+// # How does a joining broker get its copies?
+//
+//  1. A member adds it to the members as joining ([Join]). It gets a copy of the topology, and
+//     becomes active once it votes there ([Layout.Align]).
+//  2. The topology's leader calls [Rebalance] (rebalance.go), which adds the broker to the placement
+//     of one queue group. The broker sees the new members and opens an empty copy.
+//  3. That group's leader adds the broker as a raft learner (nextChange in conf_change.go) and sends
+//     it the log. If the log's start is gone, package snapshot sends a checkpoint first.
+//  4. Once the learner has caught up, the leader makes it a voter and removes any member that
+//     loses its copy. It then reports the group as rebalanced, and step 2 takes the next group.
+//
+// A broker that drains or leaves gives up its copies by the same steps (leave.go).
+//
 // # Who decides which broker leads?
 //
-//  1. Layout (placement.go) gives each queue group --copies brokers, and an order of preference
-//     for its leader. All brokers compute the same layout from the brokers' names.
+//  1. A group's placement lists its brokers in order of preference for its leader.
 //  2. The groups' electors (package elect) choose a leader among the reachable brokers: the one
 //     with the most complete log; that order breaks ties. election.go drives them.
 //  3. raft (package replicate) makes the choice safe: a broker leads when a majority votes for it.
@@ -48,7 +67,7 @@
 //	4                                        an operator calls "mirrormq replace"; MsgReplace tells
 //	                                         all brokers
 //	5                                        the topology's leader removes the old id
-//	                                         and add the new one as a learner
+//	                                         and adds the new one as a learner
 //	6  is a member of the topology    ◀────  trust it from here on; the leaders of its other groups
 //	                                         do the same as the topology's
 //	7  gets a checkpoint, the live    ◀────  as any mirror that fell behind: see package snapshot

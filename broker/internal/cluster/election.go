@@ -44,9 +44,9 @@ type election struct {
 	known    atomic.Pointer[[]string] // voters, for other goroutines
 	changes  int
 	proposed proposedChange
-	// told is the version of members and layout last passed to the elector. settledAt is the last
+	// told is the version of members and layout last passed to the elector. stableAt is the last
 	// version that needed no membership change.
-	told, settledAt standing
+	told, stableAt membershipVersion
 	// votes is true once this broker's copy is a voter. Until then it may be far behind.
 	votes atomic.Bool
 	// alone is true if the broker was standalone in the last round, so the elector did not run.
@@ -55,9 +55,9 @@ type election struct {
 	// has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
-	// handedOn is when handOn last tried to transfer leadership. settled is when OnSettled was last
+	// transferredAt is when transferLeadership last tried to transfer leadership. reportedAt is when OnSettled was last
 	// called.
-	handedOn, settled time.Time
+	transferredAt, reportedAt time.Time
 }
 
 // AddGroup registers a group for elections and checkpoint transfers. It must be called before the

@@ -36,13 +36,13 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 		case b.Name == name:
 			return nil, ErrNameTaken
 		default:
-			taken[place(b.Number)] = true
+			taken[slot(b.Number)] = true
 		}
 	}
 	next := m.Changed()
 	number := next.Next
-	for taken[place(number)] || place(number) < uint64(len(m.Founders)) { // The founders' places are reserved.
-		if number++; number == next.Next+places {
+	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) { // The founders' slots are reserved.
+		if number++; number == next.Next+slots {
 			return nil, fmt.Errorf("the cluster has %d brokers, and can't have more", len(taken))
 		}
 	}
@@ -89,27 +89,27 @@ func (c *Cluster) awaitRemoval(b topology.Member) error {
 
 // Parting reports whether the vote of a removed broker, possibly this one, may still be needed.
 func (c *Cluster) Parting() bool {
-	c.meeting.Lock()
-	defer c.meeting.Unlock()
-	return len(c.parting) > 0 || !c.IsMember()
+	c.changingPeers.Lock()
+	defer c.changingPeers.Unlock()
+	return len(c.disconnecting) > 0 || !c.IsMember()
 }
 
 // SetMembers switches to a new version of the members. It connects to brokers that joined and
 // starts disconnecting from removed ones. It must not be called concurrently.
 func (c *Cluster) SetMembers(m *topology.Members) {
-	c.meeting.Lock()
-	defer c.meeting.Unlock()
+	c.changingPeers.Lock()
+	defer c.changingPeers.Unlock()
 	before := c.Layout.Members()
 	for i := range before.Brokers {
 		b := &before.Brokers[i]
 		if now := m.Member(b.Number); b.State != topology.Removed && now != nil && now.State == topology.Removed {
-			c.part(*b)
+			c.startDisconnect(*b)
 		}
 	}
 	for i := range m.Brokers {
 		if b := &m.Brokers[i]; b.State != topology.Removed {
 			c.addPeer(b.Name)
-			c.meet(m, b)
+			c.connectPeer(m, b)
 		}
 	}
 	c.Layout.Update(m)
@@ -118,38 +118,38 @@ func (c *Cluster) SetMembers(m *topology.Members) {
 	}
 }
 
-// meet adds a broker to the backbone's peers. If a removed broker of the same name is still a peer,
-// meet does nothing and parted calls it again later. REQUIRES: meeting held.
-func (c *Cluster) meet(m *topology.Members, b *topology.Member) {
-	if c.backbone == nil || b.Name == c.Layout.self || c.parts(b.Name) {
+// connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a peer,
+// connectPeer does nothing and finishDisconnect calls it again later. REQUIRES: changingPeers held.
+func (c *Cluster) connectPeer(m *topology.Members, b *topology.Member) {
+	if c.backbone == nil || b.Name == c.Layout.self || c.isDisconnecting(b.Name) {
 		return
 	}
 	latest := b
 	if known := c.Layout.Members(); known.Version > m.Version { // At startup, older versions are replayed.
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
-	if err := c.backbone.AddPeer(b.Name, backbonePlace(m, b), c.addressOf(latest)); err != nil {
+	if err := c.backbone.AddPeer(b.Name, backboneSlot(m, b), c.addressOf(latest)); err != nil {
 		c.Logger.Error("another broker can't be reached", "broker", b.Name, "err", err)
 	}
 }
 
-func (c *Cluster) parts(name string) bool {
-	_, parts := c.parting[name]
-	return parts
+func (c *Cluster) isDisconnecting(name string) bool {
+	_, isDisconnecting := c.disconnecting[name]
+	return isDisconnecting
 }
 
-// part drops a removed broker from the backbone after removedGrace. REQUIRES: meeting held.
-func (c *Cluster) part(removed topology.Member) {
+// startDisconnect drops a removed broker from the backbone after removedGrace. REQUIRES: changingPeers held.
+func (c *Cluster) startDisconnect(removed topology.Member) {
 	if removed.Name == c.Layout.self {
 		return
 	}
-	parts := c.parts(removed.Name)
-	c.parting[removed.Name] = removed
-	if parts {
+	isDisconnecting := c.isDisconnecting(removed.Name)
+	c.disconnecting[removed.Name] = removed
+	if isDisconnecting {
 		return // The goroutine already running for this name handles this broker too.
 	}
 	c.Spawn(func() {
-		for ends := false; !ends; removed, ends = c.parted(removed) {
+		for ends := false; !ends; removed, ends = c.finishDisconnect(removed) {
 			if c.awaitRemoval(removed) != nil {
 				return // This broker is stopping.
 			}
@@ -157,27 +157,27 @@ func (c *Cluster) part(removed topology.Member) {
 	})
 }
 
-// parted finishes disconnecting a removed broker. If another broker of that name was removed
-// meanwhile, it returns that broker and false. A successor with the same name and place may already
+// finishDisconnect finishes disconnecting a removed broker. If another broker of that name was removed
+// meanwhile, it returns that broker and false. A successor with the same name and slot may already
 // be connected, and keeps its connection.
-func (c *Cluster) parted(removed topology.Member) (next topology.Member, ends bool) {
+func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Member, ends bool) {
 	name := removed.Name
-	c.meeting.Lock()
-	defer c.meeting.Unlock()
-	if next = c.parting[name]; next.Number != removed.Number {
+	c.changingPeers.Lock()
+	defer c.changingPeers.Unlock()
+	if next = c.disconnecting[name]; next.Number != removed.Number {
 		return next, false
 	}
-	if m, b := c.member(name); b == nil || backbonePlace(m, b) != backbonePlace(m, &removed) {
-		c.meeting.Unlock() // A backbone callback may be waiting for this lock.
+	if m, b := c.member(name); b == nil || backboneSlot(m, b) != backboneSlot(m, &removed) {
+		c.changingPeers.Unlock() // A backbone callback may be waiting for this lock.
 		c.backbone.RemovePeer(name)
-		c.meeting.Lock()
-		if next = c.parting[name]; next.Number != removed.Number {
+		c.changingPeers.Lock()
+		if next = c.disconnecting[name]; next.Number != removed.Number {
 			return next, false
 		}
 	}
-	delete(c.parting, name)
+	delete(c.disconnecting, name)
 	if m, b := c.member(name); b != nil {
-		c.meet(m, b)
+		c.connectPeer(m, b)
 	}
 	return next, true
 }
@@ -188,13 +188,13 @@ func (c *Cluster) member(name string) (*topology.Members, *topology.Member) {
 	return v.members, v.members.Member(v.number[name])
 }
 
-// backbonePlace returns a broker's place in the backbone. A broker with a founder's name gets that
-// founder's place.
-func backbonePlace(m *topology.Members, b *topology.Member) uint8 {
+// backboneSlot returns a broker's slot in the backbone. A broker with a founder's name gets that
+// founder's slot.
+func backboneSlot(m *topology.Members, b *topology.Member) uint8 {
 	if i, founder := slices.BinarySearch(m.Founders, b.Name); founder {
 		return uint8(i)
 	}
-	return uint8(place(b.Number))
+	return uint8(slot(b.Number))
 }
 
 func (c *Cluster) addPeer(name string) {
@@ -208,15 +208,15 @@ func (c *Cluster) addPeer(name string) {
 func (c *Cluster) backboneConfig() backbone.Config {
 	config, members := *c.link.Load(), c.Layout.Members()
 	config.Founders = slices.Clone(members.Founders)
-	config.Peers, config.Places = make(map[string]string), make(map[string]uint8)
+	config.Peers, config.Slots = make(map[string]string), make(map[string]uint8)
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
-		if b.State == topology.Removed && b.Name != c.Layout.self && !c.parts(b.Name) {
+		if b.State == topology.Removed && b.Name != c.Layout.self && !c.isDisconnecting(b.Name) {
 			continue
 		}
 		config.Peers[b.Name] = c.addressOf(b)
 		if !slices.Contains(members.Founders, b.Name) {
-			config.Places[b.Name] = backbonePlace(members, b)
+			config.Slots[b.Name] = backboneSlot(members, b)
 		}
 	}
 	config.Beat = c.quietBeat

@@ -43,15 +43,15 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 			if b.State == topology.Removed {
 				continue
 			}
-			p := backbonePlace(m, b)
-			if at[p] != "" || p >= places || (p < 3) != (b.Name[0] == 'b') {
+			p := backboneSlot(m, b)
+			if at[p] != "" || p >= slots || (p < 3) != (b.Name[0] == 'b') {
 				t.Fatalf("%s has place %d (held by %q), want a free place, below 3 only for founders", b.Name, p, at[p])
 			}
 			at[p] = b.Name
 		}
 	}
 	var err error
-	for n := 0; err == nil && n < 2*places; n++ {
+	for n := 0; err == nil && n < 2*slots; n++ {
 		m, err = Join(m, fmt.Sprint("m", n), "h:1", uint64(1000+n))
 	}
 	if err == nil {
@@ -139,21 +139,21 @@ func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
 	before := *b1.Layout.Members().Member(3)
-	b1.parting["b3"] = before // Keeps SetMembers from starting a goroutine.
+	b1.disconnecting["b3"] = before // Keeps SetMembers from starting a goroutine.
 	b1.SetMembers(removed(b1.Layout.Members(), "b3"))
 	joined, err := Join(b1.Layout.Members(), "b3", "h:3", 99)
 	if err != nil {
 		t.Fatal(err)
 	}
 	b1.SetMembers(joined)
-	if _, ends := b1.parted(before); !ends || len(b1.forgotten) > 0 {
+	if _, ends := b1.finishDisconnect(before); !ends || len(b1.forgotten) > 0 {
 		t.Errorf("parted = %v and dropped the peers %v, want true and none", ends, b1.forgotten)
 	}
 	b1.SetMembers(removed(joined, "b3"))
-	if next, ends := b1.parted(before); ends || next.Number != 4 || len(b1.forgotten) > 0 {
+	if next, ends := b1.finishDisconnect(before); ends || next.Number != 4 || len(b1.forgotten) > 0 {
 		t.Errorf("with the successor removed too, parted = %v with broker %d and dropped %v; want false, 4 and none", ends, next.Number, b1.forgotten)
 	}
-	if _, ends := b1.parted(*joined.Member(4)); !ends || !slices.Equal(b1.forgotten, []string{"b3"}) {
+	if _, ends := b1.finishDisconnect(*joined.Member(4)); !ends || !slices.Equal(b1.forgotten, []string{"b3"}) {
 		t.Errorf("the last parted = %v and dropped the peers %v, want true and b3", ends, b1.forgotten)
 	}
 }

@@ -44,7 +44,7 @@ type LayoutConfig struct {
 //     promised votes and acks that are now forgotten, and must never be used again. The
 //     replacement id is made of the new data directory's identity:
 //
-//     1 0 | place of the broker, 6 bits | low 56 bits of the identity
+//     1 0 | slot of the broker, 6 bits | low 56 bits of the identity
 //
 // An incarnation identifies a broker's data to the other brokers. It is the replacement id if the
 // broker has one, and otherwise the low 56 bits of the identity.
@@ -76,11 +76,11 @@ type view struct {
 }
 
 const (
-	replacementBits  = 0b10 << 62
-	replacementPlace = 56
-	identityMask     = 1<<replacementPlace - 1
-	// places is how many brokers there can be at a time.
-	places = 64
+	replacementBits = 0b10 << 62
+	replacementSlot = 56
+	identityMask    = 1<<replacementSlot - 1
+	// slots is how many brokers there can be at a time.
+	slots = 64
 	// joinedNumber is the bit offset of a joined broker's number in the ids from UniqueID.
 	joinedNumber = 40
 )
@@ -147,12 +147,12 @@ func newView(members *topology.Members) *view {
 	return v
 }
 
-// place maps a broker's number to its slot, which is unique among the current brokers.
-func place(number uint64) uint64 { return (number - 1) % places }
+// slot maps a broker's number to its slot, which is unique among the current brokers.
+func slot(number uint64) uint64 { return (number - 1) % slots }
 
 // replacementID returns the raft id that this broker uses after losing its data.
 func (m *Layout) replacementID() uint64 {
-	return replacementBits | place(m.number)<<replacementPlace | m.identity&identityMask
+	return replacementBits | slot(m.number)<<replacementSlot | m.identity&identityMask
 }
 
 // incarnation returns the incarnation that this broker announces.
@@ -212,7 +212,7 @@ func (m *Layout) Name(id uint64) string {
 		return name
 	}
 	for name, number := range v.number {
-		if place(number) == id&^replacementBits>>replacementPlace {
+		if slot(number) == id&^replacementBits>>replacementSlot {
 			return name
 		}
 	}
@@ -282,8 +282,8 @@ func (m *Layout) isLater(id, before uint64) bool {
 	return b != nil && slices.Contains(b.RaftIDs, before) && slices.Index(b.RaftIDs, before) < slices.Index(b.RaftIDs, id)
 }
 
-// move returns a group's placement and reports whether the group is moving to other brokers.
-func (m *Layout) move(g entry.GroupID) (p topology.Placement, moves bool) {
+// placement returns a group's placement and reports whether the group is being rebalanced.
+func (m *Layout) placement(g entry.GroupID) (p topology.Placement, rebalancing bool) {
 	if groups := m.Members().Groups; int(g) < len(groups) {
 		p = groups[g]
 	}

@@ -162,7 +162,7 @@ func TestAReplacementIDNamesItsBroker(t *testing.T) {
 	if len(ids) != 9 {
 		t.Errorf("got %d distinct ids, want 9", len(ids))
 	}
-	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<replacementPlace) != "" {
+	if m := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0); m.Name(replacementBits|9<<replacementSlot) != "" {
 		t.Error("a broker that does not exist has a name")
 	}
 }

@@ -19,9 +19,9 @@ var ErrRemoved = errors.New("this broker was removed from its cluster: to join a
 // IsMember reports whether this broker is a member of the cluster.
 func (c *Cluster) IsMember() bool { return slices.Contains(c.Layout.Names(), c.Layout.self) }
 
-// Parts reports whether the topology's raft group still contains a removed broker. While it does,
+// HasRemovedMember reports whether the topology's raft group still contains a removed broker. While it does,
 // no other broker is removed, because every vote may be needed.
-func Parts(m *topology.Members, raft replicate.Members) bool {
+func HasRemovedMember(m *topology.Members, raft replicate.Members) bool {
 	return slices.ContainsFunc(slices.Concat(raft.Voters, raft.Learners), func(id uint64) bool {
 		b := m.OwnerOf(id)
 		return b != nil && b.State == topology.Removed

@@ -104,7 +104,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 	}
 	keeper := NewMembersKeeper(data, layout)
 	told := Announced{Backbones: map[string]string{"b1": "at b1", "b2": "at b2", "b3": "at b3"}}
-	first := layout.defined(replicate.Members{}, told)
+	first := layout.initialMembers(replicate.Members{}, told)
 	later := *withGroups(first, 4)
 	later.Version = 3
 	for _, m := range []*topology.Members{first, &later, first} {

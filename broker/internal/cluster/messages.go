@@ -115,11 +115,11 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	switch m.Kind {
 	case gateway.MsgApplied:
-		settled := uint64(0)
+		flushed := uint64(0)
 		if len(m.Numbers) > 0 {
-			settled = m.Numbers[0]
+			flushed = m.Numbers[0]
 		}
-		c.applied.set(from, m.Seq, settled, Phase(m.Call))
+		c.applied.set(from, m.Seq, flushed, Phase(m.Call))
 		c.peers.announce(from, m.Code, int(m.M))
 		if !c.peers.wiped(from) {
 			c.checkLayout(from, int(m.N), int(m.M))

@@ -20,7 +20,7 @@ import (
 
 const (
 	// missAfter is how long a broker must be silent to be missed. It is short enough that leadership
-	// moves before the broker counts as down (backbone.Config.Silence) and its clients' unacked
+	// is transferred before the broker counts as down (backbone.Config.Silence) and its clients' unacked
 	// deliveries are requeued.
 	missAfter = 500 * time.Millisecond
 	// meetTime is how long a newly started broker may take to connect to all others, which retry
@@ -28,9 +28,9 @@ const (
 	meetTime = 2 * time.Second
 	// missedLifetime is how long a report stays valid. Brokers repeat reports with each beat.
 	missedLifetime = 10 * elect.BeatInterval
-	// stoodStill is the gap between two ticks that indicates a pause of this process. After a pause,
+	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
-	stoodStill = 5 * elect.BeatInterval
+	pauseThreshold = 5 * elect.BeatInterval
 	// busyFor is how long after a standstill this broker misses only brokers that are down. On a busy
 	// machine a short silence is usual, and a change of leaders would only add a pause.
 	busyFor = 10 * time.Second
@@ -66,7 +66,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 	m := &c.missed
 	if m.ticked.IsZero() {
 		m.awake = now.Add(meetTime - missAfter)
-	} else if now.Sub(m.ticked) > stoodStill {
+	} else if now.Sub(m.ticked) > pauseThreshold {
 		m.awake, m.busyUntil = now, now.Add(busyFor)
 	}
 	m.ticked = now
@@ -108,8 +108,8 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter
 }
 
-// hasSettled reports whether a broker has been up long enough for all others to connect to it.
-func (c *Cluster) hasSettled(now time.Time, name string) bool {
+// isEstablished reports whether a broker has been up long enough for all others to connect to it.
+func (c *Cluster) isEstablished(now time.Time, name string) bool {
 	if name == c.Layout.self {
 		return now.Sub(c.missed.awake) > missAfter
 	}
@@ -133,7 +133,7 @@ func (c *Cluster) missedFor(now time.Time, to string) (datagram []byte) {
 		switch {
 		case link.by == c.Layout.self, heard.directly && missesIt:
 			tell(link)
-		case link.by == to && heard.directly && link.name != c.Layout.self && c.hasSettled(now, link.name):
+		case link.by == to && heard.directly && link.name != c.Layout.self && c.isEstablished(now, link.name):
 			tell(cutLink{link.name, to})
 		}
 	}
@@ -171,7 +171,7 @@ func (c *Cluster) countMissed(now time.Time) {
 		}
 		counts[link.name]++
 		_, mutual := m.mu.links[cutLink{link.name, link.by}]
-		if !mutual && c.hasSettled(now, link.name) {
+		if !mutual && c.isEstablished(now, link.name) {
 			counts[link.by]++
 		}
 	}

@@ -106,7 +106,7 @@ func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
 		n["b2"].meet("b1")
 		delete(n, "b3")
 		n.tick(meetTime + missAfter)
-		<-time.After(2 * stoodStill)
+		<-time.After(2 * pauseThreshold)
 		for range 2 * missAfter / elect.BeatInterval {
 			n["b1"].Tick()
 			for name, b := range n {
@@ -159,7 +159,7 @@ func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
 		b.meet("b2")
 		b.backbone = silentBackbone{b.backbone}
 		n.tick(meetTime)
-		<-time.After(2 * stoodStill)
+		<-time.After(2 * pauseThreshold)
 		n.tick(2 * missAfter)
 		if silent, down := b.misses(time.Now(), "b2"), b.misses(time.Now(), "b3"); silent || !down {
 			t.Errorf("the silent broker is missed: %v, the one that is down: %v; want only the second", silent, down)

@@ -58,8 +58,8 @@ func WithBackbone(m *topology.Members, address string, copies, groups int) (*top
 	switch {
 	case len(m.Brokers) != 1:
 		return nil, ErrNotAlone
-	case copies < 0 || copies > places:
-		return nil, fmt.Errorf("%d copies: must be from 1 to %d", copies, places)
+	case copies < 0 || copies > slots:
+		return nil, fmt.Errorf("%d copies: must be from 1 to %d", copies, slots)
 	case groups < 0 || groups > MaxGroups || groups > 0 && groups < have:
 		return nil, fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
 	}

@@ -70,7 +70,7 @@ func (c *Cluster) PeerDown(name string) {
 		})
 	}
 	if c.Lives(name) {
-		c.suspendSessions(name) // Leadership will move, and the peer's clients keep their deliveries.
+		c.suspendSessions(name) // Leadership will be transferred, and the peer's clients keep their deliveries.
 	} else {
 		for _, t := range c.Servers.All() {
 			t.OnLoop(func() { t.BrokerLost(name) })

@@ -17,21 +17,21 @@ const (
 	PhaseServes
 )
 
-// startPatience is how long a starting broker waits for others that may be alive.
-const startPatience = 3 * time.Second
+// startTimeout is how long a starting broker waits for others that may be alive.
+const startTimeout = 3 * time.Second
 
-// AllStart reports whether the whole cluster is restarting, so that no broker serves clients. It
-// waits up to startPatience for every other broker to announce PhaseStarts after applying the
+// AllRestarting reports whether the whole cluster is restarting, so that no broker serves clients. It
+// waits up to startTimeout for every other broker to announce PhaseStarts after applying the
 // topology's entry at index. A silent broker may be alive and have clients, so the result is then
 // false.
-func (c *Cluster) AllStart(ctx context.Context, index uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+func (c *Cluster) AllRestarting(ctx context.Context, index uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(c.Layout.Names()), func(name string) bool { return name == c.Layout.Self() })
-	return c.applied.allStart(ctx, index, others)
+	return c.applied.allRestarting(ctx, index, others)
 }
 
-func (a *appliedIndexes) allStart(ctx context.Context, index uint64, others []string) bool {
+func (a *appliedIndexes) allRestarting(ctx context.Context, index uint64, others []string) bool {
 	defer context.AfterFunc(ctx, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()

@@ -33,8 +33,8 @@ func TestAllBrokersStart(t *testing.T) {
 			for name, p := range c.peers {
 				a.set(name, p.applied, p.applied, p.phase)
 			}
-			if got := a.allStart(ctx, index, []string{"b", "c"}); got != c.want {
-				t.Errorf("allStart = %v, want %v", got, c.want)
+			if got := a.allRestarting(ctx, index, []string{"b", "c"}); got != c.want {
+				t.Errorf("allRestarting = %v, want %v", got, c.want)
 			}
 		})
 	}
@@ -46,10 +46,10 @@ func TestABrokerThatLeftHasToSayAgainThatItStarts(t *testing.T) {
 	a.peerLost("b")
 	a.set("b", 3, 3, PhaseStarts)
 	answered := make(chan bool)
-	go func() { answered <- a.allStart(t.Context(), 7, []string{"b"}) }()
+	go func() { answered <- a.allRestarting(t.Context(), 7, []string{"b"}) }()
 	a.set("b", 7, 7, PhaseStarts)
 	if !<-answered {
-		t.Error("allStart used the phase from before the broker left")
+		t.Error("allRestarting used the phase from before the broker left")
 	}
 }
 
@@ -60,11 +60,11 @@ func TestABrokerThatWasNotMetMayServe(t *testing.T) {
 	n["a"].applied.set("b", 7, 7, PhaseStarts)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if n["a"].AllStart(ctx, 7) {
-		t.Error("AllStart = true before c announced its phase")
+	if n["a"].AllRestarting(ctx, 7) {
+		t.Error("AllRestarting = true before c announced its phase")
 	}
 	n["a"].applied.set("c", 7, 7, PhaseStarts)
-	if !n["a"].AllStart(ctx, 7) {
-		t.Error("AllStart = false although b and c announced that they are starting")
+	if !n["a"].AllRestarting(ctx, 7) {
+		t.Error("AllRestarting = false although b and c announced that they are starting")
 	}
 }

@@ -32,7 +32,7 @@ func (e *election) MayQuiesce(now time.Time) bool {
 		return false
 	}
 	if e.elector.Leads() {
-		return e.settledAt == e.standing() && len(c.peers.replacements(now)) == 0 && !e.elector.BalanceDue(now)
+		return e.stableAt == e.membershipVersion() && len(c.peers.replacements(now)) == 0 && !e.elector.BalanceDue(now)
 	}
 	return e.votes.Load() && !c.transfers.Receiving(e.group)
 }

@@ -24,7 +24,7 @@ func (p *plan) planUsers(d *File) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The default guest's password is only a default, so it may be replaced.
-		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && sameHash(existing, p.first.User(topology.Guest))
+		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && sameHash(existing, p.defaults.User(topology.Guest))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing

@@ -41,11 +41,11 @@ func (p *plan) planExchanges(d *File) error {
 			return problem
 		}
 		if wanted.Name == "" || strings.HasPrefix(wanted.Name, reserved) {
-			p.pass(at, isReserved)
+			p.skip(at, isReserved)
 			return ""
 		}
 		if existing := p.exchange(x.Vhost, wanted.Name); existing != nil {
-			p.passIfOther(at, topology.CheckExchangeEquivalent(existing, wanted))
+			p.skipIfDifferent(at, topology.CheckExchangeEquivalent(existing, wanted))
 			return ""
 		}
 		if problem := checkNew(topology.CheckNewExchange(wanted), wanted.Name, wanted.Arguments); problem != "" {
@@ -67,18 +67,18 @@ func (p *plan) exchange(vhost, exchange string) *topology.Exchange {
 		return x
 	}
 	if _, there := p.now.Vhost(vhost); !there { // A new vhost gets the predeclared exchanges.
-		return p.first.Exchange("/", exchange)
+		return p.defaults.Exchange("/", exchange)
 	}
 	return nil
 }
 
-// passIfOther counts an existing object as kept, or skips its definition if the two differ.
-func (p *plan) passIfOther(at Position, difference *amqp.Error) {
+// skipIfDifferent counts an existing object as kept, or skips its definition if the two differ.
+func (p *plan) skipIfDifferent(at Position, difference *amqp.Error) {
 	if difference == nil {
 		p.kept++
 		return
 	}
-	p.pass(at, "the existing object is kept: "+reason(difference))
+	p.skip(at, "the existing object is kept: "+reason(difference))
 }
 
 func (p *plan) planQueues(d *File) error {
@@ -89,13 +89,13 @@ func (p *plan) planQueues(d *File) error {
 		wanted := &q
 		wanted.Name, wanted.Type = topology.StripName(q.Name), topology.QueueType(q.Arguments)
 		if strings.HasPrefix(wanted.Name, reserved) {
-			p.pass(at, isReserved)
+			p.skip(at, isReserved)
 			return ""
 		}
 		existing := p.queue(q.Vhost, wanted.Name)
 		wanted.TakeDefaultType(p.vhosts[q.Vhost], existing)
 		if existing != nil {
-			p.passIfOther(at, topology.CheckQueueEquivalent(existing, wanted))
+			p.skipIfDifferent(at, topology.CheckQueueEquivalent(existing, wanted))
 			return ""
 		}
 		if problem := checkNew(p.checkQueue(wanted), wanted.Name, wanted.Arguments); problem != "" {
@@ -137,16 +137,16 @@ func (p *plan) planBindings(d *File) error {
 		from := p.exchange(b.Vhost, wanted.Source)
 		switch {
 		case wanted.Source == "":
-			p.pass(at, "every queue is bound to the default exchange")
+			p.skip(at, "every queue is bound to the default exchange")
 			return ""
 		case from == nil:
-			p.pass(at, "there is no exchange '"+wanted.Source+"'")
+			p.skip(at, "there is no exchange '"+wanted.Source+"'")
 			return ""
 		case b.ToExchange && (wanted.Destination == "" || p.exchange(b.Vhost, wanted.Destination) == nil):
-			p.pass(at, "there is no such exchange")
+			p.skip(at, "there is no such exchange")
 			return ""
 		case !b.ToExchange && p.queue(b.Vhost, wanted.Destination) == nil:
-			p.pass(at, "there is no such queue")
+			p.skip(at, "there is no such queue")
 			return ""
 		case len(b.RoutingKey) > maxKey:
 			return fmt.Sprintf("its routing key has more than %d bytes", maxKey)

@@ -34,9 +34,9 @@ type plan struct {
 		queues    map[key]*topology.Queue
 		exchanges map[key]*topology.Exchange
 	}
-	first            *topology.State // a fresh topology, to look up defaults
-	made, kept       int
-	passed, warnings []string
+	defaults          *topology.State // a fresh topology, to look up defaults
+	made, kept        int
+	skipped, warnings []string
 }
 
 // key is a vhost and a name in it.
@@ -45,7 +45,7 @@ type key struct{ vhost, name string }
 // newPlan compares the definitions with the current topology. Its error names the first invalid
 // object.
 func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error) {
-	p := &plan{now: now, options: o, copies: copies, first: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
+	p := &plan{now: now, options: o, copies: copies, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*topology.User)}
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v
@@ -92,7 +92,7 @@ func (p *plan) keep(same bool) bool {
 	return same
 }
 
-func (p *plan) pass(at Position, why string) { p.passed = append(p.passed, at.String()+": "+why) }
+func (p *plan) skip(at Position, why string) { p.skipped = append(p.skipped, at.String()+": "+why) }
 
 func (p *plan) planVhosts(d *File) error {
 	return each(d.Vhosts, func(v Vhost, at Position) string {

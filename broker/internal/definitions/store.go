@@ -90,7 +90,7 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 		}
 	}
 	s.report(p)
-	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.passed), Warnings: notNil(p.warnings)}, nil
+	return httpapi.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings)}, nil
 }
 
 // checkResults returns an error if a concurrent change made an op fail. Objects in a concurrently
@@ -127,7 +127,7 @@ func (s *Store) report(p *plan) {
 	for _, kind := range []struct {
 		says string
 		list []string
-	}{{"definitions were passed over", p.passed}, {"definitions took effect, with a difference", p.warnings}} {
+	}{{"definitions were passed over", p.skipped}, {"definitions took effect, with a difference", p.warnings}} {
 		if n := len(kind.list); n > 0 {
 			s.Logger.Warn(kind.says, "number", n, "which", strings.Join(kind.list[:min(n, maxReported)], "; "))
 		}

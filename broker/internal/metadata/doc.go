@@ -6,6 +6,19 @@
 // leader (Store.Change), which package cluster elects as in any other group. The pure
 // state machine is internal/topology.
 //
+// # How does a policy change a queue?
+//
+//  1. The topology applies the policy and lists the queues that it affects (topology/policy.go).
+//  2. replica.Apply passes them to Store.applyPolicies (policies.go).
+//  3. queueargs.Settings merges each queue's arguments with its policies.
+//  4. The leader of the queue's group proposes the settings if they differ (Group.Configure in
+//     package queuegroup). A new leader and Reconcile compare them again.
+//
+// # Which group has a queue?
+//
+// A new queue is assigned to a group (assignment.go). It can later be relocated to another group
+// (relocation.go), by an operator or to even out the groups (spread.go).
+//
 // # A queue in two places
 //
 // A queue exists in its group, which holds its messages, and in the registry, which routes

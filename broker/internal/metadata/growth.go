@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// growthPatience is how long a declare waits for a memory alarm to end. Most alarms end within a
+// alarmTimeout is how long a declare waits for a memory alarm to end. Most alarms end within a
 // second.
-const growthPatience = 3 * time.Second
+const alarmTimeout = 3 * time.Second
 
 // memoryAlarm blocks changes that would grow the topology.
 type memoryAlarm struct {
@@ -60,12 +60,12 @@ func (m *Store) awaitRoom(ctx context.Context) error {
 	if over == nil {
 		return nil
 	}
-	patience := time.NewTimer(growthPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(alarmTimeout)
+	defer timeout.Stop()
 	select {
 	case <-over:
 		return nil
-	case <-patience.C:
+	case <-timeout.C:
 		return amqp.PreconditionFailed("low on memory: nothing new can be declared")
 	case <-ctx.Done():
 		return ctx.Err()

@@ -37,8 +37,8 @@ func TestWhatIsNewWaitsForAMemoryAlarmToEnd(t *testing.T) {
 			t.Errorf("a short alarm: awaitRoom returned %v after %v, want nil after 1s", err, time.Since(began))
 		}
 		m.SetMemoryAlarm(true)
-		if err := m.awaitRoom(t.Context()); err == nil || time.Since(began) != time.Second+growthPatience {
-			t.Errorf("a lasting alarm: awaitRoom returned %v after %v, want an error after growthPatience more", err, time.Since(began))
+		if err := m.awaitRoom(t.Context()); err == nil || time.Since(began) != time.Second+alarmTimeout {
+			t.Errorf("a lasting alarm: awaitRoom returned %v after %v, want an error after alarmTimeout more", err, time.Since(began))
 		}
 		m.SetMemoryAlarm(false)
 		if err := m.awaitRoom(t.Context()); err != nil {

@@ -31,7 +31,7 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	if err := m.checkRoom(size); err != nil {
 		return nil, err
 	}
-	m.placeAll(queues)
+	m.assignAll(queues)
 	all, err := ops()
 	if err != nil {
 		return nil, err
@@ -68,8 +68,8 @@ func (m *Store) checkRoom(more int64) error {
 	return nil
 }
 
-// placeAll gives queues their ids and groups.
-func (m *Store) placeAll(queues []*topology.Queue) {
+// assignAll gives queues their ids and groups.
+func (m *Store) assignAll(queues []*topology.Queue) {
 	var logged []*topology.Queue
 	for _, q := range queues {
 		q.ID = entry.QueueID(base.RandomID())
@@ -79,9 +79,9 @@ func (m *Store) placeAll(queues []*topology.Queue) {
 			logged = append(logged, q)
 		}
 	}
-	m.placing.mu.Lock()
-	defer m.placing.mu.Unlock()
-	m.eachPlaced(logged, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
+	m.assignments.mu.Lock()
+	defer m.assignments.mu.Unlock()
+	m.eachAssigned(logged, func(q *topology.Queue, group entry.GroupID) { q.Group = group })
 }
 
 // makeAll creates the queues in their groups.

@@ -42,15 +42,15 @@ var (
 // guesser is an address that has sent a wrong password.
 type guesser struct {
 	guesses, lines *rate.Limiter
-	turns          chan struct{}         // holds an element for each turn in use
-	names          map[string]*namesakes // the waiting logins, by user name
+	turns          chan struct{}           // holds an element for each turn in use
+	names          map[string]*userWaiters // the waiting logins, by user name
 	waiting        int
-	unsaid         int // refusals since the last log line
+	suppressed     int // refusals since the last log line
 }
 
-// namesakes are an address's waiting logins with one user name. Only one of them at a time
+// userWaiters are an address's waiting logins with one user name. Only one of them at a time
 // asks for a turn, so that many wrong passwords for one user don't hold up the other users.
-type namesakes struct {
+type userWaiters struct {
 	asking  chan struct{} // holds an element while a login is asking for a turn
 	waiting int
 }
@@ -141,7 +141,7 @@ func (l *logins) awaitTurn(ctx context.Context, from netip.Prefix, user string) 
 }
 
 // beginWaiting registers a waiting login. It returns a nil guesser if the login need not wait.
-func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *namesakes, error) {
+func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *userWaiters, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := l.guessers[from]
@@ -150,7 +150,7 @@ func (l *logins) beginWaiting(from netip.Prefix, user string) (*guesser, *namesa
 	}
 	same := g.names[user]
 	if same == nil {
-		same = &namesakes{asking: make(chan struct{}, 1)}
+		same = &userWaiters{asking: make(chan struct{}, 1)}
 	}
 	if same.waiting == maxWaitingByName || g.waiting == maxWaitingByAddress || l.waiting == maxWaiting {
 		return nil, nil, base.ErrLoginUnchecked
@@ -182,16 +182,16 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 		l.makeRoom()
 		g = &guesser{
 			guesses: rate.NewLimiter(1, freeGuesses), lines: rate.NewLimiter(rate.Every(lineInterval), freeLines),
-			turns: make(chan struct{}, maxGuesses), names: make(map[string]*namesakes),
+			turns: make(chan struct{}, maxGuesses), names: make(map[string]*userWaiters),
 		}
 		l.guessers[from] = g
 	}
 	g.guesses.Allow()
 	if !g.lines.Allow() {
-		g.unsaid++
+		g.suppressed++
 		return 0, false
 	}
-	more, g.unsaid = g.unsaid, 0
+	more, g.suppressed = g.suppressed, 0
 	return more, true
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// settleTimeout is the timeout for recording in the topology that a group has moved.
-const settleTimeout = time.Second
+// rebalancedTimeout is the timeout for recording in the topology that a group is rebalanced.
+const rebalancedTimeout = time.Second
 
 // alignInterval is how often the topology's leader checks whether the recorded members are current.
 const alignInterval = time.Second
@@ -55,10 +55,10 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Settled records that a queue group led here has finished moving. at holds its brokers' numbers.
+// Settled records that a queue group led here has reached its new placement. at holds its brokers' numbers.
 func (m *Store) Settled(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
-		ctx, cancel := context.WithTimeout(m.Context, settleTimeout)
+		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
 		defer cancel()
 		err := m.ChangeMembers(ctx, func(known *topology.Members) (*topology.Members, error) {
 			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
@@ -106,7 +106,7 @@ func (r *replica) alignMembers() {
 	}
 	known := r.mu.state.Members()
 	next := r.store.Layout.Align(known, raft, told)
-	if next == nil && !r.store.Cluster.Alone() && !cluster.Parts(known, raft) {
+	if next == nil && !r.store.Cluster.Alone() && !cluster.HasRemovedMember(known, raft) {
 		next = cluster.Rebalance(known, r.store.Cluster.Reaches, r.store.Cluster.Lost)
 	}
 	if next != nil {

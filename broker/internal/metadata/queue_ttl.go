@@ -19,7 +19,7 @@ func (m *Store) Expired(id entry.QueueID) {
 			return
 		}
 		m.Logger.Info("an unused queue was deleted", "queue", q.Name, "vhost", q.Vhost)
-		ctx, cancel := context.WithTimeout(m.Context, removalPatience)
+		ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 		defer cancel()
 		if err := m.unregister(ctx, q); err != nil && m.Context.Err() == nil {
 			m.Logger.Warn("a deleted queue is still registered", "queue", q.Name, "vhost", q.Vhost, "err", err)
@@ -31,7 +31,7 @@ func (m *Store) Expired(id entry.QueueID) {
 // normally unregisters the queue; Deleted does so in case that broker was cut off. Otherwise
 // publishes to the queue would be dropped until the next sweep.
 func (m *Store) Deleted(id entry.QueueID) {
-	time.AfterFunc(removalPatience, func() {
+	time.AfterFunc(removalTimeout, func() {
 		var q *topology.Queue
 		m.View(func(s *topology.State) { q = s.QueueByID(id) })
 		if q != nil {

@@ -34,8 +34,8 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	}
 	wanted.ID = entry.QueueID(base.RandomID())
 	m.View(func(s *topology.State) { s.WithPolicies(&wanted) })
-	group, placed := m.place(&wanted)
-	defer placed()
+	group, assigned := m.assign(&wanted)
+	defer assigned()
 	wanted.Group = group
 	if wanted.Group >= entry.Volatile {
 		wanted.Broker, wanted.Boot = m.Layout.Self(), m.Boot
@@ -118,7 +118,7 @@ func (m *Store) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 
 func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
 	for {
-		q = m.now(q)
+		q = m.current(q)
 		if m.Gateways.Get(q.Group) == nil {
 			return 0, nil
 		}
@@ -132,7 +132,7 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 		if ready += n; err != nil {
 			return 0, err
 		}
-		if m.now(q).Group == q.Group && !m.isHeld(q) {
+		if m.current(q).Group == q.Group && !m.isHeld(q) {
 			return ready, m.unregister(ctx, q)
 		}
 	}
@@ -149,11 +149,11 @@ func (m *Store) isHeld(q *topology.Queue) (held bool) {
 
 // deleteFrom deletes a queue from its group.
 func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
-	left, err := m.leftOf(ctx, q)
+	left, err := m.formerCounts(ctx, q)
 	switch {
 	case err != nil:
 		return 0, err
-	case ifUnused && left.Consumers > 1: // One consumer is the worker that moves the messages.
+	case ifUnused && left.Consumers > 1: // One consumer is the worker that relocates the queue.
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
 	case ifEmpty && left.Ready+left.Unacked > 0: // Unacked messages may be in transit to the new group.
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
@@ -177,7 +177,7 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 
 // PurgeQueue removes the ready messages of q and returns their number.
 func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error) {
-	q = m.now(q)
+	q = m.current(q)
 	g := m.Gateways.Get(q.Group)
 	if g == nil {
 		return 0, nil
@@ -193,8 +193,8 @@ func (m *Store) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, erro
 	return left + n, err
 }
 
-// leftOf returns q's message and consumer counts in its former group.
-func (m *Store) leftOf(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
+// formerCounts returns q's message and consumer counts in its former group.
+func (m *Store) formerCounts(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
 	if q.Former == 0 {
 		return gateway.QueueCounts{}, nil
 	}
@@ -211,7 +211,7 @@ func (m *Store) QueueCounts(ctx context.Context, q *topology.Queue) (ready uint6
 }
 
 func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
-	q = m.now(q)
+	q = m.current(q)
 	g := m.Gateways.Get(q.Group)
 	if g == nil {
 		return gateway.QueueCounts{}, nil
@@ -219,7 +219,7 @@ func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCo
 	counts, err := g.Count(ctx, q.ID)
 	if err == nil && q.Former != 0 {
 		var left gateway.QueueCounts
-		left, err = m.leftOf(ctx, q)
+		left, err = m.formerCounts(ctx, q)
 		counts.Ready += left.Ready
 	}
 	return counts, err
@@ -260,15 +260,15 @@ func (m *Store) HasMemoryQueues(broker string) (has bool) {
 	return has
 }
 
-// orphanPatience is how long an auto-delete queue's last consumer waits for the queue's deletion.
+// autoDeleteTimeout is how long an auto-delete queue's last consumer waits for the queue's deletion.
 // The deletion waits for the queue's dead letters, which may take a long time.
-const orphanPatience = time.Second
+const autoDeleteTimeout = time.Second
 
-// maxAbandoned bounds the deletions that keep running after orphanPatience.
+// maxAbandoned bounds the deletions that keep running after autoDeleteTimeout.
 const maxAbandoned = 4096
 
 // LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
-// when the queue is deleted, or after orphanPatience.
+// when the queue is deleted, or after autoDeleteTimeout.
 func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := m.Spawn(func() {
@@ -280,14 +280,14 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 		}
 		ctx, cancel := context.WithCancel(m.Context)
 		defer cancel()
-		patience := time.AfterFunc(orphanPatience, func() {
+		timeout := time.AfterFunc(autoDeleteTimeout, func() {
 			then()
 			if m.abandoned.Add(1) > maxAbandoned {
 				cancel()
 			}
 			context.AfterFunc(ctx, func() { m.abandoned.Add(-1) })
 		})
-		defer patience.Stop()
+		defer timeout.Stop()
 		var precondition *amqp.Error
 		_, err := m.deleteQueue(ctx, q, true, false)
 		if err != nil && m.Context.Err() == nil && !errors.As(err, &precondition) {

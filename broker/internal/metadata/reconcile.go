@@ -73,7 +73,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 		switch {
 		case registered[id] != nil:
 			delete(registered, id)
-		case !has(numbers, id): // The queue is moving into or out of this group.
+		case !has(numbers, id): // The queue is being relocated into or out of this group.
 		case elsewhere[id] && (removable == nil || removable[id]):
 			ops = queue.AppendAbandon(ops, id, numbers[id])
 			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())

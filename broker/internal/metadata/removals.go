@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// removalInterval is the time between attempts; removalPatience is the timeout of one attempt.
+	// removalInterval is the time between attempts; removalTimeout is the timeout of one attempt.
 	removalInterval = time.Second
-	removalPatience = 3 * time.Second
-	// askingTime limits how long a group is queried before its missing queues are unregistered,
+	removalTimeout  = 3 * time.Second
+	// maxQueryTime limits how long a group is queried before its missing queues are unregistered,
 	// because its answers go stale.
-	askingTime = 300 * time.Millisecond
+	maxQueryTime = 300 * time.Millisecond
 	// maxOwners bounds the remembered connections that own no queue in the local topology. They are
 	// remembered because a queue may have been registered while this broker was cut off.
 	maxOwners = 1 << 16
@@ -166,10 +166,10 @@ func (m *Store) tryRemovals() bool {
 // removeMissing checks the first n of one group's queues, and unregisters any that the group lacks.
 // It chooses n and returns it.
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
-	ctx, cancel := context.WithTimeout(m.Context, removalPatience)
+	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 	defer cancel()
 	ops := raftgroup.TakeOps()
-	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < askingTime); n++ {
+	for began := time.Now(); n < min(len(queues), maxUnregistered) && (n == 0 || time.Since(began) < maxQueryTime); n++ {
 		q := queues[n]
 		_, err := m.counted(ctx, q)
 		switch {
@@ -187,9 +187,9 @@ func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	return n, m.tryChange(m.Context, ops)
 }
 
-// tryChange is Change with a timeout of removalPatience, for callers that retry.
+// tryChange is Change with a timeout of removalTimeout, for callers that retry.
 func (m *Store) tryChange(ctx context.Context, ops []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, removalPatience)
+	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
 	_, err := m.Change(ctx, ops)
 	return err

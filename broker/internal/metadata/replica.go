@@ -42,7 +42,7 @@ type replica struct {
 	trimmed     bool
 	effects     topology.Effects
 	quorums     smallestQuorums
-	moves       moves
+	relocations relocations
 	formatLevel atomic.Uint64 // of state
 	// members is the value last passed to OnMembers. aligned is when alignMembers last checked it.
 	members *topology.Members
@@ -169,7 +169,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	r.toRelease = append(r.toRelease, index)
-	r.moved(index, fx.QueuesMoved)
+	r.relocated(index, fx.QueuesMoved)
 	if fx.Changed {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1)
@@ -178,7 +178,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		r.store.discard(fx.QueuesDeleted)
 	}
 	if len(fx.QueuesConfigured) > 0 && r.isCurrent() {
-		r.store.configure(fx.QueuesConfigured)
+		r.store.applyPolicies(fx.QueuesConfigured)
 	}
 	if fx.LimitsChanged {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
@@ -202,7 +202,7 @@ func (r *replica) AfterRound() {
 		if s := r.node.Status(); s.Leader != 0 && s.Applied.Term == s.Term {
 			r.quorums.known.Store(true)
 			if r.mu.state.HadPolicies() {
-				r.store.configure(r.mu.state.AllQueues())
+				r.store.applyPolicies(r.mu.state.AllQueues())
 			}
 		}
 	}
@@ -241,7 +241,7 @@ func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 func (r *replica) announce() {
 	r.announced = r.mu.state.Applied()
 	if r.store.Cluster != nil {
-		r.store.Cluster.AnnounceApplied(r.announced, r.settled(), r.phase())
+		r.store.Cluster.AnnounceApplied(r.announced, r.flushed(), r.phase())
 	}
 }
 
@@ -311,12 +311,12 @@ func (r *replica) adopt(state *topology.State) {
 	added, deleted := missing(state, old), missing(old, state)
 	r.quorums.change(added, deleted)
 	r.version.Add(1)
-	r.moved(state.Applied(), differences(old, state))
+	r.relocated(state.Applied(), differences(old, state))
 	if len(deleted) > 0 {
 		r.store.discard(deleted)
 	}
 	if r.isCurrent() {
-		r.store.configure(state.AllQueues())
+		r.store.applyPolicies(state.AllQueues())
 	}
 	r.store.OnDeleted(nil, nil)
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.

@@ -17,13 +17,13 @@ const (
 	// spreadPause is the delay after a failed attempt.
 	spreadInterval = time.Second
 	spreadPause    = 10 * time.Second
-	// maxSpread bounds how many queues move together, because their publishers have to wait.
+	// maxSpread bounds how many queues are relocated together, because their publishers have to wait.
 	maxSpread = 32
 )
 
-// Spread moves queues between groups to even out the queue counts, while this broker leads the
+// Spread relocates queues between groups to even out the queue counts, while this broker leads the
 // topology. After groups are added, as when a standalone broker becomes a cluster, it evens them
-// out fully. Otherwise it tolerates the imbalance that comes from placing queues near their
+// out fully. Otherwise it tolerates the imbalance that comes from assigning queues near their
 // clients.
 func (m *Store) Spread() {
 	pause := spreadInterval
@@ -36,7 +36,7 @@ func (m *Store) Spread() {
 	}
 }
 
-// spreadSome moves one batch of queues if necessary. It returns false if that failed.
+// spreadSome relocates one batch of queues if necessary. It returns false if that failed.
 func (m *Store) spreadSome() bool {
 	allowed := cluster.MostUneven
 	if m.evenly.Load() {
@@ -53,18 +53,18 @@ func (m *Store) spreadSome() bool {
 	}
 	ctx, cancel := context.WithTimeout(m.Context, 2*holdTime)
 	defer cancel()
-	moved, err := m.MoveQueues(ctx, queues, to)
+	relocated, err := m.MoveQueues(ctx, queues, to)
 	if err != nil {
 		m.Logger.Debug("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
-	m.Logger.Info("queues move, so that all groups have their share", "queues", len(moved), "to", to)
+	m.Logger.Info("queues move, so that all groups have their share", "queues", len(relocated), "to", to)
 	return true
 }
 
-// toSpread chooses queues to move from the fullest group to the emptiest, and returns them with the
+// toSpread chooses queues to relocate from the fullest group to the emptiest, and returns them with the
 // destination. The destination is 0 if the difference is at most allowed. The list is empty while
-// all candidates are still moving.
+// all candidates are still being relocated.
 func (m *Store) toSpread(s *topology.State, allowed int) (queues []entry.QueueID, to entry.GroupID) {
 	groups := slices.Collect(m.Layout.QueueGroups())
 	byQueues := func(a, b entry.GroupID) int { return s.QueuesIn(a) - s.QueuesIn(b) }

@@ -38,8 +38,8 @@ type Config struct {
 	// that any user or vhost may have been deleted.
 	OnDeleted func(users, vhosts []string)
 	// OnMoved is called with queues that have changed groups. It returns once no local client has an
-	// unsubmitted publish for their old groups. moves is the value of Store.Moves after the change.
-	OnMoved func(moves uint64, queues []topology.MovedQueue)
+	// unsubmitted publish for their old groups. relocations is the value of Store.Moves after the change.
+	OnMoved func(relocations uint64, queues []topology.MovedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
 	OnMembers func(*topology.Members)
@@ -54,22 +54,22 @@ type Config struct {
 // Store is this broker's replica of the topology and the operations on it.
 type Store struct {
 	Config
-	replica replica
-	placing placing
-	alarm   memoryAlarm
-	logins  logins
+	replica     replica
+	assignments assignments
+	alarm       memoryAlarm
+	logins      logins
 	// abandoned counts the running deletions of auto-delete queues that no client waits for.
 	abandoned atomic.Int64
 	removals  removals
 	// evenly is true after groups were added, until all groups have equally many queues.
 	evenly atomic.Bool
-	// moving is a semaphore that allows one call of MoveQueues at a time.
-	moving chan struct{}
+	// relocating is a semaphore that allows one call of MoveQueues at a time.
+	relocating chan struct{}
 }
 
 // New returns a store that starts from state. The caller must run its loop.
 func New(config Config, state *topology.State) *Store {
-	m := &Store{Config: config, moving: make(chan struct{}, 1)}
+	m := &Store{Config: config, relocating: make(chan struct{}, 1)}
 	m.open(state)
 	return m
 }

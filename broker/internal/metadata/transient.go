@@ -21,7 +21,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 	m.View(func(s *topology.State) { index, restarts, has = s.Applied(), s.Restarts(), s.HasTransient() })
 	switch {
 	case !has || m.FormatLevel() < 1:
-	case m.Cluster.AllStart(ctx, index):
+	case m.Cluster.AllRestarting(ctx, index):
 		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
 			return err
 		}
@@ -34,7 +34,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 		}
 	}
 	m.replica.started.Store(true)
-	m.Announce() // Other brokers may be waiting in AllStart.
+	m.Announce() // Other brokers may be waiting in AllRestarting.
 	return ctx.Err()
 }
 

@@ -16,8 +16,8 @@ import (
 // A queue's group needs the settings that policies give the queue. The group's leader updates them
 // when the topology changes, when it becomes leader, and at each sweep.
 
-// configure applies the queues' current policy settings in the groups led here.
-func (m *Store) configure(queues []*topology.Queue) {
+// applyPolicies applies the queues' current policy settings in the groups led here.
+func (m *Store) applyPolicies(queues []*topology.Queue) {
 	byGroup := make(map[entry.GroupID][]queuegroup.Configured)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {

@@ -15,24 +15,24 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue moves to another group in five steps. Package relocation does the last.
+// A queue is relocated to another group in five steps. Package relocation does the last.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
-//  2. Each broker announces when its clients' earlier publishes have reached the old group (settle).
+//  2. Each broker announces when its clients' earlier publishes have reached the old group (flush).
 //  3. The new group adopts the queue, with all its state except the messages.
 //  4. The topology records the new group. Publishers and consumers switch to it.
-//  5. The existing messages move to the new group.
+//  5. The existing messages are carried to the new group.
 //
-// If the broker that moves the queue fails, the topology's leader undoes step 1.
+// If the broker that relocates the queue fails, the topology's leader undoes step 1.
 
 const (
-	// holdTime is the timeout for steps 1 to 4, during which publishers wait. After holdPatience the
+	// holdTime is the timeout for steps 1 to 4, during which publishers wait. After releaseAfter the
 	// topology's leader releases the publishers itself.
 	holdTime     = 2 * time.Second
-	holdPatience = 5 * time.Second
+	releaseAfter = 5 * time.Second
 )
 
-// ErrNotNow is returned when a queue can't move at the moment.
+// ErrNotNow is returned when a queue can't be relocated at the moment.
 var ErrNotNow = errors.New("not now")
 
 // A broker that can't be reached may have clients that publish to the queue.
@@ -41,21 +41,21 @@ var (
 	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
 )
 
-// moves tracks queues that change groups. The topology's loop owns the non-atomic fields.
-type moves struct {
-	// count is the number of applied entries that moved queues.
+// relocations tracks queues that change groups. The topology's loop owns the non-atomic fields.
+type relocations struct {
+	// count is the number of applied entries that relocated queues.
 	count atomic.Uint64
-	// unsettled lists the indexes of such entries while publishes to the old groups may be in flight.
-	unsettled []uint64
+	// unflushed lists the indexes of such entries while publishes to the old groups may be in flight.
+	unflushed []uint64
 	// held records when the leader first saw each held queue.
 	held map[entry.QueueID]time.Time
 }
 
-// Moves returns a counter that changes with every step of a queue's move to another group.
-func (m *Store) Moves() uint64 { return m.replica.moves.count.Load() }
+// Moves returns a counter that changes with every step of a queue's relocation to another group.
+func (m *Store) Moves() uint64 { return m.replica.relocations.count.Load() }
 
-// moved is called with the queues whose groups an entry has changed.
-func (r *replica) moved(index uint64, queues []topology.MovedQueue) {
+// relocated is called with the queues whose groups an entry has changed.
+func (r *replica) relocated(index uint64, queues []topology.MovedQueue) {
 	if len(queues) == 0 {
 		return
 	}
@@ -64,29 +64,29 @@ func (r *replica) moved(index uint64, queues []topology.MovedQueue) {
 		before, now = append(before, q.Before), append(now, q.Now)
 	}
 	r.quorums.change(now, before)
-	count := r.moves.count.Add(1)
-	r.moves.unsettled = append(r.moves.unsettled, index)
+	count := r.relocations.count.Add(1)
+	r.relocations.unflushed = append(r.relocations.unflushed, index)
 	queues = slices.Clone(queues) // The effects reuse this slice.
 	r.store.Spawn(func() {
-		r.store.settle(count, queues)
+		r.store.flush(count, queues)
 		r.loop.Call(func() {
-			r.moves.unsettled = slices.DeleteFunc(r.moves.unsettled, func(i uint64) bool { return i == index })
+			r.relocations.unflushed = slices.DeleteFunc(r.relocations.unflushed, func(i uint64) bool { return i == index })
 			r.announce()
 		})
 	})
 }
 
-// settled returns this broker's settled index. For queues moved up to that entry, no local publish
+// flushed returns this broker's flushed index. For queues relocated up to that entry, no local publish
 // is still in flight to the old group.
-func (r *replica) settled() uint64 {
-	if len(r.moves.unsettled) > 0 {
-		return r.moves.unsettled[0] - 1
+func (r *replica) flushed() uint64 {
+	if len(r.relocations.unflushed) > 0 {
+		return r.relocations.unflushed[0] - 1
 	}
 	return r.announced
 }
 
-// settle waits until local clients' publishes to the moved queues have reached the old groups.
-func (m *Store) settle(count uint64, queues []topology.MovedQueue) {
+// flush waits until local clients' publishes to the relocated queues have reached the old groups.
+func (m *Store) flush(count uint64, queues []topology.MovedQueue) {
 	m.OnMoved(count, queues)
 	groups := make(map[entry.GroupID]bool)
 	for _, q := range queues {
@@ -96,11 +96,11 @@ func (m *Store) settle(count uint64, queues []topology.MovedQueue) {
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have them: a publish that is resent after the queue has moved is confirmed
+		// Every copy must have them: a publish that is resent after the queue was relocated is confirmed
 		// like the original, whatever quorum it asks for. A copy may be down for long, so the wait
 		// times out and is resubmitted. Otherwise it would retain all later submissions.
 		for m.Context.Err() == nil {
-			ctx, cancel := context.WithTimeout(m.Context, holdPatience)
+			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
 			if cancel(); err == nil || base.Sleep(m.Context, raftgroup.TickInterval) != nil {
 				break
@@ -110,59 +110,59 @@ func (m *Store) settle(count uint64, queues []topology.MovedQueue) {
 }
 
 // differences returns the queues whose Home differs between two states.
-func differences(before, now *topology.State) (moved []topology.MovedQueue) {
+func differences(before, now *topology.State) (relocated []topology.MovedQueue) {
 	for _, q := range now.Moving() {
 		if old := before.QueueByID(q.ID); old != nil && old.Home() != q.Home() {
-			moved = append(moved, topology.MovedQueue{Before: old, Now: q})
+			relocated = append(relocated, topology.MovedQueue{Before: old, Now: q})
 		}
 	}
 	for _, old := range before.UnsortedQueues() {
 		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && old.Home() != q.Home() {
-			moved = append(moved, topology.MovedQueue{Before: old, Now: q})
+			relocated = append(relocated, topology.MovedQueue{Before: old, Now: q})
 		}
 	}
-	return moved
+	return relocated
 }
 
-// releaseHeld releases the publishers of queues that have been held for holdPatience. The broker
-// that was moving those queues has presumably failed.
+// releaseHeld releases the publishers of queues that have been held for releaseAfter. The broker
+// that was relocating those queues has presumably failed.
 func (r *replica) releaseHeld() {
-	moving := r.mu.state.Moving()
-	if r.loop.Term() == 0 || len(moving) == 0 {
-		r.moves.held = nil
+	relocating := r.mu.state.Moving()
+	if r.loop.Term() == 0 || len(relocating) == 0 {
+		r.relocations.held = nil
 		return
 	}
 	if r.proposing.Load() {
 		return
 	}
 	now, held, ops := r.loop.Now(), make(map[entry.QueueID]time.Time), []byte(nil)
-	for _, q := range moving {
+	for _, q := range relocating {
 		if q.Next == 0 {
 			continue
 		}
-		since, known := r.moves.held[q.ID]
+		since, known := r.relocations.held[q.ID]
 		if !known {
 			since = now
 		}
-		if held[q.ID] = since; now.Sub(since) >= holdPatience {
+		if held[q.ID] = since; now.Sub(since) >= releaseAfter {
 			ops = topology.AppendMoveQueue(ops, q.ID, q.Home(), topology.Home{Group: q.Group})
 		}
 	}
-	if r.moves.held = held; len(ops) > 0 {
+	if r.relocations.held = held; len(ops) > 0 {
 		r.propose(append(raftgroup.TakeOps(), ops...), func() { r.store.Logger.Warn("queues stay where they are, since their move was not finished") })
 	}
 }
 
-// MoveQueues moves queues to group to, and returns the ids of the queues it moved. Their messages
-// follow later. One call moves queues from only one source group. It skips queues that are in
-// memory, already moving, or already at the destination.
+// MoveQueues relocates queues to group to, and returns the ids of the queues it relocated. Their messages
+// follow later. One call relocates queues from only one source group. It skips queues that are in
+// memory, already being relocated, or already at the destination.
 func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
 	if m.FormatLevel() < 1 {
 		return nil, ErrNoMembers
 	}
 	select {
-	case m.moving <- struct{}{}:
-		defer func() { <-m.moving }()
+	case m.relocating <- struct{}{}:
+		defer func() { <-m.relocating }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -190,26 +190,26 @@ func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.Gr
 	defer cancel()
 	here, held, there := topology.Home{Group: from}, topology.Home{Group: from, Next: to}, topology.Home{Group: to, Former: from}
 	number := base.RandomID()
-	var moved []entry.QueueID
-	waiting, index, err := m.rehome(ctx, some, here, held)
+	var relocated []entry.QueueID
+	waiting, index, err := m.setHome(ctx, some, here, held)
 	if err == nil {
 		waiting, err = m.adopt(ctx, waiting, from, to, index, number)
 	}
 	if err == nil {
-		moved, _, err = m.rehome(ctx, waiting, held, there)
+		relocated, _, err = m.setHome(ctx, waiting, held, there)
 	}
-	if rest := slices.DeleteFunc(some, func(id entry.QueueID) bool { return slices.Contains(moved, id) }); len(rest) > 0 {
-		moved = append(moved, m.release(rest, held, number)...)
+	if rest := slices.DeleteFunc(some, func(id entry.QueueID) bool { return slices.Contains(relocated, id) }); len(rest) > 0 {
+		relocated = append(relocated, m.release(rest, held, number)...)
 	}
-	if len(moved) > 0 {
+	if len(relocated) > 0 {
 		err = nil
 	}
-	return moved, err
+	return relocated, err
 }
 
-// rehome changes the queues' Home in the topology. It returns the changed queues and the entry's
+// setHome changes the queues' Home in the topology. It returns the changed queues and the entry's
 // index.
-func (m *Store) rehome(ctx context.Context, ids []entry.QueueID, from, to topology.Home) (changed []entry.QueueID, index uint64, err error) {
+func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topology.Home) (changed []entry.QueueID, index uint64, err error) {
 	if len(ids) == 0 {
 		return nil, 0, nil
 	}
@@ -235,7 +235,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if !m.Cluster.Alone() && !m.Cluster.AwaitSettled(ctx, since) || m.Cluster.Alone() && !m.replica.awaitSettled(ctx, since) {
+	if !m.Cluster.Alone() && !m.Cluster.AwaitFlushed(ctx, since) || m.Cluster.Alone() && !m.replica.awaitFlushed(ctx, since) {
 		return nil, errBehind
 	}
 	ops, missing, err := m.Gateways.Get(from).Adopt(ctx, ids, number)
@@ -263,11 +263,11 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	return adopted, nil
 }
 
-// release undoes step 1 for the given queues. It returns any that turn out to have moved anyway.
-func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) (moved []entry.QueueID) {
+// release undoes step 1 for the given queues. It returns any that turn out to be relocated anyway.
+func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) (relocated []entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, holdTime)
 	defer cancel()
-	released, _, err := m.rehome(ctx, ids, held, topology.Home{Group: held.Group})
+	released, _, err := m.setHome(ctx, ids, held, topology.Home{Group: held.Group})
 	if err != nil {
 		return nil // The topology's leader will release them, and the sweep removes adopted queues.
 	}
@@ -277,23 +277,23 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 			if q := s.QueueByID(id); slices.Contains(released, id) || q == nil {
 				ops = queue.AppendAbandon(ops, id, number)
 			} else if q.Group == held.Next {
-				moved = append(moved, id)
+				relocated = append(relocated, id)
 			}
 		}
 	})
 	if len(ops) > 0 {
 		m.Gateways.Get(held.Next).Submit(&raftgroup.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
 	}
-	return moved
+	return relocated
 }
 
-// awaitSettled waits until local publishes from before the entry at index have reached their
+// awaitFlushed waits until local publishes from before the entry at index have reached their
 // groups.
-func (r *replica) awaitSettled(ctx context.Context, index uint64) bool {
+func (r *replica) awaitFlushed(ctx context.Context, index uint64) bool {
 	for ctx.Err() == nil {
-		settled, err := raftgroup.Ask(ctx, r.loop, func() bool { return len(r.moves.unsettled) == 0 || r.moves.unsettled[0] > index })
-		if settled || err != nil {
-			return settled
+		flushed, err := raftgroup.Ask(ctx, r.loop, func() bool { return len(r.relocations.unflushed) == 0 || r.relocations.unflushed[0] > index })
+		if flushed || err != nil {
+			return flushed
 		}
 		_ = base.Sleep(ctx, time.Millisecond)
 	}
@@ -304,20 +304,20 @@ func (r *replica) awaitSettled(ctx context.Context, index uint64) bool {
 // index.
 func (m *Store) IsSettled(index uint64) bool {
 	if m.Cluster.Alone() {
-		return m.replica.awaitSettled(m.Context, index)
+		return m.replica.awaitFlushed(m.Context, index)
 	}
-	return m.Cluster.SettledEverywhere(index)
+	return m.Cluster.FlushedEverywhere(index)
 }
 
 // FinishMove records that a queue's former group has none of its messages left and will get no
 // more.
 func (m *Store) FinishMove(ctx context.Context, q *topology.Queue) error {
-	_, _, err := m.rehome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
+	_, _, err := m.setHome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
 	return err
 }
 
-// now returns the current record of q, which may have changed groups.
-func (m *Store) now(q *topology.Queue) *topology.Queue {
+// current returns the current record of q, which may have changed groups.
+func (m *Store) current(q *topology.Queue) *topology.Queue {
 	m.View(func(s *topology.State) {
 		if known := s.QueueByID(q.ID); known != nil {
 			q = known

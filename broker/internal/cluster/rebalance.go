@@ -68,39 +68,39 @@ func sharesOf(m *topology.Members) (all []*share) {
 }
 
 // Rebalance returns the members after the next step toward an even spread of queue groups over the
-// active brokers. It returns nil if the spread is even or a group is still moving. up reports
+// active brokers. It returns nil if the spread is even or a group is still being rebalanced. up reports
 // whether a broker is reachable; an unreachable broker gets no new copy.
 //
-// A group moves for these reasons, in order of priority:
+// A group is rebalanced for these reasons, in order of priority:
 //   - One of its brokers is draining. That broker keeps its copy if it stays in the cluster and no
 //     other broker can take the copy.
 //   - The group has too few or too many copies.
 //   - One broker has two more copies than another, or is the preferred leader of two more groups.
 //
-// Only one group moves at a time. Its move is reversed if it is no longer wanted: see turnsBack.
+// Only one group changes at a time. The step is reversed if it is no longer wanted: see shouldReverse.
 func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology.Members {
-	moves := false
+	rebalancing := false
 	for g, p := range m.Groups {
 		if len(p.Before) == 0 {
 			continue
 		}
-		moves = true
-		if turnsBack(m, p, lost) {
+		rebalancing = true
+		if shouldReverse(m, p, lost) {
 			next := m.Changed()
 			next.Groups[g].Brokers = p.Before
 			return next
 		}
 	}
-	if moves {
+	if rebalancing {
 		return nil
 	}
-	if next := withoutLeft(m, up); next != nil {
+	if next := removeDrained(m, up); next != nil {
 		return next
 	}
 	active := sharesOf(m)
 	for g := 1; g < len(m.Groups); g++ {
 		if brokers := wantedCopies(m, active, m.Groups[g].Brokers, up); brokers != nil {
-			return moved(m, g, brokers)
+			return withPlacement(m, g, brokers)
 		}
 	}
 	if len(active) == 0 {
@@ -109,27 +109,27 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 	byCopies := func(a, b *share) int { return cmp.Compare(a.copies, b.copies) }
 	most, least := slices.MaxFunc(active, byCopies), leastOf(active, up, byCopies)
 	if least != nil && most.copies > least.copies+1 {
-		if g := groupToMove(m, most, least); g > 0 {
+		if g := groupToRebalance(m, most, least); g > 0 {
 			brokers := slices.Clone(m.Groups[g].Brokers)
 			brokers[slices.Index(brokers, most.number)] = least.number
-			return moved(m, g, brokers)
+			return withPlacement(m, g, brokers)
 		}
 	}
 	return withLeadersSpread(m, active)
 }
 
-// turnsBack reports whether a group's move should be reversed: a destination broker is lost or
-// draining, or an operator has lowered the number of copies. This lets an operator cancel a move
+// shouldReverse reports whether a rebalancing step should be reversed: a destination broker is lost or
+// draining, or an operator has lowered the number of copies. This lets an operator cancel a step
 // that is stuck.
-func turnsBack(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
+func shouldReverse(m *topology.Members, p topology.Placement, lost func(number uint64) bool) bool {
 	return len(p.Brokers) > max(len(p.Before), int(m.Copies)) || slices.ContainsFunc(p.Brokers, func(number uint64) bool {
 		return !slices.Contains(p.Before, number) && (lost(number) || m.Member(number).State == topology.Draining)
 	})
 }
 
 // Ahead returns the members as they will be after rebalancing, counting joining brokers as active.
-// It also returns the number of group moves that remain, including any in progress.
-func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Members, moves int) {
+// It also returns the number of steps that remain, including any in progress.
+func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
 	next := m.Changed()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.State == topology.Joining {
@@ -141,11 +141,11 @@ func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Mem
 		for g := range then.Groups {
 			if len(then.Groups[g].Before) > 0 {
 				then.Groups[g].Before = nil
-				moves++
+				steps++
 			}
 		}
 	}
-	return then, moves
+	return then, steps
 }
 
 // wantedCopies returns the next placement of a group that is now on brokers, or nil for no change.
@@ -211,9 +211,9 @@ func isMajority(brokers []uint64, up func(uint64) bool) bool {
 	return 2*there > len(brokers)
 }
 
-// withoutLeft marks one leaving broker as removed, once it holds no queue group. It returns the new
+// removeDrained marks one leaving broker as removed, once it holds no queue group. It returns the new
 // members, or nil if no broker can be removed.
-func withoutLeft(m *topology.Members, up func(uint64) bool) *topology.Members {
+func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members {
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
 		hasCopy := func(p topology.Placement) bool { return slices.Contains(p.Brokers, b.Number) }
@@ -242,9 +242,9 @@ func leastOf(of []*share, up func(uint64) bool, compare func(a, b *share) int) *
 	return slices.MinFunc(reachable, compare)
 }
 
-// groupToMove returns a group that the source broker holds and the destination lacks, or 0. It
+// groupToRebalance returns a group that the source broker holds and the destination lacks, or 0. It
 // favors groups whose preferred leader is not the source.
-func groupToMove(m *topology.Members, from, to *share) (found int) {
+func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers
 		if m.Groups[g].Fixed || !slices.Contains(brokers, from.number) || slices.Contains(brokers, to.number) {
@@ -260,7 +260,7 @@ func groupToMove(m *topology.Members, from, to *share) (found int) {
 	return found
 }
 
-func moved(m *topology.Members, g int, to []uint64) *topology.Members {
+func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
 	next := m.Changed()
 	p := &next.Groups[g]
 	p.Before, p.Brokers = p.Brokers, to
@@ -268,7 +268,7 @@ func moved(m *topology.Members, g int, to []uint64) *topology.Members {
 }
 
 // withLeadersSpread changes one group's preferred leader to spread leadership more evenly. It
-// returns the new members, or nil if no such change helps. It moves no copies.
+// returns the new members, or nil if no such change helps. All copies stay.
 func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 	for g := 1; g < len(m.Groups); g++ {
 		brokers := m.Groups[g].Brokers

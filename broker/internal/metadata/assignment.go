@@ -8,14 +8,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// placing holds the groups chosen for queues that this broker is declaring and may not have
+// assignments holds the groups chosen for queues that this broker is declaring and may not have
 // registered yet. Without it, queues declared concurrently would all go to the same group.
-type placing struct {
+type assignments struct {
 	mu     sync.Mutex
 	queues map[entry.QueueID]entry.GroupID
 }
 
-// place chooses the group of a new queue. The caller must call done once the queue is registered or
+// assign chooses the group of a new queue. The caller must call done once the queue is registered or
 // the declare has failed. A queue tied to its broker or connection goes to the in-memory group. For
 // other queues the locator decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
@@ -28,14 +28,14 @@ type placing struct {
 //
 // Two brokers that declare at the same time may choose the same group; asking the topology's leader
 // first would cost each declare a round trip. O(groups + pending declares).
-func (m *Store) place(q *topology.Queue) (chosen entry.GroupID, done func()) {
+func (m *Store) assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if queueargs.InMemory(q) {
 		return m.MemoryGroup(), func() {}
 	}
-	p := &m.placing
+	p := &m.assignments
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	m.eachPlaced([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
+	m.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
 	if p.queues == nil {
 		p.queues = make(map[entry.QueueID]entry.GroupID)
 	}
@@ -47,9 +47,9 @@ func (m *Store) place(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	}
 }
 
-// eachPlaced chooses a group for each durable queue and calls fn with it. Each choice takes the
-// earlier ones into account. REQUIRES: placing is locked.
-func (m *Store) eachPlaced(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
+// eachAssigned chooses a group for each durable queue and calls fn with it. Each choice takes the
+// earlier ones into account. REQUIRES: assignments is locked.
+func (m *Store) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
 	led, has := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range m.Layout.QueueGroups() {
 		_, term := m.Gateways.Get(id).Known()
@@ -59,7 +59,7 @@ func (m *Store) eachPlaced(queues []*topology.Queue, fn func(*topology.Queue, en
 		for id := range led {
 			has[id] = s.QueuesIn(id)
 		}
-		for other, id := range m.placing.queues {
+		for other, id := range m.assignments.queues {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
 				has[id]++
 			}

@@ -15,7 +15,7 @@ func everybody(uint64) bool { return true }
 
 func nobody(uint64) bool { return false }
 
-// settle rebalances until no group needs to move, completing each step.
+// settle rebalances until no group needs to change, completing each step.
 func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topology.Members, int) {
 	for moves := 0; ; moves++ {
 		next := Rebalance(m, everybody, nobody)
@@ -115,7 +115,7 @@ func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
 	if next := Rebalance(m, func(n uint64) bool { return n != 1 }, nobody); next == nil || !slices.Contains(next.Groups[1].Copies(), 4) {
 		t.Errorf("with b1 away the members are %+v, want a copy of group 1 on b4", next)
 	}
-	// If the destination broker is lost, the group's move is reversed.
+	// If the destination broker is lost, the rebalancing step is reversed.
 	next := Rebalance(m, everybody, nobody)
 	if back := Rebalance(next, everybody, func(n uint64) bool { return n == 4 }); back == nil || slices.Contains(back.Groups[1].Copies(), 4) {
 		t.Errorf("with b4 lost the members are %+v, want no copy of group 1 on b4", back)

@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// localAdvantage favors groups whose preferred leader is this broker. Such a group gets a queue
+// declared here if it has at most this many queues more than the emptiest group.
+const localAdvantage = 4
+
+// MostUneven is the largest difference in queue counts that localAdvantage can cause.
+const MostUneven = localAdvantage + 1
+
+// ChooseGroup returns the group for a new queue according to its locator, which may be nil. Ties go
+// to the lowest group id. Only groups that have had a leader are considered, unless there are none.
+// queues returns the number of queues in a group.
+func (m *Layout) ChooseGroup(locator any, led func(entry.GroupID) bool, queues func(entry.GroupID) int) entry.GroupID {
+	candidates := slices.Collect(m.QueueGroups())
+	if works := slices.DeleteFunc(slices.Clone(candidates), func(id entry.GroupID) bool { return !led(id) }); len(works) > 0 {
+		candidates = works
+	}
+	var local, emptiest entry.GroupID // 0 for none
+	for _, id := range candidates {
+		if emptiest == 0 || queues(id) < queues(emptiest) {
+			emptiest = id
+		}
+		if m.BrokersOf(id)[0] == m.self && (local == 0 || queues(id) < queues(local)) {
+			local = id
+		}
+	}
+	switch {
+	case local == 0:
+		return emptiest
+	case locator == "client-local", locator == nil && queues(local) <= queues(emptiest)+localAdvantage:
+		return local
+	default:
+		return emptiest
+	}
+}
