@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
@@ -14,7 +13,7 @@ var ErrNotAlone = errors.New("this broker is already in a cluster: others join i
 
 // Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
 // reach it. A nil Cluster is standalone.
-func (c *Cluster) Alone() bool { return c == nil || c.later != nil && c.later.opened.Load() == nil }
+func (c *Cluster) Alone() bool { return c == nil || c.StartsAlone && c.started.Load() == nil }
 
 // Mirrored reports whether every group with a copy on this broker has at least two voters.
 func (c *Cluster) Mirrored() bool {
@@ -50,7 +49,7 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 	}
 	c.statuses.setAddresses(c.Layout.self, clients)
 	c.Pause.Resume()
-	c.later.opened.Store(&started)
+	c.started.Store(&started)
 	close(c.open)
 	for _, e := range c.elections.All() {
 		e.loop.CallUrgent(e.loop.Rouse) // The group runs an elector from now on.
@@ -58,92 +57,19 @@ func (c *Cluster) Open(ctx context.Context, link backbone.Config, clients []stri
 	return nil
 }
 
-// laterBackbone is a standalone broker's placeholder for a backbone. It sends nothing before Open,
-// and forwards to the real backbone afterwards.
-type laterBackbone struct{ opened atomic.Pointer[Backbone] }
+// noBackbone stands in until the backbone has started. It reaches no broker.
+type noBackbone struct{}
 
-func (l *laterBackbone) Send(c backbone.Class, to string, payload []byte) error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).Send(c, to, payload)
-	}
-	return backbone.ErrDown
-}
-
-func (l *laterBackbone) Broadcast(c backbone.Class, payload []byte) error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).Broadcast(c, payload)
-	}
-	return nil
-}
-
-func (l *laterBackbone) SendLink(c backbone.Class, to []string, payload ...[]byte) error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).SendLink(c, to, payload...)
-	}
-	return backbone.ErrDown
-}
-
-func (l *laterBackbone) Writable(c backbone.Class, to string, size int) bool {
-	b := l.opened.Load()
-	return b != nil && (*b).Writable(c, to, size)
-}
-
-func (l *laterBackbone) Consumed(c backbone.Class, from string, bytes int) {
-	if b := l.opened.Load(); b != nil {
-		(*b).Consumed(c, from, bytes)
-	}
-}
-
-func (l *laterBackbone) Heard(from string) (at time.Time) {
-	if b := l.opened.Load(); b != nil {
-		at = (*b).Heard(from)
-	}
-	return at
-}
-
-func (l *laterBackbone) DeadLink(to string) (c backbone.Class, dead bool) {
-	if b := l.opened.Load(); b != nil {
-		c, dead = (*b).DeadLink(to)
-	}
-	return c, dead
-}
-
-func (l *laterBackbone) Detour(to string) (by string) {
-	if b := l.opened.Load(); b != nil {
-		by = (*b).Detour(to)
-	}
-	return by
-}
-
-func (l *laterBackbone) Reopen(c backbone.Class, to string) {
-	if b := l.opened.Load(); b != nil {
-		(*b).Reopen(c, to)
-	}
-}
-
-func (l *laterBackbone) Leave(ctx context.Context) error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).Leave(ctx)
-	}
-	return nil
-}
-
-func (l *laterBackbone) Close() error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).Close()
-	}
-	return nil
-}
-
-func (l *laterBackbone) AddPeer(name string, slot uint8, address string) error {
-	if b := l.opened.Load(); b != nil {
-		return (*b).AddPeer(name, slot, address)
-	}
-	return nil
-}
-
-func (l *laterBackbone) RemovePeer(name string) {
-	if b := l.opened.Load(); b != nil {
-		(*b).RemovePeer(name)
-	}
-}
+func (noBackbone) Send(backbone.Class, string, []byte) error          { return backbone.ErrDown }
+func (noBackbone) Broadcast(backbone.Class, []byte) error             { return nil }
+func (noBackbone) SendLink(backbone.Class, []string, ...[]byte) error { return backbone.ErrDown }
+func (noBackbone) Writable(backbone.Class, string, int) bool          { return false }
+func (noBackbone) Consumed(backbone.Class, string, int)               {}
+func (noBackbone) Heard(string) time.Time                             { return time.Time{} }
+func (noBackbone) DeadLink(string) (backbone.Class, bool)             { return 0, false }
+func (noBackbone) Detour(string) string                               { return "" }
+func (noBackbone) Reopen(backbone.Class, string)                      {}
+func (noBackbone) Leave(context.Context) error                        { return nil }
+func (noBackbone) Close() error                                       { return nil }
+func (noBackbone) AddPeer(string, uint8, string) error                { return nil }
+func (noBackbone) RemovePeer(string)                                  {}

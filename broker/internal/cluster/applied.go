@@ -52,6 +52,11 @@ func (a *appliedIndexes) peerLost(name string) {
 func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index uint64, living func() []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+	return a.waitUntil(ctx, func() bool { return !isBehind(in, index, living()) })
+}
+
+// waitUntil calls done, with mu held, after each change. It returns false if ctx ends first.
+func (a *appliedIndexes) waitUntil(ctx context.Context, done func() bool) bool {
 	defer context.AfterFunc(ctx, func() {
 		a.mu.Lock()
 		a.changed.Broadcast()
@@ -59,7 +64,7 @@ func (a *appliedIndexes) await(ctx context.Context, in map[string]uint64, index 
 	})()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for isBehind(in, index, living()) {
+	for !done() {
 		if ctx.Err() != nil {
 			return false
 		}

@@ -55,13 +55,11 @@ type Cluster struct {
 	links    base.Table[string, *link]
 	// questions tracks requests between the brokers' HTTP APIs.
 	questions questions
-	// backbone is set by Start. Callbacks from the backbone may arrive earlier; they block on the
-	// starting WaitGroup.
-	backbone Backbone
+	// started is set by Start or Open. Callbacks from the backbone may arrive before Start returns;
+	// they block on the starting WaitGroup.
+	started  atomic.Pointer[Backbone]
 	starting sync.WaitGroup
-	// later is the backbone of a broker that started standalone, and nil otherwise. link is the
-	// current backbone configuration. open is closed once other brokers can reach this one.
-	later   *laterBackbone
+	// link is the current backbone configuration. open is closed once others can reach this broker.
 	link    atomic.Pointer[backbone.Config]
 	opening sync.Mutex
 	open    chan struct{}
@@ -191,8 +189,6 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 	c.starting.Add(1)
 	defer c.starting.Done()
 	if c.StartsAlone {
-		c.later = new(laterBackbone)
-		c.backbone = c.later
 		c.Pause.Suspend()
 		return nil
 	}
@@ -200,9 +196,16 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	c.backbone = started
+	c.started.Store(&started)
 	close(c.open)
 	return nil
+}
+
+func (c *Cluster) backbone() Backbone {
+	if b := c.started.Load(); b != nil {
+		return *b
+	}
+	return noBackbone{}
 }
 
 func (c *Cluster) connect(ctx context.Context) (Backbone, error) {
@@ -254,15 +257,12 @@ func (c *Cluster) Tick() {
 
 // Stop tells the other brokers that this one leaves, and disconnects.
 func (c *Cluster) Stop(ctx context.Context) error {
-	if c.backbone == nil {
-		return nil
-	}
-	_ = c.backbone.Leave(ctx) // Brokers that miss the message detect the disconnect.
+	_ = c.backbone().Leave(ctx) // Brokers that miss the message detect the disconnect.
 	return c.Disconnect()
 }
 
 // Disconnect closes the links to the other brokers without notifying them.
-func (c *Cluster) Disconnect() error { return c.backbone.Close() }
+func (c *Cluster) Disconnect() error { return c.backbone().Close() }
 
 // Transfers returns the checkpoint transfers from and to this broker.
 func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }
@@ -270,15 +270,19 @@ func (c *Cluster) Transfers() *snapshot.Transfers { return c.transfers }
 // Bodies reads the bodies of messages from this broker and the others.
 func (c *Cluster) Bodies() *bodies.Source { return c.bodies }
 
-// Living returns this broker and the reachable, trusted members, sorted.
-func (c *Cluster) Living() []string { return c.peers.living() }
+// Living returns this broker and the reachable, trusted members, ordered by broker number.
+func (c *Cluster) Living() []string {
+	return c.peers.names(func(p *peer, self bool) bool { return self || p.state == peerTrusted })
+}
 
 // Serving returns the living brokers plus removed brokers that are still reachable, sorted. Clients
 // of a removed broker keep their resources until it stops.
 func (c *Cluster) Serving() []string { return c.peers.serving() }
 
 // others returns the living brokers except this one.
-func (c *Cluster) others() []string { return c.peers.trustedNames() }
+func (c *Cluster) others() []string {
+	return c.peers.names(func(p *peer, _ bool) bool { return p.state == peerTrusted })
+}
 
 // Trusted reports whether another broker is reachable and takes part in the cluster.
 func (c *Cluster) Trusted(name string) bool { return c.peers.trusted(name) }

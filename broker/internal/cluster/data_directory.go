@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -184,6 +185,27 @@ func fileContent(m *topology.Members, alone bool) string {
 		names = []string{"alone"}
 	}
 	return strings.Join(names, "\n") + fmt.Sprintf("\ncopies %d\ngroups %d\n", m.Copies, len(m.Groups)-1)
+}
+
+// readJSON decodes a file into v. If the file does not exist, v stays unchanged.
+func readJSON(path string, v any) error {
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, v)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// writeJSON encodes v and writes it with writeDurably.
+func writeJSON(path string, v any) error {
+	content, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return writeDurably(path, content)
 }
 
 // writeDurably writes a small file so that a crash leaves all of it or nothing.

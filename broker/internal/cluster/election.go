@@ -192,7 +192,7 @@ func (e *election) perform(now time.Time, a *elect.Action) {
 	var err error
 	switch a.Kind {
 	case elect.Send:
-		err = e.cluster.backbone.Send(backbone.Beats, a.To, elect.AppendMessage(nil, a.Message))
+		err = e.cluster.backbone().Send(backbone.Beats, a.To, elect.AppendMessage(nil, a.Message))
 	case elect.ForgetLeader:
 		err = e.node.ForgetLeader()
 	case elect.Campaign:

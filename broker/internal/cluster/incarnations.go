@@ -1,12 +1,7 @@
 package cluster
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
@@ -19,14 +14,8 @@ const peersFile = "peers.json"
 
 func readIncarnations(path string) (map[string]uint64, error) {
 	incarnations := make(map[string]uint64)
-	content, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(content, &incarnations)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", peersFile, err)
-	}
-	return incarnations, nil
+	err := readJSON(path, &incarnations)
+	return incarnations, err
 }
 
 // save persists the incarnations. It fsyncs, so it must not be called under a lock or on a group's
@@ -38,11 +27,7 @@ func (p *peers) save() {
 	if maps.Equal(incarnations, p.saved) {
 		return
 	}
-	content, err := json.Marshal(incarnations)
-	if err == nil {
-		err = writeDurably(p.path, content)
-	}
-	if err != nil {
+	if err := writeJSON(p.path, incarnations); err != nil {
 		p.logger.Error("can't save the incarnations of other brokers", "err", err)
 		return
 	}

@@ -56,14 +56,14 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 // JoinAs stores the members received from a cluster, so that this broker starts as one of them. If
 // the member with this name had a different data directory, this broker starts as its replacement.
 func JoinAs(data, name string, members *topology.Members, identity uint64) error {
-	own := members.Member(NewLayout(LayoutConfig{Self: name}, members, identity).at.Load().number[name])
+	m := NewLayout(LayoutConfig{Self: name}, members, identity)
+	own := members.Member(m.number)
 	switch {
 	case own == nil:
 		return fmt.Errorf("%s is not a member of the cluster", name)
 	case own.RaftID() == joinedBits|identity&identityMask:
 		return writeMembers(data, members)
 	}
-	m := NewLayout(LayoutConfig{Self: name}, members, identity)
 	return m.becomeReplacement(data, members, 0, 0)
 }
 
@@ -121,14 +121,14 @@ func (c *Cluster) SetMembers(m *topology.Members) {
 // connectPeer adds a broker to the backbone's peers. If a removed broker of the same name is still a peer,
 // connectPeer does nothing and finishDisconnect calls it again later. REQUIRES: changingPeers held.
 func (c *Cluster) connectPeer(m *topology.Members, b *topology.Member) {
-	if c.backbone == nil || b.Name == c.Layout.self || c.isDisconnecting(b.Name) {
+	if b.Name == c.Layout.self || c.isDisconnecting(b.Name) {
 		return
 	}
 	latest := b
 	if known := c.Layout.Members(); known.Version > m.Version { // At startup, older versions are replayed.
 		latest = cmp.Or(known.Member(b.Number), b)
 	}
-	if err := c.backbone.AddPeer(b.Name, backboneSlot(m, b), c.addressOf(latest)); err != nil {
+	if err := c.backbone().AddPeer(b.Name, backboneSlot(m, b), c.addressOf(latest)); err != nil {
 		c.Logger.Error("another broker can't be reached", "broker", b.Name, "err", err)
 	}
 }
@@ -169,7 +169,7 @@ func (c *Cluster) finishDisconnect(removed topology.Member) (next topology.Membe
 	}
 	if m, b := c.member(name); b == nil || backboneSlot(m, b) != backboneSlot(m, &removed) {
 		c.changingPeers.Unlock() // A backbone callback may be waiting for this lock.
-		c.backbone.RemovePeer(name)
+		c.backbone().RemovePeer(name)
 		c.changingPeers.Lock()
 		if next = c.disconnecting[name]; next.Number != removed.Number {
 			return next, false

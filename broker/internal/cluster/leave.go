@@ -91,11 +91,11 @@ func withMember(m *topology.Members, name string, change func(*topology.Member) 
 // changes. 0 keeps the current number. See WithGroups for up.
 func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool) (*topology.Members, error) {
 	active, have := len(sharesOf(m)), len(m.Groups)-1
-	switch {
-	case copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active):
+	if copies != 0 && copies != int(m.Copies) && (copies < 1 || copies > active) {
 		return nil, fmt.Errorf("%d copies: must be from 1 to the %d brokers that are active", copies, active)
-	case groups != 0 && (groups < have || groups > MaxGroups):
-		return nil, fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
+	}
+	if err := checkGroups(have, groups); err != nil {
+		return nil, err
 	}
 	next := *m
 	if copies != 0 {
@@ -108,4 +108,12 @@ func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool
 		return nil, nil
 	}
 	return next.Changed(), nil
+}
+
+// checkGroups returns an error unless the number of queue groups may change to groups, or that is 0.
+func checkGroups(have, groups int) error {
+	if groups != 0 && (groups < have || groups > MaxGroups) {
+		return fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
+	}
+	return nil
 }

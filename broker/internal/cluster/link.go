@@ -38,7 +38,7 @@ var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 func (c *Cluster) SendTo(to string, direction byte, m *gateway.Message) bool {
 	buffer := encodeBuffers.Get().(*[]byte)
 	*buffer = m.Append(append((*buffer)[:0], direction))
-	sent := c.links.Get(to).send(c.backbone, to, *buffer)
+	sent := c.links.Get(to).send(c.backbone(), to, *buffer)
 	if cap(*buffer) <= raftgroup.MaxPooledOps {
 		encodeBuffers.Put(buffer)
 	}
@@ -92,5 +92,5 @@ func (c *Cluster) Room(to string, size int) bool {
 	l := c.links.Get(to)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.queue) == 0 && c.backbone.Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)
+	return len(l.queue) == 0 && c.backbone().Writable(backbone.Gateway, to, size+gatewayWindow-bulkShare)
 }

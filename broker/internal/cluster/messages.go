@@ -18,7 +18,7 @@ func (c *Cluster) beat() {
 		return
 	}
 	if datagram, any := c.beater.Make(time.Now(), c.oldestWrite(), nil); any {
-		_ = c.backbone.Broadcast(backbone.Beats, datagram) // If this fails, the others react to the missing beats.
+		_ = c.backbone().Broadcast(backbone.Beats, datagram) // If this fails, the others react to the missing beats.
 	}
 }
 
@@ -86,7 +86,7 @@ func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool 
 // Message handles a message from a link, and calls the backbone's Consumed once it is processed.
 func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
-	consumed := func() { c.backbone.Consumed(class, from, len(payload)) }
+	consumed := func() { c.backbone().Consumed(class, from, len(payload)) }
 	var err error
 	switch {
 	case len(payload) == 0:

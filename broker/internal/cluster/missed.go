@@ -88,7 +88,7 @@ func (c *Cluster) tellMissed(now time.Time) {
 	m.mu.Unlock()
 	for _, to := range c.others() {
 		if len(datagrams[to]) > 0 {
-			_ = c.backbone.Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
+			_ = c.backbone().Send(backbone.Beats, to, datagrams[to]) // The next tick sends it again.
 		}
 	}
 }
@@ -104,7 +104,7 @@ func (c *Cluster) misses(now time.Time, name string) bool {
 	if now.Before(c.missed.busyUntil) {
 		return false
 	}
-	heard := c.backbone.Heard(name)
+	heard := c.backbone().Heard(name)
 	return now.Sub(heard) > missAfter && now.Sub(c.missed.awake) > missAfter
 }
 

@@ -157,7 +157,7 @@ func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		b := n["b1"]
 		b.meet("b2")
-		b.backbone = silentBackbone{b.backbone}
+		b.started.Store(new(Backbone(silentBackbone{b.backbone()})))
 		n.tick(meetTime)
 		<-time.After(2 * pauseThreshold)
 		n.tick(2 * missAfter)

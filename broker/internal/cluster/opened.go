@@ -3,10 +3,7 @@ package cluster
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -29,18 +26,9 @@ func ReadOpened(data string) (address, secret string, err error) {
 	if err != nil || members == nil || isAlone(members) {
 		return "", "", nil // Peers reports the error.
 	}
-	content, err := os.ReadFile(filepath.Join(data, openedFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", "", nil
-	}
 	var o opened
-	if err == nil {
-		err = json.Unmarshal(content, &o)
-	}
-	if err != nil {
-		return "", "", fmt.Errorf("%s: %w", openedFile, err)
-	}
-	return o.Backbone, o.Secret, nil
+	err = readJSON(filepath.Join(data, openedFile), &o)
+	return o.Backbone, o.Secret, err
 }
 
 // KeepOpened writes openedFile durably. The file takes effect once the members have the address
@@ -60,8 +48,9 @@ func WithBackbone(m *topology.Members, address string, copies, groups int) (*top
 		return nil, ErrNotAlone
 	case copies < 0 || copies > slots:
 		return nil, fmt.Errorf("%d copies: must be from 1 to %d", copies, slots)
-	case groups < 0 || groups > MaxGroups || groups > 0 && groups < have:
-		return nil, fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)
+	}
+	if err := checkGroups(have, groups); err != nil {
+		return nil, err
 	}
 	next := *m
 	next.Brokers = slices.Clone(m.Brokers)

@@ -126,7 +126,7 @@ func (c *Cluster) LinkBroken(class backbone.Class, to string) {
 			w.LinkBroken(to)
 		}
 		c.links.Get(to).clear()
-		c.backbone.Reopen(class, to)
+		c.backbone().Reopen(class, to)
 		c.resumeGateways(to)
 	}
 }
@@ -138,7 +138,7 @@ func (c *Cluster) LinkWritable(class backbone.Class, to string) {
 	case backbone.Transfer:
 		c.transfers.Writable(to)
 	case backbone.Gateway:
-		if !c.links.Get(to).drain(c.backbone, to) {
+		if !c.links.Get(to).drain(c.backbone(), to) {
 			return
 		}
 		for _, w := range c.Gateways.All() {

@@ -180,24 +180,12 @@ func (p *peers) trusted(name string) bool { return p.get(name).state == peerTrus
 // wiped reports whether a broker has lost its data and does not take part.
 func (p *peers) wiped(name string) bool { return p.get(name).state == peerWiped }
 
-// trustedNames returns the trusted brokers, sorted.
-func (p *peers) trustedNames() (names []string) {
+// names returns the members that match, ordered by broker number. self is true for this broker.
+func (p *peers) names(match func(peer *peer, self bool) bool) (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range p.layout.Names() {
-		if p.mu.byName[name].state == peerTrusted {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// living returns the trusted brokers and this one, sorted.
-func (p *peers) living() (names []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, name := range p.layout.Names() {
-		if name == p.layout.self || p.mu.byName[name].state == peerTrusted {
+		if match(p.mu.byName[name], name == p.layout.self) {
 			names = append(names, name)
 		}
 	}
@@ -219,15 +207,8 @@ func (p *peers) serving() []string {
 }
 
 // unmet returns the brokers that have not connected since this one started.
-func (p *peers) unmet() (names []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, name := range p.layout.Names() {
-		if name != p.layout.self && p.mu.byName[name].since.IsZero() {
-			names = append(names, name)
-		}
-	}
-	return names
+func (p *peers) unmet() []string {
+	return p.names(func(peer *peer, self bool) bool { return !self && peer.since.IsZero() })
 }
 
 // PeerInfo describes another broker for the status output.
@@ -251,10 +232,10 @@ func (c *Cluster) Peers() (infos []PeerInfo) {
 	for _, name := range c.Layout.Names() {
 		if name != c.Layout.self {
 			p, deadLink := c.peers.get(name), ""
-			if class, dead := c.backbone.DeadLink(name); dead {
+			if class, dead := c.backbone().DeadLink(name); dead {
 				deadLink = class.String()
 			}
-			infos = append(infos, PeerInfo{name, p.state == peerTrusted, p.state == peerWiped, p.since, c.statuses.alarm(name), deadLink, c.backbone.Detour(name)})
+			infos = append(infos, PeerInfo{name, p.state == peerTrusted, p.state == peerWiped, p.since, c.statuses.alarm(name), deadLink, c.backbone().Detour(name)})
 		}
 	}
 	return infos
@@ -293,8 +274,8 @@ func (c *Cluster) Lost(number uint64) bool {
 
 // heard returns when a trusted broker was last heard from, and zero for other brokers.
 func (c *Cluster) heard(name string) time.Time {
-	if !c.Trusted(name) { // A trusted peer also implies that c.backbone is set.
+	if !c.Trusted(name) {
 		return time.Time{}
 	}
-	return c.backbone.Heard(name)
+	return c.backbone().Heard(name)
 }

@@ -32,29 +32,12 @@ func (c *Cluster) AllRestarting(ctx context.Context, index uint64) bool {
 }
 
 func (a *appliedIndexes) allRestarting(ctx context.Context, index uint64, others []string) bool {
-	defer context.AfterFunc(ctx, func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.changed.Broadcast()
-	})()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for {
-		start := 0
-		for _, name := range others {
-			switch {
-			case a.phases[name] == PhaseServes:
-				return false
-			case a.phases[name] == PhaseStarts && a.byName[name] >= index: // An older announcement may be stale.
-				start++
-			}
-		}
-		if start == len(others) {
-			return true
-		}
-		if ctx.Err() != nil {
-			return false
-		}
-		a.changed.Wait()
-	}
+	serves := false
+	decided := a.waitUntil(ctx, func() bool {
+		serves = slices.ContainsFunc(others, func(name string) bool { return a.phases[name] == PhaseServes })
+		return serves || !slices.ContainsFunc(others, func(name string) bool {
+			return a.phases[name] != PhaseStarts || a.byName[name] < index // An older announcement may be stale.
+		})
+	})
+	return decided && !serves
 }

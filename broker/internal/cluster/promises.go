@@ -1,11 +1,7 @@
 package cluster
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
+	"maps"
 	"path/filepath"
 	"sync"
 
@@ -31,14 +27,7 @@ type Promises struct {
 func OpenPromises(data string) (*Promises, error) {
 	p := &Promises{path: filepath.Join(data, promisesFile)}
 	p.mu.reached = make(map[entry.GroupID]entry.Position)
-	content, err := os.ReadFile(p.path)
-	if err == nil {
-		err = json.Unmarshal(content, &p.mu.reached)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", p.path, err)
-	}
-	return p, nil
+	return p, readJSON(p.path, &p.mu.reached)
 }
 
 // Of returns the last log position of a dropped copy of g, or zero if none was dropped.
@@ -58,18 +47,11 @@ func (p *Promises) Keep(g entry.GroupID, reached entry.Position) error {
 	if reached.Compare(p.mu.reached[g]) <= 0 {
 		return nil
 	}
-	next := map[entry.GroupID]entry.Position{g: reached}
-	for other, at := range p.mu.reached {
-		if other != g {
-			next[other] = at
-		}
-	}
+	next := make(map[entry.GroupID]entry.Position)
+	maps.Copy(next, p.mu.reached)
+	next[g] = reached
 	if p.path != "" {
-		content, err := json.Marshal(next)
-		if err == nil {
-			err = writeDurably(p.path, content)
-		}
-		if err != nil {
+		if err := writeJSON(p.path, next); err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 		for _, entry := range e.Message.GetEntries() {
 			pieces = append(pieces, entry.GetData())
 		}
-		err := t.cluster.backbone.SendLink(backbone.Replication, t.names, pieces...)
+		err := t.cluster.backbone().SendLink(backbone.Replication, t.names, pieces...)
 		var failed *backbone.SendError
 		if errors.As(err, &failed) {
 			for _, r := range failed.Refusals {
@@ -94,12 +94,12 @@ func (c *Cluster) receiveRaft(from string, payload []byte, consumed func()) erro
 
 // SendTransfer implements snapshot.Peers.
 func (c *Cluster) SendTransfer(to string, pieces ...[]byte) error {
-	return c.backbone.SendLink(backbone.Transfer, []string{to}, pieces...)
+	return c.backbone().SendLink(backbone.Transfer, []string{to}, pieces...)
 }
 
 // TransferConsumed implements snapshot.Peers.
 func (c *Cluster) TransferConsumed(from string, bytes int) {
-	c.backbone.Consumed(backbone.Transfer, from, bytes)
+	c.backbone().Consumed(backbone.Transfer, from, bytes)
 }
 
 // BrokerOf implements snapshot.Peers.

@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"hash/fnv"
-	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -63,12 +63,7 @@ func (c *Cluster) AnnounceSoon() {
 		return
 	}
 	c.Spawn(func() {
-		timer := time.NewTimer(announceDelay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-c.Context.Done():
-		}
+		_ = base.Sleep(c.Context, announceDelay)
 		c.statuses.soon.Store(false)
 		c.announceStatusToAll()
 	})

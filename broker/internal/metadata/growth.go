@@ -37,19 +37,19 @@ func (m *Store) SetMemoryAlarm(on bool) {
 // Add is like Change, for ops that create objects. It fails if the topology has reached
 // MaxTopology, or if a memory alarm doesn't end in time.
 func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	if err := m.awaitRoom(ctx); err != nil {
+	if err := m.awaitRoom(ctx, 0); err != nil {
 		raftgroup.GiveOps(ops)
 		return nil, err
 	}
 	return m.Change(ctx, ops)
 }
 
-// awaitRoom waits until the topology may grow, or returns an error. Growth is limited because every
-// broker keeps the whole topology in memory.
-func (m *Store) awaitRoom(ctx context.Context) error {
+// awaitRoom waits until the topology may grow by more bytes, or returns an error. Growth is limited
+// because every broker keeps the whole topology in memory.
+func (m *Store) awaitRoom(ctx context.Context, more int64) error {
 	size := int64(0)
 	if m.MaxTopology > 0 {
-		m.View(func(s *topology.State) { size = s.Size() })
+		m.View(func(s *topology.State) { size = s.Size() + more })
 	}
 	if size > m.MaxTopology {
 		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -25,10 +24,7 @@ const maxMade = 1000
 // The results are the same as for Change. If ctx ends or the broker stops, Import may return an
 // error although the ops took effect.
 func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64, ops func() ([]byte, error)) ([]topology.OpResult, error) {
-	if err := m.awaitRoom(ctx); err != nil {
-		return nil, err
-	}
-	if err := m.checkRoom(size); err != nil {
+	if err := m.awaitRoom(ctx, size); err != nil {
 		return nil, err
 	}
 	m.assignAll(queues)
@@ -56,16 +52,6 @@ func (m *Store) Import(ctx context.Context, queues []*topology.Queue, size int64
 	m.Counters.QueuesCreated.Add(uint64(len(queues) - len(unregistered)))
 	m.dropMade(unregistered)
 	return results, nil
-}
-
-// checkRoom returns an error if the added bytes would take the topology past MaxTopology.
-func (m *Store) checkRoom(more int64) error {
-	size := int64(0)
-	m.View(func(s *topology.State) { size = s.Size() })
-	if m.MaxTopology > 0 && size+more > m.MaxTopology {
-		return amqp.PreconditionFailed("topology limit in cluster (%d bytes) is reached", m.MaxTopology)
-	}
-	return nil
 }
 
 // assignAll gives queues their ids and groups.
@@ -112,19 +98,16 @@ func (m *Store) dropMade(queues []*topology.Queue) {
 
 // eachPart splits the queues by group and calls fn with at most maxMade at a time.
 func (m *Store) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*topology.Queue) error) error {
-	byGroup := slices.Clone(queues)
-	slices.SortStableFunc(byGroup, func(a, b *topology.Queue) int { return int(int64(a.Group) - int64(b.Group)) })
-	for len(byGroup) > 0 {
-		group := byGroup[0].Group
-		n := slices.IndexFunc(byGroup, func(q *topology.Queue) bool { return q.Group != group })
-		if n < 0 {
-			n = len(byGroup)
+	byGroup := make(map[entry.GroupID][]*topology.Queue)
+	for _, q := range queues {
+		byGroup[q.Group] = append(byGroup[q.Group], q)
+	}
+	for group, all := range base.InKeyOrder(byGroup) {
+		for part := range slices.Chunk(all, maxMade) {
+			if err := fn(group, part); err != nil {
+				return err
+			}
 		}
-		n = min(n, maxMade)
-		if err := fn(group, byGroup[:n]); err != nil {
-			return err
-		}
-		byGroup = byGroup[n:]
 	}
 	return nil
 }

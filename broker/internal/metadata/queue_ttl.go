@@ -13,8 +13,7 @@ import (
 // Expired unregisters a queue that its group has deleted as unused (x-expires).
 func (m *Store) Expired(id entry.QueueID) {
 	m.Spawn(func() {
-		var q *topology.Queue
-		m.View(func(s *topology.State) { q = s.QueueByID(id) })
+		q := m.queueByID(id)
 		if q == nil {
 			return
 		}
@@ -32,8 +31,7 @@ func (m *Store) Expired(id entry.QueueID) {
 // publishes to the queue would be dropped until the next sweep.
 func (m *Store) Deleted(id entry.QueueID) {
 	time.AfterFunc(removalTimeout, func() {
-		var q *topology.Queue
-		m.View(func(s *topology.State) { q = s.QueueByID(id) })
+		q := m.queueByID(id)
 		if q != nil {
 			m.unregisterLater(q)
 		}
@@ -67,8 +65,7 @@ func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	if m.Learn(ctx) != nil {
 		return // The next sweep recreates the queue.
 	}
-	var q *topology.Queue
-	m.View(func(s *topology.State) { q = s.QueueByID(id) })
+	q := m.queueByID(id)
 	if q != nil && q.Group == g {
 		m.Expired(id)
 	}

@@ -26,7 +26,7 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 	if q := m.Queue(wanted.Vhost, wanted.Name); q != nil {
 		return q, false, nil
 	}
-	if err := m.awaitRoom(ctx); err != nil {
+	if err := m.awaitRoom(ctx, 0); err != nil {
 		return nil, false, err
 	}
 	if full := m.checkLimit(&wanted).Refusal(wanted.Vhost); full != nil {
@@ -101,6 +101,11 @@ func (m *Store) Queue(vhost, name string) (q *topology.Queue) {
 	return q
 }
 
+func (m *Store) queueByID(id entry.QueueID) (q *topology.Queue) {
+	m.View(func(s *topology.State) { q = s.QueueByID(id) })
+	return q
+}
+
 // DeleteQueue removes q from its group and then from the registry. A crash in between leaves an
 // empty queue whose deletion was never confirmed. As in RabbitMQ, ifEmpty and the returned count
 // consider only ready messages.
@@ -139,12 +144,9 @@ func (m *Store) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, if
 }
 
 // isHeld reports whether q's publishers are waiting for q to change groups.
-func (m *Store) isHeld(q *topology.Queue) (held bool) {
-	m.View(func(s *topology.State) {
-		now := s.QueueByID(q.ID)
-		held = now != nil && now.Next != 0
-	})
-	return held
+func (m *Store) isHeld(q *topology.Queue) bool {
+	now := m.queueByID(q.ID)
+	return now != nil && now.Next != 0
 }
 
 // deleteFrom deletes a queue from its group.
@@ -243,11 +245,7 @@ func (m *Store) DeleteMemoryQueues(ctx context.Context, broker string, boot uint
 			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
 		}
 		// Don't retry in the background: a broker that reconnects keeps its queues.
-		o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
-		if err == nil {
-			err = m.replica.await(ctx, o.Index)
-		}
-		if err != nil {
+		if _, err := m.commit(ctx, ops); err != nil {
 			return err
 		}
 	}
@@ -273,8 +271,7 @@ func (m *Store) LastConsumerGone(id entry.QueueID, then func()) {
 	then = sync.OnceFunc(then)
 	spawned := m.Spawn(func() {
 		defer then()
-		var q *topology.Queue
-		m.View(func(s *topology.State) { q = s.QueueByID(id) })
+		q := m.queueByID(id)
 		if q == nil || !q.AutoDelete {
 			return
 		}

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -317,11 +318,4 @@ func (m *Store) FinishMove(ctx context.Context, q *topology.Queue) error {
 }
 
 // current returns the current record of q, which may have changed groups.
-func (m *Store) current(q *topology.Queue) *topology.Queue {
-	m.View(func(s *topology.State) {
-		if known := s.QueueByID(q.ID); known != nil {
-			q = known
-		}
-	})
-	return q
-}
+func (m *Store) current(q *topology.Queue) *topology.Queue { return cmp.Or(m.queueByID(q.ID), q) }

@@ -106,11 +106,8 @@ func (m *Store) Version() uint64 { return m.replica.version.Load() }
 // waits up to a second for all living brokers to apply them. If ctx ends first, the ops may still
 // be applied, but are not resent to a later leader.
 func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
-	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
+	o, err := m.commit(ctx, ops)
 	if err != nil {
-		return nil, err
-	}
-	if err := m.replica.await(ctx, o.Index); err != nil {
 		return nil, err
 	}
 	if !m.Cluster.Alone() {
@@ -121,11 +118,17 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 
 // Learn waits until every topology change committed so far is applied locally.
 func (m *Store) Learn(ctx context.Context) error {
-	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, raftgroup.TakeOps())
-	if err != nil {
-		return err
+	_, err := m.commit(ctx, raftgroup.TakeOps())
+	return err
+}
+
+// commit is like Change, but does not wait for other brokers to apply the ops.
+func (m *Store) commit(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
+	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
+	if err == nil {
+		err = m.replica.await(ctx, o.Index)
 	}
-	return m.replica.await(ctx, o.Index)
+	return o, err
 }
 
 // await waits until the entry at index is applied here.
