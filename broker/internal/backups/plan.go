@@ -1,9 +1,9 @@
 package backups
 
 import (
-	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -76,28 +76,30 @@ func compare(wanted, now *topology.State, by string) *plan {
 		p.check(topology.CheckQueueEquivalent(existing, q))
 		p.existing[q] = existing
 	}
-	p.comparePolicies(wanted, now)
+	p.policies = missing(p, wanted.Policies(), now.Policies(), func(one topology.Policy) string {
+		return fmt.Sprintf("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
+	})
 	p.compareUsers(wanted, now, by)
 	p.compareRules(wanted, now, by)
 	p.findFull(now)
 	return p
 }
 
-func (p *plan) comparePolicies(wanted, now *topology.State) {
-	there := now.Policies()
-	for _, one := range wanted.Policies() {
-		at := slices.IndexFunc(there, func(other topology.Policy) bool {
-			return other.Vhost == one.Vhost && other.Name == one.Name && other.Operator == one.Operator
-		})
-		switch {
-		case at < 0:
-			p.policies = append(p.policies, one)
-		case reflect.DeepEqual(there[at], one):
+// missing returns the wanted objects that don't exist now. An existing object counts as kept,
+// unless it differs and conflict returns a text for it.
+func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
+	index := topology.ByKey(now)
+	for _, one := range wanted {
+		switch existing, exists := index[one.Key()]; {
+		case !exists:
+			list = append(list, one)
+		case reflect.DeepEqual(existing, one) || conflict(one) == "":
 			p.kept++
 		default:
-			p.conflict("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
+			p.conflicts = append(p.conflicts, conflict(one))
 		}
 	}
+	return list
 }
 
 func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
@@ -135,9 +137,7 @@ func (p *plan) compareVhost(wanted, now *topology.State, v topology.Vhost) {
 // already has that user with a different hash. An unmodified default guest is replaced by the
 // backup's guest, if there is one.
 func (p *plan) compareUsers(wanted, now *topology.State, by string) {
-	same := func(a, b *topology.User) bool {
-		return a.Hashing == b.Hashing && bytes.Equal(a.PasswordHash, b.PasswordHash) && slices.Equal(a.Tags, b.Tags)
-	}
+	same := func(a, b *topology.User) bool { return a.SameHash(b) && slices.Equal(a.Tags, b.Tags) }
 	first := topology.New().User(topology.Guest)
 	guest := now.User(topology.Guest)
 	p.dropsGuest = guest != nil && same(guest, first) && wanted.User(topology.Guest) == nil &&
@@ -157,22 +157,13 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 	}
 	// Create managers first. Otherwise guest might be the only manager and could not be demoted.
 	slices.SortStableFunc(p.users, topology.ManagersFirst)
-	type place struct{ user, vhost string }
-	permitted := make(map[place]topology.Permission)
-	for _, permission := range now.Permissions() {
-		permitted[place{permission.User, permission.Vhost}] = permission
-	}
-	for _, permission := range wanted.Permissions() {
-		existing, there := permitted[place{permission.User, permission.Vhost}]
-		switch {
-		case !there, replaced[permission.User]:
-			p.permissions = append(p.permissions, permission)
-		case existing == permission, permission.User == by:
-			p.kept++
-		default:
-			p.conflict("user %q has other permissions in vhost %q", permission.User, permission.Vhost)
+	staying := slices.DeleteFunc(now.Permissions(), func(one topology.Permission) bool { return replaced[one.User] })
+	p.permissions = missing(p, wanted.Permissions(), staying, func(one topology.Permission) string {
+		if one.User == by {
+			return ""
 		}
-	}
+		return fmt.Sprintf("user %q has other permissions in vhost %q", one.User, one.Vhost)
+	})
 }
 
 // concurrency is how many queues are declared or counted concurrently.
@@ -207,10 +198,7 @@ func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Conte
 // findMessages records a conflict for each existing queue that is not empty.
 func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	var mu sync.Mutex
-	var there []*topology.Queue
-	for _, q := range p.existing {
-		there = append(there, q)
-	}
+	there := slices.Collect(maps.Values(p.existing))
 	slices.SortFunc(there, func(a, b *topology.Queue) int { return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name) })
 	found := make(map[*topology.Queue]uint64)
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {

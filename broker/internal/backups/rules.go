@@ -1,9 +1,11 @@
 package backups
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -35,38 +37,15 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 			}
 		}
 	}
-	values := make(map[topology.Parameter]string)
-	for _, one := range now.Parameters() {
-		value := one.Value
-		one.Value = ""
-		values[one] = value
-	}
-	for _, one := range wanted.Parameters() {
-		key := one
-		key.Value = ""
-		switch value, is := values[key]; {
-		case !is:
-			p.rules.parameters = append(p.rules.parameters, one)
-		case value == one.Value:
-			p.kept++
-		default:
-			p.conflict("parameter %q has another value", one.Name)
+	p.rules.parameters = missing(p, wanted.Parameters(), now.Parameters(), func(one topology.Parameter) string {
+		return fmt.Sprintf("parameter %q has another value", one.Name)
+	})
+	p.rules.topics = missing(p, wanted.TopicPermissions(), now.TopicPermissions(), func(one topology.TopicPermission) string {
+		if one.User == by {
+			return ""
 		}
-	}
-	there := now.TopicPermissions()
-	for _, one := range wanted.TopicPermissions() {
-		i := slices.IndexFunc(there, func(other topology.TopicPermission) bool {
-			return other.User == one.User && other.Vhost == one.Vhost && other.Exchange == one.Exchange
-		})
-		switch {
-		case i < 0:
-			p.rules.topics = append(p.rules.topics, one)
-		case there[i] == one, one.User == by:
-			p.kept++
-		default:
-			p.conflict("user %q has another topic permission in vhost %q", one.User, one.Vhost)
-		}
-	}
+		return fmt.Sprintf("user %q has another topic permission in vhost %q", one.User, one.Vhost)
+	})
 }
 
 // ofUsers adds the user limits and topic permissions.
@@ -96,14 +75,9 @@ func (r *rules) ofVhosts(c *changes) {
 
 // findFull records a conflict for each vhost whose queue limit the restore would exceed.
 func (p *plan) findFull(now *topology.State) {
-	more := make(map[string]int)
-	for _, q := range p.queues {
-		more[q.Vhost]++
-	}
-	for _, vhost := range slices.Sorted(maps.Keys(more)) {
-		there := len(now.Queues(vhost))
-		if most, limited := now.LimitsOf(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && there+more[vhost] > most {
-			p.conflict("vhost %q may have %d queues, and would have %d", vhost, most, there+more[vhost])
+	for vhost, would := range base.InKeyOrder(now.QueueCountsWith(p.queues)) {
+		if most, limited := now.LimitsOf(topology.LimitOf{Name: vhost}).Of(topology.MaxQueues); limited && would > most {
+			p.conflict("vhost %q may have %d queues, and would have %d", vhost, most, would)
 		}
 	}
 }

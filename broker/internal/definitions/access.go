@@ -24,7 +24,7 @@ func (p *plan) planUsers(d *File) error {
 		wanted := &u.User
 		existing := p.users[u.Name]
 		// The default guest's password is only a default, so it may be replaced.
-		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && sameHash(existing, p.defaults.User(topology.Guest))
+		first := u.Name == p.options.New || u.Name == topology.Guest && existing != nil && existing.SameHash(p.defaults.User(topology.Guest))
 		switch {
 		case existing != nil && p.options.Hash != "" && !first:
 			wanted.PasswordHash, wanted.Hashing = existing.PasswordHash, existing.Hashing
@@ -37,7 +37,7 @@ func (p *plan) planUsers(d *File) error {
 			return problem
 		}
 		p.warnOfPlaceholder(at)
-		if p.keep(existing != nil && sameHash(existing, wanted) && slices.Equal(existing.Tags, wanted.Tags)) {
+		if p.keep(existing != nil && existing.SameHash(wanted) && slices.Equal(existing.Tags, wanted.Tags)) {
 			return ""
 		}
 		p.users[u.Name] = wanted
@@ -70,20 +70,16 @@ func (p *plan) ofUser(at Position) string {
 }
 
 func (p *plan) planPermissions(d *File) error {
-	there := make(map[key]topology.Permission)
-	for _, one := range p.now.Permissions() {
-		there[key{one.Vhost, one.User}] = one
-	}
+	there := topology.ByKey(p.now.Permissions())
 	return each(d.Permissions, func(wanted topology.Permission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
 		}
-		id := key{wanted.Vhost, wanted.User}
 		if problem := topology.CheckPermission(&wanted); problem != "" {
 			return problem
 		}
-		if !p.keep(there[id] == wanted) {
-			there[id] = wanted // The last duplicate wins.
+		if !p.keep(there[wanted.Key()] == wanted) {
+			there[wanted.Key()] = wanted // The last duplicate wins.
 			p.permissions = append(p.permissions, wanted)
 		}
 		return ""

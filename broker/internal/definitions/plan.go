@@ -1,14 +1,13 @@
 package definitions
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -124,14 +123,7 @@ func (p *plan) planVhosts(d *File) error {
 }
 
 func (p *plan) planPolicies(d *File) error {
-	type policyKey struct {
-		key
-		operator bool
-	}
-	there := make(map[policyKey]topology.Policy)
-	for _, one := range p.now.Policies() {
-		there[policyKey{key{one.Vhost, one.Name}, one.Operator}] = one
-	}
+	there := topology.ByKey(p.now.Policies())
 	return each(d.Policies, func(wanted topology.Policy, at Position) string {
 		if problem := p.inVhost(at); problem != "" {
 			return problem
@@ -142,11 +134,10 @@ func (p *plan) planPolicies(d *File) error {
 		if problem := topology.CheckName(wanted.Name); problem != "" {
 			return problem
 		}
-		id := policyKey{key{wanted.Vhost, wanted.Name}, wanted.Operator}
-		if p.keep(reflect.DeepEqual(there[id], wanted)) {
+		if p.keep(reflect.DeepEqual(there[wanted.Key()], wanted)) {
 			return ""
 		}
-		there[id] = wanted // The last duplicate wins.
+		there[wanted.Key()] = wanted // The last duplicate wins.
 		if without := wanted.WithoutEffect(); without != "" {
 			p.warnings = append(p.warnings, at.String()+": "+without)
 		}
@@ -218,25 +209,17 @@ func (p *plan) isNew() bool {
 // checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too. In
 // the exported vhost, the queues may have existed before the limit was set.
 func (p *plan) checkRoom(*File) error {
-	more := make(map[string]int)
-	for _, q := range p.queues {
-		more[q.Vhost]++
-	}
-	for _, vhost := range slices.Sorted(maps.Keys(more)) {
+	for vhost, would := range base.InKeyOrder(p.now.QueueCountsWith(p.queues)) {
 		of := topology.LimitOf{Name: vhost}
 		limits := p.now.LimitsOf(of)
 		most, limited := limits.Of(topology.MaxQueues)
 		if !limited {
 			continue
 		}
-		if would := len(p.now.Queues(vhost)) + more[vhost]; !p.rules.sets(of, topology.MaxQueues) && would > most {
+		if !p.rules.sets(of, topology.MaxQueues) && would > most {
 			return fmt.Errorf("%w: vhost '%s' may have %d queues, and would have %d", ErrInvalid, vhost, most, would)
 		}
 		p.rules.lift(of, limits)
 	}
 	return nil
-}
-
-func sameHash(a, b *topology.User) bool {
-	return a.Hashing == b.Hashing && bytes.Equal(a.PasswordHash, b.PasswordHash)
 }

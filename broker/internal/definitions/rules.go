@@ -66,12 +66,7 @@ func (p *plan) planRules(d *File) error {
 	if err := each(d.Limits, p.planLimits); err != nil {
 		return err
 	}
-	values := make(map[topology.Parameter]string)
-	for _, one := range p.now.Parameters() {
-		value := one.Value
-		one.Value = ""
-		values[one] = value
-	}
+	parameters := topology.ByKey(p.now.Parameters())
 	if err := each(d.Parameters, func(one topology.Parameter, at Position) string {
 		if one.Vhost != "" {
 			if problem := p.inVhost(at); problem != "" {
@@ -81,11 +76,10 @@ func (p *plan) planRules(d *File) error {
 		if problem := topology.CheckParameter(one); problem != "" {
 			return problem
 		}
-		id := topology.Parameter{Vhost: one.Vhost, Component: one.Component, Name: one.Name}
-		if p.keep(values[id] == one.Value) {
+		if p.keep(parameters[one.Key()].Value == one.Value) {
 			return ""
 		}
-		values[id] = one.Value // The last duplicate wins.
+		parameters[one.Key()] = one // The last duplicate wins.
 		if one.Component != "" {
 			p.warnings = append(p.warnings, fmt.Sprintf("%s: a %s is stored, but does not run", at, one.Component))
 		}
@@ -94,14 +88,7 @@ func (p *plan) planRules(d *File) error {
 	}); err != nil {
 		return err
 	}
-	there := make(map[topology.TopicPermission]topology.TopicPermission)
-	keyOf := func(one topology.TopicPermission) topology.TopicPermission {
-		one.Write, one.Read = "", ""
-		return one
-	}
-	for _, one := range p.now.TopicPermissions() {
-		there[keyOf(one)] = one
-	}
+	there := topology.ByKey(p.now.TopicPermissions())
 	return each(d.TopicPermissions, func(wanted topology.TopicPermission, at Position) string {
 		if problem := p.ofUser(at); problem != "" {
 			return problem
@@ -109,8 +96,8 @@ func (p *plan) planRules(d *File) error {
 		if problem := topology.CheckTopicPermission(&wanted); problem != "" {
 			return problem
 		}
-		if !p.keep(there[keyOf(wanted)] == wanted) {
-			there[keyOf(wanted)] = wanted
+		if !p.keep(there[wanted.Key()] == wanted) {
+			there[wanted.Key()] = wanted
 			p.rules.topics = append(p.rules.topics, wanted)
 		}
 		return ""

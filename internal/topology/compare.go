@@ -1,0 +1,45 @@
+package topology
+
+import "bytes"
+
+// This file helps a restore or an import to compare its objects with the existing ones.
+
+// Key identifies an object among the objects of its type.
+type Key struct {
+	vhost, owner, name string
+	operator           bool
+}
+
+// Keyed is an object with a Key. Putting it replaces the object that has the same key.
+type Keyed interface{ Key() Key }
+
+func (p Policy) Key() Key          { return Key{vhost: p.Vhost, name: p.Name, operator: p.Operator} }
+func (p Parameter) Key() Key       { return Key{vhost: p.Vhost, owner: p.Component, name: p.Name} }
+func (p Permission) Key() Key      { return Key{vhost: p.Vhost, owner: p.User} }
+func (p TopicPermission) Key() Key { return Key{vhost: p.Vhost, owner: p.User, name: p.Exchange} }
+
+// ByKey indexes objects by their keys.
+func ByKey[T Keyed](list []T) map[Key]T {
+	index := make(map[Key]T, len(list))
+	for _, one := range list {
+		index[one.Key()] = one
+	}
+	return index
+}
+
+// SameHash reports whether two users have the same password hash.
+func (u *User) SameHash(other *User) bool {
+	return u.Hashing == other.Hashing && bytes.Equal(u.PasswordHash, other.PasswordHash)
+}
+
+// QueueCountsWith returns how many queues the vhosts of the added queues would have, by vhost.
+func (s *State) QueueCountsWith(added []*Queue) map[string]int {
+	counts := make(map[string]int)
+	for _, q := range added {
+		if counts[q.Vhost] == 0 {
+			counts[q.Vhost] = len(s.Queues(q.Vhost))
+		}
+		counts[q.Vhost]++
+	}
+	return counts
+}
