@@ -79,7 +79,7 @@ type callOrder struct {
 	calls chan string
 }
 
-func (g callOrder) Submit(s *raftgroup.Submission) {
+func (g callOrder) Submit(s *gateway.Submission) {
 	if len(s.Settlements) > 0 {
 		g.calls <- "settled"
 	}
@@ -500,7 +500,7 @@ func TestAWriterHoldsStaleDeliveriesAfterAPause(t *testing.T) {
 	d := pause.New(func() time.Time { return time.Unix(0, clock.Load()) })
 	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.Pause = d })
 	for _, w := range b.Gateways().All() {
-		w.Configure(func(c *gateway.Config) { c.Pause, c.OnOwnership = d, f.RecheckStale })
+		w.Pause, w.OnOwnership = d, f.RecheckStale
 	}
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("q", bt.DurableQueue)

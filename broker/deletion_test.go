@@ -13,7 +13,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -190,13 +189,7 @@ func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 		m.Exclusive, m.AutoDelete = false, true
 		m.Arguments = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 	})
-	w := b.Gateways().Get(b.Metadata().Queue("/", "dead").Group)
-	there := w.Connect
-	connect := func(way func(string) func(*gateway.Message) bool) {
-		w.Configure(func(c *gateway.Config) { c.Connect = way })
-		w.LinkBroken(b.Config().Name)
-	}
-	connect(func(string) func(*gateway.Message) bool { return nil })
+	reach := cutOffFromLeaders(b, b.Metadata().Queue("/", "dead").Group)
 	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "last"})
 	c.Publish("", "q", "dies")
 	d, _ := c.Delivery()
@@ -205,8 +198,7 @@ func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 	if b.Metadata().Queue("/", "q") == nil {
 		t.Error("the queue is deleted before its dead letters have reached their target")
 	}
-	connect(there)
-	w.LinkRestored(b.Config().Name)
+	reach()
 	bt.Within(t, 2*bt.Timeout, "the queue is deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
 	if _, _, body := c.Get("dead"); body != "dies" {
 		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want dies", body)
@@ -258,13 +250,7 @@ func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
 		is, _ := raftgroup.Ask(t.Context(), g.Loop(), func() bool { _, there := g.State().Queue(stray); return there })
 		return is
 	}
-	w, name := b.Gateways().Get(entry.Topology), b.Config().Name
-	way := w.Connect
-	set := func(port func(string) func(*gateway.Message) bool) {
-		w.Configure(func(c *gateway.Config) { c.Connect = port })
-	}
-	set(func(string) func(*gateway.Message) bool { return nil })
-	w.LinkBroken(name)
+	reach := cutOffFromLeaders(b, entry.Topology)
 	soon, cancel := context.WithCancel(ctx)
 	cancel()
 	unregistered := map[entry.QueueID]bool{stray: true}
@@ -272,8 +258,7 @@ func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
 	if err == nil || !left[stray] || !there() {
 		t.Errorf("Reconcile returned %v, left %v, queue exists: %v; want an error and the queue kept", err, left, there())
 	}
-	set(way)
-	w.LinkRestored(name)
+	reach()
 	if _, err := b.Metadata().Reconcile(ctx, g, unregistered); err != nil || there() {
 		t.Errorf("Reconcile returned %v, queue exists: %v; want the queue removed", err, there())
 	}

@@ -33,6 +33,7 @@ func (b *Broker) Layout() *cluster.Layout                               { return
 func (b *Broker) Cluster() *cluster.Cluster                             { return b.cluster }
 func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return &b.groups }
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
+func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
 func (b *Broker) AMQPConfig() amqpserver.Config { return b.amqpConfig() }
 func (b *Broker) SetReady()                     { b.ready.Store(true) }

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
@@ -79,11 +80,11 @@ type stuckOver struct {
 	stuck *stuckGroup
 }
 
-func (s stuckOver) Submit(sub *raftgroup.Submission) { s.stuck.bytes.Add(int64(len(sub.Ops))) }
+func (s stuckOver) Submit(sub *gateway.Submission) { s.stuck.bytes.Add(int64(len(sub.Ops))) }
 
 // refusingOver refuses every submission, like a group whose log has failed.
 type refusingOver struct{ amqpserver.Group }
 
-func (refusingOver) Submit(sub *raftgroup.Submission) {
-	go sub.Complete(raftgroup.Outcome{Err: raftgroup.ErrStopping})
+func (refusingOver) Submit(sub *gateway.Submission) {
+	go sub.Done(raftgroup.Outcome{Err: raftgroup.ErrStopping})
 }

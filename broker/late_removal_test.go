@@ -100,17 +100,16 @@ func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 
 // cutOffFromLeaders disconnects a broker's gateways from the groups' leaders until reach is called.
 func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func()) {
-	ways := make(map[*gateway.Client]func(string) func(*gateway.Message) bool)
+	servers := make(map[entry.GroupID]*gateway.Server)
 	for _, g := range groups {
-		w := b.Gateways().Get(g)
-		ways[w] = w.Connect
-		w.Configure(func(c *gateway.Config) { c.Connect = func(string) func(*gateway.Message) bool { return nil } })
-		w.LinkBroken(b.Config().Name)
+		servers[g] = b.Servers().Get(g)
+		b.Servers().Delete(g)
+		b.Gateways().Get(g).LinkBroken(b.Config().Name)
 	}
 	return func() {
-		for w, way := range ways {
-			w.Configure(func(c *gateway.Config) { c.Connect = way })
-			w.LinkRestored(b.Config().Name)
+		for g, server := range servers {
+			b.Servers().Put(g, server)
+			b.Gateways().Get(g).LinkRestored(b.Config().Name)
 		}
 	}
 }

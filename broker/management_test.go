@@ -223,7 +223,6 @@ func TestQueuesAreCountedInParts(t *testing.T) {
 func TestACancelledCallIsNotSent(t *testing.T) {
 	t.Parallel()
 	w := gateway.NewClient(gateway.Config{Group: 1, Session: 1, Voters: 3})
-	w.Connect = func(string) func(*gateway.Message) bool { return nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := w.CountNow(ctx, []entry.QueueID{1}); !errors.Is(err, context.Canceled) {

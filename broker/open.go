@@ -145,16 +145,10 @@ func (b *Broker) openGateways(m *topology.Members) {
 			w.SetVoters(voters)
 			return
 		}
-		var w *gateway.Client
-		w = gateway.NewClient(gateway.Config{
-			Group: id, Session: b.session, Voters: voters, Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, Hurry: b.hurryGateways,
-			Connect:     func(name string) func(*gateway.Message) bool { return b.connect(w, name) },
-			WantsBodies: func(leader string) bool { return leader != b.config.Name },
-			HasRoom: func(name string, size int) bool {
-				return name == b.config.Name || b.cluster == nil || b.cluster.Room(name, size)
-			},
-		})
-		b.gateways.Put(id, w)
+		b.gateways.Put(id, gateway.NewClient(gateway.Config{
+			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster,
+			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.hurryGateways,
+		}))
 	}
 	for id := range m.Groups {
 		open(entry.GroupID(id), len(m.Groups[id].Brokers))
@@ -162,26 +156,6 @@ func (b *Broker) openGateways(m *topology.Members) {
 	for i := range m.Brokers {
 		open(cluster.VolatileGroup(m.Brokers[i].Number), 1)
 	}
-}
-
-// connect returns the function that sends a gateway's messages to its group on the named broker, or
-// nil if there is no route.
-func (b *Broker) connect(w *gateway.Client, name string) func(*gateway.Message) bool {
-	if name == b.config.Name {
-		t := b.servers.Get(w.Group)
-		if t == nil {
-			return nil
-		}
-		answer := func(m *gateway.Message) bool {
-			w.Receive(name, m)
-			return true
-		}
-		return func(m *gateway.Message) bool { return t.OnLoopFor(m, func() { t.Receive(name, answer, m) }) }
-	}
-	if b.cluster == nil {
-		return nil
-	}
-	return func(m *gateway.Message) bool { return b.cluster.SendTo(name, gateway.ToLeader, m) }
 }
 
 func (b *Broker) openTopology() error {
@@ -229,7 +203,7 @@ func (b *Broker) openGroup(id entry.GroupID) error {
 func (b *Broker) openMemoryGroup(id entry.GroupID, loop raftgroup.Config) {
 	l, order := b.newGroupLoop(id, loop), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)
-	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Order: order}})
+	b.addGroup(queuegroup.Config{ID: id, Loop: l, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order}})
 }
 
 // newGroupLoop makes the loop of a queue group, and the server of its gateways.
@@ -243,18 +217,10 @@ func (b *Broker) newGroupLoop(id entry.GroupID, config raftgroup.Config) *raftgr
 func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	id := c.ID
 	c.Server = b.servers.Get(id)
-	if b.cluster != nil {
-		c.HasRoom = b.cluster.Room
-		c.CheckpointArriving = func() bool { return b.cluster.Transfers().Receiving(id) }
-		if id < entry.Volatile {
-			c.HasCopy = func(name string) bool { return b.cluster.Votes(id, name) }
-			c.LeaderLast = func() uint64 { return b.cluster.LeaderPosition(id).Index }
-		}
+	if c.Node != nil {
+		c.Cluster = b.cluster
 	}
-	c.View, c.DeadLetters, c.Clock, c.Counters = b.metadata.View, b.deadLetters, b.config.Clock, b.counters
-	c.TopologyReady = b.deadLetters.IsTopologyReady
-	c.OnLead, c.OnOrphaned = b.metadata.TakeLead, b.metadata.LastConsumerGone
-	c.OnExpired, c.OnDeleted = b.metadata.Expired, b.metadata.Deleted
+	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata, b.deadLetters, b.config.Clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
 	g := queuegroup.New(c)
 	b.groups.Put(id, g)

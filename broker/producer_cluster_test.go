@@ -7,7 +7,6 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
@@ -61,15 +60,16 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 
 	still := c.Brokers[mirrors[0]].Gateways().Get(bt.FirstGroup)
 	var late []*amqp091.DeferredConfirmation
-	still.Configure(func(*gateway.Config) { // The gateway is locked during this call.
-		for n := int64(2); n <= 5; n++ {
-			d, err := slow.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, slow.Message(n))
-			bt.Must(t, err)
-			late = append(late, d)
-		}
-		other.PublishSequences("q", 2, 3, 4, 5, 6)
-		other.ExpectSequences("q", 1, 2, 3, 4, 5, 6)
-	})
+	_, term := still.Known()
+	still.SetLeader(mirrors[1], term) // That broker does not lead, so the gateway keeps the publishes.
+	for n := int64(2); n <= 5; n++ {
+		d, err := slow.PublishWithDeferredConfirmWithContext(t.Context(), "", "q", false, false, slow.Message(n))
+		bt.Must(t, err)
+		late = append(late, d)
+	}
+	other.PublishSequences("q", 2, 3, 4, 5, 6)
+	other.ExpectSequences("q", 1, 2, 3, 4, 5, 6)
+	still.SetLeader(leader, term)
 	for _, d := range late {
 		if acked, err := d.WaitContext(t.Context()); err != nil || !acked {
 			t.Errorf("a late duplicate: acked %v, error %v; want an ack", acked, err)

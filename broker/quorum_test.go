@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -61,7 +61,7 @@ type quorumRecorder struct {
 	quorums *[]replicate.Quorum
 }
 
-func (r quorumRecorder) Submit(s *raftgroup.Submission) {
+func (r quorumRecorder) Submit(s *gateway.Submission) {
 	r.mu.Lock()
 	*r.quorums = append(*r.quorums, s.Quorum)
 	r.mu.Unlock()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
@@ -282,7 +281,6 @@ func (p *simProcess) elects(id entry.GroupID, keep *raftgroup.Checkpointer) {
 	if n := p.s.plan.checkpoint; n > 0 {
 		keep.SetMinBytes(n)
 	}
-	p.broker.servers.Get(id).JoinCluster(gateway.Peers{Heard: p.backbone.Heard})
 }
 
 // handle runs do on this process now, or once it is no longer paused.

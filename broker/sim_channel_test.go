@@ -297,8 +297,8 @@ func (ch *simChannel) process(d simDelivery) {
 		s.tell("%s settles %d/%d back %v", ch, d.Queue, d.Message, back)
 		s.model.release(ch, d)
 		ch.settling++
-		d.gateway(ch).Submit(&raftgroup.Submission{
-			Ops: ops, Settlements: []raftgroup.Settlement{{Channel: ch.id, Queue: d.Queue, Ranges: one, Requeued: back}}, NoTimeout: true, MayLinger: !back,
+		d.gateway(ch).Submit(&gateway.Submission{
+			Ops: ops, Settlements: []gateway.Settlement{{Channel: ch.id, Queue: d.Queue, Ranges: one, Requeued: back}}, NoTimeout: true, MayLinger: !back,
 			Done: func(raftgroup.Outcome) { ch.settling-- },
 		})
 	})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -192,7 +193,7 @@ func (n *simConnection) submitTo(group entry.GroupID, publishes []simNumbered) {
 		ops = queueargs.AppendPublish(w.AppendProducerSequence(ops, "/", n.of.user()), m.queues, nil, nil, n.p.s.properties(), len(body))
 		ops = append(ops, body...)
 	}
-	n.p.broker.gateways.Get(group).Submit(&raftgroup.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) { n.told(publishes, quorum, o) }})
+	n.p.broker.gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) { n.told(publishes, quorum, o) }})
 }
 
 // told handles the confirm or nack of publishes. A confirmed publish must be enqueued exactly once,

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -93,7 +94,7 @@ func (c *simPublisher) publish() {
 	c.outstanding++
 	s.counts.published += len(messages)
 	ended := false
-	c.p.broker.gateways.Get(group).Submit(&raftgroup.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) {
+	c.p.broker.gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Quorum: quorum, Done: func(o raftgroup.Outcome) {
 		if ended {
 			s.fatalf("%s got two answers for %v, want one", c.name, messages)
 		}

@@ -64,11 +64,11 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 var values = []string{
 	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
-	"gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.Peers", "gateway.QueueCounts",
-	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result",
+	"gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
+	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
 	"management.Components", "management.Resources", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",
-	"raftgroup.CheckpointInfo", "raftgroup.Outcome", "raftgroup.Raft", "raftgroup.Settlement",
+	"raftgroup.CheckpointInfo", "raftgroup.Outcome", "raftgroup.Raft",
 	"raftgroup.Storage", "raftgroup.Submission",
 }
 

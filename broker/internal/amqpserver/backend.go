@@ -5,7 +5,6 @@ import (
 	"net"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -63,7 +62,7 @@ type Metadata interface {
 type Group interface {
 	// Submit hands over ops. The messages in Submission.Settlements stop counting toward the prefetch
 	// at once, before the ops are committed.
-	Submit(*raftgroup.Submission)
+	Submit(*gateway.Submission)
 	// Attach adds a consumer. done is called before its first delivery.
 	Attach(c queue.Consumer, to *gateway.Receiver, done func(error))
 	// Detach removes a consumer. No delivery comes after done.

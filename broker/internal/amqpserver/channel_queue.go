@@ -3,8 +3,8 @@ package amqpserver
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -106,20 +106,20 @@ func (s *channelQueue) empty() bool {
 
 // appendOps appends the ops and the settlements for the settled messages. Rejected messages need no
 // op: they go to the dead-letter worker.
-func (s *channelQueue) appendOps(ops []byte, settlements []raftgroup.Settlement) ([]byte, []raftgroup.Settlement) {
+func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) ([]byte, []gateway.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
-		settlements = append(settlements, raftgroup.Settlement{Channel: id, Queue: q, Ranges: s.acked})
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
 		s.buffer.conn.tally.of(s.channel).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)
-		settlements = append(settlements, raftgroup.Settlement{Channel: id, Queue: q, Ranges: s.refused, Unacked: true})
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.refused, Unacked: true})
 	}
 	if len(s.requeued) > 0 {
 		ops = queue.AppendReturn(ops, q, s.requeued)
-		settlements = append(settlements, raftgroup.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
 	}
 	if s.rejected {
 		s.channel.rejections.handOver()

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -15,7 +15,7 @@ import (
 // silentGroup takes submissions and never answers them, like a group without a majority.
 type silentGroup struct{ Group }
 
-func (silentGroup) Submit(*raftgroup.Submission) {}
+func (silentGroup) Submit(*gateway.Submission) {}
 
 func (silentGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
 

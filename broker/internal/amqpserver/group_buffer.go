@@ -116,7 +116,7 @@ func (c *connection) flush() {
 
 // flush submits the buffer's ops. It waits while too much is in flight.
 func (b *groupBuffer) flush() {
-	var settlements []raftgroup.Settlement
+	var settlements []gateway.Settlement
 	mayLinger := b.published == 0 // No client waits for acks, but a requeued message must be redelivered promptly.
 	for _, s := range b.settled {
 		s.listed = false
@@ -133,7 +133,7 @@ func (b *groupBuffer) flush() {
 	}
 	ops, confirms, quorum := b.ops, b.confirms, b.quorum
 	b.ops, b.published, b.confirms, b.quorum = nil, 0, nil, replicate.QuorumMajority
-	b.submit(&submission{confirms: confirms, Submission: raftgroup.Submission{
+	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || len(confirms) == 0, WantsConfirm: len(confirms) > 0,
 		MayLinger: mayLinger, MayWait: b.conn.outbox.goOn(confirms),

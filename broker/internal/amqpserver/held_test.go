@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -22,11 +23,11 @@ type confirmingGroup struct {
 	ops [][]byte
 }
 
-func (g *confirmingGroup) Submit(s *raftgroup.Submission) {
+func (g *confirmingGroup) Submit(s *gateway.Submission) {
 	g.mu.Lock()
 	g.ops = append(g.ops, slices.Clone(s.Ops))
 	g.mu.Unlock()
-	s.Complete(raftgroup.Outcome{})
+	s.Done(raftgroup.Outcome{})
 }
 
 func (*confirmingGroup) CloseChannel(_ queue.ChannelID, done func()) { done() }
@@ -272,14 +273,14 @@ func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
 // slowGroup passes its submissions to the test.
 type slowGroup struct {
 	confirmingGroup
-	submitted chan *raftgroup.Submission
+	submitted chan *gateway.Submission
 }
 
-func (g *slowGroup) Submit(s *raftgroup.Submission) { g.submitted <- s }
+func (g *slowGroup) Submit(s *gateway.Submission) { g.submitted <- s }
 
 func TestHugeMessagesKeepTheirRoomUntilTheyAreCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &slowGroup{submitted: make(chan *raftgroup.Submission, 3)}
+		g := &slowGroup{submitted: make(chan *gateway.Submission, 3)}
 		s := newTestServer(withQueue(t, "q"), g)
 		s.held.contents.maxBytes = hugeContent
 		publish := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "q"})
@@ -295,7 +296,7 @@ func TestHugeMessagesKeepTheirRoomUntilTheyAreCommitted(t *testing.T) {
 			if n := len(g.submitted); n != 1 {
 				t.Errorf("%d messages wait for their commit, want 1", n)
 			}
-			(<-g.submitted).Complete(raftgroup.Outcome{})
+			(<-g.submitted).Done(raftgroup.Outcome{})
 			synctest.Wait()
 		}
 		expectNothingHeld(t, s, clients...)

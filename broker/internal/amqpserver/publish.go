@@ -3,6 +3,7 @@ package amqpserver
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -328,7 +329,7 @@ func (ch *channel) enqueueAssembled() {
 	}
 	b.flush()
 	// A publish without a confirm must not time out: its client would never learn of the loss.
-	s := &submission{Submission: raftgroup.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0}}
+	s := &submission{Submission: gateway.Submission{Ops: ops, NoTimeout: tag == 0, WantsConfirm: tag != 0}}
 	if tag != 0 {
 		s.Quorum, s.confirms = quorum, []confirmRange{{to: &ch.confirms, first: tag, last: tag}}
 	}

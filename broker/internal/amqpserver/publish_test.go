@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
@@ -12,7 +13,7 @@ import (
 // small ones around it waited for a leader.
 func TestOnlyPublishesWithConfirmsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &slowGroup{submitted: make(chan *raftgroup.Submission, 1)}
+		g := &slowGroup{submitted: make(chan *gateway.Submission, 1)}
 		s := newTestServer(withQueue(t, "q"), g)
 		c := pipeClient(t, s, 0)
 		for _, confirms := range []bool{false, true} {
@@ -25,7 +26,7 @@ func TestOnlyPublishesWithConfirmsTimeOut(t *testing.T) {
 				if got.NoTimeout == confirms {
 					t.Errorf("%d bytes, confirms %t: NoTimeout is %t, want %t", size, confirms, got.NoTimeout, !confirms)
 				}
-				got.Complete(raftgroup.Outcome{})
+				got.Done(raftgroup.Outcome{})
 			}
 		}
 		expectNothingHeld(t, s, c)

@@ -1,6 +1,7 @@
 package amqpserver
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/slots"
@@ -8,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// submission is a raftgroup.Submission in flight, with the publishes that it confirms.
+// submission is a gateway.Submission in flight, with the publishes that it confirms.
 type submission struct {
-	raftgroup.Submission
+	gateway.Submission
 	buffer   *groupBuffer
 	size     int
 	confirms []confirmRange
@@ -37,7 +38,7 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 // come last, so that they never apply without the publishes.
 func (p *txPart) submit(result func(error)) {
 	for i, ops := range append(p.full, p.ops) {
-		s := &submission{result: result, Submission: raftgroup.Submission{
+		s := &submission{result: result, Submission: gateway.Submission{
 			Ops: ops, Quorum: p.quorum, NoTimeout: len(p.settlements) > 0, WantsConfirm: true,
 		}}
 		if i == len(p.full) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -41,7 +40,7 @@ type txPart struct {
 	// quorum is the strongest that a publish of the part asks for, and at least the
 	// majority if there are settlements.
 	quorum      replicate.Quorum
-	settlements []raftgroup.Settlement
+	settlements []gateway.Settlement
 }
 
 // txSettlement is a delivery that was acked, nacked or rejected.

@@ -4,20 +4,19 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/mirrormq/mirrormq/internal/amqp"
-
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
 // recordingGroup keeps the submissions that it takes.
 type recordingGroup struct {
 	Group
-	taken []*raftgroup.Submission
+	taken []*gateway.Submission
 }
 
-func (g *recordingGroup) Submit(s *raftgroup.Submission) { g.taken = append(g.taken, s) }
+func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.taken, s) }
 
 // Every transaction asks for a confirm. A transaction with acks is retried until a leader accepts
 // it, or the acked messages would be delivered again.
@@ -26,7 +25,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	c := &connection{server: newTestServer(nil, g)}
 	c.outbox.init()
 	b := c.groupBuffer(1)
-	acks := []raftgroup.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
+	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
 		p.submit(func(error) {})

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
@@ -47,7 +48,7 @@ func (t targets) add(s *Store, of entry.QueueID, q *topology.Queue) {
 type enqueuer struct {
 	*restoration
 	context     context.Context
-	pending     map[entry.GroupID]*raftgroup.Submission
+	pending     map[entry.GroupID]*gateway.Submission
 	slots       chan struct{} // semaphore: one element per submission in flight
 	relocations uint64        // value of Metadata.Moves when targets was last updated
 
@@ -57,7 +58,7 @@ type enqueuer struct {
 
 // enqueue enqueues all remaining messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
-	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*raftgroup.Submission), slots: make(chan struct{}, maxSubmissions)}
+	e := &enqueuer{restoration: j, context: ctx, pending: make(map[entry.GroupID]*gateway.Submission), slots: make(chan struct{}, maxSubmissions)}
 	var m backup.Message
 	for {
 		err := r.Next(&m)
@@ -145,7 +146,7 @@ func (e *enqueuer) add(m *backup.Message) error {
 		e.done.Bytes += uint64(len(queues) * len(m.Content))
 		s := e.pending[to.group]
 		if s == nil {
-			s = &raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: quorum, NoTimeout: true}
+			s = &gateway.Submission{Ops: raftgroup.TakeOps(), Quorum: quorum, NoTimeout: true}
 			e.pending[to.group] = s
 		}
 		s.Quorum = e.stronger(s.Quorum, quorum)

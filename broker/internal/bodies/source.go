@@ -39,6 +39,7 @@ type Config struct {
 
 // Peers are the other brokers.
 type Peers interface {
+	gateway.Remote
 	// ReachableCopies returns the reachable brokers that have a copy of a group.
 	ReachableCopies(entry.GroupID) []string
 	// HasWhole reports whether this broker's copy of a group is complete.
@@ -48,10 +49,6 @@ type Peers interface {
 	Stays(entry.GroupID) bool
 	// Trusted reports whether a broker is reachable and takes part in the cluster.
 	Trusted(name string) bool
-	// SendTo returns false when the message is lost.
-	SendTo(to string, direction byte, m *gateway.Message) bool
-	// Room reports whether size bytes can be sent now without delaying other traffic.
-	Room(to string, size int) bool
 }
 
 func New(config Config) *Source {

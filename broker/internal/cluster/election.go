@@ -72,10 +72,7 @@ func (c *Cluster) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	}
 	e.wakeIn = c.NewTimer(l.Wake)
 	l.SetElections(e)
-	c.Servers.Get(g).JoinCluster(gateway.Peers{
-		Transfer: func(to string) error { return c.TransferLeader(g, to) }, Heard: c.heard, Unmet: c.peers.unmet, TellCommits: e.tellCommits,
-		HasMember: func(id uint64) bool { return e.node.Members().Has(id) || !e.node.MembersDurable() }, Needed: e.needed,
-	})
+	c.Servers.Get(g).JoinCluster(e)
 	c.elections.Put(g, e)
 	return nil
 }
@@ -276,11 +273,23 @@ func (c *Cluster) TransferLeader(g entry.GroupID, to string) error {
 	return e.elector.TransferTo(e.loop.Now(), to)
 }
 
-// tellCommits sends the commit index to a broker's copy immediately. Called on the group's loop.
-func (e *election) tellCommits(to string) {
+// TellCommits sends the commit index to a broker's copy immediately. Called on the group's loop.
+func (e *election) TellCommits(to string) {
 	layout := e.cluster.Layout
 	if to == layout.self {
 		return
 	}
 	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
 }
+
+// NeverReached, Heard, Transfer and HasMember implement gateway.Peers.
+func (e *election) NeverReached() []string      { return e.cluster.peers.unmet() }
+func (e *election) Heard(name string) time.Time { return e.cluster.heard(name) }
+func (e *election) Transfer(to string) error    { return e.cluster.TransferLeader(e.group, to) }
+
+func (e *election) HasMember(id uint64) bool {
+	return e.node.Members().Has(id) || !e.node.MembersDurable()
+}
+
+// ReceivesCheckpoint reports whether a group's leader is sending a checkpoint to this broker.
+func (c *Cluster) ReceivesCheckpoint(g entry.GroupID) bool { return c.transfers.Receiving(g) }

@@ -6,9 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// needed returns the raft ids of the members that a group led here can't do without. The group doesn't count on
+// Needed returns the raft ids of the members that a group led here can't do without. The group doesn't count on
 // brokers that drain: an operator may stop them at any moment. Called on its loop.
-func (e *election) needed() []uint64 {
+func (e *election) Needed() []uint64 {
 	last, layout := e.node.Status().Last.Index, e.cluster.Layout
 	upToDate := []uint64{layout.id}
 	for _, m := range e.node.Mirrors(nil) {

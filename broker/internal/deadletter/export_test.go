@@ -1,6 +1,9 @@
 package deadletter
 
-import "github.com/mirrormq/mirrormq/internal/entry"
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
 
 // AwaitBlocked waits until a backlog waits for room in a group's window.
 func (w *Worker) AwaitBlocked(g entry.GroupID) {
@@ -19,3 +22,9 @@ func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
 		w.changed.Wait()
 	}
 }
+
+// Link is a gateway.Remote that always has room, and passes each message to the function.
+type Link func(*gateway.Message) bool
+
+func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
+func (Link) Room(string, int) bool                              { return true }

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -37,7 +38,7 @@ func newWorkerTest(t *testing.T, groups int, change func(*workerTest, *deadlette
 	u := &workerTest{t: t, groups: make(map[entry.GroupID]*queuegroup.Group), gateways: make(map[entry.GroupID]*gateway.Client)}
 	u.topology.state = topology.New()
 	config := deadletter.Config{
-		View: u.view, Refresh: func(context.Context) error { return nil }, Bodies: groupBodies{u},
+		View: u.View, Refresh: func(context.Context) error { return nil }, Bodies: groupBodies{u},
 		Gateway: func(id entry.GroupID) *gateway.Client { return u.gateways[id] }, Logger: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
@@ -68,20 +69,14 @@ func (u *workerTest) open(id entry.GroupID) {
 	l, order := raftgroup.New(raftgroup.Config{Logger: logger, OnFailure: func(err error) { u.t.Error(err) }}), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)
 	server := gateway.NewServer(l, id, func() []string { return []string{self} })
-	w := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1})
-	w.Connect = func(string) func(*gateway.Message) bool {
-		answer := func(m *gateway.Message) bool {
-			w.Receive(self, m)
-			return true
-		}
-		return func(m *gateway.Message) bool { return l.Call(func() { server.Receive(self, answer, m) }) }
-	}
+	servers := &base.Table[entry.GroupID, *gateway.Server]{}
+	servers.Put(id, server)
+	w := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: self, Local: servers})
 	u.gateways[id] = w
 	u.groups[id] = queuegroup.New(queuegroup.Config{
-		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Order: order},
-		View: u.view, DeadLetters: u.worker, Counters: &queuegroup.Counters{},
+		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: queuegroup.MemoryBodies{Log: order},
+		Metadata: u, DeadLetters: u.worker, Counters: &queuegroup.Counters{},
 		AnnounceLead: func(term uint64) { w.SetLeader(self, term) },
-		OnOrphaned:   func(_ entry.QueueID, then func()) { then() },
 	})
 	go l.Run()
 	if err := w.AwaitLeader(u.t.Context()); err != nil {
@@ -89,7 +84,7 @@ func (u *workerTest) open(id entry.GroupID) {
 	}
 }
 
-func (u *workerTest) view(f func(*topology.State)) {
+func (u *workerTest) View(f func(*topology.State)) {
 	u.topology.RLock()
 	defer u.topology.RUnlock()
 	f(u.topology.state)
@@ -109,7 +104,7 @@ func (groupBodies) Rest() {}
 func (u *workerTest) declare(g entry.GroupID, name string, arguments amqp.Table) entry.QueueID {
 	u.t.Helper()
 	q := &topology.Queue{Vhost: "/", Name: name, Durable: true, Type: "quorum", Arguments: arguments, Group: g}
-	u.view(func(s *topology.State) { q.ID = entry.QueueID(s.Applied() + 1) })
+	u.View(func(s *topology.State) { q.ID = entry.QueueID(s.Applied() + 1) })
 	if _, err := u.gateways[g].SubmitAndWait(u.t.Context(), queue.AppendCreate(raftgroup.TakeOps(), q.ID, queueargs.Settings(q))); err != nil {
 		u.t.Fatal(err)
 	}
@@ -160,3 +155,8 @@ func (u *workerTest) expect(g entry.GroupID, id entry.QueueID, ready, unacked ui
 		u.t.Errorf("%d ready, %d unacked, want %d, %d; %v", c.Ready, c.Unacked, ready, unacked, err)
 	}
 }
+
+func (*workerTest) TakeLead(*queuegroup.Group)                    {}
+func (*workerTest) LastConsumerGone(_ entry.QueueID, then func()) { then() }
+func (*workerTest) Expired(entry.QueueID)                         {}
+func (*workerTest) Deleted(entry.QueueID)                         {}

@@ -201,7 +201,7 @@ func (w *Worker) submit(d *deadLetters) {
 func (w *Worker) send(to *gateway.Client, ops []byte, done func(raftgroup.Outcome)) {
 	size := len(ops)
 	w.submitted(to.Group, size)
-	to.Submit(&raftgroup.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) {
+	to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) {
 		w.completed(to.Group, size)
 		done(o)
 	}})

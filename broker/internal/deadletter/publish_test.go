@@ -29,7 +29,7 @@ func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 	for id := entry.GroupID(1); id <= 2; id++ {
 		w := gateway.NewClient(gateway.Config{Group: id, Session: 7, Voters: 3})
 		w.Timeout, w.Now = time.Minute, func() time.Time { return now }
-		w.Connect = func(string) func(*gateway.Message) bool { return func(*gateway.Message) bool { return true } }
+		w.Remote = Link(func(*gateway.Message) bool { return true })
 		gateways[id] = w
 	}
 	source, target := gateways[1], gateways[2]

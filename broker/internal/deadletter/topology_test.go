@@ -37,7 +37,7 @@ func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 					if s := behind.Load(); s != nil {
 						f(s)
 					} else {
-						u.view(f)
+						u.View(f)
 					}
 				}
 				c.Refresh = func(context.Context) error {
@@ -54,7 +54,7 @@ func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 				q = u.declare(1, "q", deadTo("dead"))
 			}
 			var old bytes.Buffer
-			u.view(func(s *topology.State) {
+			u.View(func(s *topology.State) {
 				if err := s.Checkpoint(&old); err != nil {
 					t.Fatal(err)
 				}
@@ -162,14 +162,12 @@ func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 
 	// Once there is a leader, the dead letters arrive in order, each once.
 	sent := make(chan byte, len(waiting))
-	leaderless.Connect = func(string) func(*gateway.Message) bool {
-		return func(m *gateway.Message) bool {
-			if m.Kind == gateway.MsgSubmit {
-				sent <- m.Ops[len(m.Ops)-1]
-			}
-			return true
+	leaderless.Remote = deadletter.Link(func(m *gateway.Message) bool {
+		if m.Kind == gateway.MsgSubmit {
+			sent <- m.Ops[len(m.Ops)-1]
 		}
-	}
+		return true
+	})
 	leaderless.SetLeader("b2", 3)
 	leaderless.Receive("b2", &gateway.Message{Kind: gateway.MsgHello, Group: 2, Term: 3, Seq: 1})
 	for i, done := range waiting {

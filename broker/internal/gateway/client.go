@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/idset"
 	"github.com/mirrormq/mirrormq/internal/pause"
@@ -24,26 +25,31 @@ type Config struct {
 	Session entry.SessionID
 	// Voters is the number of copies of the group. It determines which quorums are weak.
 	Voters int
-	// Connect returns a function that sends to a broker's Server, or nil if the broker is
-	// unreachable. That function must not block, and returns false if the message is lost.
-	Connect func(broker string) func(*Message) bool
-	// HasRoom reports whether the link to a broker can take size bytes now. If not, Writable is
-	// called when there may be room. A nil HasRoom means there is always room.
-	HasRoom func(broker string, size int) bool
-	// WantsBodies reports whether a leader should send bodies with deliveries even if this broker has
-	// a copy of the group. That applies to every leader except this broker. Nil means never.
-	WantsBodies func(leader string) bool
+	// Self is this broker's name. While this broker leads, the Client uses the group's Server in Local.
+	// It reaches any other leader through Remote.
+	Self   string
+	Local  *base.Table[entry.GroupID, *Server]
+	Remote Remote
 	// Timeout is how long a publish waits while the leader sends no result; 0 for no limit.
 	Timeout time.Duration
 	// Now is time.Now by default.
 	Now func() time.Time
 	// Pause notices when this broker was paused; nil for a single broker.
 	Pause *pause.Detector
-	// Hurry requests an early Tick after the last one reported that the Client was idle. It must not
+	// RequestTick requests an early Tick after the last one reported that the Client was idle. It must not
 	// block. It may be nil if Tick is called often anyway.
-	Hurry func()
+	RequestTick func()
 	// OnOwnership is called after a pause, once OwnershipOf has the leader's answer.
 	OnOwnership func()
+}
+
+// Remote carries messages to other brokers. Its methods must not block.
+type Remote interface {
+	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
+	SendTo(broker string, direction byte, m *Message) bool
+	// Room reports whether the link to a broker can take size bytes now. If not, Client.Writable is
+	// called when there may be room.
+	Room(broker string, size int) bool
 }
 
 // Client connects this broker's connections to one group, whichever broker leads it. All methods
@@ -70,7 +76,7 @@ type Client struct {
 
 		lastSeq uint64
 		// unconfirmed holds the submissions from firstSeq on. Completed ones are nil.
-		unconfirmed []*submission
+		unconfirmed []*Submission
 		firstSeq    uint64
 		progress    time.Time // when the last result arrived
 
@@ -130,6 +136,9 @@ func NewClient(config Config) *Client {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+	if c.RequestTick == nil {
+		c.RequestTick = func() {}
+	}
 	c.mu.firstSeq = 1
 	c.mu.channels = make(map[queue.ChannelID]*channel)
 	c.accepted.L = &c.mu
@@ -141,14 +150,6 @@ func (c *Client) SetVoters(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.Voters = n
-}
-
-// Configure changes the configuration of a Client that is in use. The Client is locked
-// meanwhile. For tests.
-func (c *Client) Configure(change func(*Config)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	change(&c.Config)
 }
 
 // Stop fails all pending and future submissions and calls.

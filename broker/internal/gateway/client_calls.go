@@ -62,11 +62,11 @@ func (c *Client) callLocked(m Message, answer func(*Message)) uint64 {
 	return m.Call
 }
 
-// takeEnds removes and returns the pending MsgDetach and MsgClose calls if the leader is
+// takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is
 // unreachable. They needn't be sent, because the Client resumes without those consumers and
 // channels. The same leader then drops them, and a new leader never learns of them.
 // REQUIRES: mu held.
-func (c *Client) takeEnds() (ends []*call) {
+func (c *Client) takeDetachAndCloseCalls() (ends []*call) {
 	if c.mu.state != disconnected {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (c *Client) callAndWait(ctx context.Context, m Message) (*Message, error) {
 // the ops are withdrawn and not sent to any later leader. The current leader may still apply them.
 func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outcome, error) {
 	answered := make(chan raftgroup.Outcome, 1)
-	s := &raftgroup.Submission{Ops: ops, Done: func(o raftgroup.Outcome) { answered <- o.Clone() }}
+	s := &Submission{Ops: ops, Done: func(o raftgroup.Outcome) { answered <- o.Clone() }}
 	c.Submit(s)
 	select {
 	case o := <-answered:
@@ -120,7 +120,7 @@ func (c *Client) SubmitAndWait(ctx context.Context, ops []byte) (raftgroup.Outco
 // AwaitAll waits until all earlier submissions are applied and stored on every copy of the group.
 func (c *Client) AwaitAll(ctx context.Context) error {
 	answered := make(chan error, 1)
-	s := &raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true, Done: func(o raftgroup.Outcome) { answered <- o.Err }}
+	s := &Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumAll, NoTimeout: true, Done: func(o raftgroup.Outcome) { answered <- o.Err }}
 	c.Submit(s)
 	select {
 	case err := <-answered:

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -39,7 +38,7 @@ func (c *Client) delivered(d *queue.Delivery, got bool) {
 
 // settled removes settled messages from unacked. It runs before the submission is sent.
 // REQUIRES: mu held.
-func (c *Client) settled(n raftgroup.Settlement) {
+func (c *Client) settled(n Settlement) {
 	if ch := c.mu.channels[n.Channel]; ch != nil {
 		for _, r := range n.Ranges {
 			ch.remove(n.Queue, r)

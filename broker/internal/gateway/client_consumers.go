@@ -118,10 +118,10 @@ func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 }
 
 // settlement returns a submission that settles messages delivered with no-ack.
-func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *raftgroup.Submission {
-	return &raftgroup.Submission{
+func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
+	return &Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true,
-		Settlements: []raftgroup.Settlement{{Channel: id, Queue: q, Ranges: ranges, Unacked: true}},
+		Settlements: []Settlement{{Channel: id, Queue: q, Ranges: ranges, Unacked: true}},
 	}
 }
 
@@ -240,13 +240,13 @@ func (c *Client) requeueUnacked(id queue.ChannelID) {
 	}
 	ch.closed = true
 	rejected := c.rejected(id)
-	s := &raftgroup.Submission{Ops: raftgroup.TakeOps(), NoTimeout: true, Done: func(raftgroup.Outcome) {}}
+	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
 	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
 		requeued := ch.unacked[q].Clone()
 		requeued.RemoveAll(rejected[q])
 		if ranges := requeued.Ranges(); len(ranges) > 0 {
 			s.Ops = queue.AppendReturn(s.Ops, q, ranges)
-			s.Settlements = append(s.Settlements, raftgroup.Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
+			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
 		}
 	}
 	if len(s.Settlements) > 0 {

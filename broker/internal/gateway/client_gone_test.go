@@ -13,8 +13,8 @@ import (
 // Regression test: requests to a group whose only copy was lost blocked until its broker came back.
 func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 	u := newClientUnderTest(t, 1)
-	there := u.Connect
-	away := func(string) func(*Message) bool { return func(*Message) bool { return false } }
+	there := u.Remote
+	away := link(func(*Message) bool { return false })
 	u.ledBy("b2", 1)
 	to := &Receiver{Cancelled: func(id queue.ConsumerID) { u.told = append(u.told, "cancelled") }}
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, to, func(error) {})
@@ -23,7 +23,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 	if u.IsGone() {
 		t.Error("IsGone is true for a group that has a leader")
 	}
-	u.Connect = away
+	u.Remote = away
 	u.LinkBroken("b2")
 
 	ask := func(round string) {
@@ -70,7 +70,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 		}
 	}
 
-	u.Connect = there
+	u.Remote = there
 	u.LinkRestored("b2")
 	u.hand("again", replicate.QuorumMajority)
 	if u.IsGone() || len(u.sent) != 1 {

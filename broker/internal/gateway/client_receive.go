@@ -1,11 +1,6 @@
 package gateway
 
-import (
-	"cmp"
-
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/entry"
-)
+import "github.com/mirrormq/mirrormq/internal/entry"
 
 // Receive handles a message from a broker. It ignores all but the current term's leader.
 func (c *Client) Receive(from string, m *Message) {
@@ -80,30 +75,8 @@ func (c *Client) Receive(from string, m *Message) {
 
 func (c *Client) takeResults(term uint64, results []Result) {
 	for _, r := range results {
-		if r.weak() {
-			c.weaklyConfirmed(term, r.Seq)
-		} else {
-			c.completed(term, r.Seq, c.outcome(r))
-		}
+		c.completed(term, r.Seq, r.outcome(c.Group))
 	}
-}
-
-// outcome decodes a result.
-func (c *Client) outcome(r Result) (o raftgroup.Outcome) {
-	o.Index = r.Index
-	var err error
-	switch {
-	case r.failed == raftgroup.ErrPublishTimeout.Error():
-		o.Err = raftgroup.ErrPublishTimeout
-	case r.failed != "":
-		o.Err = RemoteError(r.failed)
-	case c.Group == entry.Topology:
-		o.Topology, err = parseTopologyResults(r.ops)
-	default:
-		o.Ops, err = parseResults(r.ops)
-	}
-	o.Err = cmp.Or(o.Err, err)
-	return o
 }
 
 // answered removes and returns the call that m answers, or nil if it was withdrawn. REQUIRES: mu

@@ -55,8 +55,8 @@ func (c *Client) LinkRestored(broker string) {
 // Tick must be called regularly. It resumes if the leader has not answered MsgHello in time, or if
 // this process was paused. It fails overdue publishes with ErrPublishTimeout, and completes
 // requests to a group that was given up. It reports whether the Client is idle. An idle Client
-// needs only one Tick per second, until it calls Config.Hurry.
-func (c *Client) Tick() (calm bool) {
+// needs only one Tick per second, until it calls Config.RequestTick.
+func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
 	// A pause does not interrupt a resume. A starved broker pauses more often than a leader can
@@ -70,8 +70,8 @@ func (c *Client) Tick() (calm bool) {
 		}
 		c.resume()
 	}
-	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeEnds()
-	calm = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !stale
+	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeDetachAndCloseCalls()
+	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !stale
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(&Message{})
@@ -80,21 +80,34 @@ func (c *Client) Tick() (calm bool) {
 		c.endGone()
 	}
 	for _, s := range timedOut {
-		s.Complete(raftgroup.Outcome{Err: raftgroup.ErrPublishTimeout})
+		s.complete(raftgroup.Outcome{Err: raftgroup.ErrPublishTimeout})
 	}
-	return calm
+	return idle
 }
 
 // disconnect marks the Client as disconnected, so that Tick resumes. REQUIRES: mu held.
 func (c *Client) disconnect() {
 	c.mu.state = disconnected
-	c.hurry()
+	c.RequestTick()
 }
 
-// hurry requests an early Tick. REQUIRES: mu held.
-func (c *Client) hurry() {
-	if c.Hurry != nil {
-		c.Hurry()
+// connect returns the function that sends to a leader, or nil if this broker is named as the leader
+// but has no copy of the group. The function returns false if the message is lost.
+func (c *Client) connect(leader string) func(*Message) bool {
+	if leader != c.Self {
+		return func(m *Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
+	}
+	srv := c.Local.Get(c.Group)
+	if srv == nil {
+		return nil
+	}
+	answer := func(m *Message) bool {
+		c.Receive(leader, m)
+		return true
+	}
+	return func(m *Message) bool {
+		m.local = c
+		return srv.OnLoopFor(m, func() { srv.Receive(leader, answer, m) })
 	}
 }
 
@@ -103,21 +116,21 @@ func (c *Client) hurry() {
 // REQUIRES: mu held throughout, so that nothing is sent in between.
 func (c *Client) resume() {
 	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
-	if c.mu.send = c.Connect(c.mu.leader); c.mu.send == nil {
+	if c.mu.send = c.connect(c.mu.leader); c.mu.send == nil {
 		c.disconnect()
 		return
 	}
 	c.mu.state, c.mu.resumed = greeting, false
-	c.hurry()
+	c.RequestTick()
 	c.mu.greetings++
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
-	c.toLeader(&Message{Kind: MsgHello, Session: c.Session, Seq: c.mu.greetings, N: flagBits(c.WantsBodies != nil && c.WantsBodies(c.mu.leader))})
+	c.toLeader(&Message{Kind: MsgHello, Session: c.Session, Seq: c.mu.greetings, N: 1})
 	c.mu.gone = c.mu.gone && c.mu.state == disconnected
 	c.sendConsumers()
 	for _, s := range c.mu.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			c.sendSubmission(s.Submission)
+			c.sendSubmission(s)
 		}
 	}
 	c.toLeader(&Message{Kind: MsgResumed, Seq: c.mu.greetings, N: flagBits(!c.mu.ownerships.known(c.mu.epoch))})

@@ -5,24 +5,62 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// submission is a pending submission: its result is not known yet.
-type submission struct {
-	*raftgroup.Submission
-	since time.Time
+// Submission is a list of ops that are applied as a unit, once. The Client owns it from Submit on,
+// and sends it to each new leader until it has a result.
+type Submission struct {
+	// Ops are encoded with queue.Append… into a buffer from raftgroup.TakeOps. The Client puts the
+	// buffer back into the pool.
+	Ops []byte
+	// Settlements lists the messages that Ops settle or requeue.
+	Settlements []Settlement
+	// Quorum is how many copies a confirm needs.
+	Quorum replicate.Quorum
+	// Done, if set, is called once: when the quorum holds, or when the ops are refused. It runs on a
+	// goroutine of the broker and must not block.
+	Done func(raftgroup.Outcome)
+	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
+	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
+	// must be nacked at the timeout, even with NoTimeout.
+	NoTimeout, WantsConfirm bool
+	// MayLinger and MayWait let the leader delay the entry: see Submission.
+	MayLinger, MayWait bool
+
+	// weak is set if Quorum needs fewer copies than a commit.
+	weak bool
 	// finished is set if Done was already called, because the weak quorum holds or because of a
 	// timeout. The submission is kept until it is applied, so that a new leader gets it too.
 	finished bool
 	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
 	// this broker, it may still be reading the ops.
 	resubmitted bool
+	seq         uint64
+	since       time.Time
+}
+
+// Settlement says that a channel has acked, rejected or requeued messages.
+type Settlement struct {
+	Channel  queue.ChannelID
+	Queue    entry.QueueID
+	Ranges   []entry.Range
+	Requeued bool // the messages will be delivered again
+	// Unacked says that no client has acked them: they were delivered without acks, or rejected.
+	Unacked bool
+}
+
+func (s *Submission) complete(o raftgroup.Outcome) {
+	if s.Done != nil {
+		s.Done(o)
+	}
 }
 
 // Submit sends a submission to the group; submissions keep the order of the calls. Done is called
 // with the result, even if the leader changes meanwhile.
-func (c *Client) Submit(s *raftgroup.Submission) {
+func (c *Client) Submit(s *Submission) {
 	c.mu.Lock()
 	err := c.mu.err
 	if err == nil {
@@ -30,35 +68,27 @@ func (c *Client) Submit(s *raftgroup.Submission) {
 	}
 	c.mu.Unlock()
 	if err != nil {
-		s.Complete(raftgroup.Outcome{Err: err})
+		s.complete(raftgroup.Outcome{Err: err})
 	}
 }
 
 // submitLocked numbers, records and sends a submission. REQUIRES: mu held, not stopped.
-func (c *Client) submitLocked(s *raftgroup.Submission) {
+func (c *Client) submitLocked(s *Submission) {
 	c.mu.lastSeq++
-	s.Session, s.Seq = c.Session, c.mu.lastSeq
-	s.Weak = s.Quorum == replicate.QuorumLeader && c.Voters > 1 || s.Quorum > 1 && int(s.Quorum) <= c.Voters/2
-	c.mu.unconfirmed = append(c.mu.unconfirmed, &submission{Submission: s, since: c.Now()})
+	s.seq, s.since = c.mu.lastSeq, c.Now()
+	s.weak = s.Quorum == replicate.QuorumLeader && c.Voters > 1 || s.Quorum > 1 && int(s.Quorum) <= c.Voters/2
+	c.mu.unconfirmed = append(c.mu.unconfirmed, s)
 	for _, n := range s.Settlements {
 		c.settled(n)
 	}
-	if c.mu.state != disconnected {
-		c.sendSubmission(s)
-	}
+	c.sendSubmission(s)
 }
 
 // sendSubmission sends a submission and its settlements together. If they were sent separately and
 // this broker died in between, a message could stay unacked with no channel holding it. REQUIRES:
 // mu held.
-func (c *Client) sendSubmission(s *raftgroup.Submission) {
-	term, seq := c.mu.term, s.Seq
-	m := &Message{Kind: MsgSubmit, Seq: seq, quorum: int64(s.Quorum), Ops: s.Ops, Settlements: s.Settlements, N: flagBits(s.Weak, s.MayLinger, s.MayWait)}
-	m.Submission = &raftgroup.Submission{
-		Ops: s.Ops, Quorum: s.Quorum, Weak: s.Weak, MayLinger: s.MayLinger, MayWait: s.MayWait, Session: s.Session, Seq: seq, KeepOps: true,
-		Done: func(o raftgroup.Outcome) { c.completed(term, seq, o) }, OnWeakQuorum: func() { c.weaklyConfirmed(term, seq) },
-	}
-	c.toLeader(m)
+func (c *Client) sendSubmission(s *Submission) {
+	c.toLeader(&Message{Kind: MsgSubmit, Seq: s.seq, quorum: int64(s.Quorum), Ops: s.Ops, Settlements: s.Settlements, N: flagBits(s.weak, s.MayLinger, s.MayWait)})
 }
 
 // toLeader sends a message unless the Client is disconnected. A failed send disconnects the Client.
@@ -80,7 +110,7 @@ func (c *Client) toLeader(m *Message) {
 // fits reports whether a message may be sent now. Only submissions wait for room, because only they
 // can fill a link. REQUIRES: mu held.
 func (c *Client) fits(m *Message) bool {
-	return m.Kind != MsgSubmit || c.HasRoom == nil || c.HasRoom(c.mu.leader, len(m.Ops))
+	return m.Kind != MsgSubmit || c.mu.leader == c.Self || c.Remote.Room(c.mu.leader, len(m.Ops))
 }
 
 // Writable is called when the link to a broker may have room again.
@@ -102,8 +132,9 @@ func (c *Client) Writable(broker string) {
 
 // completed handles the result of a submission from the leader of a term.
 func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
-	if o.Err == raftgroup.ErrNotLeader {
-		return // The submission is retried with the next leader.
+	if o.Index == 0 && o.Err == nil { // It is neither applied nor refused yet.
+		c.weaklyConfirmed(term, seq)
+		return
 	}
 	c.mu.Lock()
 	s := c.submission(term, seq)
@@ -131,13 +162,13 @@ func (c *Client) weaklyConfirmed(term, seq uint64) {
 	}
 	c.mu.Unlock()
 	if s != nil {
-		s.Complete(raftgroup.Outcome{})
+		s.complete(raftgroup.Outcome{})
 	}
 }
 
 // submission returns the pending submission seq. It returns nil if there is none, or if term is not
 // the current term. REQUIRES: mu held.
-func (c *Client) submission(term, seq uint64) *submission {
+func (c *Client) submission(term, seq uint64) *Submission {
 	if term != c.mu.term || seq < c.mu.firstSeq || seq-c.mu.firstSeq >= uint64(len(c.mu.unconfirmed)) {
 		return nil
 	}
@@ -145,14 +176,14 @@ func (c *Client) submission(term, seq uint64) *submission {
 }
 
 // withdraw drops a pending submission whose caller has stopped waiting.
-func (c *Client) withdraw(s *raftgroup.Submission) {
+func (c *Client) withdraw(s *Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// s.Seq is unset if the Client was stopped.
-	if at := s.Seq - c.mu.firstSeq; s.Seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
+	// s.seq is unset if the Client was stopped.
+	if at := s.seq - c.mu.firstSeq; s.seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
 		c.mu.unconfirmed[at] = nil
 		c.trimUnconfirmed()
-		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.Seq == s.Seq })
+		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.Seq == s.seq })
 	}
 }
 
@@ -163,9 +194,9 @@ func (c *Client) unsend(drop func(*Message) bool) {
 
 // end completes the submission unless it is already finished, and releases its ops. REQUIRES: s is
 // no longer in unconfirmed.
-func (s *submission) end(o raftgroup.Outcome) {
+func (s *Submission) end(o raftgroup.Outcome) {
 	if !s.finished {
-		s.Complete(o)
+		s.complete(o)
 	}
 	if !s.resubmitted {
 		raftgroup.GiveOps(s.Ops)
@@ -189,7 +220,7 @@ func (c *Client) trimUnconfirmed() {
 // takeTimedOut returns the submissions that have waited for Timeout. Nothing times out while
 // results keep arriving, since the leader is then only slow. Acks never time out: a submission with
 // acks stays pending until it is applied, even if its publishes are nacked. REQUIRES: mu held.
-func (c *Client) takeTimedOut(now time.Time) (timedOut []*submission) {
+func (c *Client) takeTimedOut(now time.Time) (timedOut []*Submission) {
 	if c.Timeout <= 0 {
 		return nil
 	}

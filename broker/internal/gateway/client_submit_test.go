@@ -26,14 +26,12 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 	u.Client = NewClient(Config{Group: 1, Session: 7, Voters: voters})
 	u.Now = func() time.Time { return u.clock }
 	u.Timeout = time.Minute
-	u.Connect = func(string) func(*Message) bool {
-		return func(m *Message) bool {
-			if m.Kind == MsgSubmit {
-				u.sent = append(u.sent, m.Seq)
-			}
-			return true
+	u.Remote = link(func(m *Message) bool {
+		if m.Kind == MsgSubmit {
+			u.sent = append(u.sent, m.Seq)
 		}
-	}
+		return true
+	})
 	return u
 }
 
@@ -43,8 +41,8 @@ func (u *clientUnderTest) ledBy(name string, term uint64) {
 	u.Receive(name, &Message{Kind: MsgHello, Group: u.Group, Term: term, Seq: u.mu.greetings})
 }
 
-func (u *clientUnderTest) hand(name string, q replicate.Quorum) *raftgroup.Submission {
-	s := &raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: q, Done: func(o raftgroup.Outcome) {
+func (u *clientUnderTest) hand(name string, q replicate.Quorum) *Submission {
+	s := &Submission{Ops: raftgroup.TakeOps(), Quorum: q, Done: func(o raftgroup.Outcome) {
 		if o.Err != nil {
 			name += ": " + o.Err.Error()
 		}
@@ -120,8 +118,8 @@ func TestOnlyQuorumsBelowTheMajorityAreWeak(t *testing.T) {
 	for voters, weak := range map[int][]replicate.Quorum{1: {}, 2: {replicate.QuorumLeader}, 3: {replicate.QuorumLeader}, 4: {replicate.QuorumLeader, 2}, 5: {replicate.QuorumLeader, 2}} {
 		u := newClientUnderTest(t, voters)
 		for _, q := range []replicate.Quorum{replicate.QuorumLeader, replicate.QuorumMajority, replicate.QuorumAll, 2, 3, 4, 5} {
-			if s := u.hand("", q); s.Weak != slices.Contains(weak, q) {
-				t.Errorf("quorum %d with %d voters: Weak is %v, want %v", q, voters, s.Weak, !s.Weak)
+			if s := u.hand("", q); s.weak != slices.Contains(weak, q) {
+				t.Errorf("quorum %d with %d voters: Weak is %v, want %v", q, voters, s.weak, !s.weak)
 			}
 		}
 	}
@@ -175,3 +173,9 @@ func TestAResultCountsWhileTheClientGreetsAgain(t *testing.T) {
 	u.done("b2", 1, Result{Seq: 1, Index: 6})
 	u.expect(nil)
 }
+
+// link is a Remote that always has room, and passes each message to the function.
+type link func(*Message) bool
+
+func (l link) SendTo(_ string, _ byte, m *Message) bool { return l(m) }
+func (link) Room(string, int) bool                      { return true }

@@ -18,10 +18,10 @@ func TestAPublishBehindOthersOfALivingLeaderIsNotNacked(t *testing.T) {
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
 	w.Timeout = time.Minute
 	w.Now = func() time.Time { return now }
-	w.Connect = func(string) func(*Message) bool { return func(*Message) bool { return true } }
+	w.Remote = link(func(*Message) bool { return true })
 	told := make(map[int]error)
 	for i := range 3 {
-		w.Submit(&raftgroup.Submission{Ops: []byte("publish"), Done: func(o raftgroup.Outcome) { told[i] = o.Err }})
+		w.Submit(&Submission{Ops: []byte("publish"), Done: func(o raftgroup.Outcome) { told[i] = o.Err }})
 	}
 	w.SetLeader("b2", 3)
 	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
@@ -49,7 +49,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	w.Now = func() time.Time { return now }
 	told := make(map[string]error)
 	hand := func(name string, acks, awaited bool) {
-		w.Submit(&raftgroup.Submission{Ops: []byte(name), NoTimeout: acks, WantsConfirm: awaited, Done: func(o raftgroup.Outcome) { told[name] = o.Err }})
+		w.Submit(&Submission{Ops: []byte(name), NoTimeout: acks, WantsConfirm: awaited, Done: func(o raftgroup.Outcome) { told[name] = o.Err }})
 	}
 	hand("publish", false, true)
 	hand("acks", true, false)
@@ -65,14 +65,12 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the two with publishes", told)
 	}
 	var sent []string
-	w.Connect = func(string) func(*Message) bool {
-		return func(m *Message) bool {
-			if m.Kind == MsgSubmit {
-				sent = append(sent, string(m.Ops))
-			}
-			return true
+	w.Remote = link(func(m *Message) bool {
+		if m.Kind == MsgSubmit {
+			sent = append(sent, string(m.Ops))
 		}
-	}
+		return true
+	})
 	w.SetLeader("b2", 3)
 	if len(sent) != 2 || sent[0] != "acks" || sent[1] != "both" {
 		t.Errorf("the leader got %q, want the two submissions with acks", sent)
@@ -94,8 +92,8 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 	w.Now = func() time.Time { return now }
 	w.delivered(&queue.Delivery{Channel: channel, Queue: q, Message: 5}, false)
 	told := make(map[string]int)
-	hand := func(name string, settled ...raftgroup.Settlement) {
-		w.Submit(&raftgroup.Submission{
+	hand := func(name string, settled ...Settlement) {
+		w.Submit(&Submission{
 			Ops: []byte(name), Quorum: replicate.QuorumMajority, Settlements: settled, NoTimeout: len(settled) > 0, WantsConfirm: true,
 			Done: func(o raftgroup.Outcome) {
 				if !errors.Is(o.Err, raftgroup.ErrPublishTimeout) {
@@ -106,7 +104,7 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 		})
 	}
 	hand("publishes")
-	hand("acks and publishes", raftgroup.Settlement{Channel: channel, Queue: q, Ranges: []entry.Range{{First: 5, Last: 5}}, Requeued: false})
+	hand("acks and publishes", Settlement{Channel: channel, Queue: q, Ranges: []entry.Range{{First: 5, Last: 5}}, Requeued: false})
 	now = now.Add(2 * time.Minute)
 	w.Tick()
 	w.Tick()
@@ -115,14 +113,12 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 	}
 	w.CloseChannel(channel, func() {}) // The failed commit closes the connection.
 	var sent []*Message
-	w.Connect = func(string) func(*Message) bool {
-		return func(m *Message) bool {
-			if m.Kind == MsgSubmit {
-				sent = append(sent, m)
-			}
-			return true
+	w.Remote = link(func(m *Message) bool {
+		if m.Kind == MsgSubmit {
+			sent = append(sent, m)
 		}
-	}
+		return true
+	})
 	w.SetLeader("b2", 3)
 	if len(sent) != 1 || string(sent[0].Ops) != "acks and publishes" || len(sent[0].Settlements) != 1 {
 		t.Fatalf("the leader got %v, want only the transaction with acks, and its settlement", sent)

@@ -18,6 +18,10 @@
 // A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append.
 // Brokers use the same struct for cluster messages that concern no group.
 //
+// A submission takes the same path to a local and to a remote leader. Client.Submit keeps the
+// Submission and sends a MsgSubmit. Session.submit makes the leader's raftgroup.Submission from it,
+// and Session.report passes the outcome back to Client.completed.
+//
 // # Guide to the files
 //
 // On the broker of the client:

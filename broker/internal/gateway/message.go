@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -125,16 +124,15 @@ type Message struct {
 	Ranges   []entry.Range
 	Numbers  []uint64
 
-	Settlements []raftgroup.Settlement
+	Settlements []Settlement
 	Results     []Result
 	Deliveries  []queue.Delivery
 	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
 
 	// epoch is the epoch of Config.Pause in which the Client received the message. It is not encoded.
 	epoch uint32
-	// Submission carries the submission of a MsgSubmit directly, if the Client is on the leader's
-	// broker. It is not encoded.
-	Submission *raftgroup.Submission
+	// local is the sender, if that is the Client on the leader's own broker. It is not encoded.
+	local *Client
 }
 
 // The byte before an encoded message selects its receiver.
@@ -245,7 +243,7 @@ func ParseMessage(b []byte) (*Message, error) {
 		m.Numbers = append(m.Numbers, r.number())
 	}
 	for range r.count(4) {
-		s := raftgroup.Settlement{Channel: queue.ChannelID(r.number()), Queue: entry.QueueID(r.number()), Ranges: r.ranges()}
+		s := Settlement{Channel: queue.ChannelID(r.number()), Queue: entry.QueueID(r.number()), Ranges: r.ranges()}
 		bits := r.number()
 		s.Requeued, s.Unacked = bits&1 != 0, bits&2 != 0
 		m.Settlements = append(m.Settlements, s)

@@ -21,9 +21,9 @@ const (
 // recovery tracks the sessions that a new leader still waits for.
 type recovery struct {
 	awaited map[string]bool // brokers
-	// unmet lists the awaited brokers that this broker had not yet reached when it became leader.
-	unmet []string
-	until time.Time // when silent brokers are no longer awaited
+	// neverReached lists the awaited brokers that this broker had not yet reached when it became leader.
+	neverReached []string
+	until        time.Time // when silent brokers are no longer awaited
 	// suspect is the previous leader, if it fell silent.
 	suspect      string
 	suspectUntil time.Time
@@ -42,8 +42,8 @@ func (srv *Server) Suspect(broker string) {
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
-	r.unmet = srv.peers.Unmet() // Before Living, so that a broker reached in between is in both lists.
-	for _, broker := range slices.Concat(r.unmet, srv.peers.Living()) {
+	r.neverReached = srv.peers.NeverReached() // Before living, so that a broker reached in between is in both lists.
+	for _, broker := range slices.Concat(r.neverReached, srv.living()) {
 		r.awaited[broker] = true
 	}
 	now := srv.loop.Now()
@@ -71,7 +71,7 @@ func (srv *Server) Recovering() bool {
 // awaitingSessions stops waiting for overdue sessions, and reports whether any are still awaited.
 func (srv *Server) awaitingSessions() bool {
 	r, now := &srv.recovery, srv.loop.Now()
-	srv.giveUpUnmet()
+	srv.giveUpNeverReached()
 	if len(r.awaited) > 0 && r.suspect != "" && !now.Before(r.suspectUntil) {
 		if !srv.alive(r.suspect, now) && !srv.hasReportedAll(r.suspect) {
 			delete(r.awaited, r.suspect)
@@ -90,20 +90,20 @@ func (srv *Server) awaitingSessions() bool {
 	return len(r.awaited) > 0
 }
 
-// giveUpUnmet stops waiting for brokers that were never reached, once all sessions named in the log
+// giveUpNeverReached stops waiting for brokers that were never reached, once all sessions named in the log
 // have resumed. Until then a missing session may belong to such a broker: a leader that restarts
 // and is re-elected may not have reached every live broker yet.
-func (srv *Server) giveUpUnmet() {
+func (srv *Server) giveUpNeverReached() {
 	r := &srv.recovery
-	if len(r.unmet) == 0 || !srv.handler.AllSessionsKnown() {
+	if len(r.neverReached) == 0 || !srv.handler.AllSessionsKnown() {
 		return
 	}
-	for _, broker := range r.unmet {
+	for _, broker := range r.neverReached {
 		if !srv.hasReportedAll(broker) {
 			delete(r.awaited, broker)
 		}
 	}
-	r.unmet = nil
+	r.neverReached = nil
 }
 
 // alive reports whether a broker was heard recently enough to keep waiting for its session.

@@ -109,12 +109,13 @@ func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2", "b3"} })
 	lives := map[string]bool{"b2": true, "b3": true}
 	last := make(map[string]time.Time)
-	srv.peers.Heard = func(name string) time.Time {
+	heard := func(name string) time.Time {
 		if lives[name] {
 			last[name] = now
 		}
 		return last[name]
 	}
+	srv.JoinCluster(heardPeers{heard: heard})
 	wait := func(d time.Duration, want bool) {
 		t.Helper()
 		now = now.Add(d)
@@ -208,7 +209,7 @@ func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 	l := newTestLoop(func() time.Time { return now })
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2"} })
 	handler := &incompleteHandler{missing: true}
-	srv.handler, srv.peers.Unmet = handler, func() []string { return []string{"b3", "b4"} }
+	srv.handler, srv.peers = handler, unreachedPeers{names: func() []string { return []string{"b3", "b4"} }}
 	wait := func(d time.Duration, want bool) {
 		t.Helper()
 		now = now.Add(d)
@@ -242,7 +243,7 @@ func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 	wait(0, false)
 }
 
-// Regression test: a broker first reached just as recovery began was in neither Unmet nor Living.
+// Regression test: a broker first reached just as recovery began was in neither NeverReached nor Living.
 func TestABrokerThatIsMetWhileTheRecoveryBeginsIsAwaited(t *testing.T) {
 	met := false
 	of := func(when bool) []string {
@@ -255,9 +256,24 @@ func TestABrokerThatIsMetWhileTheRecoveryBeginsIsAwaited(t *testing.T) {
 	}
 	l := newTestLoop(time.Now)
 	srv := NewServer(l, entry.GroupID(1), func() []string { return of(true) })
-	srv.handler, srv.peers.Unmet = &incompleteHandler{missing: true}, func() []string { return of(false) }
+	srv.handler, srv.peers = &incompleteHandler{missing: true}, unreachedPeers{names: func() []string { return of(false) }}
 	srv.Lead()
 	if !srv.Recovering() {
 		t.Error("the leader does not wait for b2")
 	}
 }
+
+// heardPeers and unreachedPeers each let a test answer one method of Peers.
+type heardPeers struct {
+	noPeers
+	heard func(string) time.Time
+}
+
+func (p heardPeers) Heard(broker string) time.Time { return p.heard(broker) }
+
+type unreachedPeers struct {
+	noPeers
+	names func() []string
+}
+
+func (p unreachedPeers) NeverReached() []string { return p.names() }

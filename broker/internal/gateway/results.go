@@ -2,9 +2,11 @@ package gateway
 
 import (
 	"encoding/binary"
-	"fmt"
 
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/varint"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -17,57 +19,41 @@ type Result struct {
 	ops    []byte // the ops' results; the encoding depends on the kind of group
 }
 
-// weak reports whether the submission is neither applied nor refused yet.
-func (r *Result) weak() bool { return r.Index == 0 && r.failed == "" }
-
-// appendResults encodes the results of a queue group's ops.
-func appendResults(dst []byte, results []queue.OpResult) []byte {
-	for _, r := range results {
-		dst = binary.AppendUvarint(dst, uint64(r.Op))
-		dst = append(dst, byte(r.Kind), byte(r.Code))
-		dst = binary.AppendUvarint(dst, r.N)
+// newResult encodes an outcome. The topology's results carry only the name of a queue or exchange,
+// not its record.
+func newResult(seq uint64, o raftgroup.Outcome) Result {
+	r := Result{Seq: seq, Index: o.Index}
+	if o.Err != nil {
+		r.failed = o.Err.Error()
+		return r
 	}
-	return dst
+	for _, op := range o.Topology {
+		r.ops = varint.AppendBytes(append(r.ops, byte(op.Code)), op.Name)
+	}
+	for _, op := range o.Ops {
+		r.ops = append(binary.AppendUvarint(r.ops, uint64(op.Op)), byte(op.Kind), byte(op.Code))
+		r.ops = binary.AppendUvarint(r.ops, op.N)
+	}
+	return r
 }
 
-func parseResults(b []byte) (results []queue.OpResult, err error) {
-	r := wireReader{b: b}
-	for len(r.b) > 0 {
-		o := queue.OpResult{Op: int(r.number())}
-		if len(r.b) < 2 {
-			return nil, fmt.Errorf("%w: results", ErrMalformed)
+// outcome decodes a result of the given group.
+func (r Result) outcome(group entry.GroupID) raftgroup.Outcome {
+	o, in := raftgroup.Outcome{Index: r.Index}, varint.NewReader(r.ops)
+	for in.Len() > 0 {
+		if group == entry.Topology {
+			o.Topology = append(o.Topology, topology.OpResult{Code: topology.Code(in.Byte()), Name: in.Text()})
+		} else {
+			o.Ops = append(o.Ops, queue.OpResult{Op: int(in.Uvarint()), Kind: queue.Kind(in.Byte()), Code: queue.Code(in.Byte()), N: in.Uvarint()})
 		}
-		o.Kind, o.Code = queue.Kind(r.b[0]), queue.Code(r.b[1])
-		r.b = r.b[2:]
-		o.N = r.number()
-		results = append(results, o)
 	}
-	if r.bad {
-		return nil, fmt.Errorf("%w: results", ErrMalformed)
+	switch r.failed {
+	case "":
+		o.Err = in.Err(ErrMalformed)
+	case raftgroup.ErrPublishTimeout.Error(): // This text is part of the protocol.
+		o.Err = raftgroup.ErrPublishTimeout
+	default:
+		o.Err = RemoteError(r.failed)
 	}
-	return results, nil
-}
-
-// appendTopologyResults encodes the results of the topology group's ops.
-func appendTopologyResults(dst []byte, results []topology.OpResult) []byte {
-	for _, r := range results {
-		dst = appendWireBytes(append(dst, byte(r.Code)), []byte(r.Name))
-	}
-	return dst
-}
-
-// parseTopologyResults is the inverse of appendTopologyResults. The results carry only the name of
-// a queue or exchange, not its record.
-func parseTopologyResults(b []byte) (results []topology.OpResult, err error) {
-	r := wireReader{b: b}
-	for len(r.b) > 0 {
-		o := topology.OpResult{Code: topology.Code(r.b[0])}
-		r.b = r.b[1:]
-		o.Name = string(r.bytes())
-		results = append(results, o)
-	}
-	if r.bad {
-		return nil, fmt.Errorf("%w: topology results", ErrMalformed)
-	}
-	return results, nil
+	return o
 }

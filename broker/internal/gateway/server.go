@@ -28,30 +28,38 @@ type Server struct {
 	group   entry.GroupID
 	handler Handler
 	peers   Peers
+	living  func() []string
 
 	sessions []*Session // ascending by broker
 	recovery recovery
 	early    []earlyMessage
 }
 
-// Peers is a Server's view of the cluster. The functions are called on the group's loop.
-type Peers struct {
-	// Living returns the reachable brokers that have clients, including this one. A new leader waits
-	// for their sessions.
-	Living func() []string
-	// Unmet returns the brokers that this broker has not reached since it started.
-	Unmet func() []string
+// Peers is a Server's view of the other brokers. The methods are called on the group's loop.
+type Peers interface {
+	// NeverReached returns the brokers that this broker has not reached since it started.
+	NeverReached() []string
 	// Heard returns when a broker was last heard from.
-	Heard func(broker string) time.Time
+	Heard(broker string) time.Time
 	// Transfer hands leadership of the group to another broker.
-	Transfer func(to string) error
+	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's copy of the group.
-	TellCommits func(to string)
+	TellCommits(to string)
 	// HasMember reports whether a raft id is a member of the group, or its vote may still be needed.
-	HasMember func(id uint64) bool
+	HasMember(id uint64) bool
 	// Needed returns the raft ids of this broker and of the other members that the group can't do without.
-	Needed func() []uint64
+	Needed() []uint64
 }
+
+// noPeers is the Peers of a group that only this broker has.
+type noPeers struct{}
+
+func (noPeers) NeverReached() []string { return nil }
+func (noPeers) Heard(string) time.Time { return time.Time{} }
+func (noPeers) Transfer(string) error  { return ErrOneCopy }
+func (noPeers) TellCommits(string)     {}
+func (noPeers) HasMember(uint64) bool  { return false }
+func (noPeers) Needed() []uint64       { return nil }
 
 // earlyMessage is a message that arrived after this broker was elected but before Lead.
 type earlyMessage struct {
@@ -61,46 +69,17 @@ type earlyMessage struct {
 }
 
 // NewServer returns a Server for a group without consumers on a single broker. Handle adds
-// consumers, and JoinCluster adds other brokers. living is Peers.Living.
+// consumers, and JoinCluster adds other brokers. living returns the reachable brokers that have
+// clients, including this one. A new leader waits for their sessions.
 func NewServer(l *raftgroup.Loop, group entry.GroupID, living func() []string) *Server {
-	return &Server{loop: l, group: group, handler: NoHandler{}, peers: Peers{
-		Living:      living,
-		Unmet:       func() []string { return nil },
-		Heard:       func(string) time.Time { return time.Time{} },
-		Transfer:    func(string) error { return ErrOneCopy },
-		TellCommits: func(string) {},
-		HasMember:   func(uint64) bool { return false },
-		Needed:      func() []uint64 { return nil },
-	}}
+	return &Server{loop: l, group: group, handler: NoHandler{}, peers: noPeers{}, living: living}
 }
 
 // Handle sets the Handler. Call it before the loop runs.
 func (srv *Server) Handle(h Handler) { srv.handler = h }
 
-// JoinCluster installs the non-nil functions of p. Call it before the loop runs.
-func (srv *Server) JoinCluster(p Peers) {
-	if p.Living != nil {
-		srv.peers.Living = p.Living
-	}
-	if p.Unmet != nil {
-		srv.peers.Unmet = p.Unmet
-	}
-	if p.Heard != nil {
-		srv.peers.Heard = p.Heard
-	}
-	if p.Transfer != nil {
-		srv.peers.Transfer = p.Transfer
-	}
-	if p.TellCommits != nil {
-		srv.peers.TellCommits = p.TellCommits
-	}
-	if p.HasMember != nil {
-		srv.peers.HasMember = p.HasMember
-	}
-	if p.Needed != nil {
-		srv.peers.Needed = p.Needed
-	}
-}
+// JoinCluster sets the Peers. Call it before the loop runs.
+func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 
 // OnLoop schedules f on the group's loop. It returns false if the loop has ended. Safe from any
 // goroutine.
@@ -150,7 +129,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 // greeted opens a session. If the Client has one already, a message was lost or answered
 // late: the new session resumes the old one.
 func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
-	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, wantsBodies: m.N != 0}
+	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
 	earlier := srv.find(from)
 	if earlier != nil && earlier.id != m.Session {
 		srv.dismiss(earlier)
@@ -240,7 +219,7 @@ func (srv *Server) BrokerLost(broker string) {
 	l.After(func() {
 		now := l.Now()
 		switch {
-		case l.Err() != nil || l.Term() != s.term || srv.find(broker) != s || slices.Contains(srv.peers.Living(), broker):
+		case l.Err() != nil || l.Term() != s.term || srv.find(broker) != s || slices.Contains(srv.living(), broker):
 		case now.Sub(since) > SuspectTimeout:
 			s.suspendedUntil = now.Add(AliveTime)
 		default:

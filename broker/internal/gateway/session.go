@@ -18,6 +18,7 @@ type Session struct {
 	id     entry.SessionID
 	term   uint64
 	send   func(*Message) bool
+	local  *Client // nil if the Client is on another broker
 
 	state sessionState
 	// suspendedUntil is when a suspended session is dismissed, zero if it is not suspended.
@@ -35,8 +36,6 @@ type Session struct {
 	refused []*Message
 	results []Result // of this round
 	data    any
-	// wantsBodies is set if the Client wants inline bodies even if it has a copy of the group.
-	wantsBodies bool
 }
 
 // sessionState is a session's progress in resuming. Suspension does not change it.
@@ -59,9 +58,8 @@ func (s *Session) Broker() string { return s.broker }
 // ID identifies the run of the broker's process.
 func (s *Session) ID() entry.SessionID { return s.id }
 
-// WantsBodies reports whether deliveries may carry their bodies even if the session's broker has a
-// copy of the group. That broker then need not wait for its copy to catch up.
-func (s *Session) WantsBodies() bool { return s.wantsBodies }
+// IsLocal reports whether the session's Client is on this broker.
+func (s *Session) IsLocal() bool { return s.local != nil }
 
 // Ready reports whether the session has resumed. It may have been suspended since.
 func (s *Session) Ready() bool { return s.state == ready }
@@ -198,32 +196,29 @@ func (s *Session) Deliver(m *Message) {
 	s.results = s.results[:0]
 }
 
-// submit hands a submission to the loop. A local submission is passed on unchanged, and reports its
-// result directly to its Client.
+// submit hands a submission to the loop.
 func (s *Session) submit(m *Message) {
-	if m.Submission != nil {
-		s.server.loop.Submit(m.Submission)
-		return
-	}
 	seq := m.Seq
-	s.server.loop.Submit(&raftgroup.Submission{
-		Ops: m.Ops, KeepOps: true, Session: s.id, Seq: seq, Quorum: replicate.Quorum(m.quorum), Weak: m.N&submitWeak != 0, MayLinger: m.N&submitMayLinger != 0, MayWait: m.N&submitMayWait != 0,
-		OnWeakQuorum: func() { s.results = append(s.results, Result{Seq: seq}) },
-		Done: func(o raftgroup.Outcome) {
-			r := Result{Seq: seq, Index: o.Index}
-			switch {
-			case o.Err == raftgroup.ErrNotLeader:
-				return // The Client submits it again to the next leader.
-			case o.Err != nil:
-				r.failed = o.Err.Error()
-			case len(o.Topology) > 0:
-				r.ops = appendTopologyResults(nil, o.Topology)
-			default:
-				r.ops = appendResults(nil, o.Ops)
-			}
-			s.results = append(s.results, r)
-		},
-	})
+	sub := &raftgroup.Submission{
+		Ops: m.Ops, KeepOps: true, Session: s.id, Seq: seq, Quorum: replicate.Quorum(m.quorum), MayLinger: m.N&submitMayLinger != 0, MayWait: m.N&submitMayWait != 0,
+	}
+	sub.Done = func(o raftgroup.Outcome) { s.report(seq, o) }
+	if m.N&submitWeak != 0 {
+		sub.OnWeakQuorum = func() { s.report(seq, raftgroup.Outcome{}) }
+	}
+	s.server.loop.Submit(sub)
+}
+
+// report passes a submission's outcome to the Client: at once within this broker, otherwise with the
+// round's other results. The zero Outcome says that a weak quorum holds.
+func (s *Session) report(seq uint64, o raftgroup.Outcome) {
+	switch {
+	case o.Err == raftgroup.ErrNotLeader: // The Client submits it again to the next leader.
+	case s.local != nil:
+		s.local.completed(s.term, seq, o)
+	default:
+		s.results = append(s.results, newResult(seq, o))
+	}
 }
 
 // AfterReadIndex runs f once this broker's leadership at the time of the call is confirmed, and all

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
@@ -41,7 +42,7 @@ type result struct {
 
 // batch holds the messages for one group.
 type batch struct {
-	submission raftgroup.Submission
+	submission gateway.Submission
 	letters    []*letter // one for each op, without contents
 }
 
@@ -57,7 +58,7 @@ func (j *moveJob) run() result {
 	if len(removable) > 0 {
 		j.moved = int(entry.Count(removable)) - j.died
 		settled := make(chan error, 1)
-		j.Gateways.Get(j.from.Group).Submit(&raftgroup.Submission{
+		j.Gateways.Get(j.from.Group).Submit(&gateway.Submission{
 			Ops: queue.AppendSettle(raftgroup.TakeOps(), j.from.ID, removable), NoTimeout: true, Done: func(outcome raftgroup.Outcome) { settled <- outcome.Err },
 		})
 		select {
@@ -183,7 +184,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 		}
 		b := batches[l.to.Group]
 		if b == nil {
-			b = &batch{submission: raftgroup.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumMajority}}
+			b = &batch{submission: gateway.Submission{Ops: raftgroup.TakeOps(), Quorum: replicate.QuorumMajority}}
 			batches[l.to.Group] = b
 		}
 		b.submission.Quorum = quorums.Stronger(b.submission.Quorum, quorums.OfQueue(l.to))

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -33,7 +34,7 @@ func (r *replica) propose(ops []byte, done func()) {
 	r.proposing.Store(true)
 	// Submit through the gateway. The loop's own submissions have no session, so the topology would
 	// drop any whose number an earlier leader has used.
-	r.store.Gateways.Get(entry.Topology).Submit(&raftgroup.Submission{
+	r.store.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
 		Ops: ops,
 		Done: func(o raftgroup.Outcome) {
 			r.proposing.Store(false)

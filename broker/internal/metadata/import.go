@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -91,7 +92,7 @@ func (m *Store) dropMade(queues []*topology.Queue) {
 		for _, q := range part {
 			ops = queue.AppendDelete(ops, q.ID, false)
 		}
-		m.Gateways.Get(group).Submit(&raftgroup.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
+		m.Gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
 		return nil
 	})
 }

@@ -54,7 +54,7 @@ func (m *Store) DeclareQueue(ctx context.Context, wanted topology.Queue) (*topol
 		return result.Queue, true, nil
 	}
 	// Another client declared the queue first, or its vhost is gone.
-	g.Submit(&raftgroup.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
+	g.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), wanted.ID, false)})
 	if refusal := result.Refusal(wanted.Vhost); refusal != nil {
 		return nil, false, refusal
 	}

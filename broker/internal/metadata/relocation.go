@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -283,7 +284,7 @@ func (m *Store) release(ids []entry.QueueID, held topology.Home, number uint64) 
 		}
 	})
 	if len(ops) > 0 {
-		m.Gateways.Get(held.Next).Submit(&raftgroup.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
+		m.Gateways.Get(held.Next).Submit(&gateway.Submission{Ops: ops, Done: func(raftgroup.Outcome) {}})
 	}
 	return relocated
 }

@@ -72,7 +72,7 @@ func (g *Group) AwaitApplied(index uint64) error {
 		if a.ended.Load() {
 			return fmt.Errorf("%w: entry %d of group %d, which has ended here", errLagging, index, g.config.ID)
 		}
-		if late && g.config.CheckpointArriving != nil && g.config.CheckpointArriving() {
+		if late && g.config.Cluster != nil && g.config.Cluster.ReceivesCheckpoint(g.ID()) {
 			late = false
 			timer.Reset(applyTimeout)
 		}

@@ -44,16 +44,16 @@ func (b LogBodies) Release(indexes []uint64) { b.Log.Release(b.Group, indexes...
 func (b LogBodies) Retain(live func(uint64) bool) { b.Log.ReleaseExcept(b.Group, live) }
 
 // MemoryBodies are the bodies of an in-memory group.
-type MemoryBodies struct{ Order *raftgroup.MemoryLog }
+type MemoryBodies struct{ Log *raftgroup.MemoryLog }
 
 // Recent implements Bodies.
-func (b MemoryBodies) Recent(index uint64) ([]byte, bool) { return b.Order.Payload(index) }
+func (b MemoryBodies) Recent(index uint64) ([]byte, bool) { return b.Log.Payload(index) }
 
 func (b MemoryBodies) Read(index uint64, _ []byte) ([]byte, error) {
 	return nil, fmt.Errorf("in-memory entry %d: %w", index, log.ErrNotFound)
 }
 
-func (b MemoryBodies) Release(indexes []uint64) { b.Order.Release(indexes) }
+func (b MemoryBodies) Release(indexes []uint64) { b.Log.Release(indexes) }
 
 func (b MemoryBodies) Retain(func(uint64) bool) {}
 
@@ -74,7 +74,7 @@ const fewBytes = 16 << 10
 // or if the bodies are small. It adds only bodies that are in memory, up to gateway.MaxInlineBytes,
 // and only if the link has room. The receiver fetches the rest, or reads them from its copy.
 func (g *Group) inlineBodies(to *gateway.Session, m *gateway.Message) {
-	if g.config.HasCopy == nil || g.config.HasCopy(to.Broker()) && !(to.WantsBodies() && isFew(m.Deliveries)) {
+	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !isFew(m.Deliveries)) {
 		return
 	}
 	bodies := make([][]byte, len(m.Deliveries))
@@ -89,7 +89,7 @@ func (g *Group) inlineBodies(to *gateway.Session, m *gateway.Message) {
 		bodies[i] = payload[ref.Offset:end]
 		size += int(ref.Size)
 	}
-	if size > 0 && (g.config.HasRoom == nil || g.config.HasRoom(to.Broker(), size)) {
+	if size > 0 && g.config.Cluster.Room(to.Broker(), size) {
 		m.Bodies = bodies
 	}
 }

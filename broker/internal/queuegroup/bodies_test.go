@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -15,30 +16,33 @@ import (
 func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 	for _, c := range []struct {
 		name         string
-		wants        bool
+		remote       bool
 		size         int
 		along, tells bool
 	}{
 		{"few", true, 100, true, false},
 		{"much", true, fewBytes, false, true},
-		{"few, to an earlier release", false, 100, false, true},
+		{"few, to the leader's own broker", false, 100, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1")
-			u.config.HasCopy = func(string) bool { return true }
-			tells := false
-			u.JoinCluster(gateway.Peers{TellCommits: func(string) { tells = true }})
+			mirrors := &fakeMirrors{}
+			u.config.Cluster = mirrors
+			u.JoinCluster(mirrors)
 			b1 := u.peers[0]
-			b1.Configure(func(to *gateway.Config) { to.WantsBodies = func(string) bool { return c.wants } })
-			b1.resets()
-			b1.returns()
+			if !c.remote {
+				b1.Self, b1.Local = "b1", &base.Table[entry.GroupID, *gateway.Server]{}
+				b1.Local.Put(1, u.Server)
+				b1.SetLeader("b1", 1)
+				u.run()
+			}
 			var ref entry.Ref
 			b1.to.Deliver = func(deliveries []queue.Delivery, _ uint32) { ref = deliveries[0].Ref }
 			b1.consume(1)
 			u.run()
 
 			ops := queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, c.size)
-			b1.Submit(&raftgroup.Submission{Ops: append(ops, make([]byte, c.size)...)})
+			b1.Submit(&gateway.Submission{Ops: append(ops, make([]byte, c.size)...)})
 			u.run()
 			if ref.Index == 0 {
 				t.Fatal("nothing was delivered")
@@ -46,9 +50,20 @@ func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 			if body, along := b1.TakeBody(ref); along != c.along || along && len(body) != int(ref.Size) {
 				t.Errorf("a body of %d bytes was included: %v, want %v", len(body), along, c.along)
 			}
-			if tells != c.tells {
-				t.Errorf("the copy was told of the commit: %v, want %v", tells, c.tells)
+			if mirrors.told != c.tells {
+				t.Errorf("the copy was told of the commit: %v, want %v", mirrors.told, c.tells)
 			}
 		})
 	}
 }
+
+// fakeMirrors gives every broker a copy of the group, and records a call of TellCommits.
+type fakeMirrors struct {
+	Cluster
+	gateway.Peers
+	told bool
+}
+
+func (*fakeMirrors) Votes(entry.GroupID, string) bool { return true }
+func (*fakeMirrors) Room(string, int) bool            { return true }
+func (m *fakeMirrors) TellCommits(string)             { m.told = true }

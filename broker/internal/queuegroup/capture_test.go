@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -36,7 +37,7 @@ func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
 	publish := func(i int) {
 		body := fmt.Sprint("m", i)
 		ops := queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, len(body))
-		u.peers[0].Submit(&raftgroup.Submission{Ops: append(ops, body...)})
+		u.peers[0].Submit(&gateway.Submission{Ops: append(ops, body...)})
 		u.run()
 	}
 	for i := range messages {
@@ -50,7 +51,7 @@ func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
 		t.Errorf("a second capture returned %v, want ErrCapturing", err)
 	}
 	publish(messages) // This message is not part of the capture, so it is not held.
-	u.peers[0].Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 1, Last: messages + 1}})})
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 1, Last: messages + 1}})})
 	u.run()
 	kept := func() (n int) {
 		for i := range u.State().Applied() {

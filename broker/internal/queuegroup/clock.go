@@ -46,10 +46,10 @@ func (c *clock) set(now int64) {
 // setClock sets a mirror's clock from an applied entry if that is the leader's latest, and
 // therefore fresh. Raft's own entries have no time.
 func (g *Group) setClock(index uint64, payload []byte) {
-	if len(payload) == 0 || g.dispatcher != nil || g.config.LeaderLast == nil {
+	if len(payload) == 0 || g.dispatcher != nil || g.config.Cluster == nil {
 		return
 	}
-	if last := g.config.LeaderLast(); last > 0 && index >= last {
+	if last := g.config.Cluster.LeaderPosition(g.ID()).Index; last > 0 && index >= last {
 		g.clock.set(g.state.Now())
 	}
 }

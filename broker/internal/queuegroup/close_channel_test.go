@@ -3,7 +3,6 @@ package queuegroup
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -28,13 +27,12 @@ func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 			p.deaf = true // The deliveries are still on their way.
 			u.publish(channels)
 			u.expectLeft(0, channels)
-			order, orphaned := &heldOrder{Consensus: u.consensus, held: true}, 0
+			order := &heldConsensus{Consensus: u.consensus, held: true}
 			u.setConsensus(order)
-			u.Group.config.OnOrphaned = func(_ entry.QueueID, then func()) { orphaned++; then() }
 			end(p)
 			u.run()
-			if n := u.requeues[linkQueue]; n != 1 || orphaned != 1 {
-				t.Errorf("%d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, orphaned)
+			if n := u.requeues[linkQueue]; n != 1 || u.broker.orphaned != 1 {
+				t.Errorf("%d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, u.broker.orphaned)
 			}
 			order.held = false
 			u.expectLeft(channels, 0)

@@ -25,44 +25,49 @@ type Config struct {
 	// for an in-memory group.
 	Node        *replicate.Node
 	Checkpoints *raftgroup.Checkpointer
-	// CheckpointArriving reports whether the leader is sending a checkpoint; nil if none can
-	// come.
-	CheckpointArriving func() bool
-
-	// HasCopy reports whether a broker has a copy of the group. nil means that all brokers do.
-	HasCopy func(broker string) bool
-	// HasRoom reports whether the link to a broker has room for size more bytes. nil means always.
-	HasRoom func(broker string, size int) bool
-
-	// View runs f with the topology.
-	View        func(f func(*topology.State))
+	// Cluster is nil for an in-memory group, which has no mirrors.
+	Cluster     Cluster
+	Metadata    Metadata
 	DeadLetters DeadLetterWorker
-	// TopologyReady reports whether the local topology has caught up since this broker started. nil
-	// means always.
-	TopologyReady func() bool
+	Counters    *Counters
 	// Clock is the wall clock. It measures how much messages aged while no broker ran. Default: the
 	// loop's clock.
 	Clock func() time.Time
-	// LeaderLast returns the index of the last entry that the leader is known to have, 0 if it
-	// is not known; nil if there are no mirrors.
-	LeaderLast func() uint64
-	Counters   *Counters
-
-	// OnLead, if set, is called when this broker begins to lead the group, before it serves
-	// gateways. AnnounceLead then notifies this broker's gateway.
-	OnLead       func(*Group)
+	// AnnounceLead tells this broker's gateway that the group is now led here.
 	AnnounceLead func(term uint64)
-	// OnOrphaned is called when a queue loses its last consumer. It must call the callback: after the
-	// deletion for an auto-delete queue, otherwise at once.
-	OnOrphaned func(q entry.QueueID, then func())
-	// OnExpired is called after the group has deleted an unused queue.
-	OnExpired func(q entry.QueueID)
-	// OnDeleted is called after the group has deleted a queue for a client.
-	OnDeleted func(q entry.QueueID)
+}
+
+// Cluster knows a group's other copies. cluster.Cluster implements it.
+type Cluster interface {
+	// Votes reports whether a broker has a complete copy of the group.
+	Votes(g entry.GroupID, broker string) bool
+	// Room reports whether the link to a broker has room for size more bytes.
+	Room(broker string, size int) bool
+	// LeaderPosition returns the last entry that the leader is known to have, or zero.
+	LeaderPosition(entry.GroupID) entry.Position
+	// ReceivesCheckpoint reports whether the leader is sending a checkpoint. Any goroutine.
+	ReceivesCheckpoint(entry.GroupID) bool
+}
+
+// Metadata keeps the topology consistent with the group's queues. metadata.Store implements it.
+type Metadata interface {
+	// View runs f with the topology.
+	View(f func(*topology.State))
+	// TakeLead is called when this broker begins to lead the group, before it serves gateways.
+	TakeLead(*Group)
+	// LastConsumerGone must call the callback: after the deletion for an auto-delete queue, otherwise
+	// at once.
+	LastConsumerGone(q entry.QueueID, then func())
+	// Expired is called after the group has deleted an unused queue.
+	Expired(entry.QueueID)
+	// Deleted is called after the group has deleted a queue for a client.
+	Deleted(entry.QueueID)
 }
 
 // DeadLetterWorker is deadletter.Worker.
 type DeadLetterWorker interface {
 	// Take must not block.
 	Take(*deadletter.Job)
+	// IsTopologyReady reports whether the local topology has caught up since this broker started.
+	IsTopologyReady() bool
 }

@@ -184,7 +184,7 @@ func (g *Group) consumerGone(q entry.QueueID, done func()) {
 		done()
 		return
 	}
-	g.config.OnOrphaned(q, func() {
+	g.config.Metadata.LastConsumerGone(q, func() {
 		if !g.loop.Call(done) {
 			done()
 		}

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -19,7 +18,7 @@ type Counters struct {
 }
 
 // countAcked counts acked messages. Rejected messages and no-ack deliveries don't count.
-func (g *Group) countAcked(s *raftgroup.Settlement) {
+func (g *Group) countAcked(s *gateway.Settlement) {
 	if !s.Requeued && !s.Unacked {
 		g.trafficOf(s.Queue).Acked += entry.Count(s.Ranges)
 	}

@@ -82,7 +82,7 @@ func (j *deadLetterJob) runAfter() {
 func (g *Group) removeDead() {
 	g.dispatcher.Removable(func(q entry.QueueID, why queue.Cause, ranges []entry.Range) {
 		var record *topology.Queue
-		g.config.View(func(s *topology.State) { record = s.QueueByID(q) })
+		g.config.Metadata.View(func(s *topology.State) { record = s.QueueByID(q) })
 		deadLetters := true // If the local topology lacks the queue, the worker waits for it.
 		if record != nil {
 			_, _, _, deadLetters = queueargs.DeadLetterExchange(record)
@@ -140,11 +140,11 @@ func (g *Group) inheritDeadLettering() {
 // startDeadLettering logs the deaths of waiting jobs, and then hands the jobs to the worker.
 func (g *Group) startDeadLettering() {
 	// A broker that has just started may not know the format level yet.
-	if len(g.deadLettering.due) == 0 || g.config.TopologyReady != nil && !g.config.TopologyReady() {
+	if len(g.deadLettering.due) == 0 || !g.config.DeadLetters.IsTopologyReady() {
 		return
 	}
 	var numbered bool
-	g.config.View(func(s *topology.State) { numbered = s.FormatLevel() >= 2 })
+	g.config.Metadata.View(func(s *topology.State) { numbered = s.FormatLevel() >= 2 })
 	var jobs []*deadLetterJob
 	ops := raftgroup.TakeOps()
 	for _, l := range g.deadLettering.due {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/deadletter"
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -15,6 +16,7 @@ import (
 type deadLetterLog struct{ taken []*deadletter.Job }
 
 func (l *deadLetterLog) Take(x *deadletter.Job) { l.taken = append(l.taken, x) }
+func (*deadLetterLog) IsTopologyReady() bool    { return true }
 
 // Regression: a resuming gateway repeated a rejection, and messages that other consumers had
 // received meanwhile were dead-lettered.
@@ -52,7 +54,7 @@ func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
-	order := &stalledOrder{Consensus: u.consensus}
+	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(1)
@@ -65,7 +67,7 @@ func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
 	u.run()
 	b2.resets()
 	b2.returns()
-	b1.Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 2, Last: 2}})})
+	b1.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, []entry.Range{{First: 2, Last: 2}})})
 	u.run()
 	order.stalled = true
 	for _, x := range worker.taken { // The worker had to leave the first job's message in its queue.
@@ -113,18 +115,18 @@ func TestALoopThatHasEndedAnswersNoRejection(t *testing.T) {
 // Regression: a leader dead-lettered a message above the length limit and was then lost or deposed.
 // The next leader had room for the message and delivered it.
 func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
-	begin := func(t *testing.T) (*leaderUnderTest, *deposedOrder) {
+	begin := func(t *testing.T) (*leaderUnderTest, *deposedConsensus) {
 		u := newLeaderUnderTest(t, "b1")
 		u.config.DeadLetters = &deadLetterLog{}
-		u.config.View = func(f func(*topology.State)) { f(topology.New()) }
-		order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
+		u.broker.topology = topology.New()
+		order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 		u.setConsensus(order)
 		limited := queue.Settings{Vhost: "/", Name: "new", LimitsLength: true, MaxLength: 2}
 		ops := queue.AppendCreate(raftgroup.TakeOps(), newQueue, limited)
 		for range 3 {
 			ops = append(queueargs.AppendPublish(ops, []entry.QueueID{newQueue}, nil, nil, []byte{0, 0}, 1), 'x')
 		}
-		u.peers[0].Submit(&raftgroup.Submission{Ops: ops})
+		u.peers[0].Submit(&gateway.Submission{Ops: ops})
 		for _, there := u.state.Queue(newQueue); !there; _, there = u.state.Queue(newQueue) {
 			u.Round()
 		}
@@ -163,7 +165,7 @@ func (u *leaderUnderTest) raiseFormatLevel(level uint64) {
 	if err := s.Apply(1, batch, new(topology.Effects)); err != nil {
 		u.t.Fatal(err)
 	}
-	u.config.View = func(f func(*topology.State)) { f(s) }
+	u.broker.topology = s
 }
 
 // rejectEach rejects messages from the first peer, each in its own job.
@@ -200,7 +202,7 @@ func TestTheSettledSequenceStaysBelowADeadMessageThatIsLeft(t *testing.T) {
 	u.publish(3)
 	u.rejectEach(1, 2, 3)
 	published := []entry.Range{{First: 1, Last: 1}, {First: 3, Last: 3}}
-	u.peers[0].Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, published)})
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, published)})
 	u.run()
 	for _, j := range worker.taken {
 		j.Done()

@@ -46,7 +46,7 @@ func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(gatewa
 		case ifEmpty && there:
 			reply(gateway.Message{Code: gateway.ReplyNotEmpty})
 		default:
-			g.config.OnDeleted(q)
+			g.config.Metadata.Deleted(q)
 			reply(gateway.Message{N: ready})
 		}
 	}}

@@ -33,7 +33,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")
-			order := &heldOrder{Consensus: u.consensus, held: true}
+			order := &heldConsensus{Consensus: u.consensus, held: true}
 			u.setConsensus(order)
 			b1, b2 := u.peers[0], u.peers[1]
 			deleted := b1.asksToDelete(c.conditions)
@@ -72,7 +72,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 // consumer first.
 func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
+	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
 	deleted := b1.asksToDelete(gateway.IfUnused)
@@ -104,7 +104,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 // queue as unused, and a purge removed their unacked messages.
 func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	u.setConsensus(&laterOrder{u.consensus, 1})
+	u.setConsensus(&laterConsensus{u.consensus, 1})
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(1, prefetch(2))
 	u.publish(3)

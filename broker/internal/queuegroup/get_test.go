@@ -15,14 +15,14 @@ func TestAGetAboveTheMarkEndsWithTheLeader(t *testing.T) {
 	for name, end := range map[string]func(groupUnderTest){
 		"stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },
 		"follows": func(g groupUnderTest) {
-			g.SetConsensus(&deposedOrder{stalledOrder: stalledOrder{Consensus: raftgroup.NewMemoryLog(), stalled: true}, deposed: true})
+			g.SetConsensus(&deposedConsensus{stalledConsensus: stalledConsensus{Consensus: raftgroup.NewMemoryLog(), stalled: true}, deposed: true})
 			g.Round()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSettleTest(t)
-			s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 1, queue.Settings{})})
-			s.gateway.Submit(&raftgroup.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{1}, 1), 'x')})
+			s.gateway.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), 1, queue.Settings{})})
+			s.gateway.Submit(&gateway.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{1}, 1), 'x')})
 			s.arrive(len(s.sent))
 			s.gateway.Get(1, 1, false, func(gateway.GetReply) { t.Error("the get was answered, want no answer") })
 			for _, m := range s.sent {

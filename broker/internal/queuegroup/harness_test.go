@@ -22,18 +22,38 @@ type groupUnderTest struct {
 	*Group
 	*raftgroup.Loop
 	*gateway.Server
+	broker *fakeBroker
 }
+
+// fakeBroker is the group's Metadata, and lists the living brokers.
+type fakeBroker struct {
+	topology *topology.State
+	living   []string
+	orphaned int // calls of LastConsumerGone
+}
+
+func (b *fakeBroker) View(f func(*topology.State))                  { f(b.topology) }
+func (b *fakeBroker) LastConsumerGone(_ entry.QueueID, then func()) { b.orphaned++; then() }
+func (*fakeBroker) TakeLead(*Group)                                 {}
+func (*fakeBroker) Expired(entry.QueueID)                           {}
+func (*fakeBroker) Deleted(entry.QueueID)                           {}
+
+// link is a gateway.Remote that always has room, and passes each message to the function.
+type link func(*gateway.Message) bool
+
+func (l link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
+func (link) Room(string, int) bool                              { return true }
 
 func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) groupUnderTest {
 	loop.Logger, loop.OnFailure = slog.New(slog.DiscardHandler), func(err error) { t.Error(err) }
 	l, order := raftgroup.New(loop), raftgroup.NewMemoryLog()
 	l.SetConsensus(order)
-	server := gateway.NewServer(l, id, func() []string { return nil })
+	broker := &fakeBroker{topology: topology.New()}
+	server := gateway.NewServer(l, id, func() []string { return broker.living })
 	return groupUnderTest{New(Config{
-		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: MemoryBodies{Order: order}, Counters: &Counters{},
-		View:         func(f func(*topology.State)) { f(topology.New()) },
-		AnnounceLead: func(uint64) {}, OnOrphaned: func(_ entry.QueueID, then func()) { then() }, OnDeleted: func(entry.QueueID) {},
-	}), l, server}
+		ID: id, Loop: l, Server: server, State: queue.NewMachine(), Bodies: MemoryBodies{Log: order}, Counters: &Counters{},
+		Metadata: broker, AnnounceLead: func(uint64) {},
+	}), l, server, broker}
 }
 
 // leaderUnderTest is a groupUnderTest with gateways whose links the test can break.
@@ -66,7 +86,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 	u := &leaderUnderTest{t: t, clock: time.Unix(1000, 0)}
 	loop.Now = func() time.Time { return u.clock }
 	u.groupUnderTest = newGroupUnderTest(t, 1, loop)
-	u.setConsensus(u.Bodies.(MemoryBodies).Order)
+	u.setConsensus(u.Bodies.(MemoryBodies).Log)
 	u.run()
 	for i, name := range names {
 		p := &peerUnderTest{leader: u, name: name, holder: queue.ChannelID(10 * (i + 1))}
@@ -80,7 +100,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 		u.peers = append(u.peers, p)
 	}
 	u.run()
-	u.peers[0].Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), linkQueue, queue.Settings{Vhost: "/", Name: "q"})})
+	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), linkQueue, queue.Settings{Vhost: "/", Name: "q"})})
 	u.run()
 	return u
 }
@@ -95,11 +115,9 @@ func (p *peerUnderTest) start(session entry.SessionID) {
 		}
 		return true
 	}
-	p.Connect = func(string) func(*gateway.Message) bool {
-		return func(m *gateway.Message) bool {
-			return p.mute || p.leader.Call(func() { p.leader.Server.Receive(p.name, answer, m) })
-		}
-	}
+	p.Remote = link(func(m *gateway.Message) bool {
+		return p.mute || p.leader.Call(func() { p.leader.Server.Receive(p.name, answer, m) })
+	})
 	p.SetLeader("leader", 1)
 }
 
@@ -145,7 +163,7 @@ func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	} else {
 		ops = queue.AppendSettle(ops, linkQueue, ranges)
 	}
-	p.Submit(&raftgroup.Submission{Ops: ops, NoTimeout: true, Settlements: []raftgroup.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
+	p.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
 }
 
 // expect checks the deliveries since the last call.
@@ -189,7 +207,7 @@ func (u *leaderUnderTest) run() {
 
 func (u *leaderUnderTest) publish(n int) {
 	for range n {
-		u.peers[0].Submit(&raftgroup.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, 1), 'x')})
+		u.peers[0].Submit(&gateway.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{linkQueue}, nil, nil, []byte{0, 0}, 1), 'x')})
 	}
 	u.run()
 }
@@ -219,49 +237,49 @@ func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = false
 }
 
-// stalledOrder takes no proposals while it is stalled.
-type stalledOrder struct {
+// stalledConsensus takes no proposals while it is stalled.
+type stalledConsensus struct {
 	raftgroup.Consensus
 	stalled bool
 }
 
-func (o *stalledOrder) Propose(payload []byte) (uint64, error) {
+func (o *stalledConsensus) Propose(payload []byte) (uint64, error) {
 	if o.stalled {
 		return 0, raftgroup.ErrNotLeader
 	}
 	return o.Consensus.Propose(payload)
 }
 
-func (o *stalledOrder) ReadConfirmed() uint64 {
+func (o *stalledConsensus) ReadConfirmed() uint64 {
 	if o.stalled {
 		return 0
 	}
 	return o.Consensus.ReadConfirmed()
 }
 
-// laterOrder lets the same broker lead in a later term, to simulate a new leader.
-type laterOrder struct {
+// laterConsensus lets the same broker lead in a later term, to simulate a new leader.
+type laterConsensus struct {
 	raftgroup.Consensus
 	term uint64
 }
 
-func (o *laterOrder) LeaderTerm() uint64 { return o.term }
+func (o *laterConsensus) LeaderTerm() uint64 { return o.term }
 
 // leadsAnew starts a new term, as if another broker had become the leader.
 func (u *leaderUnderTest) leadsAnew(living ...string) {
-	u.consensus.(*laterOrder).term++
-	u.JoinCluster(gateway.Peers{Living: func() []string { return living }})
+	u.consensus.(*laterConsensus).term++
+	u.broker.living = living
 	u.run()
 }
 
-// deposedOrder simulates a leader that has been replaced. It first stalls proposals, and later
+// deposedConsensus simulates a leader that has been replaced. It first stalls proposals, and later
 // learns that it is deposed.
-type deposedOrder struct {
-	stalledOrder
+type deposedConsensus struct {
+	stalledConsensus
 	deposed bool
 }
 
-func (o *deposedOrder) LeaderTerm() uint64 {
+func (o *deposedConsensus) LeaderTerm() uint64 {
 	if o.deposed {
 		return 0
 	}
@@ -275,13 +293,13 @@ func create(q entry.QueueID) []byte {
 	return queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{Vhost: "/", Name: "new"})
 }
 
-// heldOrder commits proposals only while it is not held.
-type heldOrder struct {
+// heldConsensus commits proposals only while it is not held.
+type heldConsensus struct {
 	raftgroup.Consensus
 	held bool
 }
 
-func (o *heldOrder) Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error) {
+func (o *heldConsensus) Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error) {
 	if o.held {
 		return false, nil
 	}

@@ -95,9 +95,9 @@ func TestNobodyNoticesThatAcksWait(t *testing.T) {
 			u.publish(2)
 			p.expect("1")
 			one := []entry.Range{{First: 1, Last: 1}}
-			p.Submit(&raftgroup.Submission{
+			p.Submit(&gateway.Submission{
 				Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, one), NoTimeout: true, MayLinger: true,
-				Settlements: []raftgroup.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: one, Requeued: false}},
+				Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: one, Requeued: false}},
 			})
 			p.expect("2")
 			if _, there := u.state.Message(linkQueue, 1); !there {

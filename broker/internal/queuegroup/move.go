@@ -47,7 +47,7 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 // isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
 // it shows at least that the queue was about to move.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
-	g.config.View(func(s *topology.State) {
+	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
 		elsewhere = q != nil && q.Group != g.config.ID && q.Next != g.config.ID
 	})

@@ -13,7 +13,7 @@ func moves(c *queue.Consumer) { c.NoAck, c.Exclusive, c.Priority = true, true, g
 // next leader learns of the mover before it learns of those consumers.
 func TestWhatAnExpelledConsumerHasStaysItsOwn(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	u.setConsensus(&laterOrder{u.consensus, u.Loop.Term()})
+	u.setConsensus(&laterConsensus{u.consensus, u.Loop.Term()})
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2, prefetch(2))
 	u.publish(4)

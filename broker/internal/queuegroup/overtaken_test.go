@@ -1,18 +1,14 @@
 package queuegroup
 
-import (
-	"testing"
-
-	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-)
+import "testing"
 
 // Regression: a leader was killed while a message was in flight to one consumer and a later message
 // had reached another. The second consumer then got the earlier message unmarked.
 func TestWhatWasLostWithItsLeaderComesMarked(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
+	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
-	u.JoinCluster(gateway.Peers{Living: func() []string { return []string{"b1", "b2"} }})
+	u.broker.living = []string{"b1", "b2"}
 	b1, b2 := u.peers[0], u.peers[1]
 	b1.consume(1, prefetch(1))
 	b2.consume(2, prefetch(1))

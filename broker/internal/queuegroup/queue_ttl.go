@@ -110,7 +110,7 @@ func (g *Group) updateTTL(fx *queue.Effects) {
 
 // deleteUnused proposes to delete expired queues. As in RabbitMQ, their messages are deleted too.
 //
-// The deletion goes through the group's log first, and then to the topology (OnExpired). So only a
+// The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So only a
 // leader deletes a queue, and a client that tries to use the queue meanwhile learns the real
 // outcome, even from another leader.
 func (g *Group) deleteUnused() {
@@ -131,7 +131,7 @@ func (g *Group) deleteUnused() {
 				Ops: queue.AppendDelete(raftgroup.TakeOps(), q.id, false),
 				Done: func(o raftgroup.Outcome) {
 					if isCommitted(o) {
-						g.config.OnExpired(q.id)
+						g.config.Metadata.Expired(q.id)
 					}
 				},
 			})

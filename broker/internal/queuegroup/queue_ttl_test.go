@@ -4,22 +4,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // Regression: a deposed leader cancelled a consumer that reattached while its queue's deletion was
 // pending. Under the next leader the queue still existed.
 func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
-	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedOrder, b2 *peerUnderTest) {
+	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, b2 *peerUnderTest) {
 		u = newLeaderUnderTest(t, "b1", "b2")
-		u.config.OnExpired = func(entry.QueueID) {}
-		order = &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
+		order = &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 		u.setConsensus(order)
 		b2 = u.peers[1]
 		settings := queue.Settings{Vhost: "/", Name: "new", UnusedFor: time.Second}
-		b2.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), newQueue, settings)})
+		b2.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), newQueue, settings)})
 		u.run()
 		b2.consume(1, func(c *queue.Consumer) { c.Queue = newQueue })
 		u.run()

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -26,15 +25,15 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 			t.Errorf("the replies are %v, want %v", got, want)
 		}
 	}
-	begin := func(t *testing.T) (*leaderUnderTest, *deposedOrder, *peerUnderTest) {
+	begin := func(t *testing.T) (*leaderUnderTest, *deposedConsensus, *peerUnderTest) {
 		u := newLeaderUnderTest(t, "b1", "b2")
-		order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus, stalled: true}}
+		order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus, stalled: true}}
 		u.setConsensus(order)
 		return u, order, u.peers[1]
 	}
 	t.Run("the queue comes", func(t *testing.T) {
 		u, order, b2 := begin(t)
-		u.peers[0].Submit(&raftgroup.Submission{Ops: create(newQueue)})
+		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
 		answers := consume(b2)
 		expect(t, *answers)
 		order.stalled = false
@@ -64,7 +63,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		order.deposed, order.stalled = false, false // From here it plays the next leader.
 		u.Wake()
 		u.run()
-		u.peers[0].Submit(&raftgroup.Submission{Ops: create(newQueue)})
+		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
 		u.peers[0].LinkRestored("leader")
 		u.run()
 		b2.LinkRestored("leader")
@@ -75,7 +74,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u, order, b2 := begin(t)
 		answers := consume(b2)
 		b2.resets()
-		u.peers[0].Submit(&raftgroup.Submission{Ops: create(newQueue)})
+		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
 		order.stalled = false
 		u.Wake()
 		u.run()
@@ -85,7 +84,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 	})
 	t.Run("the channel is closed", func(t *testing.T) {
 		u, order, b2 := begin(t)
-		u.peers[0].Submit(&raftgroup.Submission{Ops: create(newQueue)})
+		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
 		answers := consume(b2)
 		b2.CloseChannel(b2.holder, func() {})
 		order.stalled = false
@@ -100,9 +99,9 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 // Only a confirmed leader, never a cut-off one, answers these questions: whether a queue is empty
 // or unused for a delete, its counts for a declare, and whether a get finds nothing.
 func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
-	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedOrder, told func(want string)) {
+	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")
-		order = &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus, stalled: true}}
+		order = &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus, stalled: true}}
 		u.setConsensus(order)
 		b2 := u.peers[1]
 		for how, name := range map[uint64]string{gateway.CountNow: "now", gateway.CountAfterReadIndex: "ready"} {

@@ -10,21 +10,18 @@ import (
 // slowly passes a peer's messages to the leader one at a time, and runs the leader until idle after
 // each, like a slow link.
 func (p *peerUnderTest) slowly() {
-	port, slow := p.Connect, true
+	port, slow := p.Remote.(link), true
 	var waiting []*gateway.Message
-	p.Connect = func(name string) func(*gateway.Message) bool {
-		send := port(name)
-		return func(m *gateway.Message) bool {
-			if slow {
-				waiting = append(waiting, m)
-				return true
-			}
-			return send(m)
+	p.Remote = link(func(m *gateway.Message) bool {
+		if slow {
+			waiting = append(waiting, m)
+			return true
 		}
-	}
+		return port(m)
+	})
 	p.LinkRestored("leader")
 	for len(waiting) > 0 {
-		port("leader")(waiting[0])
+		port(waiting[0])
 		waiting = waiting[1:]
 		p.leader.run()
 	}
@@ -52,7 +49,7 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 // them. The rest count as settled once the broker is back, and are not delivered.
 func TestNobodyIsGivenWhatIsAboutToBeSettled(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &stalledOrder{Consensus: u.consensus}
+	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(1)
@@ -144,7 +141,7 @@ func TestAConsumerThatCameWhileALinkWasBrokenIsServed(t *testing.T) {
 // between runs before the next term, and may give those messages to b1.
 func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *leaderUnderTest, b1, b2 *peerUnderTest) {
 	u = newLeaderUnderTest(t, "b1", "b2")
-	u.setConsensus(&laterOrder{u.consensus, 1})
+	u.setConsensus(&laterConsensus{u.consensus, 1})
 	b1, b2 = u.peers[0], u.peers[1]
 	b2.consume(9)
 	u.publish(messages)
@@ -238,7 +235,7 @@ func TestWhatNobodyGotSinceABrokerWasGivenUpStaysItsOwn(t *testing.T) {
 // committed when they were back, and everything was redelivered.
 func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &stalledOrder{Consensus: u.consensus}
+	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(1)
@@ -250,7 +247,7 @@ func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 	b1.expect("")
 	b2.LinkBroken("leader")
 	order.stalled = false
-	u.JoinCluster(gateway.Peers{Living: func() []string { return []string{"b2"} }})
+	u.broker.living = []string{"b2"}
 	b1.expect("")
 	b2.returns()
 	b1.expect("")
@@ -263,7 +260,7 @@ func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 // moment later and had lost its unacked messages.
 func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2", "b3")
-	order := &stalledOrder{Consensus: u.consensus}
+	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
 	b1, b2, b3 := u.peers[0], u.peers[1], u.peers[2]
 	b2.consume(1)
@@ -278,7 +275,7 @@ func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 	u.run()
 	u.clock = u.clock.Add(gateway.SuspectTimeout + 1)
 	order.stalled = false
-	u.JoinCluster(gateway.Peers{Living: func() []string { return []string{"b1", "b3"} }})
+	u.broker.living = []string{"b1", "b3"}
 	b3.returns()
 	u.clock = u.clock.Add(gateway.AliveTime - 1)
 	b1.expect("")
@@ -293,7 +290,7 @@ func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 // refused, and the messages were redelivered.
 func TestWhatIsOnItsWayBackStaysWhoseItWas(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &stalledOrder{Consensus: u.consensus}
+	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
 	b2 := u.peers[1]
 	b2.consume(1)

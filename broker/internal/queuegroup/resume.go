@@ -155,7 +155,7 @@ func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel 
 // It resends the deliveries that were lost on the link, and resumes delivering.
 func (g *Group) FinishResume(from *gateway.Session) {
 	g.sessions.trusted[from.ID()] = true
-	if g.config.LeaderLast != nil && !g.server.Recovering() {
+	if g.config.Cluster != nil && !g.server.Recovering() {
 		// The gateway's broker may have just started. An empty entry gives it the group's time.
 		g.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
 	}

@@ -200,7 +200,7 @@ func TestAConsumerHearsOfItsQueuesEndWhenItsLinkIsThereAgain(t *testing.T) {
 	u.publish(1)
 	b2.expect("1")
 	b2.resets()
-	b1.Submit(&raftgroup.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), linkQueue, false)})
+	b1.Submit(&gateway.Submission{Ops: queue.AppendDelete(raftgroup.TakeOps(), linkQueue, false)})
 	b2.returns()
 	if b2.cancels != 1 {
 		t.Errorf("the consumer was cancelled %d times, want 1", b2.cancels)

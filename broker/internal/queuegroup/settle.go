@@ -2,7 +2,6 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -44,7 +43,7 @@ func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 
 // requeueUnwritten handles requeued no-ack deliveries that were never written to the client's
 // socket.
-func (g *Group) requeueUnwritten(s raftgroup.Settlement) {
+func (g *Group) requeueUnwritten(s gateway.Settlement) {
 	for _, c := range g.consumers.byChannel[s.Channel] {
 		if !c.NoAck || c.Queue != s.Queue || c.unwritten.Empty() {
 			continue

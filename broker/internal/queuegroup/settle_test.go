@@ -24,19 +24,14 @@ func newSettleTest(t *testing.T) *settleTest {
 	s := &settleTest{t: t}
 	s.group = newGroupUnderTest(t, id, raftgroup.Config{})
 	s.gateway = gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1})
-	s.gateway.Connect = func(string) func(*gateway.Message) bool {
-		return func(m *gateway.Message) bool {
-			if m.Submission != nil {
-				m.Submission = nil // It goes to another broker.
-			}
-			parsed, err := gateway.ParseMessage(m.Append(nil))
-			if err != nil {
-				t.Fatal(err)
-			}
-			s.sent = append(s.sent, parsed)
-			return true
+	s.gateway.Remote = link(func(m *gateway.Message) bool {
+		parsed, err := gateway.ParseMessage(m.Append(nil))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		s.sent = append(s.sent, parsed)
+		return true
+	})
 	s.play()
 	s.gateway.SetLeader("b1", 1)
 	s.arrive(len(s.sent))
@@ -67,9 +62,9 @@ func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
 		s := newSettleTest(t)
-		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
 		ops := queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{q}, 1)
-		s.gateway.Submit(&raftgroup.Submission{Ops: append(ops, 'x')})
+		s.gateway.Submit(&gateway.Submission{Ops: append(ops, 'x')})
 		to := &gateway.Receiver{Deliver: func(list []queue.Delivery, _ uint32) { s.got = append(s.got, list...) }}
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10}, to, func(error) {})
 		s.arrive(len(s.sent))
@@ -77,7 +72,7 @@ func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 			t.Fatalf("%d deliveries, want 1", len(s.got))
 		}
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
-		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []raftgroup.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
 		if arrived > len(s.sent) {
 			return
 		}
@@ -96,8 +91,8 @@ func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {
 		s := newSettleTest(t)
-		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
-		s.gateway.Submit(&raftgroup.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{q}, 1), 'x')})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
+		s.gateway.Submit(&gateway.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{q}, 1), 'x')})
 		to := &gateway.Receiver{Deliver: func(list []queue.Delivery, _ uint32) { s.got = append(s.got, list...) }}
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: q, MaxUnwritten: 10, NoAck: noAck}, to, func(error) {})
 		s.arrive(len(s.sent))
@@ -108,7 +103,7 @@ func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 		if !noAck {
 			s.group.dispatcher.Settle(1, q, one) // The ack's op is still pending.
 		}
-		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendReturn(raftgroup.TakeOps(), q, one), Settlements: []raftgroup.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendReturn(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
 		if ready := s.group.dispatcher.Ready(q); ready != 0 {
 			t.Errorf("without acks %v: %d messages are ready, want 0", noAck, ready)
@@ -122,8 +117,8 @@ func TestWhatAConsumerWithoutAcksNeverGotIsGivenOutAgain(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
 		s := newSettleTest(t)
-		s.gateway.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
-		s.gateway.Submit(&raftgroup.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{q}, 1), 'x')})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), q, queue.Settings{})})
+		s.gateway.Submit(&gateway.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{q}, 1), 'x')})
 		to := &gateway.Receiver{Deliver: func(list []queue.Delivery, _ uint32) { s.got = append(s.got, list...) }}
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10, NoAck: true}, to, func(error) {})
 		s.arrive(len(s.sent))

@@ -14,13 +14,13 @@ import (
 // took over. The first consumer became active again, so two were active.
 func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
-	order := &deposedOrder{stalledOrder: stalledOrder{Consensus: u.consensus}}
+	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
-	b1.Submit(&raftgroup.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), newQueue, queue.Settings{Vhost: "/", Name: "new", SingleActive: true})})
+	b1.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), newQueue, queue.Settings{Vhost: "/", Name: "new", SingleActive: true})})
 	u.run()
 	publish := func() {
-		b1.Submit(&raftgroup.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{newQueue}, nil, nil, []byte{0, 0}, 1), 'x')})
+		b1.Submit(&gateway.Submission{Ops: append(queueargs.AppendPublish(raftgroup.TakeOps(), []entry.QueueID{newQueue}, nil, nil, []byte{0, 0}, 1), 'x')})
 		u.run()
 	}
 	of := func(c *queue.Consumer) { c.Queue = newQueue }
@@ -35,7 +35,7 @@ func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
 	order.deposed = true
 	u.Wake()
 	u.run()
-	u.JoinCluster(gateway.Peers{Living: func() []string { return []string{"b1", "b2"} }})
+	u.broker.living = []string{"b1", "b2"}
 	order.deposed = false // From here it plays the next leader.
 	u.Wake()
 	u.run()

@@ -83,9 +83,7 @@ func (g *Group) Lead(term uint64) {
 	g.startTTL()
 	g.startCounting()
 	g.inheritDeadLettering()
-	if g.config.OnLead != nil {
-		g.config.OnLead(g)
-	}
+	g.config.Metadata.TakeLead(g)
 	g.server.Lead()
 	g.config.AnnounceLead(term)
 }

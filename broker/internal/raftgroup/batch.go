@@ -23,9 +23,9 @@ const (
 func (l *Loop) Submit(s *Submission) {
 	switch {
 	case l.err != nil:
-		s.Complete(Outcome{Err: l.err})
+		s.complete(Outcome{Err: l.err})
 	case l.term == 0:
-		s.Complete(Outcome{Err: ErrNotLeader})
+		s.complete(Outcome{Err: ErrNotLeader})
 	default:
 		l.busy()
 		l.setLinger(s)

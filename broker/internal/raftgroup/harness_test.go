@@ -127,9 +127,13 @@ const (
 
 // submit submits at a quorum, in an entry of its own.
 func (u *loopUnderTest) submit(seq uint64, q replicate.Quorum, weak bool) {
+	var onWeakQuorum func()
+	if weak {
+		onWeakQuorum = func() { u.told = append(u.told, fmt.Sprintf("%d early", seq)) }
+	}
 	u.Submit(&Submission{
-		Session: 1, Seq: seq, Ops: []byte{1}, KeepOps: true, Quorum: q, Weak: weak,
-		OnWeakQuorum: func() { u.told = append(u.told, fmt.Sprintf("%d early", seq)) },
+		Session: 1, Seq: seq, Ops: []byte{1}, KeepOps: true, Quorum: q,
+		OnWeakQuorum: onWeakQuorum,
 		Done: func(o Outcome) {
 			switch {
 			case o.Err == nil:

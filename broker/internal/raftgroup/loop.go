@@ -322,7 +322,7 @@ func (l *Loop) refusePending(err error) {
 	pending := l.pending
 	l.pending, l.flush = nil, false
 	for _, s := range pending {
-		s.Complete(Outcome{Err: err})
+		s.complete(Outcome{Err: err})
 	}
 }
 

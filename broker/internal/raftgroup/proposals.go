@@ -57,7 +57,7 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 		return
 	}
 	l.completed++
-	s.Complete(o)
+	s.complete(o)
 }
 
 // confirm confirms submissions whose quorum holds: weak ones before their commit, the
@@ -67,7 +67,7 @@ func (l *Loop) confirm() {
 	p := &l.proposals
 	for p.checked < len(p.list) && !l.BarrierPending() {
 		next := p.list[p.checked]
-		if next.submission.Weak {
+		if next.submission.OnWeakQuorum != nil {
 			if l.consensus.ConfirmedIndex(next.submission.Quorum) < next.index {
 				break
 			}
@@ -84,6 +84,6 @@ func (l *Loop) refuseProposed(err error) {
 	l.proposals, l.quorumWaits = proposals{}, nil
 	waits.refuse(err) // These are older, so they fail first.
 	for _, p := range proposed {
-		p.submission.Complete(Outcome{Err: err})
+		p.submission.complete(Outcome{Err: err})
 	}
 }

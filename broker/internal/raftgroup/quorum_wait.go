@@ -50,7 +50,7 @@ func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 		}
 		for index := confirmed(q.quorum); len(q.waiting) > 0 && q.waiting[0].index <= index; {
 			w := q.remove()
-			w.submission.Complete(w.outcome)
+			w.submission.complete(w.outcome)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 func (qs quorumWaits) expire(before time.Time) {
 	for i := range qs {
 		for q := &qs[i]; len(q.waiting) > 0 && q.waiting[0].since.Before(before); {
-			q.remove().submission.Complete(Outcome{Err: ErrPublishTimeout})
+			q.remove().submission.complete(Outcome{Err: ErrPublishTimeout})
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (qs quorumWaits) expire(before time.Time) {
 func (qs quorumWaits) refuse(err error) {
 	for i := range qs {
 		for q := &qs[i]; len(q.waiting) > 0; {
-			q.remove().submission.Complete(Outcome{Err: err})
+			q.remove().submission.complete(Outcome{Err: err})
 		}
 	}
 }

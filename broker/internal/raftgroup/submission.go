@@ -9,28 +9,20 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Submission is a list of ops that a connection, or the group itself, submits as a unit. The ops
-// are encoded with queue.Append… and applied in order.
+// Submission is a list of ops that the leader proposes as a unit, for a gateway or for the group
+// itself. The ops are encoded with queue.Append… and applied in order.
 type Submission struct {
 	// Ops belongs to the group once submitted. Take the buffer from TakeOps: the group
 	// puts it back into the pool.
 	Ops []byte
-	// Quorum is how many copies a confirm needs. Weak says that these are fewer than a
-	// commit needs, so that the confirm comes before the commit.
+	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
-	Weak   bool
-	// Done is called once, on a goroutine of the broker, with the outcome: when the ops
-	// are applied and their quorum holds, when a weak quorum holds, or when they are
-	// refused. It must not block.
+	// Done is called once, on the loop: when the ops are applied and their quorum holds, or when they
+	// are refused. It must not block.
 	Done func(Outcome)
-	// OnWeakQuorum is called at most once, before Done, when a weak quorum holds. Only a gateway sets
-	// it. The gateway then confirms to the submitter, but keeps the submission until Done.
+	// OnWeakQuorum is set if Quorum needs fewer copies than a commit. It is called at most once, before
+	// Done, when that quorum holds.
 	OnWeakQuorum func()
-
-	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
-	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
-	// must be nacked at the timeout, even with NoTimeout.
-	NoTimeout, WantsConfirm bool
 
 	// MayLinger is set if the submission holds only acks. No client waits for it, so it may linger to
 	// share an entry.
@@ -38,10 +30,6 @@ type Submission struct {
 	// MayWait is set if the publisher keeps sending without waiting for confirms, so the submission
 	// may linger briefly.
 	MayWait bool
-
-	// Settlements lists the messages that the ops settle or requeue. The gateway sends ops and
-	// settlements together, so that a leader never gets one without the other.
-	Settlements []Settlement
 
 	// Session and Seq make the submission idempotent. The gateway sets them.
 	Session entry.SessionID
@@ -53,16 +41,6 @@ type Submission struct {
 	OnApplied []func()
 }
 
-// Settlement says that a channel has acked, rejected or requeued messages.
-type Settlement struct {
-	Channel  queue.ChannelID
-	Queue    entry.QueueID
-	Ranges   []entry.Range
-	Requeued bool // the messages will be delivered again
-	// Unacked says that no client has acked them: they were delivered without acks, or rejected.
-	Unacked bool
-}
-
 // releaseOps is called when the ops are copied into an entry.
 func (s *Submission) releaseOps() {
 	if !s.KeepOps {
@@ -71,8 +49,8 @@ func (s *Submission) releaseOps() {
 	s.Ops = nil
 }
 
-// Complete calls Done with the outcome, and then the OnApplied functions.
-func (s *Submission) Complete(o Outcome) {
+// complete calls Done with the outcome, and then the OnApplied functions.
+func (s *Submission) complete(o Outcome) {
 	if s.Done != nil {
 		s.Done(o)
 	}

@@ -357,7 +357,7 @@ func (c *carrier) submit(ctx context.Context, ops []byte, ids []entry.Range) err
 		}
 	}
 	c.change(func() { c.mu.inFlight += size })
-	c.to.Submit(&raftgroup.Submission{Ops: ops, Quorum: c.config.Quorum(c.queue), NoTimeout: true, Done: func(o raftgroup.Outcome) {
+	c.to.Submit(&gateway.Submission{Ops: ops, Quorum: c.config.Quorum(c.queue), NoTimeout: true, Done: func(o raftgroup.Outcome) {
 		if o.Err != nil { // The quorum timed out, or the broker is stopping. Another carrier will retry.
 			c.change(func() { c.mu.failed = true })
 			return
