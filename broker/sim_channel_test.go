@@ -324,7 +324,7 @@ func (ch *simChannel) act() {
 	case s.chance(s.plan.purges) && s.chance(10):
 		ch.calls++
 		q := s.queues[s.random.IntN(len(s.queues))]
-		ch.p.gateway(q).Call(gateway.Message{Kind: gateway.MsgPurge, Queue: q}, func(*gateway.Message) { ch.calls-- })
+		ch.p.gateway(q).Call(gateway.NewPurge(q), func(*gateway.Message) { ch.calls-- })
 	}
 }
 

@@ -87,8 +87,9 @@ func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 	if err != nil {
 		b.s.fatalf("%s sends %q: %v", b.name, payload, err)
 	}
-	m.Code = 0
-	return m.Append([]byte{gateway.ToGateway})
+	a := m.Applied()
+	a.FormatLevel = 0
+	return gateway.NewApplied(a).Append([]byte{gateway.ToGateway})
 }
 
 // beside starts the broker's background goroutines.

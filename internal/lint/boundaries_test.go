@@ -64,7 +64,7 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 var values = []string{
 	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
-	"gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
+	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
 	"management.Components", "management.Resources", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",

@@ -33,18 +33,6 @@ var (
 	errNoCopy     = errors.New("broker: this broker has no complete copy of the group")
 )
 
-// fetch is an attempt to get bodies from one broker.
-type fetch struct {
-	from  string
-	bytes []byte // all bodies, concatenated
-	have  int
-	// progress has a token when a piece came or the attempt ended; done and err are read
-	// with the source's mu held.
-	progress chan struct{}
-	done     bool
-	err      error
-}
-
 // fetch gets message bodies from other brokers, in the order of refs. It tries one broker after
 // another until ctx ends or fetchTimeout passes.
 //
@@ -93,44 +81,15 @@ func (s *Source) chooseBroker(g entry.GroupID, attempt int) string {
 }
 
 func (s *Source) fetchFrom(ctx context.Context, from string, g entry.GroupID, refs []entry.Ref) ([][]byte, error) {
-	m := &gateway.Message{Kind: gateway.MsgFetch, Group: g}
 	total := 0
 	for _, ref := range refs {
-		m.Numbers = append(m.Numbers, ref.Index, uint64(ref.Offset), uint64(ref.Size))
 		total += int(ref.Size)
 	}
-	f := &fetch{from: from, bytes: make([]byte, total), progress: make(chan struct{}, 1)}
-	s.mu.Lock()
-	s.mu.next++
-	m.Call = s.mu.next
-	s.mu.fetches[m.Call] = f
-	s.mu.Unlock()
-	defer func() {
-		s.mu.Lock()
-		delete(s.mu.fetches, m.Call)
-		s.mu.Unlock()
-	}()
-	if !s.Peers.SendTo(from, gateway.ToLeader, m) {
-		return nil, errLinkBroken
+	a, err := s.ask(ctx, from, gateway.NewFetch(g, s.lastCall.Add(1), refs), total, pieceTimeout)
+	if err != nil {
+		return nil, err
 	}
-	timer := time.NewTimer(pieceTimeout)
-	defer timer.Stop()
-	for {
-		select {
-		case <-f.progress:
-			timer.Reset(pieceTimeout)
-		case <-timer.C:
-			return nil, errNoBody
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		s.mu.Lock()
-		done, err := f.done, f.err
-		s.mu.Unlock()
-		if done {
-			return splitBodies(f.bytes, refs), err
-		}
-	}
+	return splitBodies(a.bytes, refs), nil
 }
 
 func splitBodies(bytes []byte, refs []entry.Ref) (bodies [][]byte) {
@@ -139,47 +98,4 @@ func splitBodies(bytes []byte, refs []entry.Ref) (bodies [][]byte) {
 		bytes = bytes[ref.Size:]
 	}
 	return bodies
-}
-
-// Receive handles another broker's answer to a fetch: the bytes from offset m.N, or an error.
-func (s *Source) Receive(from string, m *gateway.Message) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f := s.mu.fetches[m.Call]
-	if f == nil || f.from != from || f.done {
-		return
-	}
-	switch {
-	case m.Code == gateway.ReplyEmpty:
-		f.done, f.err = true, fmt.Errorf("%s: %w", from, log.ErrNotFound)
-	case m.Code != gateway.ReplyOK:
-		f.done, f.err = true, gateway.RemoteError(m.Text)
-	case m.N != uint64(f.have) || len(m.Ops) > len(f.bytes)-f.have:
-		f.done, f.err = true, errLinkBroken // A piece is missing.
-	default:
-		f.have += copy(f.bytes[f.have:], m.Ops)
-		f.done = f.have == len(f.bytes)
-	}
-	f.signal()
-}
-
-// LinkBroken fails the fetches from a broker, since their answers may be lost. It also ends backlog
-// transfers with that broker.
-func (s *Source) LinkBroken(from string) {
-	s.copiesBroken(from)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, f := range s.mu.fetches {
-		if f.from == from && !f.done {
-			f.done, f.err = true, errLinkBroken
-			f.signal()
-		}
-	}
-}
-
-func (f *fetch) signal() {
-	select {
-	case f.progress <- struct{}{}:
-	default:
-	}
 }

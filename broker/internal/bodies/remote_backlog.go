@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,10 +18,10 @@ import (
 const (
 	// copyTimeout is how long a broker may take to send the next piece of a backlog.
 	copyTimeout = 30 * time.Second
-	// copyIdle is how long a backlog stays open for a silent broker. copyStays is the interval of the
-	// reader's keep-alives, which it needs because it may read other groups first.
-	copyIdle  = 2 * time.Minute
-	copyStays = 20 * time.Second
+	// copyIdle is how long a backlog stays open for a silent broker. The reader sends keep-alives,
+	// because it may read other groups first.
+	copyIdle          = 2 * time.Minute
+	keepAliveInterval = 20 * time.Second
 )
 
 var errCopyGone = errors.New("broker: the copy was given up")
@@ -29,16 +30,14 @@ var errCopyGone = errors.New("broker: the copy was given up")
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a copy can be reached", id)
 	for attempt := range s.Peers.ReachableCopies(id) {
-		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id}
+		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.lastCall.Add(1)}
 		b.context, b.cancel = context.WithCancel(ctx)
-		s.mu.Lock()
-		s.mu.next++
-		b.call = s.mu.next
-		s.mu.Unlock()
-		var first *gateway.Message
-		if first, err = b.ask(gateway.Message{M: index, Text: selected.Vhost, Ops: []byte(selected.Queue)}); err == nil && len(first.Numbers) == 2 {
-			b.messages, b.bytes = first.Numbers[0], first.Numbers[1]
-			s.Spawn(b.stay)
+		var first *answer
+		if first, err = b.ask(gateway.CopyRequest{Index: index, Selected: selected}); err == nil {
+			b.messages, b.bytes, err = first.last.BacklogSize()
+		}
+		if err == nil {
+			s.Spawn(b.keepAlive)
 			return b, nil
 		}
 		b.Close()
@@ -64,76 +63,37 @@ func (b *remoteBacklog) Bytes() uint64    { return b.bytes }
 
 // Next implements Backlog.
 func (b *remoteBacklog) Next() ([]byte, error) {
-	m, err := b.ask(gateway.Message{})
+	a, err := b.ask(gateway.CopyRequest{})
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
-	case len(m.Ops) == 0:
+	case len(a.bytes) == 0:
 		return nil, io.EOF
 	}
-	return m.Ops, nil
+	return a.bytes, nil
 }
 
 func (b *remoteBacklog) Close() {
-	b.tell(gateway.CopyEnds)
+	b.send(gateway.CopyRequest{Close: true})
 	b.cancel()
 }
 
-func (b *remoteBacklog) tell(what uint64) {
-	b.source.Peers.SendTo(b.from, gateway.ToLeader, &gateway.Message{Kind: gateway.MsgCopy, Group: b.group, Call: b.call, N: what})
+func (b *remoteBacklog) send(r gateway.CopyRequest) {
+	b.source.Peers.SendTo(b.from, gateway.ToLeader, gateway.NewCopy(b.group, b.call, r))
 }
 
-// stay sends keep-alives to the serving broker until the backlog is closed.
-func (b *remoteBacklog) stay() {
-	for base.Sleep(b.context, copyStays) == nil && b.source.Context.Err() == nil {
-		b.tell(gateway.CopyStays)
+// keepAlive sends keep-alives to the serving broker until the backlog is closed.
+func (b *remoteBacklog) keepAlive() {
+	for base.Sleep(b.context, keepAliveInterval) == nil && b.source.Context.Err() == nil {
+		b.send(gateway.CopyRequest{KeepAlive: true})
 	}
 }
 
-// ask sends a request and waits for its answer, which comes in pieces.
-func (b *remoteBacklog) ask(m gateway.Message) (*gateway.Message, error) {
+// ask numbers a request, sends it and waits for its answer.
+func (b *remoteBacklog) ask(r gateway.CopyRequest) (*answer, error) {
 	b.asked++
-	m.Kind, m.Group, m.Call, m.Seq = gateway.MsgCopy, b.group, b.call, b.asked
-	answers := make(chan *gateway.Message, 1)
-	a := &copyAnswer{from: b.from, seq: m.Seq, whole: answers, progress: make(chan struct{}, 1)}
-	b.source.copies.await(b.call, a)
-	defer b.source.copies.forget(b.call)
-	if !b.source.Peers.SendTo(b.from, gateway.ToLeader, &m) {
-		return nil, errLinkBroken
-	}
-	timer := time.NewTimer(copyTimeout)
-	defer timer.Stop()
-	for {
-		select {
-		case answer := <-answers:
-			if answer.Code != gateway.ReplyOK {
-				return nil, gateway.RemoteError(answer.Text)
-			}
-			return answer, nil
-		case <-a.progress:
-			timer.Reset(copyTimeout)
-		case <-timer.C:
-			return nil, errNoBody
-		case <-b.context.Done():
-			return nil, context.Cause(b.context)
-		}
-	}
-}
-
-// copies tracks the backlogs that are being transferred between brokers.
-type copies struct {
-	mu      sync.Mutex
-	answers map[uint64]*copyAnswer // pending answers, by gateway.Message.Call
-	served  map[servedKey]*served
-}
-
-// copyAnswer gathers the pieces of an answer.
-type copyAnswer struct {
-	from     string
-	seq      uint64
-	bytes    []byte
-	whole    chan<- *gateway.Message // cap 1; nil once it was answered
-	progress chan struct{}           // cap 1
+	r.Seq = b.asked
+	return b.source.ask(b.context, b.from, gateway.NewCopy(b.group, b.call, r), 0, copyTimeout)
 }
 
 type servedKey struct {
@@ -148,86 +108,52 @@ type served struct {
 	idle    *time.Timer
 }
 
-func (c *copies) await(call uint64, a *copyAnswer) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.answers == nil {
-		c.answers = make(map[uint64]*copyAnswer)
-	}
-	c.answers[call] = a
-}
-
-func (c *copies) forget(call uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.answers, call)
-}
-
-// ReceiveCopy handles one piece of an answer. m.N is its offset, and m.M is the total size.
-func (s *Source) ReceiveCopy(from string, m *gateway.Message) {
-	c := &s.copies
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	a := c.answers[m.Call]
-	if a == nil || a.from != from || a.seq != m.Seq || a.whole == nil {
-		return
-	}
-	if m.Code == gateway.ReplyOK && m.N != uint64(len(a.bytes)) {
-		m = &gateway.Message{Code: gateway.ReplyFailed, Text: errLinkBroken.Error()} // A piece is missing.
-	}
-	if a.bytes = append(a.bytes, m.Ops...); m.Code == gateway.ReplyOK && uint64(len(a.bytes)) < m.M {
-		select {
-		case a.progress <- struct{}{}:
-		default:
-		}
-		return
-	}
-	m.Ops = a.bytes
-	a.whole <- m
-	a.whole = nil
-}
-
 // ServeCopy answers another broker that reads a backlog here. It reads the disk and waits for the
 // link on a goroutine of its own.
 func (s *Source) ServeCopy(to string, m *gateway.Message) {
-	key := servedKey{to, m.Call}
-	switch m.N {
-	case gateway.CopyEnds:
-		s.Spawn(func() { s.copies.end(key) })
-		return
-	case gateway.CopyStays:
-		s.copies.keep(key)
-		return
+	key, r := servedKey{to, m.Call}, m.CopyRequest()
+	switch {
+	case r.Close:
+		s.Spawn(func() { s.closeServed(key) })
+	case r.KeepAlive:
+		s.touchServed(key)
+	default:
+		s.Spawn(func() {
+			if err := s.answerCopy(key, m, r); err != nil {
+				s.closeServed(key)
+				s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
+			}
+		})
 	}
-	selected := topology.Selection{Vhost: m.Text, Queue: string(m.Ops)}
-	m.Ops = nil // m.Ops is valid only until ServeCopy returns.
-	s.Spawn(func() {
-		answer, err := s.answerCopy(key, m, selected)
-		if err == nil {
-			err = s.sendCopy(to, answer)
-		}
-		if err != nil {
-			s.copies.end(key)
-			s.Peers.SendTo(to, gateway.ToGateway, &gateway.Message{Kind: gateway.MsgCopied, Group: m.Group, Call: m.Call, Seq: m.Seq, Code: gateway.ReplyFailed, Text: err.Error()})
-		}
-	})
 }
 
-// answerCopy opens a backlog on the first request, and reads its next messages on later ones.
-func (s *Source) answerCopy(key servedKey, m *gateway.Message, selected topology.Selection) (*gateway.Message, error) {
-	answer := &gateway.Message{Kind: gateway.MsgCopied, Group: m.Group, Call: m.Call, Seq: m.Seq}
-	if m.Seq == 1 {
-		b, err := s.captureHere(s.Context, m.Group, m.M, selected)
+// answerCopy opens a backlog on the first request, and sends its next messages on later ones.
+func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyRequest) error {
+	if r.Seq == 1 {
+		b, err := s.captureHere(s.Context, m.Group, r.Index, r.Selected)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		s.copies.begin(key, b)
-		answer.Numbers = []uint64{b.Messages(), b.Bytes()}
-		return answer, nil
+		s.mu.Lock()
+		s.mu.served[key] = &served{backlog: b, idle: time.AfterFunc(copyIdle, func() { s.closeServed(key) })}
+		s.mu.Unlock()
+		return s.sendPiece(key.to, gateway.NewBacklogSize(m, b.Messages(), b.Bytes()))
 	}
-	s.copies.mu.Lock()
-	one := s.copies.served[key]
-	s.copies.mu.Unlock()
+	whole, err := s.readServed(key)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	for sent := 0; ; sent += pieceBytes {
+		end := min(sent+pieceBytes, len(whole))
+		if err := s.sendPiece(key.to, gateway.NewPiece(m, sent, len(whole), whole[sent:end])); err != nil || end == len(whole) {
+			return err
+		}
+	}
+}
+
+// readServed returns a backlog's next messages, or io.EOF.
+func (s *Source) readServed(key servedKey) ([]byte, error) {
+	one := s.touchServed(key)
 	if one == nil {
 		return nil, errCopyGone
 	}
@@ -236,67 +162,26 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, selected topology
 	if one.backlog == nil {
 		return nil, errCopyGone
 	}
-	s.copies.keep(key)
 	encoded, err := one.backlog.Next()
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	answer.Ops = append([]byte(nil), encoded...) // Copy, since the next request may arrive during the send.
-	return answer, err
+	return slices.Clone(encoded), err // Copy, since the next request may arrive during the send.
 }
 
-// sendCopy sends an answer in pieces, as the link has room.
-func (s *Source) sendCopy(to string, answer *gateway.Message) error {
-	whole := answer.Ops
-	for sent := 0; ; {
-		piece := *answer
-		piece.N, piece.M, piece.Ops = uint64(sent), uint64(len(whole)), whole[sent:min(sent+pieceBytes, len(whole))]
-		if err := s.awaitRoom(to, len(piece.Ops)); err != nil {
-			return err
-		}
-		if !s.Peers.SendTo(to, gateway.ToGateway, &piece) {
-			return errLinkBroken
-		}
-		if sent += len(piece.Ops); sent == len(whole) {
-			return nil
-		}
-	}
-}
-
-// awaitRoom waits until the link to a broker has room for size more bytes.
-func (s *Source) awaitRoom(to string, size int) error {
-	for !s.Peers.Room(to, size) {
-		if !s.Peers.Trusted(to) || s.Context.Err() != nil {
-			return errLinkBroken
-		}
-		_ = base.Sleep(s.Context, roomPoll)
-	}
-	return nil
-}
-
-func (c *copies) begin(key servedKey, b Backlog) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.served == nil {
-		c.served = make(map[servedKey]*served)
-	}
-	c.served[key] = &served{backlog: b, idle: time.AfterFunc(copyIdle, func() { c.end(key) })}
-}
-
-// keep resets a backlog's idle timer.
-func (c *copies) keep(key servedKey) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if one := c.served[key]; one != nil {
+// touchServed resets a backlog's idle timer. It returns nil if the backlog is closed.
+func (s *Source) touchServed(key servedKey) *served {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	one := s.mu.served[key]
+	if one != nil {
 		one.idle.Reset(copyIdle)
 	}
+	return one
 }
 
-func (c *copies) end(key servedKey) {
-	c.mu.Lock()
-	one := c.served[key]
-	delete(c.served, key)
-	c.mu.Unlock()
+func (s *Source) closeServed(key servedKey) {
+	s.mu.Lock()
+	one := s.mu.served[key]
+	delete(s.mu.served, key)
+	s.mu.Unlock()
 	if one == nil {
 		return
 	}
@@ -305,22 +190,4 @@ func (c *copies) end(key servedKey) {
 	defer one.mu.Unlock()
 	one.backlog.Close()
 	one.backlog = nil
-}
-
-// copiesBroken ends the backlog transfers to and from a broker whose link broke.
-func (s *Source) copiesBroken(peer string) {
-	c := &s.copies
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, a := range c.answers {
-		if a.from == peer && a.whole != nil {
-			a.whole <- &gateway.Message{Code: gateway.ReplyFailed, Text: errLinkBroken.Error()}
-			a.whole = nil
-		}
-	}
-	for key := range c.served {
-		if key.to == peer {
-			s.Spawn(func() { c.end(key) })
-		}
-	}
 }

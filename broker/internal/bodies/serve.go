@@ -1,14 +1,10 @@
 package bodies
 
 import (
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/slots"
-	"github.com/mirrormq/mirrormq/log"
 )
 
 const (
@@ -29,11 +25,7 @@ func (s *Source) Serve(to string, m *gateway.Message) {
 			return
 		}
 		if err := s.sendBodies(to, m); err != nil {
-			r := &gateway.Message{Kind: gateway.MsgFetched, Group: m.Group, Call: m.Call, Code: gateway.ReplyFailed, Text: err.Error()}
-			if errors.Is(err, log.ErrNotFound) {
-				r.Code = gateway.ReplyEmpty
-			}
-			s.Peers.SendTo(to, gateway.ToGateway, r)
+			s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
 		}
 	})
 }
@@ -47,21 +39,16 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	var piece []byte
 	sent := 0
 	send := func() error {
-		if err := s.awaitRoom(to, len(piece)); err != nil {
-			return err
-		}
-		if !s.Peers.SendTo(to, gateway.ToGateway, &gateway.Message{Kind: gateway.MsgFetched, Group: m.Group, Call: m.Call, N: uint64(sent), Ops: piece}) {
-			return errLinkBroken
-		}
-		sent += len(piece)
-		piece = piece[:0]
-		return nil
+		err := s.sendPiece(to, gateway.NewPiece(m, sent, 0, piece))
+		sent, piece = sent+len(piece), piece[:0]
+		return err
 	}
-	for numbers := range slices.Chunk(m.Numbers, 3) {
-		if len(numbers) < 3 {
-			return gateway.ErrMalformed
-		}
-		body, err := reader.readLocal(m.Group, entry.Ref{Index: numbers[0], Offset: uint32(numbers[1]), Size: uint32(numbers[2])})
+	refs, ok := m.Refs()
+	if !ok {
+		return gateway.ErrMalformed
+	}
+	for _, ref := range refs {
+		body, err := reader.readLocal(m.Group, ref)
 		if err != nil && !s.has(m.Group) {
 			return errNoCopy // Another copy may still have the message.
 		}

@@ -3,6 +3,7 @@ package bodies
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
@@ -18,11 +19,11 @@ type Source struct {
 	// fetching and serving are semaphores for outgoing and incoming fetches.
 	fetching chan struct{}
 	serving  chan struct{}
-	copies   copies
+	lastCall atomic.Uint64
 	mu       struct {
 		sync.Mutex
-		fetches map[uint64]*fetch // by gateway.Message.Call
-		next    uint64
+		answers map[uint64]*answer // by gateway.Message.Call
+		served  map[servedKey]*served
 	}
 	shared sharedEntries
 }
@@ -53,7 +54,7 @@ type Peers interface {
 
 func New(config Config) *Source {
 	s := &Source{Config: config, fetching: make(chan struct{}, maxFetches), serving: make(chan struct{}, maxFetches)}
-	s.mu.fetches = make(map[uint64]*fetch)
+	s.mu.answers, s.mu.served = make(map[uint64]*answer), make(map[servedKey]*served)
 	return s
 }
 

@@ -83,10 +83,9 @@ func isBehind(in map[string]uint64, index uint64, names []string) bool {
 func (c *Cluster) AnnounceApplied(index, flushed uint64, phase Phase) {
 	c.applied.set(c.Layout.self, index, flushed, phase)
 	for _, name := range c.others() {
-		c.SendTo(name, gateway.ToGateway, &gateway.Message{
-			Kind: gateway.MsgApplied, Call: uint64(phase), Seq: index, N: uint64(c.Layout.Copies()), M: uint64(c.Layout.Groups()), Code: topology.FormatLevel,
-			Numbers: []uint64{flushed},
-		})
+		c.SendTo(name, gateway.ToGateway, gateway.NewApplied(gateway.Applied{
+			Index: index, Flushed: flushed, Phase: uint64(phase), FormatLevel: topology.FormatLevel, Copies: c.Layout.Copies(), Groups: c.Layout.Groups(),
+		}))
 	}
 }
 

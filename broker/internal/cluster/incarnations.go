@@ -61,7 +61,7 @@ func (c *Cluster) RecordIncarnation(name string, incarnation uint64) {
 func (c *Cluster) shareIncarnations(to string) {
 	for name, incarnation := range base.InKeyOrder(c.peers.knownIncarnations()) {
 		if name != to {
-			c.SendTo(to, gateway.ToGateway, &gateway.Message{Kind: gateway.MsgIncarnation, Text: name, Seq: incarnation})
+			c.SendTo(to, gateway.ToGateway, gateway.NewIncarnation(name, incarnation))
 		}
 	}
 }

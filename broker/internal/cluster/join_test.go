@@ -127,7 +127,7 @@ func TestABrokerThatHasJoinedKnowsItsOwnData(t *testing.T) {
 		t.Fatal(err)
 	}
 	b3.Layout.Update(joined)
-	b3.receiveWiped("b1", &gateway.Message{Seq: b3.Layout.incarnation(), N: 3, M: 1})
+	b3.receiveWiped("b1", gateway.NewWiped(b3.Layout.incarnation(), 3, 1, nil))
 	if b3.failure != nil {
 		t.Errorf("b3 stopped with %v, want it to keep running", b3.failure)
 	}

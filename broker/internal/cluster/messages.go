@@ -115,25 +115,21 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 	switch m.Kind {
 	case gateway.MsgApplied:
-		flushed := uint64(0)
-		if len(m.Numbers) > 0 {
-			flushed = m.Numbers[0]
-		}
-		c.applied.set(from, m.Seq, flushed, Phase(m.Call))
-		c.peers.announce(from, m.Code, int(m.M))
+		a := m.Applied()
+		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase))
+		c.peers.announce(from, a.FormatLevel, a.Groups)
 		if !c.peers.wiped(from) {
-			c.checkLayout(from, int(m.N), int(m.M))
+			c.checkLayout(from, a.Copies, a.Groups)
 		}
-	case gateway.MsgFetched:
+	case gateway.MsgFetched, gateway.MsgCopied:
 		c.bodies.Receive(from, m)
-	case gateway.MsgCopied:
-		c.bodies.ReceiveCopy(from, m)
 	case gateway.MsgWiped:
 		c.receiveWiped(from, m)
 	case gateway.MsgReplace:
-		c.peers.replace(m.Text, m.Seq)
+		c.peers.replace(m.Incarnation())
 	case gateway.MsgIncarnation:
-		c.receiveIncarnation(from, m.Text, m.Seq)
+		name, incarnation := m.Incarnation()
+		c.receiveIncarnation(from, name, incarnation)
 	case gateway.MsgStatus:
 		c.receiveStatus(from, m)
 	case gateway.MsgAsk:
@@ -200,7 +196,7 @@ func (c *Cluster) sendRefusals() {
 	c.mu.Unlock()
 	for _, to := range slices.Sorted(maps.Keys(refusals)) {
 		for _, g := range slices.Sorted(maps.Keys(refusals[to])) {
-			c.sendToGateway(to, &gateway.Message{Kind: gateway.MsgNotLeader, Group: g, Term: refusals[to][g]})
+			c.sendToGateway(to, gateway.NewNotLeader(g, refusals[to][g]))
 		}
 	}
 }

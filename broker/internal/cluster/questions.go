@@ -43,7 +43,7 @@ func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, 
 		defer q.mu.Unlock()
 		delete(q.waiting, call)
 	}()
-	if !c.SendTo(to, gateway.ToGateway, &gateway.Message{Kind: gateway.MsgAsk, Call: call, Ops: question}) {
+	if !c.SendTo(to, gateway.ToGateway, gateway.NewAsk(call, question)) {
 		return nil, errNoAnswer
 	}
 	select {
@@ -59,7 +59,7 @@ func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, 
 
 // receive answers a request in a new goroutine, so that later messages don't wait for it.
 func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
-	answer := &gateway.Message{Kind: gateway.MsgAnswer, Call: m.Call}
+	reply := func(answer []byte) { c.SendTo(from, gateway.ToGateway, gateway.NewAnswer(m.Call, answer)) }
 	q.mu.Lock()
 	answers := q.served < maxQuestions && c.Answer != nil && c.Ready()
 	if answers {
@@ -67,21 +67,22 @@ func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 	}
 	q.mu.Unlock()
 	if !answers {
-		c.SendTo(from, gateway.ToGateway, answer)
+		reply(nil)
 		return
 	}
-	question := append([]byte(nil), m.Ops...)
+	question := m.Payload()
 	answered := c.Spawn(func() {
-		if answer.Ops = c.Answer(question); len(answer.Ops) > maxAnswer {
-			answer.Ops = nil
+		answer := c.Answer(question)
+		if len(answer) > maxAnswer {
+			answer = nil
 		}
 		q.mu.Lock()
 		q.served--
 		q.mu.Unlock()
-		c.SendTo(from, gateway.ToGateway, answer)
+		reply(answer)
 	})
 	if !answered { // The broker is stopping.
-		c.SendTo(from, gateway.ToGateway, answer)
+		reply(nil)
 	}
 }
 
@@ -90,6 +91,6 @@ func (q *questions) receiveAnswer(m *gateway.Message) {
 	defer q.mu.Unlock()
 	if answers := q.waiting[m.Call]; answers != nil {
 		delete(q.waiting, m.Call)
-		answers <- append([]byte(nil), m.Ops...)
+		answers <- m.Payload()
 	}
 }

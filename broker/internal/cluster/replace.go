@@ -45,9 +45,7 @@ func (c *Cluster) mayReceiveRaft(name string) bool {
 // notifyWiped tells brokers that they have lost their data.
 func (c *Cluster) notifyWiped() {
 	for name, incarnation := range c.peers.toNotify() {
-		c.SendTo(name, gateway.ToGateway, &gateway.Message{
-			Kind: gateway.MsgWiped, Seq: incarnation, N: uint64(c.Layout.Copies()), M: uint64(c.Layout.Groups()), Ops: encodeMembers(c.Layout.Members()),
-		})
+		c.SendTo(name, gateway.ToGateway, gateway.NewWiped(incarnation, c.Layout.Copies(), c.Layout.Groups(), encodeMembers(c.Layout.Members())))
 	}
 }
 
@@ -75,7 +73,8 @@ func (p *peers) toNotify() map[string]uint64 {
 // ignores the message: the sender has not yet learned that the earlier broker of this name was
 // removed.
 func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
-	if c.Layout.replaced || m.Seq != c.Layout.incarnation() || c.Layout.joinedIncarnation(c.Layout.self) == m.Seq {
+	incarnation, copies, groups, encoded := m.Wiped()
+	if c.Layout.replaced || incarnation != c.Layout.incarnation() || c.Layout.joinedIncarnation(c.Layout.self) == incarnation {
 		return
 	}
 	for id := range c.Layout.Groups() + 1 {
@@ -85,9 +84,9 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 			return
 		}
 	}
-	members, err := decodeMembers(m.Ops)
+	members, err := decodeMembers(encoded)
 	if err == nil {
-		err = c.Layout.becomeReplacement(c.Data, members, int(m.N), int(m.M))
+		err = c.Layout.becomeReplacement(c.Data, members, copies, groups)
 	}
 	if err != nil {
 		c.Fail(err)
@@ -113,7 +112,7 @@ func (c *Cluster) Replace(name string, replacement uint64) {
 		if other == c.Layout.self {
 			c.peers.replace(name, replacement)
 		} else {
-			c.SendTo(other, gateway.ToGateway, &gateway.Message{Kind: gateway.MsgReplace, Text: name, Seq: replacement})
+			c.SendTo(other, gateway.ToGateway, gateway.NewReplace(name, replacement))
 		}
 	}
 }

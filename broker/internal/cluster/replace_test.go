@@ -11,15 +11,15 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2 := n["b1"], n["b2"]
 	b1.logged = 7
-	b1.receiveWiped("b3", &gateway.Message{Seq: b1.Layout.incarnation(), N: 3, M: 1})
+	b1.receiveWiped("b3", gateway.NewWiped(b1.Layout.incarnation(), 3, 1, nil))
 	if b1.failure != nil {
 		t.Errorf("a broker with data stopped with %v, want it to keep running", b1.failure)
 	}
-	b2.receiveWiped("b3", &gateway.Message{Seq: b2.Layout.incarnation() + 1, N: 3, M: 2})
+	b2.receiveWiped("b3", gateway.NewWiped(b2.Layout.incarnation()+1, 3, 2, nil))
 	if b2.failure != nil {
 		t.Errorf("MsgWiped for another incarnation stopped the broker: %v", b2.failure)
 	}
-	b2.receiveWiped("b3", &gateway.Message{Seq: b2.Layout.incarnation(), N: 3, M: 2})
+	b2.receiveWiped("b3", gateway.NewWiped(b2.Layout.incarnation(), 3, 2, nil))
 	if !errors.Is(b2.failure, ErrDataLost) {
 		t.Errorf("without data the broker stopped with %v, want ErrDataLost", b2.failure)
 	}

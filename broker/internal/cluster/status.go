@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -94,10 +93,7 @@ func (c *Cluster) announceStatus(to string) {
 	announcing.Lock()
 	defer announcing.Unlock()
 	addresses, alarm := c.statuses.get(c.Layout.self)
-	c.SendTo(to, gateway.ToGateway, &gateway.Message{
-		Kind: gateway.MsgStatus, Text: strings.Join(addresses, " "), Ops: []byte(alarm), Seq: uint64(time.Now().UnixMilli()),
-		Numbers: c.usesHere(),
-	})
+	c.SendTo(to, gateway.ToGateway, gateway.NewStatus(addresses, alarm, time.Now().UnixMilli(), c.usesHere()))
 }
 
 func (c *Cluster) announceStatusToAll() {
@@ -108,10 +104,10 @@ func (c *Cluster) announceStatusToAll() {
 
 // receiveStatus handles another broker's status announcement.
 func (c *Cluster) receiveStatus(from string, m *gateway.Message) {
-	c.compareClocks(from, int64(m.Seq))
-	c.statuses.setUses(from, m.Numbers)
-	alarm := string(m.Ops)
-	c.statuses.setAddresses(from, strings.Fields(m.Text))
+	addresses, alarm, sent, uses := m.Status()
+	c.compareClocks(from, sent)
+	c.statuses.setUses(from, uses)
+	c.statuses.setAddresses(from, addresses)
 	if c.statuses.setAlarm(from, alarm) == alarm {
 		return
 	}

@@ -16,7 +16,7 @@ func TestALostEndOfAnAlarmIsAnnouncedAgain(t *testing.T) {
 		b1, b2 := n["b1"], n["b2"]
 		b1.meet("b2")
 		b2.meet("b1")
-		b2.receiveStatus("b1", &gateway.Message{Kind: gateway.MsgStatus, Ops: []byte("low on disk")})
+		b2.receiveStatus("b1", gateway.NewStatus(nil, "low on disk", time.Now().UnixMilli(), nil))
 		if b2.alarm != "low on disk" {
 			t.Fatalf("b2's alarm is %q, want low on disk", b2.alarm)
 		}

@@ -28,3 +28,9 @@ type Link func(*gateway.Message) bool
 
 func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
 func (Link) Room(string, int) bool                              { return true }
+
+// FromLeader passes a gateway a message from its current leader.
+func FromLeader(w *gateway.Client, m *gateway.Message) {
+	_, m.Term = w.Known()
+	w.Receive(w.Leader(), m)
+}

@@ -48,8 +48,8 @@ func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 			t.Fatalf("group %d gave up: done %v, %d pending; want false and 1", w.Group, done, n)
 		}
 		w.SetLeader("b2", 3)
-		w.Receive("b2", &gateway.Message{Kind: gateway.MsgHello, Group: w.Group, Term: 3, Seq: 1})
-		w.Receive("b2", &gateway.Message{Kind: gateway.MsgResults, Group: w.Group, Term: 3, Results: []gateway.Result{{Seq: 1, Index: 9}}})
+		FromLeader(w, gateway.NewHelloReply(1))
+		FromLeader(w, gateway.NewResults(gateway.Result{Seq: 1, Index: 9}))
 	}
 	if !done {
 		t.Error("the job is not done after all submissions were committed")

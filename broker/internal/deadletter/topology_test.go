@@ -164,17 +164,17 @@ func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
 	sent := make(chan byte, len(waiting))
 	leaderless.Remote = deadletter.Link(func(m *gateway.Message) bool {
 		if m.Kind == gateway.MsgSubmit {
-			sent <- m.Ops[len(m.Ops)-1]
+			sent <- m.SubmittedOps()[len(m.SubmittedOps())-1]
 		}
 		return true
 	})
 	leaderless.SetLeader("b2", 3)
-	leaderless.Receive("b2", &gateway.Message{Kind: gateway.MsgHello, Group: 2, Term: 3, Seq: 1})
+	deadletter.FromLeader(leaderless, gateway.NewHelloReply(1))
 	for i, done := range waiting {
 		if body := <-sent; body != byte(i) {
 			t.Fatalf("dead letter %d has the body %d, want them in order", i, body)
 		}
-		leaderless.Receive("b2", &gateway.Message{Kind: gateway.MsgResults, Group: 2, Term: 3, Results: []gateway.Result{{Seq: uint64(i + 1), Index: 9}}})
+		deadletter.FromLeader(leaderless, gateway.NewResults(gateway.Result{Seq: uint64(i + 1), Index: 9}))
 		<-done
 	}
 }

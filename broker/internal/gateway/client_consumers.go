@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -17,8 +18,6 @@ type Receiver struct {
 	Deliver func(deliveries []queue.Delivery, epoch uint32)
 	// Cancelled is called when the consumer's queue is deleted (basic.cancel).
 	Cancelled func(queue.ConsumerID)
-	// Pending is owned by the group's loop.
-	Pending []queue.Delivery
 }
 
 // GetReply answers basic.get. Found is false if the queue is empty.
@@ -41,8 +40,8 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 		done(err)
 		return
 	}
-	c.callLocked(Message{Kind: MsgAttach, Consumer: consumed}, func(m *Message) {
-		err := attachError(m)
+	c.callLocked(NewAttach(consumed, 0, nil), func(m *Message) {
+		err := m.Err()
 		if err != nil {
 			c.mu.Lock()
 			c.mu.consumers.remove(consumed.ID)
@@ -54,26 +53,12 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	c.mu.Unlock()
 }
 
-func attachError(m *Message) error {
-	switch {
-	case m == nil:
-		return raftgroup.ErrStopping
-	case m.Code == ReplyExclusiveUse:
-		return queue.ErrExclusiveUse
-	case m.Code == ReplyNoQueue:
-		return queue.ErrNoQueue
-	case m.Code != ReplyOK:
-		return queue.ErrConsumer
-	}
-	return nil
-}
-
 // Detach removes a consumer. No delivery follows done. The channel keeps the consumer's unacked
 // messages.
-func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, 0, done) }
+func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
 
-func (c *Client) detach(id queue.ConsumerID, how uint64, done func()) {
-	c.Call(Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, N: how}, func(*Message) {
+func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
+	c.Call(NewDetach(id, follows), func(*Message) {
 		c.mu.Lock()
 		c.forget(id)
 		c.mu.Unlock()
@@ -105,7 +90,7 @@ func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	if f.NoAck && len(written) > 0 {
 		c.settleWritten(f, written)
 	}
-	c.toLeader(&Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: id}, N: uint64(n), Ranges: written})
+	c.toLeader(NewCredit(id, n, written))
 }
 
 // settleWritten settles a no-ack consumer's written messages. REQUIRES: mu held.
@@ -131,7 +116,7 @@ func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.channel(id).prefetch = prefetch
-	c.toLeader(&Message{Kind: MsgLimit, Channel: id, N: uint64(prefetch)})
+	c.toLeader(NewLimit(id, prefetch))
 }
 
 // Get takes one message for a channel.
@@ -144,20 +129,17 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 	}
 	defer c.mu.Unlock()
 	c.channel(id) // So that the next leader learns that the channel is open.
-	c.callLocked(Message{Kind: MsgGet, Queue: q, Channel: id, N: flagBits(noAck)}, func(m *Message) {
-		switch {
-		case m == nil:
-			done(GetReply{Err: raftgroup.ErrStopping})
+	c.callLocked(NewGet(id, q, noAck), func(m *Message) {
+		switch err := m.Err(); {
+		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
+			done(GetReply{Err: err})
 			return
-		case m.Code == ReplyNoQueue:
-			done(GetReply{Err: queue.ErrNoQueue})
-			return
-		case m.Code != ReplyOK || len(m.Deliveries) != 1:
+		case err != nil || len(m.Deliveries) != 1:
 			done(GetReply{})
 			return
 		}
 		d := m.Deliveries[0]
-		reply := GetReply{Found: true, Delivery: d, Epoch: m.epoch, Remaining: m.N}
+		reply := GetReply{Found: true, Delivery: d, Epoch: m.epoch, Remaining: m.remaining()}
 		c.mu.Lock()
 		c.keepBodies(m)
 		c.mu.Unlock()
@@ -172,14 +154,14 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 // exchange. done is called when their dead letters are in their queues, or the broker
 // stops.
 func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
-	c.Call(Message{Kind: MsgDeadLetter, Channel: id, Queue: q.ID, Ranges: ranges}, func(*Message) {
+	c.Call(NewDeadLetter(id, q.ID, ranges), func(*Message) {
 		c.mu.Lock()
 		if ch := c.mu.channels[id]; ch != nil {
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
 			if c.forgetClosed(id) { // A resume may have reopened the channel on the leader.
-				c.toLeader(&Message{Kind: MsgClose, Channel: id})
+				c.toLeader(NewClose(id))
 			}
 		}
 		c.mu.Unlock()
@@ -205,11 +187,11 @@ func (c *Client) CloseChannel(id queue.ChannelID, done func()) {
 	withdrawn := c.withdrawCalls(id)
 	connected := c.mu.state != disconnected
 	if connected {
-		c.callLocked(Message{Kind: MsgClose, Channel: id}, func(*Message) { done() })
+		c.callLocked(NewClose(id), func(*Message) { done() })
 	}
 	c.mu.Unlock()
 	for _, w := range withdrawn {
-		w.answer(&Message{Code: ReplyFailed})
+		w.answer(NewReply(queue.ErrConsumer))
 	}
 	if !connected {
 		done() // The next leader never learns of the channel.

@@ -53,20 +53,11 @@ func (c *Client) endGone() {
 	for _, n := range slices.Sorted(maps.Keys(calls)) {
 		w := calls[n]
 		delete(cancelled, w.message.Consumer.ID) // Its pending attach or detach gets an answer instead.
-		w.answer(w.message.noQueue())
+		w.answer(NewReply(queue.ErrNoQueue))
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
 		if f := cancelled[id]; !f.detached {
 			f.to.Cancelled(id)
 		}
 	}
-}
-
-// noQueue returns the answer to a call about queues that don't exist.
-func (m *Message) noQueue() *Message {
-	reply := &Message{Kind: MsgReply, Call: m.Call, Code: ReplyNoQueue}
-	if m.Kind == MsgCount {
-		reply.Numbers = make([]uint64, countFields*len(m.Numbers))
-	}
-	return reply
 }

@@ -24,7 +24,7 @@ func (c *Client) DeleteInSteps(ctx context.Context, q entry.QueueID, ifUnused, i
 	case ifEmpty && counts.Ready > 0:
 		return 0, ErrNotEmpty
 	}
-	if _, err := c.callAndWait(ctx, Message{Kind: MsgAwaitDeadLetters, Queue: q}); err != nil {
+	if _, err := c.callAndWait(ctx, NewAwaitDeadLetters(q)); err != nil {
 		return 0, err
 	}
 	_, err = c.SubmitAndWait(ctx, queue.AppendDelete(raftgroup.TakeOps(), q, false))

@@ -10,35 +10,17 @@ import (
 // Adopt returns the ops that make another group take over queues. missing lists the queues that
 // this group doesn't have. number is the queues' number in the other group: see queue.AppendAdopt.
 func (c *Client) Adopt(ctx context.Context, queues []entry.QueueID, number uint64) (ops []byte, missing []entry.QueueID, err error) {
-	ask := Message{Kind: MsgAdopt, M: number}
-	for _, q := range queues {
-		ask.Numbers = append(ask.Numbers, uint64(q))
-	}
-	m, err := c.callAndWait(ctx, ask)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, q := range m.Numbers {
-		missing = append(missing, entry.QueueID(q))
-	}
-	return m.Ops, missing, nil
+	m, err := c.callAndWait(ctx, NewAdopt(queues, number))
+	ops, missing = m.adoption()
+	return ops, missing, err
 }
 
 // Expiries returns the remaining lifetime of each message: 0 if it doesn't expire, otherwise the
 // milliseconds left plus 1.
 func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]uint64, error) {
-	m, err := c.callAndWait(ctx, Message{Kind: MsgExpiries, Queue: q, Ranges: ranges})
-	if err != nil {
-		return nil, err
-	}
-	return m.Numbers, nil
+	m, err := c.callAndWait(ctx, NewExpiries(q, ranges))
+	return m.expiries(), err
 }
-
-// Values of N in MsgDetach, for a queue that moves to another group.
-const (
-	DetachLeaves = 1 + iota // the consumer follows the queue
-	DetachOthers            // stop delivering to all consumers except the mover
-)
 
 // MoverPriority is the priority of the consumer that moves a queue's messages to its new group.
 // Client consumers rank higher.
@@ -47,19 +29,19 @@ const MoverPriority = queue.MoverPriority
 // Expel stops this group's deliveries to the client consumers of a queue that has moved away. It is
 // needed because their connections may be slow to reattach them to the new group.
 func (c *Client) Expel(ctx context.Context, q entry.QueueID) error {
-	_, err := c.callAndWait(ctx, Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, N: DetachOthers})
+	_, err := c.callAndWait(ctx, NewDetachClients(q))
 	return err
 }
 
 // AwaitDeadLetters waits until a queue's currently pending dead letters are published.
 func (c *Client) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
-	_, err := c.callAndWait(ctx, Message{Kind: MsgAwaitDeadLetters, Queue: q})
+	_, err := c.callAndWait(ctx, NewAwaitDeadLetters(q))
 	return err
 }
 
 // Leave is like Detach, for a consumer that follows its queue to another group. No other consumer
 // becomes the active one in this group.
-func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, DetachLeaves, done) }
+func (c *Client) Leave(id queue.ConsumerID, done func()) { c.detach(id, true, done) }
 
 // Precedence returns a consumer's rank, so that it can keep that rank in its queue's new group: see
 // queue.Consumer.

@@ -25,7 +25,7 @@ func (c *Client) Receive(from string, m *Message) {
 	case MsgHello:
 		if c.mu.state != disconnected { // Otherwise the link has broken, and a new greeting follows.
 			c.mu.state = greeting
-			if m.Seq == c.mu.greetings {
+			if m.greeting() == c.mu.greetings {
 				// The next answer may take as long as this one.
 				c.mu.state, c.mu.timeout = accepted, min(max(helloTimeout, 2*c.Now().Sub(c.mu.greetedAt)), maxHelloTimeout)
 			}

@@ -74,7 +74,7 @@ func (c *Client) Tick() (idle bool) {
 	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !stale
 	c.mu.Unlock()
 	for _, w := range ends {
-		w.answer(&Message{})
+		w.answer(NewReply(nil))
 	}
 	if gone {
 		c.endGone()
@@ -124,16 +124,16 @@ func (c *Client) resume() {
 	c.RequestTick()
 	c.mu.greetings++
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
-	c.toLeader(&Message{Kind: MsgHello, Session: c.Session, Seq: c.mu.greetings, N: 1})
+	c.toLeader(NewHello(c.Session, c.mu.greetings))
 	c.mu.gone = c.mu.gone && c.mu.state == disconnected
 	c.sendConsumers()
 	for _, s := range c.mu.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			c.sendSubmission(s)
+			c.toLeader(NewSubmit(s))
 		}
 	}
-	c.toLeader(&Message{Kind: MsgResumed, Seq: c.mu.greetings, N: flagBits(!c.mu.ownerships.known(c.mu.epoch))})
+	c.toLeader(NewResumed(c.mu.greetings, !c.mu.ownerships.known(c.mu.epoch)))
 	order := c.mu.callOrder
 	c.mu.callOrder = nil
 	for _, n := range order {
@@ -164,27 +164,29 @@ func (c *Client) sendConsumers() {
 		if f.detached {
 			continue // Its unwritten messages are reported with its channel.
 		}
-		m := &Message{Kind: MsgAttach, Call: attaching[id], Consumer: f.Consumer, N: uint64(f.uncredited)}
+		var held []entry.Range
 		switch ch := c.mu.channels[f.Channel]; {
 		case f.NoAck:
-			m.Ranges = slices.Clone(f.unwritten.Ranges())
+			held = slices.Clone(f.unwritten.Ranges())
 		case ch != nil && ch.by[f.Queue] == id && ch.unacked[f.Queue] != nil:
-			m.Ranges = slices.Clone(ch.unacked[f.Queue].Ranges())
+			held = slices.Clone(ch.unacked[f.Queue].Ranges())
 			if sent[f.Channel] == nil {
 				sent[f.Channel] = make(map[entry.QueueID]bool)
 			}
 			sent[f.Channel][f.Queue] = true
 		}
+		m := NewAttach(f.Consumer, f.uncredited, held)
+		m.Call = attaching[id]
 		c.toLeader(m)
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.mu.channels)) {
 		ch := c.mu.channels[id]
 		if _, any := sent[id]; ch.prefetch > 0 || !any { // The leader has to learn that the channel is open.
-			c.toLeader(&Message{Kind: MsgLimit, Channel: id, N: uint64(ch.prefetch)})
+			c.toLeader(NewLimit(id, ch.prefetch))
 		}
 		for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
 			if s := ch.unacked[q]; !s.Empty() && !sent[id][q] {
-				c.toLeader(&Message{Kind: MsgUnacked, Channel: id, Queue: q, Ranges: slices.Clone(s.Ranges())})
+				c.toLeader(NewUnacked(id, q, slices.Clone(s.Ranges())))
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func TestPausesDoNotInterruptAResume(t *testing.T) {
 		u.tickAfter(2 * pause.Threshold)
 		u.expect(nil)
 	}
-	u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1, Seq: 1})
+	u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1, seq: 1})
 	if u.mu.ownerships.known(u.Pause.Epoch()) {
 		t.Error("the answer to a greeting from before the pauses released deliveries, want them held")
 	}

@@ -16,7 +16,8 @@ type Submission struct {
 	// Ops are encoded with queue.Append… into a buffer from raftgroup.TakeOps. The Client puts the
 	// buffer back into the pool.
 	Ops []byte
-	// Settlements lists the messages that Ops settle or requeue.
+	// Settlements lists the messages that Ops settle or requeue. Both travel in one Message. Otherwise, if
+	// this broker died in between, a message could stay unacked with no channel holding it.
 	Settlements []Settlement
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
@@ -81,14 +82,7 @@ func (c *Client) submitLocked(s *Submission) {
 	for _, n := range s.Settlements {
 		c.settled(n)
 	}
-	c.sendSubmission(s)
-}
-
-// sendSubmission sends a submission and its settlements together. If they were sent separately and
-// this broker died in between, a message could stay unacked with no channel holding it. REQUIRES:
-// mu held.
-func (c *Client) sendSubmission(s *Submission) {
-	c.toLeader(&Message{Kind: MsgSubmit, Seq: s.seq, quorum: int64(s.Quorum), Ops: s.Ops, Settlements: s.Settlements, N: flagBits(s.weak, s.MayLinger, s.MayWait)})
+	c.toLeader(NewSubmit(s))
 }
 
 // toLeader sends a message unless the Client is disconnected. A failed send disconnects the Client.
@@ -110,7 +104,7 @@ func (c *Client) toLeader(m *Message) {
 // fits reports whether a message may be sent now. Only submissions wait for room, because only they
 // can fill a link. REQUIRES: mu held.
 func (c *Client) fits(m *Message) bool {
-	return m.Kind != MsgSubmit || c.mu.leader == c.Self || c.Remote.Room(c.mu.leader, len(m.Ops))
+	return m.Kind != MsgSubmit || c.mu.leader == c.Self || c.Remote.Room(c.mu.leader, len(m.SubmittedOps()))
 }
 
 // Writable is called when the link to a broker may have room again.
@@ -183,7 +177,7 @@ func (c *Client) withdraw(s *Submission) {
 	if at := s.seq - c.mu.firstSeq; s.seq >= c.mu.firstSeq && at < uint64(len(c.mu.unconfirmed)) {
 		c.mu.unconfirmed[at] = nil
 		c.trimUnconfirmed()
-		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.Seq == s.seq })
+		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.SubmittedSeq() == s.seq })
 	}
 }
 

@@ -28,7 +28,7 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 	u.Timeout = time.Minute
 	u.Remote = link(func(m *Message) bool {
 		if m.Kind == MsgSubmit {
-			u.sent = append(u.sent, m.Seq)
+			u.sent = append(u.sent, m.SubmittedSeq())
 		}
 		return true
 	})
@@ -38,7 +38,7 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 // ledBy sets the Client's leader and answers its greeting.
 func (u *clientUnderTest) ledBy(name string, term uint64) {
 	u.SetLeader(name, term)
-	u.Receive(name, &Message{Kind: MsgHello, Group: u.Group, Term: term, Seq: u.mu.greetings})
+	u.Receive(name, &Message{Kind: MsgHello, Group: u.Group, Term: term, seq: u.mu.greetings})
 }
 
 func (u *clientUnderTest) hand(name string, q replicate.Quorum) *Submission {
@@ -143,7 +143,7 @@ func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	reply := func(id entry.MessageID) Message {
 		return Message{Kind: MsgReply, Call: 1, Deliveries: []queue.Delivery{{Queue: 5, Channel: 6, Message: id}}}
 	}
-	say(Message{Kind: MsgHello, Seq: 1})
+	say(Message{Kind: MsgHello, seq: 1})
 	u.clock = u.clock.Add(helloTimeout)
 	u.Tick()
 	u.expect(nil) // The timeout has doubled.
@@ -152,7 +152,7 @@ func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 		t.Errorf("got messages %v in state %v, want none and not accepted", got, u.mu.state)
 	}
 	u.expect(nil)
-	say(Message{Kind: MsgHello, Seq: 2})
+	say(Message{Kind: MsgHello, seq: 2})
 	say(reply(11))
 	say(Message{Kind: MsgResults, Results: []Result{{Seq: 1}}})
 	u.expect(nil, "a")

@@ -24,7 +24,7 @@ func TestAPublishBehindOthersOfALivingLeaderIsNotNacked(t *testing.T) {
 		w.Submit(&Submission{Ops: []byte("publish"), Done: func(o raftgroup.Outcome) { told[i] = o.Err }})
 	}
 	w.SetLeader("b2", 3)
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
+	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
 	for i := range uint64(2) {
 		now = now.Add(50 * time.Second)
 		w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: 1 + i, Index: 9}}})
@@ -67,7 +67,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	var sent []string
 	w.Remote = link(func(m *Message) bool {
 		if m.Kind == MsgSubmit {
-			sent = append(sent, string(m.Ops))
+			sent = append(sent, string(m.SubmittedOps()))
 		}
 		return true
 	})
@@ -75,7 +75,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	if len(sent) != 2 || sent[0] != "acks" || sent[1] != "both" {
 		t.Errorf("the leader got %q, want the two submissions with acks", sent)
 	}
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
+	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
 	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: 2, Index: 9}, {Seq: 3, Index: 9}}})
 	if told["acks"] != nil || len(told) != 3 {
 		t.Errorf("the final outcomes are %v, want three, with success for the acks", told)
@@ -120,11 +120,11 @@ func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
 		return true
 	})
 	w.SetLeader("b2", 3)
-	if len(sent) != 1 || string(sent[0].Ops) != "acks and publishes" || len(sent[0].Settlements) != 1 {
+	if len(sent) != 1 || string(sent[0].SubmittedOps()) != "acks and publishes" || len(sent[0].Settlements) != 1 {
 		t.Fatalf("the leader got %v, want only the transaction with acks, and its settlement", sent)
 	}
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, Seq: 1})
-	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: sent[0].Seq, Index: 9}}})
+	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
+	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: sent[0].SubmittedSeq(), Index: 9}}})
 	if told["publishes"] != 1 || told["acks and publishes"] != 1 {
 		t.Errorf("the completion counts are %v, want 1 each", told)
 	}

@@ -48,78 +48,15 @@
 // # Messages
 //
 // All messages about a group carry Group and Term. The receiver ignores messages from other terms.
-// A call carries a number in Call. Its single answer is a MsgReply with the same number and a Code,
-// plus Text if the code is ReplyFailed. The fields Seq, N, M, Text, Ops and Numbers depend on the
-// kind:
+// A call carries a number in Call. Its single answer is a MsgReply with the same number. Each kind
+// has a constructor that documents it, and readers for the values that have no field of their own:
 //
-//	from Client to Server
-//	  kind           fields                                       answer
-//	  MsgHello       Session; Seq: number of this greeting;       MsgHello with Seq, or MsgNotLeader
-//	                 N: 1 if it wants bodies though its broker
-//	                 has a copy of the group
-//	  MsgAttach      Consumer; N: deliveries not yet credited;    MsgReply: Consumer.Precedence
-//	                 Ranges: its unacked messages (if no-ack:     (Call 0: it was attached before;
-//	                 unwritten)                                   MsgCancelled if reattaching fails)
-//	  MsgUnacked     Channel, Queue, Ranges: unacked, by get or   –
-//	                 of several consumers
-//	  MsgResumed     Seq: number of the greeting; sent after the  MsgReassigned for each refusal,
-//	                 state; N: 1 if this broker was paused        then MsgResumed with Seq
-//	  MsgSubmit      Seq: of the submission; quorum, Ops,         a Result in MsgResults or MsgDeliver
-//	                 Settlements; N: bit 0 weak, bit 1 may linger,
-//	                 bit 2 may wait
-//	  MsgCredit      Consumer.ID; N: deliveries written to the    –
-//	                 socket; Ranges: their ids, if no-ack
-//	  MsgLimit       Channel; N: prefetch of the whole channel    –
-//	  MsgDetach      Consumer.ID; N: DetachLeaves or 0            MsgReply
-//	                 or Consumer.Queue; N: DetachOthers
-//	  MsgGet         Channel, Queue; N: 1 without ack             MsgReply: Deliveries, Bodies; N: ready
-//	                                                              messages left
-//	  MsgClose       Channel                                      MsgReply
-//	  MsgCount       Numbers: queues; N: CountNow or              MsgReply: Numbers: see QueueCounts
-//	                 CountAfterReadIndex, then with Queue;
-//	                 M: how many counts per queue the sender reads
-//	  MsgPurge       Queue                                        MsgReply: N: messages removed
-//	  MsgDelete      Queue; N: IfUnused, IfEmpty, DeadLettered    MsgReply: N: messages that were ready
-//	  MsgAwaitDeadLetters  Queue                                  MsgReply once the queue's pending dead
-//	                                                              letters are in their target queues
-//	  MsgDeadLetter  Channel, Queue, Ranges: rejected             MsgReply once their dead letters are
-//	                                                              in their target queues
-//	  MsgTransfer    Text: the broker to make leader              MsgReply
-//	  MsgHasMember   N: a raft id                                 MsgReply: N: 1 if the group has it
-//	  MsgAdopt       Numbers: queues; M: their new number         MsgReply: Ops: ops that make another group adopt
-//	                                                              them; Numbers: the queues that are gone
-//	  MsgExpiries    Queue, Ranges                                MsgReply: Numbers: for each message 0 if it
-//	                                                              doesn't expire, else the ms left, plus 1
-//	  MsgNeeded                                                   MsgReply: Numbers: raft ids of the members
-//	                                                              that the group can't do without
+//	a session: greeting, submissions, deliveries, credit    message_session.go
+//	a Client's calls, and their replies                     message_calls.go, message_counts.go
+//	bodies and backlogs from another broker's copy          message_bodies.go
+//	progress, status and incarnations of brokers            message_cluster.go
 //
-//	from Server to Client
-//	  MsgDeliver     Deliveries, Bodies, Results
-//	  MsgResults     Results of submissions
-//	  MsgReassigned  Channel, Queue, Ranges: messages that the channel no longer owns
-//	  MsgCancelled   Consumer.ID: its queue is gone
-//	  MsgReply       Call; with Call 0 Consumer.Precedence, which has changed
-//	  MsgNotLeader   the Client has to wait for a leader, or greet this one again
-//
-//	between any two brokers
-//	  MsgFetch       Call; Numbers: index, offset and size of     MsgFetched in pieces
-//	                 each body
-//	  MsgFetched     Call; N: bytes sent before; Ops: the next bytes; or Code, Text
-//	  MsgCopy        Call; Seq: number of the request. The first has M: an index that has to be applied;  MsgCopied in pieces
-//	                 Text, Ops: vhost and queue, empty for all; N: CopyEnds or CopyStays, without an answer
-//	  MsgCopied      Call, Seq; N: bytes sent before; M: total bytes; Ops: the group's next messages (empty at the end), as
-//	                 package backup encodes them; Numbers, in the first answer: messages and bytes to come; or Code, Text
-//	  MsgApplied     Seq: index up to which the topology is applied; N: copies of a group; M: groups;
-//	                 Code: the highest format level that the sender reads; Call: its cluster.Phase;
-//	                 Numbers: index up to which the sender has settled queue moves
-//	  MsgWiped       Seq: incarnation of the receiver, which has lost its data; N, M as above;
-//	                 Ops: the members, from format level 1 on
-//	  MsgReplace     Text: a broker that an operator has replaced; Seq: incarnation of its replacement
-//	  MsgIncarnation Text: a broker; Seq: its known incarnation
-//	  MsgStatus      Text: URLs for clients, separated by spaces; Ops: why publishers have to wait;
-//	                 Seq: when it was sent, in ms of the Unix epoch; Numbers: see cluster.UseElsewhere
-//	  MsgAsk         Call; Ops: a request from the HTTP API, see admin.Server.Answer         MsgAnswer
-//	  MsgAnswer      Call; Ops: the answer, empty if there are too many requests
+// testdata/messages.txt records the bytes of each.
 //
 // # The leader is lost
 //
@@ -160,7 +97,7 @@
 //
 //  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
 //     received in an earlier epoch and have not written.
-//  2. The Client sends MsgHello at once and resumes, with N = 1 in MsgResumed.
+//  2. The Client sends MsgHello at once and resumes, and reports the pause in MsgResumed.
 //  3. The Server proposes an entry. Its commit shows that this broker still leads. Then it
 //     sends MsgReassigned for messages that the channels no longer own, and MsgResumed.
 //  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the

@@ -6,10 +6,11 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Kind says what a Message is about, and so which fields it uses: see the package's table.
+// Kind says what a Message is about. The constructor of each kind documents it.
 type Kind uint8
 
 const (
@@ -47,87 +48,51 @@ const (
 	MsgIncarnation
 	MsgStatus
 
-	// From a Client to a Server, from format level 1 on.
+	// From a Client to a Server, since release 0.2.0.
 	MsgDelete
 	MsgHasMember
 	MsgNeeded
 
-	// Between any two brokers, from format level 1 on.
+	// Between any two brokers, since release 0.2.0.
 	MsgCopy
 	MsgCopied
 
-	// From a Client to a Server, from format level 1 on.
+	// From a Client to a Server, since release 0.2.0.
 	MsgAdopt
 	MsgExpiries
 
-	// Between any two brokers, from format level 1 on.
+	// Between any two brokers, since release 0.2.0.
 	MsgAsk
 	MsgAnswer
 	msgEnd
 )
 
-// Values of Code in MsgReply and MsgFetched.
-const (
-	ReplyOK uint64 = iota
-	ReplyNoQueue
-	ReplyExclusiveUse
-	ReplyEmpty
-	ReplyFailed // Text says why
-	ReplyNotEmpty
-	ReplyInUse
-	ReplyDeadLettering // to MsgDelete: first ask MsgAwaitDeadLetters
-)
-
-// N of MsgSubmit.
-const (
-	submitWeak uint64 = 1 << iota
-	submitMayLinger
-	submitMayWait // Older releases ignore it.
-)
-
-// N of MsgCount.
-const (
-	CountAfterReadIndex uint64 = iota // includes all earlier submissions: see Session.AfterReadIndex
-	CountNow
-)
-
-// N of MsgDelete.
-const (
-	IfUnused uint64 = 1 << iota
-	IfEmpty
-	DeadLettered // MsgAwaitDeadLetters was answered
-)
-
-// N of a MsgCopy that requests no data.
-const (
-	CopyEnds  uint64 = iota + 1
-	CopyStays        // more will be asked for later
-)
-
 // Message is the single message type that Clients, Servers and brokers exchange. All kinds share
 // one struct and one encoding, since an unused field costs only one byte.
 type Message struct {
-	Kind     Kind
-	Group    entry.GroupID
-	Term     uint64
-	Call     uint64
-	Session  entry.SessionID
-	Seq      uint64
-	quorum   int64
-	Channel  queue.ChannelID
-	Queue    entry.QueueID
-	Consumer queue.Consumer
-	N, M     uint64
-	Code     uint64
-	Text     string
-	Ops      []byte
-	Ranges   []entry.Range
-	Numbers  []uint64
+	Kind  Kind
+	Group entry.GroupID
+	Term  uint64
+	// Call pairs a request with its answer.
+	Call uint64
 
+	// These fields mean the same in every kind that uses them.
+	Session     entry.SessionID
+	Channel     queue.ChannelID
+	Queue       entry.QueueID
+	Consumer    queue.Consumer
+	Ranges      []entry.Range
 	Settlements []Settlement
 	Results     []Result
 	Deliveries  []queue.Delivery
 	Bodies      [][]byte // inline bodies of Deliveries; a nil body must be fetched or read from the local copy
+
+	// The meaning of these fields depends on Kind. Only a kind's constructor and reader use them.
+	seq, n, m, code uint64
+	quorum          int64
+	text            string
+	data            []byte
+	numbers         []uint64
 
 	// epoch is the epoch of Config.Pause in which the Client received the message. It is not encoded.
 	epoch uint32
@@ -152,28 +117,28 @@ const protocolVersion = 5
 func (m *Message) Append(dst []byte) []byte {
 	dst = append(dst, protocolVersion, byte(m.Kind))
 	for _, n := range [...]uint64{
-		uint64(m.Group), m.Term, m.Call, uint64(m.Session), m.Seq, uint64(m.quorum), uint64(m.Channel), uint64(m.Queue),
+		uint64(m.Group), m.Term, m.Call, uint64(m.Session), m.seq, uint64(m.quorum), uint64(m.Channel), uint64(m.Queue),
 		uint64(m.Consumer.ID), uint64(m.Consumer.Channel), uint64(m.Consumer.Queue), flagBits(m.Consumer.NoAck, m.Consumer.Exclusive),
-		uint64(m.Consumer.Prefetch), uint64(m.Consumer.MaxUnwritten), uint64(uint32(m.Consumer.Priority)), m.Consumer.Precedence, m.N, m.M, m.Code,
+		uint64(m.Consumer.Prefetch), uint64(m.Consumer.MaxUnwritten), uint64(uint32(m.Consumer.Priority)), m.Consumer.Precedence, m.n, m.m, m.code,
 	} {
 		dst = binary.AppendUvarint(dst, n)
 	}
-	dst = appendWireBytes(dst, []byte(m.Text))
-	dst = appendWireBytes(dst, m.Ops)
-	dst = appendWireRanges(dst, m.Ranges)
-	dst = binary.AppendUvarint(dst, uint64(len(m.Numbers)))
-	for _, n := range m.Numbers {
+	dst = varint.AppendBytes(dst, m.text)
+	dst = varint.AppendBytes(dst, m.data)
+	dst = appendRanges(dst, m.Ranges)
+	dst = binary.AppendUvarint(dst, uint64(len(m.numbers)))
+	for _, n := range m.numbers {
 		dst = binary.AppendUvarint(dst, n)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Settlements)))
 	for _, n := range m.Settlements {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(n.Channel)), uint64(n.Queue))
-		dst = binary.AppendUvarint(appendWireRanges(dst, n.Ranges), flagBits(n.Requeued, n.Unacked))
+		dst = binary.AppendUvarint(appendRanges(dst, n.Ranges), flagBits(n.Requeued, n.Unacked))
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Results)))
 	for _, e := range m.Results {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, e.Seq), e.Index)
-		dst = appendWireBytes(appendWireBytes(dst, []byte(e.failed)), e.ops)
+		dst = varint.AppendBytes(varint.AppendBytes(dst, e.failed), e.ops)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Deliveries)))
 	for i := range m.Deliveries {
@@ -187,7 +152,7 @@ func (m *Message) Append(dst []byte) []byte {
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.Bodies)))
 	for _, b := range m.Bodies {
-		dst = appendWireBytes(dst, b)
+		dst = varint.AppendBytes(dst, b)
 	}
 	return dst
 }
@@ -202,11 +167,18 @@ func flagBits(flags ...bool) (bits uint64) {
 	return bits
 }
 
-func appendWireBytes(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
+// flag returns flag i of the flagBits in n.
+func (m *Message) flag(i int) bool { return m.n&(1<<i) != 0 }
+
+// convert converts between ids and the numbers of a Message.
+func convert[To, From ~uint64](from []From) (to []To) {
+	for _, n := range from {
+		to = append(to, To(n))
+	}
+	return to
 }
 
-func appendWireRanges(dst []byte, ranges []entry.Range) []byte {
+func appendRanges(dst []byte, ranges []entry.Range) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(ranges)))
 	for _, r := range ranges {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(r.First)), uint64(r.Last-r.First))
@@ -226,94 +198,57 @@ func ParseMessage(b []byte) (*Message, error) {
 	if m.Kind == 0 || m.Kind >= msgEnd {
 		return nil, fmt.Errorf("%w: kind %d", ErrMalformed, b[1])
 	}
-	r := wireReader{b: b[2:]}
-	m.Group, m.Term, m.Call = entry.GroupID(r.number()), r.number(), r.number()
-	m.Session, m.Seq, m.quorum = entry.SessionID(r.number()), r.number(), int64(r.number())
-	m.Channel, m.Queue = queue.ChannelID(r.number()), entry.QueueID(r.number())
+	r := varint.NewReader(b[2:])
+	m.Group, m.Term, m.Call = entry.GroupID(r.Uvarint()), r.Uvarint(), r.Uvarint()
+	m.Session, m.seq, m.quorum = entry.SessionID(r.Uvarint()), r.Uvarint(), int64(r.Uvarint())
+	m.Channel, m.Queue = queue.ChannelID(r.Uvarint()), entry.QueueID(r.Uvarint())
 	c := &m.Consumer
-	c.ID, c.Channel, c.Queue = queue.ConsumerID(r.number()), queue.ChannelID(r.number()), entry.QueueID(r.number())
-	bits := r.number()
+	c.ID, c.Channel, c.Queue = queue.ConsumerID(r.Uvarint()), queue.ChannelID(r.Uvarint()), entry.QueueID(r.Uvarint())
+	bits := r.Uvarint()
 	c.NoAck, c.Exclusive = bits&1 != 0, bits&2 != 0
-	c.Prefetch, c.MaxUnwritten, c.Priority = uint32(r.number()), uint32(r.number()), int32(uint32(r.number()))
-	c.Precedence = r.number()
-	m.N, m.M, m.Code = r.number(), r.number(), r.number()
-	m.Text, m.Ops = string(r.bytes()), r.bytes()
-	m.Ranges = r.ranges()
-	for range r.count(1) {
-		m.Numbers = append(m.Numbers, r.number())
+	c.Prefetch, c.MaxUnwritten, c.Priority = uint32(r.Uvarint()), uint32(r.Uvarint()), int32(uint32(r.Uvarint()))
+	c.Precedence = r.Uvarint()
+	m.n, m.m, m.code = r.Uvarint(), r.Uvarint(), r.Uvarint()
+	m.text, m.data = r.Text(), r.Bytes()
+	m.Ranges = readRanges(&r)
+	for range r.Count(1) {
+		m.numbers = append(m.numbers, r.Uvarint())
 	}
-	for range r.count(4) {
-		s := Settlement{Channel: queue.ChannelID(r.number()), Queue: entry.QueueID(r.number()), Ranges: r.ranges()}
-		bits := r.number()
+	for range r.Count(4) {
+		s := Settlement{Channel: queue.ChannelID(r.Uvarint()), Queue: entry.QueueID(r.Uvarint()), Ranges: readRanges(&r)}
+		bits := r.Uvarint()
 		s.Requeued, s.Unacked = bits&1 != 0, bits&2 != 0
 		m.Settlements = append(m.Settlements, s)
 	}
-	for range r.count(4) {
-		m.Results = append(m.Results, Result{Seq: r.number(), Index: r.number(), failed: string(r.bytes()), ops: r.bytes()})
+	for range r.Count(4) {
+		m.Results = append(m.Results, Result{Seq: r.Uvarint(), Index: r.Uvarint(), failed: r.Text(), ops: r.Bytes()})
 	}
-	for range r.count(9) {
-		m.Deliveries = append(m.Deliveries, r.delivery())
+	for range r.Count(9) {
+		m.Deliveries = append(m.Deliveries, readDelivery(&r))
 	}
-	for range r.count(1) {
-		m.Bodies = append(m.Bodies, r.bytes())
+	for range r.Count(1) {
+		m.Bodies = append(m.Bodies, r.Bytes())
 	}
-	if r.bad || len(r.b) > 0 || len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries) {
+	if r.Failed() || r.Len() > 0 || len(m.Bodies) > 0 && len(m.Bodies) != len(m.Deliveries) {
 		return nil, fmt.Errorf("%w: kind %d of %d bytes", ErrMalformed, m.Kind, len(b))
 	}
 	return m, nil
 }
 
-// wireReader reads the fields of a message. After the first error it returns zeros.
-type wireReader struct {
-	b   []byte
-	bad bool
-}
-
-func (r *wireReader) number() uint64 {
-	n, w := binary.Uvarint(r.b)
-	if w <= 0 {
-		r.bad, r.b = true, nil
-		return 0
-	}
-	r.b = r.b[w:]
-	return n
-}
-
-// count reads the length of a list whose items have at least size bytes.
-func (r *wireReader) count(size int) int {
-	n := r.number()
-	if n > uint64(len(r.b)/size) {
-		r.bad, r.b = true, nil
-		return 0
-	}
-	return int(n)
-}
-
-func (r *wireReader) bytes() []byte {
-	n := r.number()
-	if n > uint64(len(r.b)) {
-		r.bad, r.b = true, nil
-		return nil
-	}
-	b := r.b[:n:n]
-	r.b = r.b[n:]
-	return b
-}
-
-func (r *wireReader) ranges() (ranges []entry.Range) {
-	for range r.count(2) {
-		first := r.number()
-		ranges = append(ranges, entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + r.number())})
+func readRanges(r *varint.Reader) (ranges []entry.Range) {
+	for range r.Count(2) {
+		first := r.Uvarint()
+		ranges = append(ranges, entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + r.Uvarint())})
 	}
 	return ranges
 }
 
-func (r *wireReader) delivery() (d queue.Delivery) {
-	d.Consumer, d.Channel = queue.ConsumerID(r.number()), queue.ChannelID(r.number())
-	d.Queue, d.Message = entry.QueueID(r.number()), entry.MessageID(r.number())
-	d.Ref = entry.Ref{Index: r.number(), Offset: uint32(r.number()), Size: uint32(r.number())}
-	d.Deliveries = uint32(r.number())
-	bits := r.number()
+func readDelivery(r *varint.Reader) (d queue.Delivery) {
+	d.Consumer, d.Channel = queue.ConsumerID(r.Uvarint()), queue.ChannelID(r.Uvarint())
+	d.Queue, d.Message = entry.QueueID(r.Uvarint()), entry.MessageID(r.Uvarint())
+	d.Ref = entry.Ref{Index: r.Uvarint(), Offset: uint32(r.Uvarint()), Size: uint32(r.Uvarint())}
+	d.Deliveries = uint32(r.Uvarint())
+	bits := r.Uvarint()
 	d.Redelivered, d.NoAck = bits&1 != 0, bits&2 != 0
 	return d
 }

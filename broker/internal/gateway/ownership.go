@@ -123,7 +123,7 @@ func (c *Client) reassigned(m *Message) {
 		// The connection drops these deliveries, and gives no credit for them.
 		if n = min(n, f.uncredited); n > 0 {
 			f.uncredited -= n
-			c.toLeader(&Message{Kind: MsgCredit, Consumer: queue.Consumer{ID: f.ID}, N: uint64(n)})
+			c.toLeader(NewCredit(f.ID, n, nil))
 		}
 	}
 }

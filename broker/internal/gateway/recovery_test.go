@@ -153,7 +153,7 @@ func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
 	srv.Suspect("b1")
 	srv.Lead()
 	for _, kind := range []Kind{MsgHello, MsgSubmit, MsgResumed} {
-		srv.Receive("b1", func(*Message) bool { return true }, &Message{Kind: kind, Term: 1, Session: 7, Seq: 1})
+		srv.Receive("b1", func(*Message) bool { return true }, &Message{Kind: kind, Term: 1, Session: 7, seq: 1})
 	}
 	now = now.Add(2 * RecoveryTimeout)
 	if !srv.Recovering() {
@@ -180,7 +180,7 @@ func TestAClientWhoseBacklogIsFullIsTold(t *testing.T) {
 		return true
 	}
 	for _, kind := range []Kind{MsgHello, MsgResumed} {
-		srv.Receive("b1", answer, &Message{Kind: kind, Term: 1, Session: 7, Seq: 1})
+		srv.Receive("b1", answer, &Message{Kind: kind, Term: 1, Session: 7, seq: 1})
 	}
 	for range maxBacklog {
 		srv.Receive("b1", answer, &Message{Kind: MsgCredit, Term: 1})

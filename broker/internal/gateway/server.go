@@ -88,7 +88,7 @@ func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 // OnLoopFor is like OnLoop, for an f that handles m. Monitoring requests counts every few seconds,
 // so those requests leave a quiescent loop quiescent.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
-	if m.Kind == MsgCount && m.N == CountNow {
+	if m.IsCountNow() {
 		return srv.loop.CallToLook(f)
 	}
 	return srv.loop.Call(f)
@@ -109,7 +109,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	s := srv.find(from)
 	if s == nil || s.gone() || m.Term != s.term {
 		if m.Kind == MsgHello || m.Term == l.Term() {
-			send(&Message{Kind: MsgNotLeader, Group: srv.group, Term: m.Term})
+			send(NewNotLeader(srv.group, m.Term))
 		}
 		return
 	}
@@ -121,7 +121,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	default:
 		// Without an answer the Client would wait for SuspendTimeout if it has nothing
 		// more to send.
-		s.Send(&Message{Kind: MsgNotLeader})
+		s.Send(NewNotLeader(srv.group, s.term))
 		srv.suspend(s)
 	}
 }
@@ -143,7 +143,7 @@ func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 	if earlier != nil {
 		srv.handler.BeginResume(s, earlier)
 	}
-	s.Send(&Message{Kind: MsgHello, Seq: m.Seq})
+	s.Send(NewHelloReply(m.greeting()))
 }
 
 // find returns the session of a broker, nil if there is none.
@@ -181,7 +181,7 @@ func (srv *Server) Lead() {
 // Follow ends all sessions. Their Clients resume with the next leader.
 func (srv *Server) Follow() {
 	for _, s := range srv.sessions {
-		s.Send(&Message{Kind: MsgNotLeader})
+		s.Send(NewNotLeader(srv.group, s.term))
 		s.closed = true
 	}
 	srv.sessions = nil
@@ -247,7 +247,7 @@ func (srv *Server) AfterRound() {
 	expired, undecided := false, false
 	for _, s := range srv.sessions {
 		if len(s.results) > 0 {
-			s.Send(&Message{Kind: MsgResults, Results: s.results})
+			s.Send(NewResults(s.results...))
 			s.results = s.results[:0]
 		}
 		expired = expired || s.expired()

@@ -7,7 +7,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // Session is the leader's state for one broker's Client. Each MsgHello opens a session, which
@@ -27,7 +26,7 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // Seq of the MsgResumed to answer
+	greeting uint64     // of the MsgResumed to answer
 	backlog  []*Message // received while applying or contesting
 	// claims holds a resuming session's deferred Messages: its first claim to possibly reassigned
 	// deliveries, and the Messages for the Handler that follow.
@@ -91,8 +90,8 @@ func (s *Session) serve(m *Message) {
 		s.submit(m)
 		srv.handler.AwaitRequeued(m)
 	case MsgResumed:
-		s.state, s.greeting = applying, m.Seq
-		if m.N != 0 {
+		s.state, s.greeting = applying, m.greeting()
+		if m.paused() {
 			// The Client was paused and asks which messages its channels still own. Only the current
 			// leader can answer, so commit an entry to prove leadership.
 			srv.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
@@ -100,23 +99,11 @@ func (s *Session) serve(m *Message) {
 		srv.loop.After(s.finishResume)
 	case MsgTransfer:
 		srv.loop.Flush() // Otherwise Clients would have to resend lingering submissions to the next leader.
-		r := Message{Kind: MsgReply, Call: m.Call}
-		if err := srv.peers.Transfer(m.Text); err != nil {
-			r.Code, r.Text = ReplyFailed, err.Error()
-		}
-		s.Send(&r)
+		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
 	case MsgHasMember:
-		srv.loop.AfterReadIndex(func() {
-			if s.Served() { // Otherwise the Client asks the next leader.
-				s.Send(&Message{Kind: MsgReply, Call: m.Call, N: flagBits(srv.peers.HasMember(m.N))})
-			}
-		})
+		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
 	case MsgNeeded:
-		srv.loop.AfterReadIndex(func() {
-			if s.Served() {
-				s.Send(&Message{Kind: MsgReply, Call: m.Call, Numbers: srv.peers.Needed()})
-			}
-		})
+		s.AfterReadIndex(func() { s.Reply(m, NewNeededReply(srv.peers.Needed())) })
 	default:
 		if s.isClaim(m) {
 			s.claims = append(s.claims, m)
@@ -149,7 +136,7 @@ func (s *Session) finishResume() {
 		s.Send(m)
 	}
 	s.refused = nil
-	s.Send(&Message{Kind: MsgResumed, Seq: s.greeting})
+	s.Send(NewResumed(s.greeting, false))
 	srv.handler.FinishResume(s)
 	srv.stopAwaiting(s.broker)
 	backlog := s.backlog
@@ -169,7 +156,7 @@ func (s *Session) isClaim(m *Message) bool {
 // RefuseClaim notes that a channel no longer has messages that the session claimed. The
 // Client is told when the session is ready.
 func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
-	s.refused = append(s.refused, &Message{Kind: MsgReassigned, Channel: channel, Queue: q, Ranges: ranges})
+	s.refused = append(s.refused, NewReassigned(channel, q, ranges))
 }
 
 // Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
@@ -188,23 +175,25 @@ func (s *Session) Send(m *Message) {
 	}
 }
 
+// Reply answers a call.
+func (s *Session) Reply(call, reply *Message) {
+	reply.Call = call.Call
+	s.Send(reply)
+}
+
 // Deliver sends deliveries, and attaches this round's results so far. These are mostly the results
 // of the acks that made room for the deliveries.
-func (s *Session) Deliver(m *Message) {
-	m.Kind, m.Results = MsgDeliver, s.results
-	s.Send(m)
+func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
+	s.Send(NewDeliver(deliveries, bodies, s.results))
 	s.results = s.results[:0]
 }
 
 // submit hands a submission to the loop.
 func (s *Session) submit(m *Message) {
-	seq := m.Seq
-	sub := &raftgroup.Submission{
-		Ops: m.Ops, KeepOps: true, Session: s.id, Seq: seq, Quorum: replicate.Quorum(m.quorum), MayLinger: m.N&submitMayLinger != 0, MayWait: m.N&submitMayWait != 0,
-	}
-	sub.Done = func(o raftgroup.Outcome) { s.report(seq, o) }
-	if m.N&submitWeak != 0 {
-		sub.OnWeakQuorum = func() { s.report(seq, raftgroup.Outcome{}) }
+	sub, weak := m.submission(s.id)
+	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
+	if weak {
+		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
 	}
 	s.server.loop.Submit(sub)
 }

@@ -70,17 +70,17 @@ func (g *Group) releaseBodies() {
 // copy at once: see replicate's lazy appends.
 const fewBytes = 16 << 10
 
-// inlineBodies adds bodies to the deliveries in m if the receiving broker has no copy of the group,
-// or if the bodies are small. It adds only bodies that are in memory, up to gateway.MaxInlineBytes,
+// inlineBodies returns the bodies of deliveries if the receiving broker has no copy of the group,
+// or if the bodies are small. It takes only bodies that are in memory, up to gateway.MaxInlineBytes,
 // and only if the link has room. The receiver fetches the rest, or reads them from its copy.
-func (g *Group) inlineBodies(to *gateway.Session, m *gateway.Message) {
-	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !isFew(m.Deliveries)) {
-		return
+func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
+	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !isFew(deliveries)) {
+		return nil
 	}
-	bodies := make([][]byte, len(m.Deliveries))
+	bodies := make([][]byte, len(deliveries))
 	size := 0
-	for i := range m.Deliveries {
-		ref := m.Deliveries[i].Ref
+	for i := range deliveries {
+		ref := deliveries[i].Ref
 		payload, there := g.Bodies.Recent(ref.Index)
 		end := uint64(ref.Offset) + uint64(ref.Size)
 		if !there || end > uint64(len(payload)) || size+int(ref.Size) > gateway.MaxInlineBytes {
@@ -90,8 +90,9 @@ func (g *Group) inlineBodies(to *gateway.Session, m *gateway.Message) {
 		size += int(ref.Size)
 	}
 	if size > 0 && g.config.Cluster.Room(to.Broker(), size) {
-		m.Bodies = bodies
+		return bodies
 	}
+	return nil
 }
 
 func isFew(deliveries []queue.Delivery) bool {

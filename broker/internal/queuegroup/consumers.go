@@ -14,9 +14,9 @@ import (
 // use the group.
 type sessionChannels struct {
 	// gateway changes when the session resumes.
-	gateway  *gateway.Session
-	receiver gateway.Receiver
-	open     map[queue.ChannelID]struct{}
+	gateway *gateway.Session
+	pending []queue.Delivery // sent at the end of the round
+	open    map[queue.ChannelID]struct{}
 	// resuming maps the channels that were open when the session began to resume to the gateway's
 	// reports about them. It is nil at other times.
 	resuming map[queue.ChannelID]*resumingChannel
@@ -31,12 +31,7 @@ func (s *sessionChannels) sorted() []queue.ChannelID { return slices.Sorted(maps
 
 func (g *Group) channelsOf(from *gateway.Session) *sessionChannels {
 	if from.Data() == nil {
-		s := &sessionChannels{gateway: from, open: make(map[queue.ChannelID]struct{})}
-		s.receiver.Deliver = func(deliveries []queue.Delivery, _ uint32) { g.send(s.gateway, deliveries) }
-		s.receiver.Cancelled = func(id queue.ConsumerID) {
-			s.gateway.Send(&gateway.Message{Kind: gateway.MsgCancelled, Consumer: queue.Consumer{ID: id}})
-		}
-		from.SetData(s)
+		from.SetData(&sessionChannels{gateway: from, open: make(map[queue.ChannelID]struct{})})
 	}
 	return from.Data().(*sessionChannels)
 }
@@ -44,9 +39,8 @@ func (g *Group) channelsOf(from *gateway.Session) *sessionChannels {
 // consumer is a consumer of any broker's client.
 type consumer struct {
 	queue.Consumer
-	session  *sessionChannels
-	receiver *gateway.Receiver // the session's
-	traffic  *gateway.QueueTraffic
+	session *sessionChannels
+	traffic *gateway.QueueTraffic
 	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
@@ -112,7 +106,7 @@ func (g *Group) attach(s *sessionChannels, spec queue.Consumer, inFlight int, he
 		return err
 	}
 	g.ttl.used(spec.Queue)
-	c := &consumer{Consumer: spec, session: s, receiver: &s.receiver, unwritten: unwritten, traffic: g.trafficOf(spec.Queue)}
+	c := &consumer{Consumer: spec, session: s, unwritten: unwritten, traffic: g.trafficOf(spec.Queue)}
 	g.consumers.add(c)
 	g.dispatcher.Reattach(c.ID, uint32(inFlight))
 	if !s.gateway.Ready() {
@@ -172,7 +166,7 @@ func (g *Group) detach(id queue.ConsumerID, done func()) {
 func (g *Group) cancel(spec queue.Consumer) {
 	if c := g.consumers.byID[spec.ID]; c != nil {
 		g.consumers.remove(c)
-		c.receiver.Cancelled(c.ID)
+		c.session.gateway.Send(gateway.NewCancelled(c.ID))
 	}
 }
 

@@ -105,14 +105,3 @@ func (g *Group) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
 	}
 	return c
 }
-
-// countAll encodes the counts of queues for a gateway. reads is how many numbers that gateway
-// expects per queue.
-func (g *Group) countAll(queues []uint64, reads uint64) []uint64 {
-	var numbers []uint64
-	for _, q := range queues {
-		c := g.Count(entry.QueueID(q))
-		numbers = c.Append(numbers, reads)
-	}
-	return numbers
-}

@@ -20,34 +20,35 @@ type deletions map[entry.QueueID][]func()
 
 // deleteQueue proposes to delete a queue, or replies with the reason why not. If messages of the
 // queue are being dead-lettered, the gateway must wait for them once and then ask again.
-func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
+func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
 		g.afterDeletion(from, m.Queue, func() {
 			switch {
-			case m.N&gateway.IfUnused != 0 && g.dispatcher.Consumers(m.Queue) > 0:
-				reply(gateway.Message{Code: gateway.ReplyInUse})
-			case m.N&gateway.IfEmpty != 0 && g.dispatcher.Ready(m.Queue) > 0:
-				reply(gateway.Message{Code: gateway.ReplyNotEmpty})
-			case m.N&gateway.DeadLettered == 0 && g.isDeadLettering(m.Queue):
-				reply(gateway.Message{Code: gateway.ReplyDeadLettering})
+			case ifUnused && g.dispatcher.Consumers(m.Queue) > 0:
+				reply(gateway.NewReply(gateway.ErrInUse))
+			case ifEmpty && g.dispatcher.Ready(m.Queue) > 0:
+				reply(gateway.NewReply(gateway.ErrNotEmpty))
+			case !deadLettered && g.isDeadLettering(m.Queue):
+				reply(gateway.NewReply(gateway.ErrDeadLettering))
 			default:
-				g.proposeDeletion(m.Queue, m.N&gateway.IfEmpty != 0, reply)
+				g.proposeDeletion(m.Queue, ifEmpty, reply)
 			}
 		})
 	})
 }
 
-func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(gateway.Message)) {
+func (g *Group) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
 	ready := g.dispatcher.Ready(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
 		_, there := g.state.Queue(q)
 		switch {
 		case !isCommitted(o): // The next leader may commit it, and the gateway asks that leader.
 		case ifEmpty && there:
-			reply(gateway.Message{Code: gateway.ReplyNotEmpty})
+			reply(gateway.NewReply(gateway.ErrNotEmpty))
 		default:
 			g.config.Metadata.Deleted(q)
-			reply(gateway.Message{N: ready})
+			reply(gateway.NewRemovedReply(ready))
 		}
 	}}
 	if ifEmpty {

@@ -11,10 +11,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+type conditions struct{ ifUnused, ifEmpty, deadLettered bool }
+
 // asksToDelete requests the queue's deletion, and returns the list that collects the replies.
-func (p *peerUnderTest) asksToDelete(conditions uint64) *[]uint64 {
-	answers := new([]uint64)
-	p.Client.Call(gateway.Message{Kind: gateway.MsgDelete, Queue: linkQueue, N: conditions}, func(m *gateway.Message) { *answers = append(*answers, m.Code) })
+func (p *peerUnderTest) asksToDelete(c conditions) *[]error {
+	answers := new([]error)
+	p.Client.Call(gateway.NewDelete(linkQueue, c.ifUnused, c.ifEmpty, c.deadLettered), func(m *gateway.Message) { *answers = append(*answers, m.Err()) })
 	return answers
 }
 
@@ -22,14 +24,14 @@ func (p *peerUnderTest) asksToDelete(conditions uint64) *[]uint64 {
 func TestConsumersWaitForADeletion(t *testing.T) {
 	for _, c := range []struct {
 		name       string
-		conditions uint64
+		conditions conditions
 		meanwhile  func(u *leaderUnderTest)
 		consumed   error
-		deleted    uint64
+		deleted    error
 	}{
-		{"a queue that is unused goes", gateway.IfUnused, func(*leaderUnderTest) {}, queue.ErrNoQueue, gateway.ReplyOK},
-		{"an empty queue goes", gateway.IfEmpty, func(*leaderUnderTest) {}, queue.ErrNoQueue, gateway.ReplyOK},
-		{"a message was on its way", gateway.IfUnused | gateway.IfEmpty, func(u *leaderUnderTest) { u.publish(1) }, nil, gateway.ReplyNotEmpty},
+		{"a queue that is unused goes", conditions{ifUnused: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
+		{"an empty queue goes", conditions{ifEmpty: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
+		{"a message was on its way", conditions{ifUnused: true, ifEmpty: true}, func(u *leaderUnderTest) { u.publish(1) }, nil, gateway.ErrNotEmpty},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")
@@ -42,7 +44,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 			var consumed []error
 			wanted := queue.Consumer{ID: 1, Channel: b2.holder, Queue: linkQueue, MaxUnwritten: 10}
 			b2.Attach(wanted, &b2.to, func(err error) { consumed = append(consumed, err) })
-			again := b2.asksToDelete(gateway.IfUnused)
+			again := b2.asksToDelete(conditions{ifUnused: true})
 			u.run()
 			if len(consumed)+len(*deleted)+len(*again) > 0 {
 				t.Fatalf("got the replies %v, %v and %v before the deletion was applied, want none", consumed, *deleted, *again)
@@ -53,15 +55,15 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 			if len(consumed) != 1 || !errors.Is(consumed[0], c.consumed) {
 				t.Errorf("consume: %v, want %v", consumed, c.consumed)
 			}
-			if !slices.Equal(*deleted, []uint64{c.deleted}) {
+			if !slices.Equal(*deleted, []error{c.deleted}) {
 				t.Errorf("delete: %v, want %d", *deleted, c.deleted)
 			}
-			want := gateway.ReplyOK
+			var want error
 			if c.consumed == nil {
-				want = gateway.ReplyInUse
+				want = gateway.ErrInUse
 				b2.expect("1")
 			}
-			if !slices.Equal(*again, []uint64{want}) {
+			if !slices.Equal(*again, []error{want}) {
 				t.Errorf("delete behind the consumer: %v, want %d", *again, want)
 			}
 		})
@@ -75,7 +77,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
 	b1, b2 := u.peers[0], u.peers[1]
-	deleted := b1.asksToDelete(gateway.IfUnused)
+	deleted := b1.asksToDelete(conditions{ifUnused: true})
 	for len(u.deletions) == 0 {
 		u.Round()
 	}
@@ -95,7 +97,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	u.run()
 	b1.LinkRestored("leader")
 	u.run()
-	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []uint64{gateway.ReplyInUse}) {
+	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
 		t.Errorf("%d consumers, delete answered %v; want 1 and ReplyInUse", n, *deleted)
 	}
 }
@@ -111,12 +113,12 @@ func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
 	b2.expect("1 2")
 	u.leadsAnew("b1", "b2")
 	b1.SetLeader("leader", 2)
-	deleted := b1.asksToDelete(gateway.IfUnused)
-	b1.Client.Call(gateway.Message{Kind: gateway.MsgPurge, Queue: linkQueue}, func(*gateway.Message) {})
+	deleted := b1.asksToDelete(conditions{ifUnused: true})
+	b1.Client.Call(gateway.NewPurge(linkQueue), func(*gateway.Message) {})
 	u.run()
 	b2.SetLeader("leader", 2)
 	u.run()
-	if !slices.Equal(*deleted, []uint64{gateway.ReplyInUse}) {
+	if !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
 		t.Errorf("delete answered %v, want ReplyInUse", *deleted)
 	}
 	u.expectLeft(0, 2)
@@ -136,17 +138,17 @@ func TestADeletionDoesNotWaitAtTheLeader(t *testing.T) {
 	u.run()
 	b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
-	if told := b1.asksToDelete(0); !u.isDeadLettering(linkQueue) {
+	if told := b1.asksToDelete(conditions{}); !u.isDeadLettering(linkQueue) {
 		t.Fatal("nothing is dead-lettered")
-	} else if u.run(); !slices.Equal(*told, []uint64{gateway.ReplyDeadLettering}) {
+	} else if u.run(); !slices.Equal(*told, []error{gateway.ErrDeadLettering}) {
 		t.Errorf("delete answered %v, want ReplyDeadLettering", *told)
 	}
 	if _, there := u.state.Queue(linkQueue); !there {
 		t.Error("the queue is gone")
 	}
-	told := b1.asksToDelete(gateway.DeadLettered)
+	told := b1.asksToDelete(conditions{deadLettered: true})
 	u.run()
-	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []uint64{gateway.ReplyOK}) {
+	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []error{nil}) {
 		t.Errorf("delete answered %v, queue exists: %v; want ReplyOK and false", *told, there)
 	}
 }

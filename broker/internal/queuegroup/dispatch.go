@@ -26,13 +26,13 @@ func (g *Group) activate(id queue.ConsumerID) {
 		g.dispatcher.Pause(id)
 		return
 	}
-	g.consumers.byID[id].session.gateway.Send(&gateway.Message{Kind: gateway.MsgReply, Consumer: g.precedence(id)})
+	g.consumers.byID[id].session.gateway.Send(g.attachReply(id, nil))
 }
 
-// precedence returns a consumer's rank. The gateway keeps it for the next leader, so that the
-// single active consumer survives a change of leader.
-func (g *Group) precedence(id queue.ConsumerID) queue.Consumer {
-	return queue.Consumer{ID: id, Precedence: g.dispatcher.Precedence(id)}
+// attachReply returns a reply with a consumer's rank. The gateway keeps it for the next leader, so
+// that the single active consumer survives a change of leader.
+func (g *Group) attachReply(id queue.ConsumerID, err error) *gateway.Message {
+	return gateway.NewAttachReply(id, g.dispatcher.Precedence(id), err)
 }
 
 // deliver buffers a delivery, which is sent to its gateway at the end of the round.
@@ -47,17 +47,17 @@ func (g *Group) deliver(d queue.Delivery) {
 	if d.Redelivered {
 		c.traffic.Redelivered++
 	}
-	if len(c.receiver.Pending) == 0 {
-		g.receivers = append(g.receivers, c.receiver)
+	if len(c.session.pending) == 0 {
+		g.receivers = append(g.receivers, c.session)
 	}
-	c.receiver.Pending = append(c.receiver.Pending, d)
+	c.session.pending = append(c.session.pending, d)
 }
 
 func (g *Group) sendDeliveries() {
 	for _, to := range g.receivers {
-		to.Deliver(to.Pending, 0)
-		clear(to.Pending)
-		to.Pending = to.Pending[:0]
+		g.send(to.gateway, to.pending)
+		clear(to.pending)
+		to.pending = to.pending[:0]
 	}
 	clear(g.receivers)
 	g.receivers = g.receivers[:0]
@@ -65,7 +65,5 @@ func (g *Group) sendDeliveries() {
 
 // send sends deliveries to a gateway.
 func (g *Group) send(to *gateway.Session, deliveries []queue.Delivery) {
-	m := &gateway.Message{Deliveries: deliveries}
-	g.inlineBodies(to, m)
-	to.Deliver(m)
+	to.Deliver(deliveries, g.inlineBodies(to, deliveries))
 }

@@ -43,7 +43,7 @@ type Group struct {
 	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering
 	// receivers have deliveries that are sent at the end of the round.
-	receivers []*gateway.Receiver
+	receivers []*sessionChannels
 	// ownOps are ops of the group itself, for the next entry.
 	ownOps []byte
 }

@@ -74,13 +74,13 @@ func TestNobodyNoticesThatAcksWait(t *testing.T) {
 		{"cancel", func(p *peerUnderTest) { p.Detach(1, func() {}) }},
 		{"close", func(p *peerUnderTest) { p.CloseChannel(p.holder, func() {}) }},
 		{"count", func(p *peerUnderTest) {
-			p.Client.Call(gateway.Message{Kind: gateway.MsgCount, Numbers: []uint64{uint64(linkQueue)}}, func(*gateway.Message) {})
+			p.Client.Call(gateway.NewCount(linkQueue), func(*gateway.Message) {})
 		}},
 		{"purge", func(p *peerUnderTest) {
-			p.Client.Call(gateway.Message{Kind: gateway.MsgPurge, Queue: linkQueue}, func(*gateway.Message) {})
+			p.Client.Call(gateway.NewPurge(linkQueue), func(*gateway.Message) {})
 		}},
 		{"transfer", func(p *peerUnderTest) {
-			p.Client.Call(gateway.Message{Kind: gateway.MsgTransfer, Text: "b2"}, func(*gateway.Message) {})
+			p.Client.Call(gateway.NewTransfer("b2"), func(*gateway.Message) {})
 		}},
 		{"begin anew", func(p *peerUnderTest) {
 			p.resets()

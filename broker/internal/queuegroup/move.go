@@ -17,15 +17,16 @@ import (
 
 // serveAdopt replies with the ops that let another group take over queues, and lists the queues
 // that no longer exist.
-func (g *Group) serveAdopt(m *gateway.Message, reply func(gateway.Message)) {
-	r := gateway.Message{Ops: raftgroup.TakeOps()}
-	for _, id := range m.Numbers {
-		ops, ok := g.state.AppendAdopt(r.Ops, entry.QueueID(id), m.M)
-		if r.Ops = ops; !ok {
-			r.Numbers = append(r.Numbers, id)
+func (g *Group) serveAdopt(m *gateway.Message, reply func(*gateway.Message)) {
+	ops := raftgroup.TakeOps()
+	var missing []entry.QueueID
+	for _, q := range m.Queues() {
+		var ok bool
+		if ops, ok = g.state.AppendAdopt(ops, q, m.AdoptNumber()); !ok {
+			missing = append(missing, q)
 		}
 	}
-	reply(r)
+	reply(gateway.NewAdoptReply(ops, missing))
 }
 
 // expiries returns the messages' remaining times to live for MsgExpiries: milliseconds plus 1, or 0
@@ -72,7 +73,7 @@ func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	if g.consumers.byID[spec.ID] == nil {
 		g.left[spec.Queue] = struct{}{}
 		g.consumers.add(&consumer{
-			Consumer: spec, session: s, receiver: &s.receiver, traffic: g.trafficOf(spec.Queue), detached: true, expelled: true,
+			Consumer: spec, session: s, traffic: g.trafficOf(spec.Queue), detached: true, expelled: true,
 		})
 		g.restoreUnacked(s, 0, spec.Channel, spec.Queue, m.Ranges) // Its channel keeps the unacked messages.
 	}

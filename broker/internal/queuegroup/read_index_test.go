@@ -104,9 +104,14 @@ func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 		order = &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus, stalled: true}}
 		u.setConsensus(order)
 		b2 := u.peers[1]
-		for how, name := range map[uint64]string{gateway.CountNow: "now", gateway.CountAfterReadIndex: "ready"} {
-			ask := gateway.Message{Kind: gateway.MsgCount, N: how, Numbers: []uint64{uint64(linkQueue)}}
-			b2.Client.Call(ask, func(m *gateway.Message) { b2.got = append(b2.got, fmt.Sprint(name, " ", m.Numbers[0])) })
+		for name, ask := range map[string]*gateway.Message{"now": gateway.NewCountNow(linkQueue), "ready": gateway.NewCount(linkQueue)} {
+			b2.Client.Call(ask, func(m *gateway.Message) {
+				var counts [1]gateway.QueueCounts
+				if err := m.Counts(counts[:]); err != nil {
+					t.Error(err)
+				}
+				b2.got = append(b2.got, fmt.Sprint(name, " ", counts[0].Ready))
+			})
 			u.run()
 		}
 		b2.ask()

@@ -1,8 +1,6 @@
 package queuegroup
 
 import (
-	"errors"
-
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -16,11 +14,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.finishClosing()
 	}
 	s := g.channelsOf(from)
-	reply := func(r gateway.Message) {
-		r.Kind, r.Call = gateway.MsgReply, m.Call
-		from.Send(&r)
-	}
-	done := func() { reply(gateway.Message{}) }
+	reply := func(r *gateway.Message) { from.Reply(m, r) }
+	done := func() { reply(gateway.NewReply(nil)) }
 	switch m.Kind {
 	case gateway.MsgAttach:
 		g.serveAttach(s, m, reply)
@@ -29,18 +24,19 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.logSession(from)
 		g.restoreUnacked(s, 0, m.Channel, m.Queue, m.Ranges)
 	case gateway.MsgCredit:
-		g.credit(m.Consumer.ID, int(m.N), m.Ranges)
+		g.credit(m.Consumer.ID, m.Credit(), m.Ranges)
 	case gateway.MsgLimit:
 		s.recordReported(m.Channel, 0, nil)
-		g.dispatcher.SetChannelPrefetch(m.Channel, uint32(m.N))
+		g.dispatcher.SetChannelPrefetch(m.Channel, m.Prefetch())
 	case gateway.MsgDetach:
 		g.loop.Flush()
-		if m.N == gateway.DetachOthers {
+		follows, allClients := m.Detach()
+		if allClients {
 			g.expel(m.Consumer.Queue)
 			done()
 			return
 		}
-		if c := g.consumers.byID[m.Consumer.ID]; c != nil && m.N == gateway.DetachLeaves {
+		if c := g.consumers.byID[m.Consumer.ID]; c != nil && follows {
 			g.left[c.Queue] = struct{}{}
 		}
 		g.detach(m.Consumer.ID, done)
@@ -64,7 +60,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgAdopt:
 		from.AfterReadIndex(func() { g.serveAdopt(m, reply) })
 	case gateway.MsgExpiries:
-		reply(gateway.Message{Numbers: g.expiries(m.Queue, m.Ranges)})
+		reply(gateway.NewExpiriesReply(g.expiries(m.Queue, m.Ranges)))
 	case gateway.MsgDeadLetter:
 		g.reject(m.Channel, m.Queue, m.Ranges, done)
 	}
@@ -73,7 +69,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 // serveAttach attaches a consumer, or replies with the reason why not. A new consumer waits while a
 // deletion of its queue is pending. A reattaching consumer doesn't wait; it is cancelled if the
 // queue is deleted.
-func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(gateway.Message)) {
+func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
@@ -96,19 +92,19 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(g
 	})
 }
 
-func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(gateway.Message)) {
+func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from := s.gateway // s.gateway may change later: see BeginResume.
 	err := g.attachOrFollow(s, m)
 	switch {
 	case err == nil:
-		reply(gateway.Message{Consumer: g.precedence(m.Consumer.ID)})
+		reply(g.attachReply(m.Consumer.ID, nil))
 	case m.Call != 0:
 		// Another broker may lead by now, which would make this state stale. Confirm leadership, then
 		// retry.
 		again := func() {
 			if s.isOpen(m.Consumer.Channel) {
 				err := g.attachOrFollow(s, m)
-				reply(gateway.Message{Code: attachCode(err), Consumer: g.precedence(m.Consumer.ID)})
+				reply(g.attachReply(m.Consumer.ID, err))
 			}
 		}
 		from.AfterReadIndex(func() { g.afterDeletion(from, m.Consumer.Queue, again) })
@@ -116,7 +112,7 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(gat
 		// The consumer attaches again after a change of leader. If its queue is deleted, cancel
 		// it now. If the deletion is only proposed, confirm leadership first: another leader
 		// may keep the queue.
-		cancelled := func() { s.receiver.Cancelled(m.Consumer.ID) }
+		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
 		if g.ttl.isDeleting(m.Consumer.Queue) {
 			from.AfterReadIndex(cancelled)
 		} else {
@@ -125,44 +121,28 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(gat
 	}
 }
 
-func attachCode(err error) uint64 {
-	switch {
-	case err == nil:
-		return gateway.ReplyOK
-	case errors.Is(err, queue.ErrExclusiveUse):
-		return gateway.ReplyExclusiveUse
-	case errors.Is(err, queue.ErrNoQueue):
-		return gateway.ReplyNoQueue
-	}
-	return gateway.ReplyFailed
-}
-
-// serveCount replies with the counts of queues. Monitoring (gateway.CountNow) gets them at once. A
+// serveCount replies with the counts of queues. Monitoring gets them at once. A
 // client's declare gets them after leadership is confirmed; it counts as a use of the queue, and
 // fails if the queue is gone.
-func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
-	if m.N == gateway.CountNow {
-		reply(gateway.Message{Code: gateway.ReplyOK, Numbers: g.countAll(m.Numbers, m.M)})
+func (g *Group) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	if m.IsCountNow() {
+		reply(gateway.NewCountReply(m.Queues(), g.Count, nil))
 		return
 	}
-	for _, q := range m.Numbers {
-		g.ttl.used(entry.QueueID(q))
-	}
+	g.ttl.used(m.Queue)
 	count := func() {
-		code := gateway.ReplyOK
-		for _, q := range m.Numbers {
-			if _, there := g.state.Queue(entry.QueueID(q)); !there {
-				code = gateway.ReplyNoQueue
-			}
+		var err error
+		if _, there := g.state.Queue(m.Queue); !there {
+			err = queue.ErrNoQueue
 		}
-		reply(gateway.Message{Code: code, Numbers: g.countAll(m.Numbers, m.M)})
+		reply(gateway.NewCountReply(m.Queues(), g.Count, err))
 	}
 	from.AfterReadIndex(func() { g.afterDeletion(from, m.Queue, count) })
 }
 
 // get takes one message for a channel (basic.get).
-func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gateway.Message)) {
-	q, channel, noAck := m.Queue, m.Channel, m.N == 1
+func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	q, channel, noAck := m.Queue, m.Channel, m.NoAck()
 	// The request may have waited. If the channel has closed or its gateway is resuming, no client
 	// would receive the message.
 	isWaiting := func() bool {
@@ -196,9 +176,8 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 			} else {
 				traffic.Got++
 			}
-			r := gateway.Message{Deliveries: []queue.Delivery{d}, N: remaining}
-			g.inlineBodies(from, &r)
-			reply(r)
+			one := []queue.Delivery{d}
+			reply(gateway.NewGetReply(one, g.inlineBodies(from, one), remaining))
 		case remaining > 0 && !g.isArriving(q):
 			// The next message is above the delivery high-water mark: commit a higher mark, then
 			// retry.
@@ -209,7 +188,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 		case g.isArriving(q): // More messages are coming from the former group.
 			g.onArrival[q] = append(g.onArrival[q], func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:
-			reply(gateway.Message{Code: gateway.ReplyEmpty})
+			reply(gateway.NewReply(gateway.ErrNoMessage))
 		default:
 			// A message that was published before may not be applied yet, or another broker
 			// may lead.
@@ -221,7 +200,7 @@ func (g *Group) get(from *gateway.Session, m *gateway.Message, reply func(gatewa
 
 // purge removes the ready messages of a queue. It does nothing if the gateway has resumed since the
 // request, because the gateway asks again if its client still waits.
-func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(gateway.Message)) {
+func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
 	if g.dispatcher == nil || !from.Served() {
 		return
 	}
@@ -229,15 +208,12 @@ func (g *Group) purge(from *gateway.Session, q entry.QueueID, reply func(gateway
 	g.loop.SubmitInternal(&raftgroup.Submission{
 		Ops: queue.AppendPurge(raftgroup.TakeOps(), q, upto, except),
 		Done: func(o raftgroup.Outcome) {
-			r := gateway.Message{}
-			if len(o.Ops) > 0 {
-				r.N = o.Ops[0].N
-			}
-			if o.Err != nil {
-				r = gateway.Message{Code: gateway.ReplyFailed, Text: o.Err.Error()}
-			}
-			if o.Err != raftgroup.ErrNotLeader {
-				reply(r)
+			switch {
+			case o.Err == raftgroup.ErrNotLeader: // The gateway asks the next leader.
+			case o.Err == nil && len(o.Ops) > 0:
+				reply(gateway.NewRemovedReply(o.Ops[0].N))
+			default:
+				reply(gateway.NewReply(o.Err))
 			}
 		},
 	})

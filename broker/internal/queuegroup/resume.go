@@ -95,11 +95,11 @@ func (g *Group) BeginResume(from, was *gateway.Session) {
 func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	c, r := g.consumers.byID[m.Consumer.ID], s.resuming[m.Consumer.Channel]
 	if r == nil {
-		return g.attach(s, m.Consumer, int(m.N), m.Ranges, idset.Set{})
+		return g.attach(s, m.Consumer, m.Uncredited(), m.Ranges, idset.Set{})
 	}
 	r.consumers[m.Consumer.ID] = struct{}{}
 	if c != nil && !c.detached {
-		g.dispatcher.Reattach(c.ID, uint32(m.N))
+		g.dispatcher.Reattach(c.ID, uint32(m.Uncredited()))
 		g.restoreUnacked(s, c.ID, c.Channel, c.Queue, m.Ranges)
 		return nil
 	}
@@ -108,7 +108,7 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 		g.consumers.remove(c)
 		unwritten = c.unwritten
 	}
-	err := g.attach(s, m.Consumer, int(m.N), m.Ranges, unwritten)
+	err := g.attach(s, m.Consumer, m.Uncredited(), m.Ranges, unwritten)
 	if err != nil && c != nil {
 		g.consumers.add(c)
 	}

@@ -23,10 +23,10 @@ import (
 // delivered: see Dispatcher.Resubmitted.
 func (g *Group) NoteSettled(from *gateway.Session, m *gateway.Message) {
 	if !from.Ready() {
-		if seq, _, _ := g.state.Session(from.ID()); m.Seq <= seq {
+		if seq, _, _ := g.state.Session(from.ID()); m.SubmittedSeq() <= seq {
 			return
 		}
-		g.dispatcher.Resubmitted(m.Ops)
+		g.dispatcher.Resubmitted(m.SubmittedOps())
 	}
 	for i, s := range m.Settlements {
 		if from.Ready() { // Another leader may already have counted a repeated submission.

@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"errors"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// This file has the constructors and readers of the messages of package bodies.
+
+// NewFetch asks a broker with a copy of the group for bodies. They come concatenated, in MsgFetched.
+func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
+	m := &Message{Kind: MsgFetch, Group: g, Call: call}
+	for _, ref := range refs {
+		m.numbers = append(m.numbers, ref.Index, uint64(ref.Offset), uint64(ref.Size))
+	}
+	return m
+}
+
+// Refs reads a MsgFetch. ok is false if it is malformed.
+func (m *Message) Refs() (refs []entry.Ref, ok bool) {
+	for n := m.numbers; len(n) >= 3; n = n[3:] {
+		refs = append(refs, entry.Ref{Index: n[0], Offset: uint32(n[1]), Size: uint32(n[2])})
+	}
+	return refs, len(m.numbers)%3 == 0
+}
+
+// CopyRequest is a step in reading a group's backlog from another broker. All steps share one Call.
+type CopyRequest struct {
+	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the Selected queues,
+	// once Index is applied. Each later one gets the next messages as package backup encodes them, or no
+	// bytes at the end.
+	Seq, Index uint64
+	Selected   topology.Selection
+	// A request with Close or KeepAlive gets no answer.
+	Close, KeepAlive bool
+}
+
+// NewCopy carries a CopyRequest. The answer comes in MsgCopied.
+func NewCopy(g entry.GroupID, call uint64, r CopyRequest) *Message {
+	return &Message{Kind: MsgCopy, Group: g, Call: call, seq: r.Seq, m: r.Index, text: r.Selected.Vhost, data: []byte(r.Selected.Queue), n: flagBits(r.Close, r.KeepAlive)}
+}
+
+// CopyRequest reads a MsgCopy.
+func (m *Message) CopyRequest() CopyRequest {
+	return CopyRequest{Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)}, Close: m.flag(0), KeepAlive: m.flag(1)}
+}
+
+// NewPiece returns the MsgFetched or MsgCopied that carries data from offset of a request's answer.
+// total is the answer's size. It is 0 for a fetch, whose sender knows the size.
+func NewPiece(request *Message, offset, total int, data []byte) *Message {
+	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}
+	if request.Kind == MsgCopy {
+		m.Kind = MsgCopied
+	}
+	return m
+}
+
+// Piece reads a MsgFetched or MsgCopied, and Answers reports whether it belongs to a request.
+func (m *Message) Piece() (offset, total int, data []byte) { return int(m.n), int(m.m), m.data }
+func (m *Message) Answers(request *Message) bool {
+	return m.Call == request.Call && m.seq == request.seq
+}
+
+// NewFailedPiece ends the answer to a MsgFetch or MsgCopy with an error.
+func NewFailedPiece(request *Message, err error) *Message {
+	m := NewPiece(request, 0, 0, nil)
+	m.code, m.text = codeFailed, err.Error()
+	if request.Kind == MsgFetch && errors.Is(err, log.ErrNotFound) {
+		m.code = codeNoMessage
+	}
+	return m
+}
+
+// NewBacklogSize answers the first MsgCopy with the messages and bytes to come.
+func NewBacklogSize(request *Message, messages, bytes uint64) *Message {
+	m := NewPiece(request, 0, 0, nil)
+	m.numbers = []uint64{messages, bytes}
+	return m
+}
+
+// BacklogSize reads that answer. Errors: ErrMalformed.
+func (m *Message) BacklogSize() (messages, bytes uint64, err error) {
+	if len(m.numbers) != 2 {
+		return 0, 0, ErrMalformed
+	}
+	return m.numbers[0], m.numbers[1], nil
+}

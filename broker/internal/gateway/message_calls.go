@@ -1,0 +1,175 @@
+package gateway
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file has the constructors and readers of a Client's calls, each followed by its reply.
+// NewReply answers the calls that have no reply of their own. Client.Call adds the call's number, and
+// Session.Reply repeats it.
+
+var (
+	// ErrNotEmpty and ErrInUse are returned when the condition for deleting a queue fails.
+	ErrNotEmpty = errors.New("broker: the queue is not empty")
+	ErrInUse    = errors.New("broker: the queue is in use")
+	// ErrDeadLettering answers a MsgDelete that must wait for the queue's dead letters.
+	ErrDeadLettering = errors.New("broker: the queue has pending dead letters")
+	// ErrNoMessage answers a MsgGet of an empty queue, and a MsgFetch of a message that is gone.
+	ErrNoMessage = errors.New("broker: no such message")
+)
+
+// RemoteError is an error that another broker reported.
+type RemoteError string
+
+func (e RemoteError) Error() string { return string(e) }
+
+// errorsByCode lists the errors that have a code. Any other error is sent as codeFailed with its text.
+var errorsByCode = [...]error{
+	1: queue.ErrNoQueue, 2: queue.ErrExclusiveUse, codeNoMessage: ErrNoMessage, codeFailed: queue.ErrConsumer,
+	5: ErrNotEmpty, 6: ErrInUse, 7: ErrDeadLettering,
+}
+
+const codeNoMessage, codeFailed = 3, 4
+
+// NewReply answers a call with an error, or with nil for success.
+func NewReply(err error) *Message {
+	if code := slices.IndexFunc(errorsByCode[:], func(e error) bool { return errors.Is(err, e) }); code >= 0 {
+		return &Message{Kind: MsgReply, code: uint64(code)}
+	}
+	return &Message{Kind: MsgReply, code: codeFailed, text: err.Error()}
+}
+
+// Err reads the error of a MsgReply, MsgFetched or MsgCopied. A nil answer means that the broker stops.
+func (m *Message) Err() error {
+	switch {
+	case m == nil:
+		return raftgroup.ErrStopping
+	case m.code >= uint64(len(errorsByCode)), m.code == codeFailed && m.text != "":
+		return RemoteError(m.text)
+	}
+	return errorsByCode[m.code]
+}
+
+// NewAttach attaches a consumer. uncredited counts its deliveries that are not written yet. held lists
+// its unacked messages, or its unwritten ones if it is no-ack. A resuming Client sends it with Call 0,
+// and gets MsgCancelled if that fails.
+func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
+	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
+}
+
+// Uncredited reads a MsgAttach.
+func (m *Message) Uncredited() int { return int(m.n) }
+
+// NewAttachReply gives a consumer's rank. The leader also sends it with Call 0 when the rank changes.
+func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message {
+	m := NewReply(err)
+	m.Consumer = queue.Consumer{ID: id, Precedence: precedence}
+	return m
+}
+
+// NewDetach detaches a consumer. follows says that it follows its queue to another group.
+func NewDetach(id queue.ConsumerID, follows bool) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
+}
+
+// NewDetachClients detaches all clients' consumers from a queue that is being relocated.
+func NewDetachClients(q entry.QueueID) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, n: flagBits(false, true)}
+}
+
+// Detach reads a MsgDetach.
+func (m *Message) Detach() (follows, allClients bool) { return m.flag(0), m.flag(1) }
+
+// NewGet takes one message for a channel.
+func NewGet(id queue.ChannelID, q entry.QueueID, noAck bool) *Message {
+	return &Message{Kind: MsgGet, Channel: id, Queue: q, n: flagBits(noAck)}
+}
+
+// NoAck reads a MsgGet.
+func (m *Message) NoAck() bool { return m.flag(0) }
+
+// NewGetReply carries one delivery, and the number of ready messages that remain.
+func NewGetReply(one []queue.Delivery, bodies [][]byte, remaining uint64) *Message {
+	return &Message{Kind: MsgReply, Deliveries: one, Bodies: bodies, n: remaining}
+}
+
+func (m *Message) remaining() uint64 { return m.n }
+
+// NewClose closes a channel.
+func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Channel: id} }
+
+// NewDeadLetter rejects messages. It is answered once their dead letters are in their target queues.
+func NewDeadLetter(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgDeadLetter, Channel: id, Queue: q, Ranges: ranges}
+}
+
+// NewAwaitDeadLetters is answered once a queue's pending dead letters are in their target queues.
+func NewAwaitDeadLetters(q entry.QueueID) *Message {
+	return &Message{Kind: MsgAwaitDeadLetters, Queue: q}
+}
+
+// NewPurge removes a queue's ready messages.
+func NewPurge(q entry.QueueID) *Message { return &Message{Kind: MsgPurge, Queue: q} }
+
+// NewDelete deletes a queue. deadLettered says that a MsgAwaitDeadLetters was answered.
+func NewDelete(q entry.QueueID, ifUnused, ifEmpty, deadLettered bool) *Message {
+	return &Message{Kind: MsgDelete, Queue: q, n: flagBits(ifUnused, ifEmpty, deadLettered)}
+}
+
+// Delete reads a MsgDelete.
+func (m *Message) Delete() (ifUnused, ifEmpty, deadLettered bool) {
+	return m.flag(0), m.flag(1), m.flag(2)
+}
+
+// NewRemovedReply answers a MsgPurge or MsgDelete with the number of ready messages that it removed.
+func NewRemovedReply(messages uint64) *Message { return &Message{Kind: MsgReply, n: messages} }
+func (m *Message) removed() uint64             { return m.n }
+
+// NewTransfer transfers leadership to a broker.
+func NewTransfer(to string) *Message  { return &Message{Kind: MsgTransfer, text: to} }
+func (m *Message) transferTo() string { return m.text }
+
+// NewHasMember asks whether a raft id is a member of the group.
+func NewHasMember(id uint64) *Message { return &Message{Kind: MsgHasMember, n: id} }
+func (m *Message) member() uint64     { return m.n }
+
+// NewHasMemberReply answers a MsgHasMember.
+func NewHasMemberReply(has bool) *Message { return &Message{Kind: MsgReply, n: flagBits(has)} }
+func (m *Message) hasMember() bool        { return m.flag(0) }
+
+// NewNeeded asks for the members that the group can't do without.
+func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
+
+// NewNeededReply lists their raft ids.
+func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
+func (m *Message) needed() []uint64        { return m.numbers }
+
+// NewAdopt asks for the ops that make another group take over queues under a new number.
+func NewAdopt(queues []entry.QueueID, number uint64) *Message {
+	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
+}
+
+// Queues reads a MsgCount or MsgAdopt, and AdoptNumber a MsgAdopt.
+func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
+func (m *Message) AdoptNumber() uint64     { return m.m }
+
+// NewAdoptReply carries those ops, and lists the queues that are gone.
+func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
+	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
+}
+
+func (m *Message) adoption() (ops []byte, missing []entry.QueueID) { return m.data, m.Queues() }
+
+// NewExpiries asks when messages expire.
+func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
+	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
+}
+
+// NewExpiriesReply has a number for each message: see Client.Expiries.
+func NewExpiriesReply(left []uint64) *Message { return &Message{Kind: MsgReply, numbers: left} }
+func (m *Message) expiries() []uint64         { return m.numbers }

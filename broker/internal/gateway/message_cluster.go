@@ -1,0 +1,80 @@
+package gateway
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file has the constructors and readers of the messages of package cluster. They concern no group.
+
+// Applied is a broker's progress in the topology's log, and its view of the cluster.
+type Applied struct {
+	// Index is the last entry that it has applied. For queues that were relocated up to the entry
+	// Flushed, it has no publish in flight to their former group.
+	Index, Flushed uint64
+	// Phase is its cluster.Phase, and FormatLevel the highest level that it reads.
+	Phase, FormatLevel uint64
+	Copies, Groups     int
+}
+
+// NewApplied announces the sender's progress.
+func NewApplied(a Applied) *Message {
+	return &Message{Kind: MsgApplied, seq: a.Index, numbers: []uint64{a.Flushed}, Call: a.Phase, code: a.FormatLevel, n: uint64(a.Copies), m: uint64(a.Groups)}
+}
+
+// Applied reads a MsgApplied.
+func (m *Message) Applied() Applied {
+	a := Applied{Index: m.seq, Phase: m.Call, FormatLevel: m.code, Copies: int(m.n), Groups: int(m.m)}
+	if len(m.numbers) > 0 {
+		a.Flushed = m.numbers[0]
+	}
+	return a
+}
+
+// NewWiped tells the receiver, which runs as incarnation, that it has lost its data. members is empty
+// below format level 1.
+func NewWiped(incarnation uint64, copies, groups int, members []byte) *Message {
+	return &Message{Kind: MsgWiped, seq: incarnation, n: uint64(copies), m: uint64(groups), data: members}
+}
+
+// Wiped reads a MsgWiped.
+func (m *Message) Wiped() (incarnation uint64, copies, groups int, members []byte) {
+	return m.seq, int(m.n), int(m.m), m.data
+}
+
+// NewReplace says that an operator has replaced a broker by a new incarnation.
+func NewReplace(broker string, incarnation uint64) *Message {
+	return &Message{Kind: MsgReplace, text: broker, seq: incarnation}
+}
+
+// NewIncarnation gives the incarnation by which the sender knows a broker.
+func NewIncarnation(broker string, incarnation uint64) *Message {
+	return &Message{Kind: MsgIncarnation, text: broker, seq: incarnation}
+}
+
+// Incarnation reads a MsgReplace or MsgIncarnation.
+func (m *Message) Incarnation() (broker string, incarnation uint64) { return m.text, m.seq }
+
+// NewStatus announces the sender's URLs for clients, its reason to block publishers, its clock in Unix
+// milliseconds, and its usage of limits: see cluster.Cluster.UseElsewhere.
+func NewStatus(addresses []string, alarm string, sent int64, uses []uint64) *Message {
+	return &Message{Kind: MsgStatus, text: strings.Join(addresses, " "), data: []byte(alarm), seq: uint64(sent), numbers: uses}
+}
+
+// Status reads a MsgStatus.
+func (m *Message) Status() (addresses []string, alarm string, sent int64, uses []uint64) {
+	return strings.Fields(m.text), string(m.data), int64(m.seq), m.numbers
+}
+
+// NewAsk carries a request between the HTTP APIs of two brokers.
+func NewAsk(call uint64, request []byte) *Message {
+	return &Message{Kind: MsgAsk, Call: call, data: request}
+}
+
+// NewAnswer answers a MsgAsk. An empty answer says that the broker is busy, or the answer too large.
+func NewAnswer(call uint64, answer []byte) *Message {
+	return &Message{Kind: MsgAnswer, Call: call, data: answer}
+}
+
+// Payload returns a copy of the request in a MsgAsk, or of the answer in a MsgAnswer.
+func (m *Message) Payload() []byte { return slices.Clone(m.data) }
