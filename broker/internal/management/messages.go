@@ -46,11 +46,7 @@ func (s *Source) Browse(ctx context.Context, user string, queue httpapi.QueueNam
 // from the queue and to write to the default exchange. Package messages checks the exchange and the
 // key of each retried message.
 func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messages.Moved, err error) {
-	_, err = s.readable(m.User, m.Vhost, m.From)
-	if err == nil {
-		err = s.knowsNew()
-	}
-	if err != nil {
+	if _, err := s.readable(m.User, m.Vhost, m.From); err != nil {
 		return moved, err
 	}
 	var refusal *amqp.Error

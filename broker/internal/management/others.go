@@ -7,7 +7,7 @@ import (
 
 // Others implements admin.Others.
 func (s *Source) Others() (names []string) {
-	if !s.isOpen.Load() || s.Membership == nil || s.Metadata.FormatLevel() < 1 {
+	if !s.isOpen.Load() || s.Membership == nil {
 		return nil
 	}
 	for _, name := range s.Living() {

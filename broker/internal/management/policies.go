@@ -12,25 +12,12 @@ import (
 
 func (s *Source) Policies() []topology.Policy { return read(s, (*topology.State).Policies) }
 
-// errOldRelease is returned for changes that release 0.1.0 can't read.
-var errOldRelease = fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which does not support policies, limits, parameters, topic permissions or lookaheads", httpapi.ErrRefused)
-
-func (s *Source) checkPolicy(p topology.Policy) error {
+func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
 	if problem := topology.CheckPolicy(&p); problem != "" {
-		return fmt.Errorf("%w: %s", httpapi.ErrInvalid, "Validation failed\n\n"+problem+"\n") // RabbitMQ's words.
-	}
-	if s.Metadata.FormatLevel() < 1 {
-		return errOldRelease
+		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, "Validation failed\n\n"+problem+"\n") // RabbitMQ's words.
 	}
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p); err != nil {
-		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
-	}
-	return nil
-}
-
-func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool, err error) {
-	if err := s.checkPolicy(p); err != nil {
-		return false, err
+		return false, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	ops, err := topology.AppendPutPolicy(raftgroup.TakeOps(), &p)
 	if err != nil {
@@ -48,8 +35,5 @@ func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool
 }
 
 func (s *Source) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	if s.Metadata.FormatLevel() < 1 {
-		return httpapi.ErrNotFound
-	}
 	return s.order(ctx, false, topology.AppendDeletePolicy(raftgroup.TakeOps(), vhost, name, operator), nil)
 }

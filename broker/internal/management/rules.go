@@ -11,16 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// This file handles limits, parameters and topic permissions, which release 0.1.0 can't read.
-
-// orderNew is like order, for ops that need format level 1.
-func (s *Source) orderNew(ctx context.Context, makes bool, ops []byte) error {
-	if err := s.knowsNew(); err != nil {
-		raftgroup.GiveOps(ops)
-		return err
-	}
-	return s.order(ctx, makes, ops, nil)
-}
+// This file handles limits, parameters and topic permissions.
 
 func (s *Source) Limits() map[topology.LimitOf]httpapi.Limits {
 	limits := make(map[topology.LimitOf]httpapi.Limits)
@@ -50,7 +41,7 @@ func (s *Source) PutLimits(ctx context.Context, of topology.LimitOf, most map[st
 		}
 	})
 	if len(ops) > 0 && known {
-		return s.orderNew(ctx, false, ops)
+		return s.order(ctx, false, ops, nil)
 	}
 	raftgroup.GiveOps(ops)
 	if !known {
@@ -61,14 +52,6 @@ func (s *Source) PutLimits(ctx context.Context, of topology.LimitOf, most map[st
 
 func (s *Source) Parameters() []topology.Parameter { return read(s, (*topology.State).Parameters) }
 
-// knowsNew returns errOldRelease below format level 1.
-func (s *Source) knowsNew() error {
-	if s.Metadata.FormatLevel() < 1 {
-		return errOldRelease
-	}
-	return nil
-}
-
 func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (created bool, err error) {
 	if problem := topology.CheckParameter(p); problem != "" {
 		return false, fmt.Errorf("%w: parameter %q: %s", httpapi.ErrInvalid, p.Name, problem)
@@ -76,7 +59,7 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 	exists := slices.ContainsFunc(s.Parameters(), func(old topology.Parameter) bool {
 		return old.Vhost == p.Vhost && old.Component == p.Component && old.Name == p.Name
 	})
-	err = s.orderNew(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p))
+	err = s.order(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
 	if err == nil && p.Component != "" {
 		s.Metadata.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
@@ -85,7 +68,7 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 
 func (s *Source) DeleteParameter(ctx context.Context, p topology.Parameter) error {
 	p.Value = ""
-	return s.orderNew(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), p))
+	return s.order(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
 }
 
 func (s *Source) TopicPermissions() []topology.TopicPermission {
@@ -99,7 +82,7 @@ func (s *Source) PutTopicPermission(ctx context.Context, p topology.TopicPermiss
 	exists := slices.ContainsFunc(s.TopicPermissions(), func(old topology.TopicPermission) bool {
 		return old.User == p.User && old.Vhost == p.Vhost && old.Exchange == p.Exchange
 	})
-	err = s.orderNew(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), p))
+	err = s.order(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), p), nil)
 	return !exists, err
 }
 
@@ -108,5 +91,5 @@ func (s *Source) DeleteTopicPermission(ctx context.Context, user, vhost string, 
 	if exchange != nil {
 		name = *exchange
 	}
-	return s.orderNew(ctx, false, topology.AppendDeleteTopicPermission(raftgroup.TakeOps(), user, vhost, name, exchange == nil))
+	return s.order(ctx, false, topology.AppendDeleteTopicPermission(raftgroup.TakeOps(), user, vhost, name, exchange == nil), nil)
 }

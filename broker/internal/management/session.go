@@ -12,22 +12,14 @@ import (
 // Admit implements admin.Authenticator.
 func (s *Source) Admit(user string, remote net.Addr) error { return s.Metadata.Admit(user, remote) }
 
-// SessionKey implements admin.Authenticator. While the cluster may have a broker of release 0.1.0,
-// the topology can't store a key. A session is then valid only at the broker that created it.
+// SessionKey implements admin.Authenticator.
 func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err error) {
 	if err := s.Opened(); err != nil {
 		return "", err
 	}
-	known := func(state *topology.State) { key = state.SessionKey() }
-	if s.topology(known); key != "" {
-		return key, nil
-	}
-	if s.knowsNew() != nil {
-		return s.ownKey, nil
-	}
-	if create {
-		err = s.orderNew(ctx, false, topology.AppendKeepSessionKey(raftgroup.TakeOps(), rand.Text()+rand.Text()))
-		s.topology(known) // Another broker's key may have been stored first.
+	if key = read(s, (*topology.State).SessionKey); key == "" && create {
+		err = s.order(ctx, false, topology.AppendKeepSessionKey(raftgroup.TakeOps(), rand.Text()+rand.Text()), nil)
+		key = read(s, (*topology.State).SessionKey) // Another broker's key may have been stored first.
 	}
 	return key, err
 }

@@ -51,7 +51,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	leaders, needed = make([]string, groups), make([][]string, groups)
 	ctx, cancel := context.WithTimeout(s.Context, answerTime)
 	defer cancel()
-	living, tell := s.Living(), s.Metadata.Members() != nil // Release 0.1.0 does not support this request.
+	living := s.Living()
 	var asking sync.WaitGroup
 	for g := range groups {
 		w := s.Gateways.Get(entry.GroupID(g))
@@ -59,7 +59,7 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 			continue
 		}
 		leaders[g], _ = w.Known()
-		if !tell || !slices.Contains(living, leaders[g]) {
+		if !slices.Contains(living, leaders[g]) {
 			continue
 		}
 		asking.Go(func() {

@@ -3,7 +3,6 @@ package management
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -97,11 +96,10 @@ type Source struct {
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
 	server    *amqpserver.Server
-	ownKey    string // see SessionKey
 }
 
 // New returns a source without components.
-func New(config Config) *Source { return &Source{Config: config, ownKey: rand.Text()} }
+func New(config Config) *Source { return &Source{Config: config} }
 
 // Open gives the source its components. Their loops must be running.
 func (s *Source) Open(c Components) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
@@ -94,11 +93,6 @@ func (s *Source) failure(results []topology.OpResult, found func(*topology.State
 
 func (s *Source) PutUser(ctx context.Context, u topology.User) (created bool, err error) {
 	_, exists := s.User(u.Name)
-	if u.Hashing != topology.SHA256 {
-		if err := s.knowsNew(); err != nil {
-			return false, err
-		}
-	}
 	err = s.order(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), u), foundUser(&u))
 	return !exists, err
 }
@@ -145,9 +139,6 @@ func foundPermission(user, vhost string) func(*topology.State) topology.OpResult
 func (s *Source) PutPermission(ctx context.Context, p topology.Permission) (created bool, err error) {
 	if problem := topology.CheckPermission(&p); problem != "" {
 		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, problem)
-	}
-	if s.Metadata.FormatLevel() < 1 && slices.ContainsFunc([]string{p.Configure, p.Write, p.Read}, topology.HasLookahead) {
-		return false, errOldRelease
 	}
 	exists := s.MayEnter(p.User, p.Vhost)
 	err = s.order(ctx, !exists, topology.AppendPutPermission(raftgroup.TakeOps(), p), foundPermission(p.User, p.Vhost))
