@@ -24,7 +24,7 @@ import (
 // asClient calls do with a channel in the vhost, opened as the requesting user. On failure it
 // writes the error response and returns false. On success the caller must respond.
 func (s *Server) asClient(w http.ResponseWriter, r *http.Request, vhost string, do func(context.Context, *amqp.Channel) error) bool {
-	if !s.entersVhost(w, r, vhost) {
+	if !s.checkVhost(w, r, vhost) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// streamPatience is the timeout for each read or write on a stream.
-	streamPatience = time.Minute
+	// streamTimeout is the timeout for each read or write on a stream.
+	streamTimeout = time.Minute
 	// drainTime is how long the server keeps reading a backup that it has refused, so that the client
 	// gets the response before the connection breaks.
 	drainTime = 5 * time.Second
@@ -70,7 +70,7 @@ func (s *Server) restore(w http.ResponseWriter, r *http.Request, _ []string) {
 	_ = both.control.EnableFullDuplex() // This fails only for writers in tests.
 	started, by := time.Now(), viewerOf(r).name
 	restored, err := s.config.Source.Restore(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
-	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamPatience))
+	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
 	if err == nil {
 		s.config.Logger.Info("a backup was restored", "by", by, "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))
 		writeJSON(w, restored)
@@ -148,7 +148,7 @@ func (s *stream) Write(b []byte) (int, error) {
 		s.w.Header().Set("Content-Type", "application/octet-stream")
 		s.w.Header().Set("Cache-Control", "no-store")
 	}
-	if err := s.extend(s.control.SetWriteDeadline, time.Now().Add(streamPatience)); err != nil {
+	if err := s.extend(s.control.SetWriteDeadline, time.Now().Add(streamTimeout)); err != nil {
 		return 0, err
 	}
 	n, err := s.w.Write(b)
@@ -157,7 +157,7 @@ func (s *stream) Write(b []byte) (int, error) {
 }
 
 func (s *stream) Read(b []byte) (int, error) {
-	if err := s.extend(s.control.SetReadDeadline, time.Now().Add(streamPatience)); err != nil {
+	if err := s.extend(s.control.SetReadDeadline, time.Now().Add(streamTimeout)); err != nil {
 		return 0, err
 	}
 	n, err := s.body.Read(b)

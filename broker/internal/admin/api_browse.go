@@ -28,7 +28,7 @@ const (
 func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
 	defer cancel()
-	if !s.entersVhost(w, r, args[0]) || s.askedLeader(w, r.WithContext(ctx), args, nil) {
+	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r.WithContext(ctx), args, nil) {
 		return
 	}
 	query := r.URL.Query()
@@ -48,7 +48,7 @@ func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 	for i := 0; i < len(found) && err == nil; i++ {
 		shown[i], err = browsedView(&found[i])
 	}
-	done(w, err, httpapi.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Next)})
+	writeResult(w, err, httpapi.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Next)})
 }
 
 // messageID parses a message id. It returns 0 for "".

@@ -25,7 +25,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 		slices.SortFunc(groups[i].Mirrors, func(a, b httpapi.Mirror) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	if isSet(r, "mirrors") {
-		addMirrors(groups, s.elsewhere(w, r, "cluster"))
+		addMirrors(groups, s.askOthers(w, r, "cluster"))
 	}
 	cluster := <-asked
 	slices.SortFunc(cluster.Brokers, func(a, b httpapi.Broker) int { return cmp.Compare(a.Name, b.Name) })
@@ -67,7 +67,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), transferTime)
 	defer cancel()
-	done(w, s.config.Source.Transfer(ctx, *request.Group, request.To), httpapi.Transferred{Group: *request.Group, Leader: request.To})
+	writeResult(w, s.config.Source.Transfer(ctx, *request.Group, request.To), httpapi.Transferred{Group: *request.Group, Leader: request.To})
 }
 
 const (
@@ -90,7 +90,7 @@ func (s *Server) onMember(within time.Duration, do func(context.Context, string)
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), within)
 		defer cancel()
-		done(w, do(ctx, request.Broker), request)
+		writeResult(w, do(ctx, request.Broker), request)
 	}
 }
 
@@ -116,10 +116,10 @@ func (s *Server) resize(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	done(w, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
+	writeResult(w, s.config.Source.Resize(ctx, settings.Copies, settings.Groups), settings)
 }
 
-// place assigns a queue group to brokers. It responds once the change is committed.
+// place chooses the brokers of a queue group. It responds once the change is committed.
 func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	var request struct {
 		Group   *uint32  `json:"group"`
@@ -134,11 +134,11 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	done(w, s.config.Source.Place(ctx, *request.Group, request.Brokers), httpapi.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
+	writeResult(w, s.config.Source.Place(ctx, *request.Group, request.Brokers), httpapi.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
-// moveQueue moves a queue to another group. It responds once clients use the new group.
-func (s *Server) moveQueue(w http.ResponseWriter, r *http.Request, _ []string) {
+// relocateQueue relocates a queue to another group. It responds once clients use the new group.
+func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	var m httpapi.QueueMove
 	if !decode(w, r, &m) {
 		return
@@ -149,7 +149,7 @@ func (s *Server) moveQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	done(w, s.config.Source.MoveQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+	writeResult(w, s.config.Source.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
 }
 
 // openCluster lets other brokers join this standalone broker. It responds once they can join.
@@ -166,11 +166,11 @@ func (s *Server) openCluster(w http.ResponseWriter, r *http.Request, _ []string)
 	defer cancel()
 	err := s.config.Source.OpenCluster(ctx, o)
 	o.Secret = ""
-	done(w, err, o)
+	writeResult(w, err, o)
 }
 
-// done responds with err, or with answer if err is nil.
-func done(w http.ResponseWriter, err error, answer any) {
+// writeResult responds with err, or with answer if err is nil.
+func writeResult(w http.ResponseWriter, err error, answer any) {
 	if err != nil {
 		writeFailure(w, err)
 		return

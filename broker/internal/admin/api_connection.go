@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -29,7 +28,7 @@ func (s *Server) connections(w http.ResponseWriter, r *http.Request, _ []string)
 }
 
 func (s *Server) vhostConnections(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	viewer := viewerOf(r)
@@ -39,14 +38,14 @@ func (s *Server) vhostConnections(w http.ResponseWriter, r *http.Request, args [
 
 // userConnections lists a user's connections.
 func (s *Server) userConnections(w http.ResponseWriter, r *http.Request, args []string) {
-	if mayTouch(w, r, args[0], monitoring) {
+	if checkOwner(w, r, args[0], monitoring) {
 		writeAll(s, w, r, s.sortedConnections(func(c *httpapi.Connection) bool { return c.User == args[0] }), connectionName, s.connectionView, "name")
 	}
 }
 
 // closeUserConnections closes all connections of a user.
 func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, args []string) {
-	if !mayTouch(w, r, args[0], administrating) {
+	if !checkOwner(w, r, args[0], administrating) {
 		return
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
@@ -54,7 +53,7 @@ func (s *Server) closeUserConnections(w http.ResponseWriter, r *http.Request, ar
 		_ = s.config.Source.CloseConnection(c.Name, reason) // The connection may already be closed.
 	}
 	s.config.Logger.Info("connections closed over http", "user", args[0], "by", viewerOf(r).name, "reason", reason)
-	others := s.ask(w, r, inquiry{method: r.Method, path: func(string) string { return pathOf(r) }, to: s.config.Source.Others(), all: true})
+	others := s.ask(w, r, inquiry{method: r.Method, path: pathOf(r), to: s.config.Source.Others(), all: true})
 	if silent := silentOf(others); silent != nil {
 		noAnswer(w, silent) // The user may still have connections at these brokers.
 		return
@@ -73,17 +72,15 @@ func (s *Server) connection(w http.ResponseWriter, r *http.Request, args []strin
 func (s *Server) shownConnection(w http.ResponseWriter, r *http.Request, name string, need right) (httpapi.Connection, bool) {
 	list := s.sortedConnections(func(c *httpapi.Connection) bool { return c.Name == name })
 	if len(list) == 0 {
-		if !s.forwarded(w, r) {
-			notFound(w)
-		}
+		s.forwardToOwner(w, r)
 		return httpapi.Connection{}, false
 	}
-	return list[0], mayTouch(w, r, list[0].User, need)
+	return list[0], checkOwner(w, r, list[0].User, need)
 }
 
-// mayTouch reports whether the viewer is the owner or has the needed right. If not, it responds
+// checkOwner reports whether the viewer is the owner or has the needed right. If not, it responds
 // with 401.
-func mayTouch(w http.ResponseWriter, r *http.Request, owner string, need right) bool {
+func checkOwner(w http.ResponseWriter, r *http.Request, owner string, need right) bool {
 	v := viewerOf(r)
 	if v.name == owner || v.has(need) {
 		return true
@@ -97,15 +94,12 @@ func (s *Server) closeConnection(w http.ResponseWriter, r *http.Request, args []
 		return
 	}
 	reason := cmp.Or(r.Header.Get("X-Reason"), defaultCloseReason)
-	switch err := s.config.Source.CloseConnection(args[0], reason); {
-	case errors.Is(err, httpapi.ErrNotFound):
-		notFound(w)
-	case err != nil:
-		writeError(w, http.StatusInternalServerError, "Internal Server Error", err.Error())
-	default:
-		s.config.Logger.Info("connection closed over http", "connection", args[0], "by", viewerOf(r).name, "reason", reason)
-		w.WriteHeader(http.StatusNoContent)
+	if err := s.config.Source.CloseConnection(args[0], reason); err != nil {
+		writeFailure(w, err)
+		return
 	}
+	s.config.Logger.Info("connection closed over http", "connection", args[0], "by", viewerOf(r).name, "reason", reason)
+	w.WriteHeader(http.StatusNoContent)
 }
 
 func (s *Server) sortedChannels(wanted func(*httpapi.Channel) bool) []httpapi.Channel {
@@ -126,7 +120,7 @@ func (s *Server) channels(w http.ResponseWriter, r *http.Request, _ []string) {
 }
 
 func (s *Server) vhostChannels(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	viewer := viewerOf(r)
@@ -156,12 +150,10 @@ func (s *Server) connectionChannels(w http.ResponseWriter, r *http.Request, args
 func (s *Server) channel(w http.ResponseWriter, r *http.Request, args []string) {
 	list := s.sortedChannels(func(c *httpapi.Channel) bool { return c.Name == args[0] })
 	if len(list) == 0 {
-		if !s.forwarded(w, r) {
-			notFound(w)
-		}
+		s.forwardToOwner(w, r)
 		return
 	}
-	if !mayTouch(w, r, list[0].User, monitoring) {
+	if !checkOwner(w, r, list[0].User, monitoring) {
 		return
 	}
 	v := s.channelView(&list[0])

@@ -52,7 +52,7 @@ func (s *Server) deleteQueue(w http.ResponseWriter, r *http.Request, args []stri
 // queueExists reports whether the queue exists, and responds with 404 if not. Over AMQP, deleting a
 // missing queue is not an error.
 func (s *Server) queueExists(w http.ResponseWriter, r *http.Request, args []string) bool {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return false
 	}
 	_, _, err := s.config.Source.Queue(args[0], args[1])
@@ -130,13 +130,13 @@ func (s *Server) bindingRoutes(path string, toExchange bool) []route {
 }
 
 func (s *Server) bindingsBetween(w http.ResponseWriter, r *http.Request, e ends) {
-	if s.entersVhost(w, r, e.vhost) {
+	if s.checkVhost(w, r, e.vhost) {
 		writeBindings(w, r, s.between(e))
 	}
 }
 
 func (s *Server) findBinding(w http.ResponseWriter, r *http.Request, e ends) (httpapi.Binding, bool) {
-	if !s.entersVhost(w, r, e.vhost) {
+	if !s.checkVhost(w, r, e.vhost) {
 		return httpapi.Binding{}, false
 	}
 	b := bindingNamed(s.between(e), e.key)

@@ -39,12 +39,6 @@ type exportFile struct {
 	TopicPermissions []httpapi.TopicPermission `json:"topic_permissions,omitzero"`
 }
 
-// All fields of a permission are required. Pointers reveal the missing ones.
-type (
-	permissionDefinition      struct{ Configure, Write, Read *string }
-	topicPermissionDefinition struct{ Exchange, Write, Read *string }
-)
-
 type policyDefinition struct {
 	Vhost string `json:"vhost,omitempty"`
 	Name  string `json:"name"`
@@ -100,7 +94,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request, args []string) {
 	in := func(vhost string) bool { return true }
 	named := func(vhost string) string { return vhost }
 	if len(args) > 0 {
-		if !s.entersVhost(w, r, args[0]) {
+		if !s.checkVhost(w, r, args[0]) {
 			return
 		}
 		in, named = func(vhost string) bool { return vhost == args[0] }, func(string) string { return "" }
@@ -156,7 +150,7 @@ func predeclared(exchange string) bool { return exchange == "" || strings.HasPre
 
 func (s *Server) exportAccess(d *exportFile) {
 	for _, v := range views(s.config.Source.Users(), s.userViewer()) {
-		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: limitsRequest(marshal(v.Limits))}})
+		d.Users = append(d.Users, userDefinition{v.Name, userRequest{Hash: &v.Hash, Algorithm: v.Algorithm, Tags: tagList{true, v.Tags}, Limits: marshal(v.Limits)}})
 	}
 	for _, v := range s.config.Source.Vhosts() {
 		kind := cmp.Or(v.DefaultQueueType, "classic")
@@ -168,11 +162,11 @@ func (s *Server) exportAccess(d *exportFile) {
 	d.GlobalParameters = views(s.keptGlobalParameters(), newGlobalParameterView)
 }
 
-// importing imports definitions atomically.
-func (s *Server) importing(w http.ResponseWriter, r *http.Request, args []string) {
+// importDefinitions imports definitions atomically.
+func (s *Server) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
 	in := definedIn{}
 	if len(args) > 0 {
-		if !s.entersVhost(w, r, args[0]) {
+		if !s.checkVhost(w, r, args[0]) {
 			return
 		}
 		in = definedIn{args[0], true}

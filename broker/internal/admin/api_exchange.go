@@ -23,8 +23,8 @@ func (s *Server) sortedExchanges(wanted func(*httpapi.Exchange) bool) []httpapi.
 }
 
 func (s *Server) exchanges(w http.ResponseWriter, r *http.Request, _ []string) {
-	enters := viewerOf(r).entering()
-	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return enters(e.Vhost) })
+	mayAccess := viewerOf(r).cachedMayAccess()
+	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return mayAccess(e.Vhost) })
 	writeList(w, r, list, exchangeName, s.exchangeViewer(w, r))
 }
 
@@ -37,7 +37,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ht
 	s.rates.asked.Store(askedRounds) // Sampling drops the totals of deleted exchanges.
 	others := make(map[httpapi.QueueName]*httpapi.ExchangeStats)
 	path, asked := pathOf(r)+"?columns=name,vhost,message_stats", time.Now()
-	replies := s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()})
+	replies := s.askOthers(w, r, path)
 	silent := silentOf(replies) != nil
 	for _, a := range replies {
 		if a.status != http.StatusOK {
@@ -73,7 +73,7 @@ func (s *Server) exchangeViewer(w http.ResponseWriter, r *http.Request) func(*ht
 }
 
 func (s *Server) exchangesOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	list := s.sortedExchanges(func(e *httpapi.Exchange) bool { return e.Vhost == args[0] })
@@ -107,7 +107,7 @@ func (s *Server) exchange(w http.ResponseWriter, r *http.Request, args []string)
 // shownExchange is like findExchange, but writes an error response if the exchange is missing or
 // the viewer may not see it.
 func (s *Server) shownExchange(w http.ResponseWriter, r *http.Request, args []string) (httpapi.Exchange, bool) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return httpapi.Exchange{}, false
 	}
 	e, ok := s.findExchange(args[0], args[1])
@@ -132,12 +132,12 @@ func (s *Server) exchangeBindings(w http.ResponseWriter, r *http.Request, args [
 }
 
 func (s *Server) bindings(w http.ResponseWriter, r *http.Request, _ []string) {
-	enters := viewerOf(r).entering()
-	writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return enters(b.Vhost) }))
+	mayAccess := viewerOf(r).cachedMayAccess()
+	writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return mayAccess(b.Vhost) }))
 }
 
 func (s *Server) bindingsOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.entersVhost(w, r, args[0]) {
+	if s.checkVhost(w, r, args[0]) {
 		writeBindings(w, r, s.bindingsWhere(func(b *httpapi.Binding) bool { return b.Vhost == args[0] }))
 	}
 }

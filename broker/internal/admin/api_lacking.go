@@ -21,7 +21,7 @@ func (s *Server) lackingRoutes() []route {
 			inVhost := strings.Contains(path, "V")
 			routes = append(routes, route{strings.NewReplacer("V", "*", "N", "*").Replace(path), list.need, map[string]handler{
 				http.MethodGet: func(w http.ResponseWriter, r *http.Request, args []string) {
-					if !inVhost || s.entersVhost(w, r, args[len(args)-1]) {
+					if !inVhost || s.checkVhost(w, r, args[len(args)-1]) {
 						writeList(w, r, nil, func(*string) string { return "" }, func(*string) any { return nil })
 					}
 				},

@@ -57,7 +57,7 @@ func (s *Server) writeLimits(w http.ResponseWriter, r *http.Request, user bool, 
 func (s *Server) vhostLimits(w http.ResponseWriter, r *http.Request, args []string) {
 	sees := func(string) bool { return true }
 	if viewer := viewerOf(r); !viewer.has(monitoring) {
-		sees = viewer.entering()
+		sees = viewer.cachedMayAccess()
 	}
 	if len(args) > 0 {
 		if _, there := s.findVhost(args[0]); !there {

@@ -14,8 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// maxGot limits the response to one get request, in bytes. Further messages stay in the queue.
-const maxGot = 4 << 20
+// maxGetBytes limits the response to one get request, in bytes. Further messages stay in the queue.
+const maxGetBytes = 4 << 20
 
 // publication is the body of a request to publish.
 type publication struct {
@@ -137,8 +137,8 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request, args []string) {
 	writeJSON(w, httpapi.Route{Queues: notNil(queues)})
 }
 
-// getting is the body of a request to get messages.
-type getting struct {
+// getRequest is the body of a request to get messages.
+type getRequest struct {
 	Count    *number `json:"count"`
 	Mode     string  `json:"ackmode"`
 	Encoding string  `json:"encoding"`
@@ -146,7 +146,7 @@ type getting struct {
 }
 
 // problem returns why the request is invalid, or "" if it is valid.
-func (g *getting) problem() string {
+func (g *getRequest) problem() string {
 	switch {
 	case g.Count == nil || *g.Count < 0:
 		return "count: want a number"
@@ -164,7 +164,7 @@ func (g *getting) problem() string {
 
 // get fetches messages, and then acks, rejects or requeues them.
 func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
-	var g getting
+	var g getRequest
 	if !decode(w, r, &g) {
 		return
 	}
@@ -175,7 +175,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 	got := []json.RawMessage{}
 	if s.asClient(w, r, args[0], func(_ context.Context, ch *amqp.Channel) error {
 		var last uint64
-		for size := 0; len(got) < int(*g.Count) && size < maxGot; {
+		for size := 0; len(got) < int(*g.Count) && size < maxGetBytes; {
 			d, ok, err := ch.Get(args[1], false)
 			if err != nil {
 				return err
@@ -200,7 +200,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, args []string) {
 	}
 }
 
-func (g *getting) view(d *amqp.Delivery) httpapi.Message {
+func (g *getRequest) view(d *amqp.Delivery) httpapi.Message {
 	m := httpapi.Message{
 		Size: len(d.Body), Redelivered: d.Redelivered, Exchange: d.Exchange, RoutingKey: d.RoutingKey, Remaining: d.MessageCount,
 		Encoding: "string",

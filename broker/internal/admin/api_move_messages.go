@@ -61,7 +61,7 @@ func (s *Server) serveMove(w http.ResponseWriter, r *http.Request, args []string
 		badRequest(w, err.Error())
 		return
 	}
-	if !s.entersVhost(w, r, args[0]) || s.askedLeader(w, r, args, marshal(body)) {
+	if !s.checkVhost(w, r, args[0]) || s.forwardedToLeader(w, r, args, marshal(body)) {
 		return
 	}
 	done, err := s.config.Source.MoveMessages(r.Context(), move)

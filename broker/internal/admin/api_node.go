@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
-	"net/url"
 	"runtime"
 	"slices"
 	"strings"
@@ -72,7 +71,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 		return
 	}
 	path, asked := "overview?"+windowsQuery(r), time.Now()
-	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()}) {
+	for _, a := range s.askOthers(w, r, path) {
 		var other httpapi.Overview
 		if a.status != http.StatusOK || json.Unmarshal(a.body, &other) != nil {
 			v.ForgetRates() // The broker is up, so its clients may be busy.
@@ -97,10 +96,10 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 // narrow recounts totals over only the objects that the viewer may see, and returns the rates of
 // their queue lengths. As in RabbitMQ, the message counters still cover all vhosts.
 func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.QueueTotals) {
-	source, enters := s.config.Source, viewer.entering()
+	source, mayAccess := s.config.Source, viewer.cachedMayAccess()
 	totals.MessagesReady, totals.MessagesUnacked, totals.MessagesBytes, totals.Queues, totals.Consumers = 0, 0, 0, 0, 0
 	for _, q := range source.Queues() {
-		if enters(q.Vhost) {
+		if mayAccess(q.Vhost) {
 			totals.Queues++
 			totals.Consumers += q.Consumers
 			totals.MessagesReady += q.Ready
@@ -112,7 +111,7 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.Q
 			rates.UnackedDetails.Rate += v.UnackedDetails.Rate
 		}
 	}
-	totals.Exchanges = len(s.sortedExchanges(func(e *httpapi.Exchange) bool { return enters(e.Vhost) }))
+	totals.Exchanges = len(s.sortedExchanges(func(e *httpapi.Exchange) bool { return mayAccess(e.Vhost) }))
 	totals.Connections = len(s.sortedConnections(func(c *httpapi.Connection) bool { return viewer.owns(c.User) }))
 	totals.Channels = len(s.sortedChannels(func(c *httpapi.Channel) bool { return viewer.owns(c.User) }))
 	return rates
@@ -121,7 +120,7 @@ func (s *Server) narrow(totals *figures.Totals, viewer *viewer) (rates httpapi.Q
 func (s *Server) nodes(w http.ResponseWriter, r *http.Request, _ []string) {
 	node := s.config.Source.Node()
 	others := make(map[string]json.RawMessage)
-	for _, a := range s.ask(w, r, inquiry{path: nodePath, to: s.config.Source.Others()}) {
+	for _, a := range s.ask(w, r, inquiry{path: "nodes/", named: true, to: s.config.Source.Others()}) {
 		if a.status == http.StatusOK {
 			others[a.broker] = a.body
 		}
@@ -154,12 +153,10 @@ func (s *Server) node(w http.ResponseWriter, r *http.Request, args []string) {
 	}
 }
 
-func nodePath(broker string) string { return "nodes/" + url.PathEscape(broker) }
-
 // forwardedTo forwards the request to a broker, and reports whether it relayed a response.
 func (s *Server) forwardedTo(w http.ResponseWriter, r *http.Request, broker string) bool {
 	path := pathOf(r) + "?" + r.URL.RawQuery
-	for _, a := range s.ask(w, r, inquiry{path: func(string) string { return path }, to: []string{broker}}) {
+	for _, a := range s.ask(w, r, inquiry{path: path, to: []string{broker}}) {
 		if a.status != 0 {
 			writeRaw(w, a.status, a.body)
 			return true
@@ -207,7 +204,7 @@ func (s *Server) putClusterName(w http.ResponseWriter, r *http.Request, _ []stri
 
 // resetStatistics clears the sample history. It leaves the counters, which are kept per client.
 func (s *Server) resetStatistics(w http.ResponseWriter, _ *http.Request, _ []string) {
-	s.rates.forgetPast()
+	s.rates.clearHistory()
 	w.WriteHeader(http.StatusNoContent)
 }
 

@@ -73,12 +73,12 @@ func (s *Server) allParameters() []topology.Parameter {
 
 // parameters lists parameters, optionally filtered by component and vhost.
 func (s *Server) parameters(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) > 1 && !s.entersVhost(w, r, args[1]) {
+	if len(args) > 1 && !s.checkVhost(w, r, args[1]) {
 		return
 	}
-	enters := viewerOf(r).entering()
+	mayAccess := viewerOf(r).cachedMayAccess()
 	list := filter(s.allParameters(), func(p *topology.Parameter) bool {
-		return (len(args) == 0 || p.Component == args[0]) && (len(args) < 2 || p.Vhost == args[1]) && enters(p.Vhost)
+		return (len(args) == 0 || p.Component == args[0]) && (len(args) < 2 || p.Vhost == args[1]) && mayAccess(p.Vhost)
 	})
 	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, newParameterView)
 }
@@ -95,7 +95,7 @@ func (s *Server) findParameter(at topology.Parameter) *topology.Parameter {
 }
 
 func (s *Server) parameter(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[1]) {
+	if !s.checkVhost(w, r, args[1]) {
 		return
 	}
 	if p := s.findParameter(topology.Parameter{Component: args[0], Vhost: args[1], Name: args[2]}); p != nil {
@@ -112,7 +112,7 @@ func (s *Server) mayChange(w http.ResponseWriter, r *http.Request, p topology.Pa
 		refuse(w, refusals[administrating])
 		return false
 	}
-	return s.entersVhost(w, r, p.Vhost)
+	return s.checkVhost(w, r, p.Vhost)
 }
 
 func (s *Server) putParameter(w http.ResponseWriter, r *http.Request, args []string) {
@@ -297,12 +297,12 @@ func (s *Server) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, a
 
 // shovels lists the shovels that are stored as parameters. MirrorMQ does not run them.
 func (s *Server) shovels(w http.ResponseWriter, r *http.Request, args []string) {
-	if len(args) > 0 && !s.entersVhost(w, r, args[0]) {
+	if len(args) > 0 && !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	enters := viewerOf(r).entering()
+	mayAccess := viewerOf(r).cachedMayAccess()
 	list := filter(s.config.Source.Parameters(), func(p *topology.Parameter) bool {
-		return p.Component == shovels && (len(args) == 0 || p.Vhost == args[0]) && enters(p.Vhost)
+		return p.Component == shovels && (len(args) == 0 || p.Vhost == args[0]) && mayAccess(p.Vhost)
 	})
 	writeList(w, r, list, func(p *topology.Parameter) string { return p.Name }, s.shovelView)
 }
@@ -314,7 +314,7 @@ func (s *Server) shovelView(p *topology.Parameter) httpapi.Shovel {
 }
 
 func (s *Server) shovel(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	if p := s.findParameter(topology.Parameter{Component: shovels, Vhost: args[0], Name: args[1]}); p != nil {

@@ -51,22 +51,28 @@ func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []strin
 	writeObject(w, r, newPermissionView(&list[i]))
 }
 
+// permissionRequest is the body of a PUT, and also the form in definitions.
+type permissionRequest struct{ Configure, Write, Read *string }
+
+// permission returns the requested permission, or the name of the first missing field.
+func (r *permissionRequest) permission(user, vhost string) (p topology.Permission, missing string) {
+	if i := slices.Index([]*string{r.Configure, r.Write, r.Read}, nil); i >= 0 {
+		return p, []string{"configure", "write", "read"}[i]
+	}
+	return topology.Permission{User: user, Vhost: vhost, Configure: *r.Configure, Write: *r.Write, Read: *r.Read}, ""
+}
+
 // putPermission sets a user's permissions in a vhost.
 func (s *Server) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
-	var body struct{ Configure, Write, Read *string }
+	var body permissionRequest
 	if !decode(w, r, &body) {
 		return
 	}
-	for _, field := range []struct {
-		name  string
-		value *string
-	}{{"configure", body.Configure}, {"write", body.Write}, {"read", body.Read}} {
-		if field.value == nil {
-			badRequest(w, "[{key_missing,"+field.name+"}]") // RabbitMQ's words.
-			return
-		}
+	p, missing := body.permission(args[1], args[0])
+	if missing != "" {
+		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ's words.
+		return
 	}
-	p := topology.Permission{Vhost: args[0], User: args[1], Configure: *body.Configure, Write: *body.Write, Read: *body.Read}
 	s.change(w, r, "permission put over http", p.User, func(r *http.Request) (bool, error) {
 		created, err := s.config.Source.PutPermission(r.Context(), p)
 		if errors.Is(err, httpapi.ErrNotFound) {

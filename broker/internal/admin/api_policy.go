@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,7 +17,7 @@ func (s *Server) policyRoutes(path string, operator bool, need right) []route {
 		return func(w http.ResponseWriter, r *http.Request, args []string) {
 			at := policyPath{operator: operator}
 			if len(args) > 0 {
-				if at.vhost = args[0]; !s.entersVhost(w, r, at.vhost) {
+				if at.vhost = args[0]; !s.checkVhost(w, r, at.vhost) {
 					return
 				}
 			}
@@ -63,8 +62,8 @@ func newPolicyView(p *topology.Policy) httpapi.Policy {
 }
 
 func (s *Server) policies(w http.ResponseWriter, r *http.Request, at policyPath) {
-	enters := viewerOf(r).entering()
-	list := filter(s.config.Source.Policies(), func(p *topology.Policy) bool { return at.has(p) && enters(p.Vhost) })
+	mayAccess := viewerOf(r).cachedMayAccess()
+	list := filter(s.config.Source.Policies(), func(p *topology.Policy) bool { return at.has(p) && mayAccess(p.Vhost) })
 	slices.SortFunc(list, func(a, b topology.Policy) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Name, b.Name))
 	})
@@ -110,11 +109,11 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 	priority, isNumber := p.Priority.(float64)
 	switch {
 	case !isText:
-		return wanted, invalid("pattern should be a binary but was " + shown(p.Pattern))
+		return wanted, invalid("pattern should be a binary but was " + string(marshal(p.Pattern)))
 	case p.Priority != nil && !isNumber:
-		return wanted, invalid("priority should be a number, actually was " + shown(p.Priority))
+		return wanted, invalid("priority should be a number, actually was " + string(marshal(p.Priority)))
 	case priority != float64(int64(priority)):
-		return wanted, invalid("priority should be an integer, actually was " + shown(p.Priority))
+		return wanted, invalid("priority should be an integer, actually was " + string(marshal(p.Priority)))
 	}
 	wanted = topology.Policy{Pattern: text, Definition: tableOf[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
 	if p.ApplyTo != nil {
@@ -125,11 +124,6 @@ func (p *policyRequest) policy() (wanted topology.Policy, problem string) {
 
 // invalid formats a validation error for a parameter or policy as RabbitMQ does.
 func invalid(reason string) string { return "Validation failed\n\n" + reason + "\n" }
-
-func shown(v any) string {
-	text, _ := json.Marshal(v) // v was decoded from JSON, so this can't fail.
-	return string(text)
-}
 
 func (s *Server) putPolicy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	var body policyRequest

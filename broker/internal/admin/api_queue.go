@@ -2,7 +2,6 @@ package admin
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 	"slices"
 
@@ -14,11 +13,11 @@ func queueName(q *httpapi.Queue) string { return q.Name }
 func compareQueues(a, b httpapi.Queue) int { return a.Key().Compare(b.Key()) }
 
 func (s *Server) queues(w http.ResponseWriter, r *http.Request, _ []string) {
-	s.writeQueues(w, r, viewerOf(r).entering())
+	s.writeQueues(w, r, viewerOf(r).cachedMayAccess())
 }
 
 func (s *Server) queuesOf(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.entersVhost(w, r, args[0]) {
+	if s.checkVhost(w, r, args[0]) {
 		s.writeQueues(w, r, func(vhost string) bool { return vhost == args[0] })
 	}
 }
@@ -52,22 +51,18 @@ func shownOf(r *http.Request, list []httpapi.Queue) int {
 }
 
 func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	q, consumers, err := s.config.Source.Queue(args[0], args[1])
-	if errors.Is(err, httpapi.ErrNotFound) {
-		notFound(w)
-		return
-	}
 	if err != nil {
-		writeError(w, http.StatusInternalServerError, "Internal Server Error", err.Error())
+		writeFailure(w, err)
 		return
 	}
 	v := s.queueView(&q, windowsOf(r))
 	list, holders := views(consumers, consumerView), notNil(s.config.Source.Holders(args[0], args[1]))
 	if q.Consumers > len(list) || q.Unacked > 0 {
-		for _, a := range s.elsewhere(w, r, pathOf(r)) {
+		for _, a := range s.askOthers(w, r, pathOf(r)) {
 			var there httpapi.Queue
 			if a.status == http.StatusOK && json.Unmarshal(a.body, &there) == nil && there.Details != nil {
 				list = append(list, *there.Details...)
@@ -83,7 +78,7 @@ func (s *Server) queue(w http.ResponseWriter, r *http.Request, args []string) {
 
 // queueMembers lists the brokers that have a copy of a queue, in RabbitMQ's format.
 func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.queueExists(w, r, args) {
+	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	q, _, err := s.config.Source.Queue(args[0], args[1])
@@ -103,12 +98,7 @@ func (s *Server) queueMembers(w http.ResponseWriter, r *http.Request, args []str
 }
 
 func (s *Server) queueBindings(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.entersVhost(w, r, args[0]) {
-		return
+	if s.queueExists(w, r, args) {
+		writeBindings(w, r, s.config.Source.BindingsTo(args[0], args[1], false))
 	}
-	if _, _, err := s.config.Source.Queue(args[0], args[1]); err != nil {
-		notFound(w)
-		return
-	}
-	writeBindings(w, r, s.config.Source.BindingsTo(args[0], args[1], false))
 }

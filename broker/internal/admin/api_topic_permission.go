@@ -37,7 +37,7 @@ func (s *Server) topicPermissionRoutes() []route {
 	return []route{
 		{"topic-permissions", administrating, listed(-1, -1)},
 		{"topic-permissions/*/*", administrating, of},
-		{"topic-permissions/*/*/*", administrating, of},
+		{"topic-permissions/*/*/*", administrating, of}, // GET ignores the exchange, as in RabbitMQ.
 		{"vhosts/*/topic-permissions", administrating, listed(0, -1)},
 		{"users/*/topic-permissions", administrating, listed(-1, 0)},
 	}
@@ -55,26 +55,32 @@ func (s *Server) knows(args []string, vhostAt, userAt int) bool {
 	return there
 }
 
+// topicPermissionRequest is the body of a PUT, and also the form in definitions.
+type topicPermissionRequest struct{ Exchange, Write, Read *string }
+
+// permission returns the requested permission, or the name of the first missing field.
+func (r *topicPermissionRequest) permission(user, vhost string) (p topology.TopicPermission, missing string) {
+	if i := slices.Index([]*string{r.Exchange, r.Write, r.Read}, nil); i >= 0 {
+		return p, []string{"exchange", "write", "read"}[i]
+	}
+	return topology.TopicPermission{User: user, Vhost: vhost, Exchange: *r.Exchange, Write: *r.Write, Read: *r.Read}, ""
+}
+
 // putTopicPermission sets the routing keys that a user may use to publish to an exchange and to
 // bind from it.
 func (s *Server) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
-	var body struct{ Exchange, Write, Read *string }
+	var body topicPermissionRequest
 	if !decode(w, r, &body) {
 		return
 	}
 	if len(args) > 2 && body.Exchange == nil {
 		body.Exchange = &args[2]
 	}
-	for _, field := range []struct {
-		name  string
-		value *string
-	}{{"exchange", body.Exchange}, {"write", body.Write}, {"read", body.Read}} {
-		if field.value == nil {
-			badRequest(w, "[{key_missing,"+field.name+"}]") // RabbitMQ's words.
-			return
-		}
+	p, missing := body.permission(args[1], args[0])
+	if missing != "" {
+		badRequest(w, "[{key_missing,"+missing+"}]") // RabbitMQ's words.
+		return
 	}
-	p := topology.TopicPermission{Vhost: args[0], User: args[1], Exchange: *body.Exchange, Write: *body.Write, Read: *body.Read}
 	s.change(w, r, "topic permission put over http", p.User, func(r *http.Request) (bool, error) {
 		created, err := s.config.Source.PutTopicPermission(r.Context(), p)
 		if errors.Is(err, httpapi.ErrNotFound) {

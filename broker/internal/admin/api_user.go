@@ -67,27 +67,15 @@ type userRequest struct {
 	Algorithm string  `json:"hashing_algorithm"`
 	Tags      tagList `json:"tags"`
 	// Limits that the request omits stay unchanged, as in RabbitMQ.
-	Limits limitsRequest `json:"limits,omitempty"`
+	Limits json.RawMessage `json:"limits,omitempty"`
 }
 
-// limitsRequest holds a user's limits by name. Some RabbitMQ releases export [] for no limits.
-type limitsRequest json.RawMessage
-
-// MarshalJSON implements json.Marshaler.
-func (l limitsRequest) MarshalJSON() ([]byte, error) { return json.RawMessage(l).MarshalJSON() }
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (l *limitsRequest) UnmarshalJSON(text []byte) error {
-	*l = slices.Clone(text)
-	return nil
-}
-
-// parse validates the limits and converts them for PutLimits. It returns nil if none are given.
-func (l limitsRequest) parse(user string) (change map[string]*int64, problem string) {
-	if len(l) == 0 || string(l) == "null" {
+// parseUserLimits validates limits and converts them for PutLimits. It returns nil if none are given.
+func parseUserLimits(user string, text json.RawMessage) (change map[string]*int64, problem string) {
+	if len(text) == 0 || string(text) == "null" {
 		return nil, ""
 	}
-	values, ok := decodeLimits(l)
+	values, ok := decodeLimits(text)
 	if !ok {
 		return nil, "limits: want an object"
 	}
@@ -97,7 +85,7 @@ func (l limitsRequest) parse(user string) (change map[string]*int64, problem str
 // user returns the requested user, or the reason why the request is invalid.
 func (u *userRequest) user(name string) (user definitions.User, problem string) {
 	user.Name, user.Password, user.Tags = name, u.Password, u.Tags.tags
-	if _, problem := u.Limits.parse(name); problem != "" {
+	if _, problem := parseUserLimits(name, u.Limits); problem != "" {
 		return user, problem
 	}
 	switch {
@@ -139,12 +127,12 @@ func (s *Server) putUser(w http.ResponseWriter, r *http.Request, args []string) 
 }
 
 // putWithLimits stores a user and the user's limits. REQUIRES: the limits are valid.
-func (s *Server) putWithLimits(ctx context.Context, u definitions.User, limits limitsRequest) (created bool, err error) {
+func (s *Server) putWithLimits(ctx context.Context, u definitions.User, limits json.RawMessage) (created bool, err error) {
 	if u.Password != nil && *u.Password != "" { // An empty password never works, so treat it as none.
 		u.PasswordHash = s.config.Source.HashPassword(*u.Password)
 	}
 	created, err = s.config.Source.PutUser(ctx, u.User)
-	if change, _ := limits.parse(u.Name); err == nil && len(change) > 0 {
+	if change, _ := parseUserLimits(u.Name, limits); err == nil && len(change) > 0 {
 		err = s.config.Source.PutLimits(ctx, topology.LimitOf{User: true, Name: u.Name}, change)
 	}
 	return created, err

@@ -13,7 +13,7 @@ import (
 
 func (s *Server) vhosts(w http.ResponseWriter, r *http.Request, _ []string) {
 	viewer := viewerOf(r)
-	list := filter(s.config.Source.Vhosts(), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.enters(v.Name) })
+	list := filter(s.config.Source.Vhosts(), func(v *topology.Vhost) bool { return viewer.has(monitoring) || viewer.mayAccess(v.Name) })
 	slices.SortFunc(list, func(a, b topology.Vhost) int { return cmp.Compare(a.Name, b.Name) })
 	writeList(w, r, list, func(v *topology.Vhost) string { return v.Name }, s.vhostViewer())
 }
@@ -86,14 +86,14 @@ func notNil[T any](list []T) []T {
 	return list
 }
 
-// entersVhost reports whether the vhost exists and the viewer may access it. If not, it responds
+// checkVhost reports whether the vhost exists and the viewer may access it. If not, it responds
 // with 404 or 401.
-func (s *Server) entersVhost(w http.ResponseWriter, r *http.Request, name string) bool {
+func (s *Server) checkVhost(w http.ResponseWriter, r *http.Request, name string) bool {
 	if _, ok := s.findVhost(name); !ok {
 		notFound(w)
 		return false
 	}
-	if !viewerOf(r).enters(name) {
+	if !viewerOf(r).mayAccess(name) {
 		refuse(w, "User not authorised to access virtual host")
 		return false
 	}

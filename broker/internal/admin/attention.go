@@ -26,7 +26,7 @@ const (
 	// oldAge is the message age above which a queue gets oldMessages.
 	oldAge = time.Hour
 	// nearness is the fraction of its limit at which a queue gets nearLimit.
-	nearness = 0.9
+	nearLimitFraction = 0.9
 	// trendWindow is the period over which a queue's minimum length is taken.
 	trendWindow = time.Minute
 )
@@ -62,7 +62,7 @@ func attentionOf(q *httpapi.Queue, now time.Time) (a attention) {
 	if q.Ready > 0 && q.Consumers == 0 {
 		a |= noConsumers
 	}
-	if float64(q.Ready) >= nearness*limitOf(q, "max-length") || float64(q.BytesReady) >= nearness*limitOf(q, "max-length-bytes") {
+	if float64(q.Ready) >= nearLimitFraction*limitOf(q, "max-length") || float64(q.BytesReady) >= nearLimitFraction*limitOf(q, "max-length-bytes") {
 		a |= nearLimit
 	}
 	return a

@@ -117,7 +117,7 @@ func TestOnlyAdministratorsMakeAndRestoreBackups(t *testing.T) {
 func TestAClientThatTakesNothingOfItsBackupKeepsNoServerFromClosing(t *testing.T) {
 	s, address := started(t, newFake())
 	ask(t, http.MethodGet, "http://"+address+"/api/backup?vhost=endless", nil)
-	ctx, cancel := context.WithTimeout(t.Context(), streamPatience/2)
+	ctx, cancel := context.WithTimeout(t.Context(), streamTimeout/2)
 	defer cancel()
 	if err := s.Close(ctx); err != nil {
 		t.Error(err)

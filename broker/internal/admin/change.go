@@ -44,7 +44,7 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, most int64, into any) bo
 	case errors.As(err, &malformed), errors.As(err, &mistyped) && mistyped.Field == "":
 		badRequest(w, "not_json") // RabbitMQ's word, also for JSON that is not an object.
 	case mistyped != nil:
-		badRequest(w, mistake(mistyped))
+		badRequest(w, describeJSONError(mistyped))
 	case err != nil:
 		badRequest(w, err.Error())
 	default:
@@ -53,8 +53,8 @@ func decodeUpTo(w http.ResponseWriter, r *http.Request, most int64, into any) bo
 	return false
 }
 
-// mistake turns a JSON decoding error into a message for users.
-func mistake(err error) string {
+// describeJSONError turns a JSON decoding error into a message for users.
+func describeJSONError(err error) string {
 	var mistyped *json.UnmarshalTypeError
 	if !errors.As(err, &mistyped) {
 		return err.Error()

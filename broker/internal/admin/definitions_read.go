@@ -94,7 +94,7 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, defini
 		var one T
 		problem := ""
 		if err := json.Unmarshal(object, &one); err != nil {
-			problem = mistake(err)
+			problem = describeJSONError(err)
 		} else if problem = r.missing(&at); problem == "" {
 			problem = fn(&one, at)
 		}
@@ -165,40 +165,30 @@ func (r *definitionsReader) readAccess() {
 		u.Tags.given = true
 		user, problem := u.user(at.Name)
 		define(&r.Users, at, user)
-		if most, _ := u.Limits.parse(at.Name); len(most) > 0 {
+		if most, _ := parseUserLimits(at.Name, u.Limits); len(most) > 0 {
 			define(&r.Limits, at, definitions.Limits{Of: topology.LimitOf{User: true, Name: at.Name}, Most: most})
 		}
 		return problem
 	})
-	eachDefined(r, "permissions", func(p *permissionDefinition, at definitions.Position) string {
-		define(&r.Permissions, at, topology.Permission{User: at.Name, Vhost: at.Vhost, Configure: text(p.Configure), Write: text(p.Write), Read: text(p.Read)})
-		return lacks(map[string]*string{"configure": p.Configure, "write": p.Write, "read": p.Read}, "configure", "write", "read")
+	eachDefined(r, "permissions", func(p *permissionRequest, at definitions.Position) string {
+		permission, missing := p.permission(at.Name, at.Vhost)
+		if missing != "" {
+			return missing + " is missing"
+		}
+		define(&r.Permissions, at, permission)
+		return ""
 	})
-	eachDefined(r, "topic_permissions", func(p *topicPermissionDefinition, at definitions.Position) string {
-		define(&r.TopicPermissions, at, topology.TopicPermission{User: at.Name, Vhost: at.Vhost, Exchange: text(p.Exchange), Write: text(p.Write), Read: text(p.Read)})
-		return lacks(map[string]*string{"exchange": p.Exchange, "write": p.Write, "read": p.Read}, "exchange", "write", "read")
+	eachDefined(r, "topic_permissions", func(p *topicPermissionRequest, at definitions.Position) string {
+		permission, missing := p.permission(at.Name, at.Vhost)
+		if missing != "" {
+			return missing + " is missing"
+		}
+		define(&r.TopicPermissions, at, permission)
+		return ""
 	})
 	eachDefined(r, "global_parameters", func(p *httpapi.GlobalParameter, at definitions.Position) string {
 		return r.addParameter(topology.Parameter{Name: p.Name, Value: string(p.Value)}, at)
 	})
-}
-
-func text(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
-}
-
-// lacks returns an error text for the first missing field. Treating it as empty would deny all
-// access.
-func lacks(fields map[string]*string, names ...string) string {
-	for _, name := range names {
-		if fields[name] == nil {
-			return name + " is missing"
-		}
-	}
-	return ""
 }
 
 // addParameter adds a parameter, or the policy or limits that it encodes.

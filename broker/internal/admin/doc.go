@@ -19,6 +19,8 @@
 //	api_lacking.go  empty lists for RabbitMQ features that MirrorMQ lacks
 //	amqp_client.go  requests that run over AMQP, as the requesting user
 //	view_*.go   add rates and derived fields to objects
+//	forward.go  asks other brokers for their clients, and leaders for their messages
+//	limiter.go  limits concurrent requests and unread responses
 //	list.go     paging and filtering, the same for every list
 //	fields.go   sorting lists by a field, and showing some fields only
 //	rates.go    samples counters and turns them into RabbitMQ's "…_details"

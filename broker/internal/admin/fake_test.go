@@ -83,7 +83,7 @@ func (f *fakeSource) Resize(_ context.Context, copies, groups int) error {
 func (f *fakeSource) Place(_ context.Context, group uint32, brokers []string) error {
 	return f.change("place", group, brokers)
 }
-func (f *fakeSource) MoveQueue(_ context.Context, vhost, queue string, group uint32) error {
+func (f *fakeSource) RelocateQueue(_ context.Context, vhost, queue string, group uint32) error {
 	return f.change("move", vhost, queue, group)
 }
 func (f *fakeSource) OpenCluster(_ context.Context, o httpapi.Opening) error {

@@ -51,8 +51,8 @@ func fieldAt(v gjson.Result, path []string) gjson.Result {
 }
 
 // sorted stably sorts items by a field of their views, which it builds for every item. It gives up
-// and returns false when enough returns true.
-func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bool) bool {
+// and returns false when shouldAbort returns true.
+func sorted[T, V any](items []T, o order, view func(*T) V, shouldAbort func(i int) bool) bool {
 	if o.path != nil {
 		type keyed struct {
 			item T
@@ -60,7 +60,7 @@ func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bo
 		}
 		list := make([]keyed, len(items))
 		for i := range items {
-			if enough(i) {
+			if shouldAbort(i) {
 				return false
 			}
 			key := fieldAt(gjson.ParseBytes(marshal(view(&items[i]))), o.path)
@@ -68,15 +68,7 @@ func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bo
 			key.Raw, key.Str = strings.Clone(key.Raw), strings.Clone(key.Str)
 			list[i] = keyed{items[i], key}
 		}
-		slices.SortStableFunc(list, func(a, b keyed) int {
-			switch {
-			case a.key.Less(b.key, true):
-				return -1
-			case b.key.Less(a.key, true):
-				return 1
-			}
-			return 0
-		})
+		slices.SortStableFunc(list, func(a, b keyed) int { return compareJSON(a.key, b.key) })
 		for i := range list {
 			items[i] = list[i].item
 		}
@@ -85,6 +77,16 @@ func sorted[T, V any](items []T, o order, view func(*T) V, enough func(i int) bo
 		slices.Reverse(items)
 	}
 	return true
+}
+
+func compareJSON(a, b gjson.Result) int {
+	switch {
+	case a.Less(b, true):
+		return -1
+	case b.Less(a, true):
+		return 1
+	}
+	return 0
 }
 
 // columns is the tree of fields selected by a parameter such as

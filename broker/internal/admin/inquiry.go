@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -70,8 +71,10 @@ func (s *Server) Answer(text []byte) (found []byte) {
 // inquiry describes a request to several brokers.
 type inquiry struct {
 	method string // GET if empty
-	path   func(broker string) string
-	to     []string
+	path   string
+	// named appends the name of each asked broker to the path.
+	named bool
+	to    []string
 	// all includes the brokers that timed out recently.
 	all  bool
 	body json.RawMessage
@@ -106,7 +109,11 @@ func (s *Server) ask(w http.ResponseWriter, r *http.Request, i inquiry) []reply 
 	var asking sync.WaitGroup
 	for n, broker := range i.to {
 		asking.Go(func() {
-			text := marshal(question{i.method, i.path(broker), viewerOf(r).name, r.Header.Get("X-Reason"), i.body})
+			path := i.path
+			if i.named {
+				path += url.PathEscape(broker)
+			}
+			text := marshal(question{i.method, path, viewerOf(r).name, r.Header.Get("X-Reason"), i.body})
 			found := s.others.ask(ctx, s.config.Source, broker, text, &i)
 			replies[n] = reply{broker: broker}
 			if len(found) < 2 {

@@ -44,7 +44,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	if !ok {
 		return
 	}
-	columns, enough := columnsOf(r), patience(r)
+	columns, shouldAbort := columnsOf(r), abortCheck(r)
 	show := func(items []T) any {
 		if columns == nil {
 			return views(items, view)
@@ -62,7 +62,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 		default:
 			sortRange(items, first, last, compare)
 		}
-		return sorted(items, order, view, enough)
+		return sorted(items, order, view, shouldAbort)
 	}
 	if !r.URL.Query().Has("page") {
 		if !arrange(items, 0, len(items)) {
@@ -78,7 +78,7 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	}
 	filtered := items[:0]
 	for i := range items {
-		if enough(i) {
+		if shouldAbort(i) {
 			tooSlow(w)
 			return
 		}
@@ -97,9 +97,9 @@ func writeUnsorted[T, V any](w http.ResponseWriter, r *http.Request, items []T, 
 	wanted.write(w, show(filtered[first:last]), last-first, len(filtered), len(items))
 }
 
-// patience returns a function that reports whether to give up at item i, because filterTime has
+// abortCheck returns a function that reports whether to give up at item i, because filterTime has
 // passed or the client is gone.
-func patience(r *http.Request) (enough func(i int) bool) {
+func abortCheck(r *http.Request) (shouldAbort func(i int) bool) {
 	latest := time.Now().Add(filterTime)
 	return func(i int) bool { return i%256 == 255 && (r.Context().Err() != nil || time.Now().After(latest)) }
 }

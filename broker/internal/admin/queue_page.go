@@ -41,9 +41,9 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 	if !ok {
 		return true
 	}
-	all, filtered, enough := 0, make([]httpapi.QueueName, 0, len(names)), patience(r)
+	all, filtered, shouldAbort := 0, make([]httpapi.QueueName, 0, len(names)), abortCheck(r)
 	for i, q := range names {
-		if enough(i) {
+		if shouldAbort(i) {
 			tooSlow(w)
 			return true
 		}
@@ -55,7 +55,7 @@ func (s *Server) writeQueuePage(w http.ResponseWriter, r *http.Request, in func(
 		}
 	}
 	if attended {
-		filtered = s.rates.needing(filtered)
+		filtered = s.rates.needingAttention(filtered)
 	}
 	first, last, ok := wanted.cut(w, len(filtered))
 	if !ok {
@@ -138,8 +138,8 @@ func counterNamed(name string) func(*figures.Counters) uint64 {
 	return nil
 }
 
-// needing filters queues down to those needing attention.
-func (r *rates) needing(queues []httpapi.QueueName) []httpapi.QueueName {
+// needingAttention filters queues down to those needing attention.
+func (r *rates) needingAttention(queues []httpapi.QueueName) []httpapi.QueueName {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return filter(queues, func(q *httpapi.QueueName) bool {

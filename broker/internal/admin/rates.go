@@ -72,9 +72,9 @@ func trafficRates(r *rate[traffic]) (in, out httpapi.Rate) {
 // sampled is a rate with the round of its last sample. An old round means that the object is gone.
 type sampled[T any] struct {
 	rate[T]
-	round uint64
-	past        // only for queues and the broker
-	trend trend // only for queues
+	round         uint64
+	sampleHistory       // only for queues and the broker
+	trend         trend // only for queues
 }
 
 // askedRounds is the number of rounds for which exchanges and channels are sampled after a request
@@ -192,7 +192,7 @@ func (r *rates) sample(now time.Time) {
 		sampleInto(m.connections, c.Name, traffic{c.BytesIn, c.BytesOut}, seconds, m.round)
 	}
 	forget(m.queues, m.round)
-	trim(m.queues, m.tick, maxPast)
+	trim(m.queues, m.tick, maxHistoryBytes)
 	forget(m.exchanges, m.round)
 	forget(m.channels, m.round)
 	forget(m.connections, m.round)
@@ -317,7 +317,7 @@ func (r *rates) queue(q *httpapi.Queue, w windows) recent {
 	defer r.mu.Unlock()
 	s := r.mu.queues[q.Key()]
 	if s == nil { // The queue is not sampled yet: use its current numbers as its history.
-		s = &sampled[queueSample]{rate: rate[queueSample]{after: newQueueSample(q)}, past: past{since: r.mu.tick}}
+		s = &sampled[queueSample]{rate: rate[queueSample]{after: newQueueSample(q)}, sampleHistory: sampleHistory{since: r.mu.tick}}
 	}
 	return r.recentOf(s, w)
 }

@@ -37,20 +37,20 @@ func namesLoopback(host string) bool {
 
 // forwardedFromElsewhere reports whether a proxy names any client or host other than loopback.
 func forwardedFromElsewhere(r *http.Request) bool {
-	named := slices.Concat(forwarded(r, "for"), forwarded(r, "host"), headerItems(r, "X-Real-IP"))
+	named := slices.Concat(proxyValues(r, "for"), proxyValues(r, "host"), headerItems(r, "X-Real-IP"))
 	return slices.ContainsFunc(named, func(host string) bool { return !namesLoopback(host) })
 }
 
 // overHTTPS reports whether the client uses TLS, to the broker or to a proxy.
 func overHTTPS(r *http.Request) bool {
-	if protocols := forwarded(r, "proto"); len(protocols) > 0 {
+	if protocols := proxyValues(r, "proto"); len(protocols) > 0 {
 		return strings.EqualFold(protocols[0], "https")
 	}
 	return r.TLS != nil
 }
 
-// forwarded returns the values of X-Forwarded-NAME, and of the parameter NAME in Forwarded (RFC 7239).
-func forwarded(r *http.Request, name string) []string {
+// proxyValues returns the values of X-Forwarded-NAME, and of the parameter NAME in Forwarded (RFC 7239).
+func proxyValues(r *http.Request, name string) []string {
 	values := headerItems(r, "X-Forwarded-"+name)
 	for _, item := range headerItems(r, "Forwarded") {
 		if key, value, _ := strings.Cut(item, "="); strings.EqualFold(key, name) {

@@ -21,38 +21,38 @@ type route struct {
 	methods map[string]handler
 }
 
-// routes returns all API routes. GET handlers also serve HEAD. With inTurn they wait for a
+// routes returns all API routes. GET handlers also serve HEAD. With withLimits they wait for a
 // concurrency slot. Requests from other brokers bypass the slots, or two brokers could wait for
 // each other.
-func (s *Server) routes(inTurn bool) []route {
+func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.vhostRoutes(), s.clusterRoutes(), s.healthRoutes(), s.lackingRoutes(), s.limitRoutes(), s.parameterRoutes(), s.topicPermissionRoutes(),
 		s.policyRoutes("policies", false, policymaking), s.policyRoutes("operator-policies", true, administrating),
 		s.bindingRoutes("bindings/*/e/*/q/*", false), s.bindingRoutes("bindings/*/e/*/e/*", true))
 	for i := range routes {
-		if read := routes[i].methods[http.MethodGet]; read != nil && inTurn {
+		if read := routes[i].methods[http.MethodGet]; read != nil && withLimits {
 			routes[i].methods = maps.Clone(routes[i].methods) // Routes may share the map.
-			routes[i].methods[http.MethodGet] = s.places.reads.inTurn(read)
+			routes[i].methods[http.MethodGet] = s.limiters.reads.limitAPI(read)
 		}
 	}
-	routes = append(routes, s.messageRoutes(inTurn)...)
+	routes = append(routes, s.messageRoutes(withLimits)...)
 	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupRoutes()...)
-	return append(routes, route{"aliveness-test/*", managing, map[string]handler{http.MethodGet: s.places.probes.inTurn(s.alive)}})
+	return append(routes, route{"aliveness-test/*", managing, map[string]handler{http.MethodGet: s.limiters.probes.limitAPI(s.alive)}})
 }
 
 // messageRoutes returns the routes for individual messages, which the queue's leader serves. As in
 // routes, requests from other brokers bypass the concurrency slots.
-func (s *Server) messageRoutes(inTurn bool) []route {
-	placed := func(in *answers, method string, h handler) map[string]handler {
-		if inTurn {
-			h = in.inTurn(h)
+func (s *Server) messageRoutes(withLimits bool) []route {
+	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
+		if withLimits {
+			h = in.limitAPI(h)
 		}
 		return map[string]handler{method: h}
 	}
 	return []route{
-		{"queues/*/*/messages", managing, placed(s.places.browses, http.MethodGet, s.browse)},
-		{"queues/*/*/messages/retry", managing, placed(s.places.moves, http.MethodPost, s.retryMessages)},
-		{"queues/*/*/messages/move", managing, placed(s.places.moves, http.MethodPost, s.moveMessages)},
+		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
+		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.retryMessages)},
+		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages)},
 	}
 }
 
@@ -68,7 +68,7 @@ func (s *Server) clusterRoutes() []route {
 		{"cluster/remove", administrating, post(s.onMember(decisionTime, s.config.Source.Remove))},
 		{"cluster/settings", administrating, post(s.resize)},
 		{"cluster/place", administrating, post(s.place)},
-		{"cluster/move", administrating, post(s.moveQueue)},
+		{"cluster/move", administrating, post(s.relocateQueue)},
 		{"cluster/open", administrating, post(s.openCluster)},
 	}
 }
@@ -81,7 +81,7 @@ func (s *Server) resources() []route {
 	managed := func(get, put, remove handler) map[string]handler {
 		return map[string]handler{http.MethodGet: get, http.MethodPut: put, http.MethodDelete: remove}
 	}
-	exported := map[string]handler{http.MethodGet: s.export, http.MethodPost: s.places.imports.inTurn(s.importing)}
+	exported := map[string]handler{http.MethodGet: s.export, http.MethodPost: s.limiters.imports.limitAPI(s.importDefinitions)}
 	return []route{
 		{"overview", managing, get(s.overview)},
 		{"whoami", managing, get(s.whoami)},
@@ -128,12 +128,12 @@ func (s *Server) resources() []route {
 		{"queues/*/*/actions", administrating, post(s.queueAction)},
 		{"queues/quorum/*/*/status", managing, get(s.queueMembers)},
 		{"queues/*/*/contents", managing, map[string]handler{http.MethodDelete: s.purgeQueue}},
-		{"queues/*/*/get", managing, post(s.places.gets.inTurn(s.get))},
+		{"queues/*/*/get", managing, post(s.limiters.gets.limitAPI(s.get))},
 		{"queues/*/*/bindings", managing, get(s.queueBindings)},
 		{"exchanges", managing, get(s.exchanges)},
 		{"exchanges/*", managing, get(s.exchangesOf)},
 		{"exchanges/*/*", managing, managed(s.exchange, s.putExchange, s.deleteExchange)},
-		{"exchanges/*/*/publish", managing, post(s.places.publishes.inTurn(s.publish))},
+		{"exchanges/*/*/publish", managing, post(s.limiters.publishes.limitAPI(s.publish))},
 		{"exchanges/*/*/route", managing, post(s.route)},
 		{"exchanges/*/*/bindings/source", managing, get(s.exchangeBindings)},
 		{"exchanges/*/*/bindings/destination", managing, get(s.exchangeBindings)},

@@ -54,16 +54,16 @@ func (c *Config) setDefaults() {
 
 // Server is the HTTP side of one broker.
 type Server struct {
-	config  Config
-	rates   *rates
-	http    *http.Server
-	open    []*http.Server // servers that require no login
-	places  places
-	sockets sockets
-	streams streams
-	asked   *router       // serves requests from other brokers
-	self    func() string // the broker's name
-	others  others
+	config   Config
+	rates    *rates
+	http     *http.Server
+	open     []*http.Server // servers that require no login
+	limiters limiters
+	sockets  sockets
+	streams  streams
+	asked    *router       // serves requests from other brokers
+	self     func() string // the broker's name
+	others   others
 
 	cancel context.CancelFunc
 	done   sync.WaitGroup
@@ -73,7 +73,7 @@ type Server struct {
 // until Start, but its Handler can be used at once.
 func New(c Config) *Server {
 	c.setDefaults()
-	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), places: newPlaces(), sockets: sockets{most: c.MaxSockets}}
+	s := &Server{config: c, rates: newRates(c.Source, c.SampleInterval), limiters: newLimiters(), sockets: sockets{most: c.MaxSockets}}
 	s.self = sync.OnceValue(func() string { return c.Source.Node().Name }) // Cached: Node is slow, and lists need the name often.
 	s.asked = newRouter(s.routes(false))
 	c.Metrics.Attach(c.Source, c.Version)
@@ -101,7 +101,7 @@ func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
 	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
-	mux.Handle("GET /metrics", s.places.reads.bounded(s.config.Metrics.Handler(s.config.Logger)))
+	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.config.Logger)))
 	if s.config.Prove != nil {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}
@@ -142,7 +142,7 @@ func (s *Server) Start(listeners ...net.Listener) {
 // StartOpen serves handler on l without authentication, until Close. It returns at once. REQUIRES:
 // Close has not been called.
 func (s *Server) StartOpen(l net.Listener, handler http.Handler) {
-	server := s.newHTTP(s.places.reads.bounded(handler))
+	server := s.newHTTP(s.limiters.reads.limitHTTP(handler))
 	s.open = append(s.open, server)
 	s.serve(server, l)
 }

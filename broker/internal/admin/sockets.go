@@ -35,9 +35,9 @@ func (s *sockets) changed(c net.Conn, state http.ConnState) {
 		s.open = make(map[net.Conn]socketState)
 	}
 	if state == http.StateNew && len(s.open) >= s.most {
-		if least := s.leastNeeded(); least != nil {
-			delete(s.open, least)
-			go least.Close() // Closing TLS sends an alert first, which may take seconds.
+		if victim := s.evictionVictim(); victim != nil {
+			delete(s.open, victim)
+			go victim.Close() // Closing TLS sends an alert first, which may take seconds.
 		}
 	}
 	if _, known := s.open[c]; known || state == http.StateNew {
@@ -45,10 +45,10 @@ func (s *sockets) changed(c net.Conn, state http.ConnState) {
 	}
 }
 
-// leastNeeded picks the connection to evict, from the address that has the most connections. It
+// evictionVictim picks the connection to evict, from the address that has the most connections. It
 // prefers the connection that has been idle between requests the longest. If none is idle, it picks
 // the connection whose state changed longest ago. O(connections).
-func (s *sockets) leastNeeded() (least net.Conn) {
+func (s *sockets) evictionVictim() (victim net.Conn) {
 	from := make(map[string]int)
 	for c := range s.open {
 		from[hostOf(c)]++
@@ -58,10 +58,10 @@ func (s *sockets) leastNeeded() (least net.Conn) {
 	for c, is := range s.open {
 		n, idle, better := from[hostOf(c)], is.state == http.StateIdle, found.state == http.StateIdle
 		if n > most || n == most && (idle && !better || idle == better && is.since.Before(found.since)) {
-			least, found, most = c, is, n
+			victim, found, most = c, is, n
 		}
 	}
-	return least
+	return victim
 }
 
 func hostOf(c net.Conn) string {

@@ -57,18 +57,18 @@ type Source interface {
 	// joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
 	// The next five methods return once the change is committed. Errors are as for Transfer.
-	//   - Drain moves copies and leadership off a broker, as far as other brokers can take them.
+	//   - Drain gives a broker's copies and leadership to other brokers, as far as they can take them.
 	//   - Undrain gives the broker its share again.
 	//   - Remove drains the broker and then removes it from the cluster permanently.
 	//   - Resize sets the number of copies and of queue groups; 0 leaves a number unchanged.
-	//   - Place assigns a queue group to brokers, leader first. Given none, the cluster chooses.
+	//   - Place chooses the brokers of a queue group, leader first. Given none, the cluster chooses.
 	Drain(ctx context.Context, broker string) error
 	Undrain(ctx context.Context, broker string) error
 	Remove(ctx context.Context, broker string) error
 	Resize(ctx context.Context, copies, groups int) error
 	Place(ctx context.Context, group uint32, brokers []string) error
-	// MoveQueue moves a queue to another group, and returns once its clients use the new group.
-	MoveQueue(ctx context.Context, vhost, queue string, group uint32) error
+	// RelocateQueue relocates a queue to another group, and returns once its clients use the new group.
+	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
 	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o httpapi.Opening) error
 	// ClusterWithShares is like Cluster, but adds how the groups are spread over the brokers, and how

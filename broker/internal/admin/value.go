@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 // maxValueDepth bounds nested tables; the wire's own bound is lower.
@@ -69,12 +68,7 @@ func jsonFloat(f float64) any {
 	return f
 }
 
-func printable(s string) string {
-	if utf8.ValidString(s) {
-		return s
-	}
-	return strings.ToValidUTF8(s, "\uFFFD")
-}
+func printable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // flag and number are request fields that also accept strings, since tools send "true" and "5".
 type (

@@ -11,12 +11,12 @@ import (
 // queueViewer returns a function that builds a queue's view with the requested history. If the
 // history of that many queues would be too large, it writes an error response.
 func (s *Server) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*httpapi.Queue) httpapi.Queue, ok bool) {
-	past := windowsOf(r)
-	if queues*past.numbers(s.rates.interval) > maxNumbers {
+	requested := windowsOf(r)
+	if queues*requested.numbers(s.rates.interval) > maxNumbers {
 		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
 		return nil, false
 	}
-	return func(q *httpapi.Queue) httpapi.Queue { return s.queueView(q, past) }, true
+	return func(q *httpapi.Queue) httpapi.Queue { return s.queueView(q, requested) }, true
 }
 
 // queueView adds rates, history and derived fields to a queue.

@@ -64,21 +64,21 @@ func (v *viewer) has(need right) bool {
 	return slices.ContainsFunc(tagsOf[need], func(tag string) bool { return slices.Contains(v.tags, tag) })
 }
 
-// enters reports whether the viewer may see the contents of a vhost.
-func (v *viewer) enters(vhost string) bool {
+// mayAccess reports whether the viewer may see the contents of a vhost.
+func (v *viewer) mayAccess(vhost string) bool {
 	return v.has(administrating) || v.source.MayEnter(v.name, vhost)
 }
 
-// entering returns a version of enters that caches its results, for use in lists.
-func (v *viewer) entering() func(vhost string) bool {
+// cachedMayAccess returns a version of mayAccess that caches its results, for use in lists.
+func (v *viewer) cachedMayAccess() func(vhost string) bool {
 	known := make(map[string]bool)
 	return func(vhost string) bool {
-		enters, asked := known[vhost]
+		mayAccess, asked := known[vhost]
 		if !asked {
-			enters = v.enters(vhost)
-			known[vhost] = enters
+			mayAccess = v.mayAccess(vhost)
+			known[vhost] = mayAccess
 		}
-		return enters
+		return mayAccess
 	}
 }
 

@@ -28,7 +28,7 @@ func (s *Source) Undrain(ctx context.Context, name string) error {
 // Remove implements admin.Source.
 func (s *Source) Remove(ctx context.Context, name string) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		if err := s.lost(m, name); err != nil {
+		if err := s.checkRemovalLoss(m, name); err != nil {
 			return nil, err
 		}
 		return cluster.Drain(m, name, true)
@@ -49,8 +49,8 @@ func (s *Source) Place(ctx context.Context, group uint32, brokers []string) erro
 	})
 }
 
-// MoveQueue implements admin.Source.
-func (s *Source) MoveQueue(ctx context.Context, vhost, name string, group uint32) error {
+// RelocateQueue implements admin.Source.
+func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group uint32) error {
 	if err := s.notServing(); err != nil {
 		return err
 	}
@@ -120,9 +120,9 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	return err
 }
 
-// lost returns an error if removing an unreachable broker would lose groups. A group without a
+// checkRemovalLoss returns an error if removing an unreachable broker would lose groups. A group without a
 // majority has no leader, and only a leader can add new copies.
-func (s *Source) lost(m *topology.Members, name string) error {
+func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
 	if name == s.Name || s.Membership == nil || s.Membership.Trusted(name) {
 		return nil
 	}

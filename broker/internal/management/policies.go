@@ -26,7 +26,7 @@ func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool
 	exists := slices.ContainsFunc(s.Policies(), func(old topology.Policy) bool {
 		return old.Vhost == p.Vhost && old.Name == p.Name && old.Operator == p.Operator
 	})
-	if err = s.order(ctx, !exists, ops, nil); err == nil {
+	if err = s.propose(ctx, !exists, ops, nil); err == nil {
 		if without := p.WithoutEffect(); without != "" {
 			s.Metadata.Logger.Warn("a policy has settings that change nothing here", "policy", p.Name, "vhost", p.Vhost, "settings", without)
 		}
@@ -35,5 +35,5 @@ func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool
 }
 
 func (s *Source) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	return s.order(ctx, false, topology.AppendDeletePolicy(raftgroup.TakeOps(), vhost, name, operator), nil)
+	return s.propose(ctx, false, topology.AppendDeletePolicy(raftgroup.TakeOps(), vhost, name, operator), nil)
 }

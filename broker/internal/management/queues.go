@@ -139,20 +139,20 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	}
 	living := s.Living()
 	var asking sync.WaitGroup
-	for id, places := range byGroup {
+	for id, indexes := range byGroup {
 		leader, members := s.home(id)
 		members = slices.Clone(members) // The group's queues share this copy.
 		state := stateOf(leader, members, living)
-		ids := make([]entry.QueueID, len(places))
-		for i, place := range places {
-			ids[i] = records[place].ID
-			q := &queues[place]
+		ids := make([]entry.QueueID, len(indexes))
+		for i, index := range indexes {
+			ids[i] = records[index].ID
+			q := &queues[index]
 			q.Node, q.State, q.Members = leader, state, members
 		}
 		asking.Go(func() {
 			counts, term := count(id, ids)
 			for i, c := range counts {
-				q := &queues[places[i]]
+				q := &queues[indexes[i]]
 				q.Stale, q.Epoch = term == 0, queuegroup.Epoch(id, term, &c)
 				q.Consumers = c.Consumers
 				addMessages(q, &c)
@@ -164,23 +164,23 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		})
 	}
 	asking.Wait()
-	s.addLeft(records, queues)
+	s.addFormerGroupCounts(records, queues)
 	return queues
 }
 
-// addLeft adds the messages that moving queues still have in their former groups.
-func (s *Source) addLeft(records []*topology.Queue, queues []httpapi.Queue) {
-	places := make(map[entry.GroupID][]int)
+// addFormerGroupCounts adds the messages that relocating queues still have in their former groups.
+func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []httpapi.Queue) {
+	indexes := make(map[entry.GroupID][]int)
 	for i, q := range records {
 		if q.Former != 0 {
-			places[q.Former] = append(places[q.Former], i)
+			indexes[q.Former] = append(indexes[q.Former], i)
 		}
 	}
 	living := s.Living()
-	for id, in := range places {
+	for id, in := range indexes {
 		ids := make([]entry.QueueID, len(in))
-		for i, place := range in {
-			ids[i] = records[place].ID
+		for i, index := range in {
+			ids[i] = records[index].ID
 		}
 		counts, _ := s.counts(id, ids, living)
 		for i, c := range counts {

@@ -41,7 +41,7 @@ func (s *Source) PutLimits(ctx context.Context, of topology.LimitOf, most map[st
 		}
 	})
 	if len(ops) > 0 && known {
-		return s.order(ctx, false, ops, nil)
+		return s.propose(ctx, false, ops, nil)
 	}
 	raftgroup.GiveOps(ops)
 	if !known {
@@ -59,7 +59,7 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 	exists := slices.ContainsFunc(s.Parameters(), func(old topology.Parameter) bool {
 		return old.Vhost == p.Vhost && old.Component == p.Component && old.Name == p.Name
 	})
-	err = s.order(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
+	err = s.propose(ctx, !exists, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
 	if err == nil && p.Component != "" {
 		s.Metadata.Logger.Warn("a parameter was stored, but has no effect in MirrorMQ", "component", p.Component, "name", p.Name, "vhost", p.Vhost)
 	}
@@ -68,7 +68,7 @@ func (s *Source) PutParameter(ctx context.Context, p topology.Parameter) (create
 
 func (s *Source) DeleteParameter(ctx context.Context, p topology.Parameter) error {
 	p.Value = ""
-	return s.order(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
+	return s.propose(ctx, false, topology.AppendPutParameter(raftgroup.TakeOps(), p), nil)
 }
 
 func (s *Source) TopicPermissions() []topology.TopicPermission {
@@ -82,7 +82,7 @@ func (s *Source) PutTopicPermission(ctx context.Context, p topology.TopicPermiss
 	exists := slices.ContainsFunc(s.TopicPermissions(), func(old topology.TopicPermission) bool {
 		return old.User == p.User && old.Vhost == p.Vhost && old.Exchange == p.Exchange
 	})
-	err = s.order(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), p), nil)
+	err = s.propose(ctx, !exists, topology.AppendPutTopicPermission(raftgroup.TakeOps(), p), nil)
 	return !exists, err
 }
 
@@ -91,5 +91,5 @@ func (s *Source) DeleteTopicPermission(ctx context.Context, user, vhost string, 
 	if exchange != nil {
 		name = *exchange
 	}
-	return s.order(ctx, false, topology.AppendDeleteTopicPermission(raftgroup.TakeOps(), user, vhost, name, exchange == nil), nil)
+	return s.propose(ctx, false, topology.AppendDeleteTopicPermission(raftgroup.TakeOps(), user, vhost, name, exchange == nil), nil)
 }

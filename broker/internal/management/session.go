@@ -18,7 +18,7 @@ func (s *Source) SessionKey(ctx context.Context, create bool) (key string, err e
 		return "", err
 	}
 	if key = read(s, (*topology.State).SessionKey); key == "" && create {
-		err = s.order(ctx, false, topology.AppendKeepSessionKey(raftgroup.TakeOps(), rand.Text()+rand.Text()), nil)
+		err = s.propose(ctx, false, topology.AppendKeepSessionKey(raftgroup.TakeOps(), rand.Text()+rand.Text()), nil)
 		key = read(s, (*topology.State).SessionKey) // Another broker's key may have been stored first.
 	}
 	return key, err
@@ -30,7 +30,7 @@ func (s *Source) EndSessions(ctx context.Context, user string) error {
 	if s.Metadata.FormatLevel() < topology.SessionEpochLevel {
 		return nil
 	}
-	return s.order(ctx, false, topology.AppendRaiseSessionEpoch(raftgroup.TakeOps(), user, s.SessionEpoch(user)+1), nil)
+	return s.propose(ctx, false, topology.AppendRaiseSessionEpoch(raftgroup.TakeOps(), user, s.SessionEpoch(user)+1), nil)
 }
 
 // SessionEpoch implements admin.Authenticator.

@@ -77,8 +77,8 @@ func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	return leaders, needed
 }
 
-// copiesOn counts the queue groups that a broker has a copy of. While a group's copies move, they
-// count for their previous brokers.
+// copiesOn counts the queue groups that a broker has a copy of. While a group's copies are
+// rebalanced, they count for their previous brokers.
 func copiesOn(m *topology.Members, number uint64) (copies int) {
 	for _, p := range m.Groups[1:] {
 		has := p.Brokers

@@ -42,21 +42,21 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// order proposes ops to the topology, and returns the error of the first op. Set makes if the ops
+// propose submits ops to the topology, and returns the error of the first op. Set creates if the ops
 // create an object, so that the topology's size limit applies. If the ops were applied but their
 // result was lost in a leader change, found derives it from the state. found may be nil.
-func (s *Source) order(ctx context.Context, makes bool, ops []byte, found func(*topology.State) topology.OpResult) error {
+func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {
 		raftgroup.GiveOps(ops)
 		return err
 	}
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
-	propose := s.Metadata.Change
-	if makes {
-		propose = s.Metadata.Add
+	submit := s.Metadata.Change
+	if creates {
+		submit = s.Metadata.Add
 	}
-	results, err := propose(ctx, ops)
+	results, err := submit(ctx, ops)
 	var full *amqp.Error
 	if errors.As(err, &full) {
 		return fmt.Errorf("%w: %s", httpapi.ErrRefused, full.Text)
@@ -93,14 +93,14 @@ func (s *Source) failure(results []topology.OpResult, found func(*topology.State
 
 func (s *Source) PutUser(ctx context.Context, u topology.User) (created bool, err error) {
 	_, exists := s.User(u.Name)
-	err = s.order(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), u), foundUser(&u))
+	err = s.propose(ctx, !exists, topology.AppendPutUser(raftgroup.TakeOps(), u), foundUser(&u))
 	return !exists, err
 }
 
 func (s *Source) HashPassword(password string) []byte { return metadata.HashPassword(password) }
 
 func (s *Source) DeleteUser(ctx context.Context, name string) error {
-	return s.order(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
+	return s.propose(ctx, false, topology.AppendDeleteUser(raftgroup.TakeOps(), name), foundDeleted(name))
 }
 
 // foundUser derives the result of putting a user. If a demoted user is still an administrator, it
@@ -141,12 +141,12 @@ func (s *Source) PutPermission(ctx context.Context, p topology.Permission) (crea
 		return false, fmt.Errorf("%w: %s", httpapi.ErrInvalid, problem)
 	}
 	exists := s.MayEnter(p.User, p.Vhost)
-	err = s.order(ctx, !exists, topology.AppendPutPermission(raftgroup.TakeOps(), p), foundPermission(p.User, p.Vhost))
+	err = s.propose(ctx, !exists, topology.AppendPutPermission(raftgroup.TakeOps(), p), foundPermission(p.User, p.Vhost))
 	return !exists, err
 }
 
 func (s *Source) DeletePermission(ctx context.Context, user, vhost string) error {
-	return s.order(ctx, false, topology.AppendDeletePermission(raftgroup.TakeOps(), user, vhost), nil)
+	return s.propose(ctx, false, topology.AppendDeletePermission(raftgroup.TakeOps(), user, vhost), nil)
 }
 
 func (s *Source) PutVhost(ctx context.Context, v topology.Vhost, creator string) (created bool, err error) {
@@ -156,10 +156,10 @@ func (s *Source) PutVhost(ctx context.Context, v topology.Vhost, creator string)
 	if !exists && creator != "" {
 		ops = topology.AppendPutPermission(ops, topology.Permission{User: creator, Vhost: v.Name, Configure: ".*", Write: ".*", Read: ".*"})
 	}
-	err = s.order(ctx, !exists, ops, nil)
+	err = s.propose(ctx, !exists, ops, nil)
 	return !exists, err
 }
 
 func (s *Source) DeleteVhost(ctx context.Context, name string) error {
-	return s.order(ctx, false, topology.AppendDeleteVhost(raftgroup.TakeOps(), name), nil)
+	return s.propose(ctx, false, topology.AppendDeleteVhost(raftgroup.TakeOps(), name), nil)
 }

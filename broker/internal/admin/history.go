@@ -12,81 +12,81 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// pastSpan is the retention of the history of queues and of the broker: every sample for ten
+// historySpan is the retention of the history of queues and of the broker: every sample for ten
 // minutes, and one sample per minute for a day.
-var pastSpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
+var historySpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
 
 const (
-	// maxPast limits the history of all queues, in bytes. The most recently changed queues keep
+	// maxHistoryBytes limits the history of all queues, in bytes. The most recently changed queues keep
 	// theirs.
-	maxPast = 64 << 20
+	maxHistoryBytes = 64 << 20
 	// maxPoints limits the samples in one window. maxNumbers limits the history values in one
 	// response.
 	maxPoints  = 2000
 	maxNumbers = 1_000_000
 )
 
-// pastRow stores a queueSample: its counters, its ready and unacked counts, and 1 if it is stale.
-type pastRow [staleColumn + 1]uint64
+// historyRow stores a queueSample: its counters, its ready and unacked counts, and 1 if it is stale.
+type historyRow [staleColumn + 1]uint64
 
 const staleColumn = 13
 
-func newPastRow(s *queueSample) pastRow {
+func newHistoryRow(s *queueSample) historyRow {
 	c, stale := &s.Counters, uint64(0)
 	if s.stale {
 		stale = 1
 	}
-	return pastRow{
+	return historyRow{
 		c.Publish, c.Confirm, c.ReturnUnroutable, c.DropUnroutable, c.Deliver, c.DeliverNoAck, c.Get, c.GetNoAck, c.GetEmpty, c.Redeliver, c.Ack,
 		s.ready, s.unacked, stale,
 	}
 }
 
-func (r *pastRow) sample() queueSample {
+func (r *historyRow) sample() queueSample {
 	return queueSample{Counters: figures.Counters{
 		Publish: r[0], Confirm: r[1], ReturnUnroutable: r[2], DropUnroutable: r[3], Deliver: r[4], DeliverNoAck: r[5],
 		Get: r[6], GetNoAck: r[7], GetEmpty: r[8], Redeliver: r[9], Ack: r[10],
 	}, ready: r[11], unacked: r[12], stale: r[staleColumn] != 0}
 }
 
-// past is the history of a sampled object. series is nil until the object's numbers change.
-type past struct {
+// sampleHistory is the history of a sampled object. series is nil until the object's numbers change.
+type sampleHistory struct {
 	since  int64 // the tick of its first sample
 	series *history.Series
 }
 
 // add records the sample of a tick.
-func (p *past) add(tick int64, r *rate[queueSample]) {
+func (p *sampleHistory) add(tick int64, r *rate[queueSample]) {
 	if p.since == 0 {
 		p.since = tick
 		return
 	}
-	now := newPastRow(&r.after)
+	now := newHistoryRow(&r.after)
 	if p.series == nil {
-		before := newPastRow(&r.before)
+		before := newHistoryRow(&r.before)
 		if slices.Equal(before[:staleColumn], now[:staleColumn]) {
 			return
 		}
 		before[staleColumn] = 0 // This row stands for all earlier samples.
-		p.series = history.NewSeries(pastSpan, max(p.since, tick-pastSpan.Every*pastSpan.Long), before[:])
+		p.series = history.NewSeries(historySpan, max(p.since, tick-historySpan.Every*historySpan.Long), before[:])
 	}
-	p.series.Add(pastSpan, tick, now[:])
+	p.series.Add(historySpan, tick, now[:])
 }
 
 // trim drops the history of the least recently changed queues if the total exceeds most bytes.
 func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
-	var kept []*past
+	var kept []*sampleHistory
 	for _, q := range queues {
 		if q.series != nil {
 			size += q.series.Size()
-			kept = append(kept, &q.past)
+			kept = append(kept, &q.sampleHistory)
 		}
 	}
 	if size <= most {
 		return
 	}
-	slices.SortFunc(kept, func(a, b *past) int { return int(a.series.Changed() - b.series.Changed()) })
+	slices.SortFunc(kept, func(a, b *sampleHistory) int { return int(a.series.Changed() - b.series.Changed()) })
 	for _, p := range kept {
 		size -= p.series.Size()
 		p.series, p.since = nil, tick
@@ -96,13 +96,13 @@ func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most i
 	}
 }
 
-func (r *rates) forgetPast() {
+func (r *rates) clearHistory() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, q := range r.mu.queues {
-		q.past = past{since: r.mu.tick}
+		q.sampleHistory = sampleHistory{since: r.mu.tick}
 	}
-	r.mu.whole.past = past{since: r.mu.tick}
+	r.mu.whole.sampleHistory = sampleHistory{since: r.mu.tick}
 }
 
 // window selects the last age of the history, with samples incr apart. The zero value selects
@@ -211,25 +211,25 @@ func (r *rates) points(s *sampled[queueSample], w window) []point {
 		return nil
 	}
 	step := max(int64(w.incr/r.interval), 1)
-	now, last := r.mu.tick/step*step, newPastRow(&s.after)
+	now, last := r.mu.tick/step*step, newHistoryRow(&s.after)
 	first := max(r.mu.tick-int64(w.age/r.interval)+1, s.since)
 	if s.series != nil {
-		first = max(first, r.mu.tick-pastSpan.Every*pastSpan.Long+1)
+		first = max(first, r.mu.tick-historySpan.Every*historySpan.Long+1)
 	} else {
 		last[staleColumn] = 0 // This row stands for all samples.
 	}
 	var points []point
 	next := min((first+step-1)/step*step, now) // The oldest requested tick.
-	add := func(row *pastRow) {
+	add := func(row *historyRow) {
 		if sample := row.sample(); !sample.stale { // A chart would show a stall and then a spike.
 			points = append(points, point{time.Unix(0, next*int64(r.interval)), sample})
 		}
 		next += step
 	}
 	if s.series != nil {
-		var before pastRow
+		var before historyRow
 		known := false
-		s.series.Each(pastSpan, next, r.mu.tick, func(tick int64, row []uint64) {
+		s.series.Each(historySpan, next, r.mu.tick, func(tick int64, row []uint64) {
 			for known && next < tick && next <= now {
 				add(&before)
 			}

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// makersOfAnswers limits how many responses are built concurrently. Each costs memory and CPU in
-	// proportion to the number of queues. Other requests wait for up to answerPatience; at most
+	// maxConcurrentReads limits how many responses are built concurrently. Each costs memory and CPU in
+	// proportion to the number of queues. Other requests wait for up to slotTimeout; at most
 	// maxRequests may be pending per client address.
-	makersOfAnswers = 2
-	// makersOfMessages limits the concurrent requests of each kind that waits for queues. Most of
+	maxConcurrentReads = 2
+	// maxConcurrentWaiting limits the concurrent requests of each kind that waits for queues. Most of
 	// these requests, or their responses, carry messages.
-	makersOfMessages = 4
-	// makersOfImports limits concurrent imports.
-	makersOfImports = 2
-	maxRequests     = 32
-	answerPatience  = 15 * time.Second
+	maxConcurrentWaiting = 4
+	// maxConcurrentImports limits concurrent imports.
+	maxConcurrentImports = 2
+	maxRequests          = 32
+	slotTimeout          = 15 * time.Second
 	// maxUnread limits the bytes of responses that clients have not read yet. Above it, the oldest
 	// responses are aborted. A single response may be larger.
 	maxUnread = 64 << 20
@@ -36,34 +36,34 @@ const (
 	answerTime  = time.Minute
 )
 
-// places holds a separate concurrency limit for each kind of request. Publishes block during an
+// limiters holds a separate concurrency limit for each kind of request. Publishes block during an
 // alarm, and most requests block without a majority. Separate limits let users still drain a queue
 // or monitor the broker.
-type places struct {
-	reads                            *answers // never block
-	publishes, gets, imports, probes *answers
-	browses, moves                   *answers // read the disk, and may wait for other brokers
+type limiters struct {
+	reads                            *limiter // never block
+	publishes, gets, imports, probes *limiter
+	browses, moves                   *limiter // read the disk, and may wait for other brokers
 }
 
-func newPlaces() places {
-	return places{
-		reads: newAnswers(makersOfAnswers), publishes: newAnswers(makersOfMessages), gets: newAnswers(makersOfMessages),
-		imports: newAnswers(makersOfImports), probes: newAnswers(makersOfMessages), browses: newAnswers(makersOfMessages), moves: newAnswers(makersOfMessages),
+func newLimiters() limiters {
+	return limiters{
+		reads: newLimiter(maxConcurrentReads), publishes: newLimiter(maxConcurrentWaiting), gets: newLimiter(maxConcurrentWaiting),
+		imports: newLimiter(maxConcurrentImports), probes: newLimiter(maxConcurrentWaiting), browses: newLimiter(maxConcurrentWaiting), moves: newLimiter(maxConcurrentWaiting),
 	}
 }
 
-// answers limits the resources that the responses of one kind use. Each response is built
+// limiter limits the resources that the responses of one kind use. Each response is built
 // completely in memory, so a slow reader costs only the response's bytes.
-type answers struct {
-	makers   chan struct{}
+type limiter struct {
+	slots    chan struct{}
 	mu       sync.Mutex
 	requests map[string]int // requests whose response is not built yet, by client address
 	unread   []*answer      // oldest first
 	bytes    int
 }
 
-func newAnswers(makers int) *answers {
-	return &answers{makers: make(chan struct{}, makers), requests: make(map[string]int)}
+func newLimiter(slots int) *limiter {
+	return &limiter{slots: make(chan struct{}, slots), requests: make(map[string]int)}
 }
 
 // answer is an http.ResponseWriter that buffers the response.
@@ -73,10 +73,10 @@ type answer struct {
 	body   bytes.Buffer
 	waited time.Duration // time spent waiting for other brokers
 
-	// out controls the client's connection. answers.mu guards size and cut.
-	out  *http.ResponseController
-	size int
-	cut  bool
+	// out controls the client's connection. limiter.mu guards size and aborted.
+	out     *http.ResponseController
+	size    int
+	aborted bool
 }
 
 func (a *answer) Header() http.Header { return a.header }
@@ -92,20 +92,20 @@ func (a *answer) Write(b []byte) (int, error) {
 	return a.body.Write(b)
 }
 
-// bounded wraps next in the concurrency limit.
-func (s *answers) bounded(next http.Handler) http.Handler {
+// limitHTTP wraps next in the concurrency limit.
+func (s *limiter) limitHTTP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, next) })
 }
 
-// inTurn is like bounded, for an API handler.
-func (s *answers) inTurn(next handler) handler {
+// limitAPI is like limitHTTP, for an API handler.
+func (s *limiter) limitAPI(next handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		s.serve(w, r, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { next(w, r, args) }))
 	}
 }
 
-func (s *answers) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if a := s.make(w, r, next); a != nil {
+func (s *limiter) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	if a := s.build(w, r, next); a != nil {
 		s.send(w, a)
 	} else {
 		w.Header().Set("Retry-After", "10")
@@ -114,7 +114,7 @@ func (s *answers) serve(w http.ResponseWriter, r *http.Request, next http.Handle
 }
 
 // enter counts a request. It returns false if the host has too many pending.
-func (s *answers) enter(host string) bool {
+func (s *limiter) enter(host string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.requests[host] == maxRequests {
@@ -124,7 +124,7 @@ func (s *answers) enter(host string) bool {
 	return true
 }
 
-func (s *answers) leave(host string) {
+func (s *limiter) leave(host string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.requests[host]--; s.requests[host] == 0 {
@@ -132,23 +132,23 @@ func (s *answers) leave(host string) {
 	}
 }
 
-// make waits for a free slot and builds the response. It returns nil if it gets no slot.
-func (s *answers) make(w http.ResponseWriter, r *http.Request, next http.Handler) *answer {
+// build waits for a free slot and builds the response. It returns nil if it gets no slot.
+func (s *limiter) build(w http.ResponseWriter, r *http.Request, next http.Handler) *answer {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	if !s.enter(host) {
 		return nil
 	}
 	defer s.leave(host)
-	patience := time.NewTimer(answerPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(slotTimeout)
+	defer timeout.Stop()
 	select {
-	case s.makers <- struct{}{}:
+	case s.slots <- struct{}{}:
 	case <-r.Context().Done():
 		return nil
-	case <-patience.C:
+	case <-timeout.C:
 		return nil
 	}
-	defer func() { <-s.makers }()
+	defer func() { <-s.slots }()
 	a := &answer{header: w.Header(), out: http.NewResponseController(w)}
 	begun := time.Now()
 	next.ServeHTTP(a, r)
@@ -175,7 +175,7 @@ func (a *answer) compress() {
 }
 
 // send writes the response. It gives up if the client stops reading.
-func (s *answers) send(w http.ResponseWriter, a *answer) {
+func (s *limiter) send(w http.ResponseWriter, a *answer) {
 	s.add(a)
 	defer s.remove(a)
 	if a.body.Len() > 0 { // The length lets the client detect a truncated response.
@@ -192,27 +192,27 @@ func (s *answers) send(w http.ResponseWriter, a *answer) {
 }
 
 // add tracks an unread response, and aborts the oldest ones to stay within maxUnread.
-func (s *answers) add(a *answer) {
+func (s *limiter) add(a *answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a.size = a.body.Len()
 	for len(s.unread) > 0 && s.bytes+a.size > maxUnread {
 		oldest := s.unread[0]
 		s.forget(0)
-		oldest.cut = true
+		oldest.aborted = true
 		_ = oldest.out.SetWriteDeadline(time.Now()) // This fails the pending write.
 	}
 	s.unread = append(s.unread, a)
 	s.bytes += a.size
 }
 
-func (s *answers) forget(i int) {
+func (s *limiter) forget(i int) {
 	s.bytes -= s.unread[i].size
 	s.unread = slices.Delete(s.unread, i, i+1)
 }
 
 // remove stops tracking a response, unless add has already aborted it.
-func (s *answers) remove(a *answer) {
+func (s *limiter) remove(a *answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if i := slices.Index(s.unread, a); i >= 0 {
@@ -221,10 +221,10 @@ func (s *answers) remove(a *answer) {
 }
 
 // extend sets the write deadline for the next piece. It returns false if the response was aborted.
-func (s *answers) extend(a *answer, latest time.Time) bool {
+func (s *limiter) extend(a *answer, latest time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if a.cut {
+	if a.aborted {
 		return false
 	}
 	deadline := time.Now().Add(pieceTime)

@@ -15,41 +15,40 @@ import (
 // A broker knows only its own clients. To answer for the whole cluster, it queries the other
 // brokers.
 
-// elsewhere asks all other brokers for one path.
-func (s *Server) elsewhere(w http.ResponseWriter, r *http.Request, path string) []reply {
-	return s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others()})
+// askOthers asks all other brokers for one path.
+func (s *Server) askOthers(w http.ResponseWriter, r *http.Request, path string) []reply {
+	return s.ask(w, r, inquiry{path: path, to: s.config.Source.Others()})
 }
 
 // pathOf returns the request's path without the /api/ prefix.
 func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.EscapedPath(), apiPrefix) }
 
-// forwarded forwards a request for an object that this broker lacks, and reports whether it wrote a
-// response. It first locates the object with a GET, so that a change goes to only one broker.
-func (s *Server) forwarded(w http.ResponseWriter, r *http.Request) bool {
-	path := pathOf(r)
-	if r.URL.RawQuery != "" {
-		path += "?" + r.URL.RawQuery
-	}
+func pathAndQueryOf(r *http.Request) string { return strings.TrimPrefix(r.URL.RequestURI(), apiPrefix) }
+
+// forwardToOwner answers a request for an object that this broker lacks. It first locates the
+// object with a GET, so that a change goes to only one broker.
+func (s *Server) forwardToOwner(w http.ResponseWriter, r *http.Request) {
+	path := pathAndQueryOf(r)
 	changes := r.Method != http.MethodGet && r.Method != http.MethodHead
-	replies := s.ask(w, r, inquiry{path: func(string) string { return path }, to: s.config.Source.Others(), all: changes})
+	replies := s.ask(w, r, inquiry{path: path, to: s.config.Source.Others(), all: changes})
 	i := slices.IndexFunc(replies, func(a reply) bool { return a.status != 0 && a.status != http.StatusNotFound })
 	if i < 0 {
-		silent := silentOf(replies)
-		if len(silent) > 0 {
+		if silent := silentOf(replies); silent != nil {
 			noAnswer(w, silent)
+		} else {
+			notFound(w)
 		}
-		return len(silent) > 0
+		return
 	}
 	a := replies[i]
 	if changes {
-		a = s.ask(w, r, inquiry{method: r.Method, path: func(string) string { return path }, to: []string{a.broker}, all: true})[0]
+		a = s.ask(w, r, inquiry{method: r.Method, path: path, to: []string{a.broker}, all: true})[0]
 	}
 	if a.status == 0 {
 		noAnswer(w, []string{a.broker})
 	} else {
 		writeRaw(w, a.status, a.body)
 	}
-	return true
 }
 
 func noAnswer(w http.ResponseWriter, brokers []string) {
@@ -73,7 +72,7 @@ var givenNames = []string{"user_provided_name", "connection_details.user_provide
 // writeAll is like writeList, but merges the items of all brokers. It sorts them by the JSON fields
 // in by. The last of these fields must be the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
-	others := s.elsewhere(w, r, pathOf(r))
+	others := s.askOthers(w, r, pathOf(r))
 	if len(others) == 0 && !isSet(r, clientNames) {
 		writeList(w, r, items, name, view)
 		return
@@ -95,17 +94,7 @@ func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items
 			})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b item) int {
-		for i := range a.keys {
-			switch {
-			case a.keys[i].Less(b.keys[i], true):
-				return -1
-			case b.keys[i].Less(a.keys[i], true):
-				return 1
-			}
-		}
-		return 0
-	})
+	slices.SortStableFunc(all, func(a, b item) int { return slices.CompareFunc(a.keys, b.keys, compareJSON) })
 	clients := isSet(r, clientNames)
 	writeList(w, r, all, func(i *item) string {
 		if !clients {
@@ -122,13 +111,13 @@ func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items
 const (
 	// leaderTime is how long a queue's leader may take to move messages.
 	leaderTime = 30 * time.Second
-	// leaderLook is the interval between checks that the leader is still reachable.
-	leaderLook = 500 * time.Millisecond
+	// leaderCheckInterval is the interval between checks that the leader is still reachable.
+	leaderCheckInterval = 500 * time.Millisecond
 )
 
-// askedLeader forwards a request about a queue's messages to the queue's leader, and reports
+// forwardedToLeader forwards a request about a queue's messages to the queue's leader, and reports
 // whether it wrote a response. It returns false if this broker must handle the request itself.
-func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
+func (s *Server) forwardedToLeader(w http.ResponseWriter, r *http.Request, args []string, body json.RawMessage) bool {
 	q, _, err := s.config.Source.Queue(args[0], args[1])
 	if err != nil {
 		notFound(w)
@@ -137,14 +126,11 @@ func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []stri
 	if q.Node == s.self() || ownOnly(r) {
 		return false
 	}
-	path := pathOf(r)
-	if r.URL.RawQuery != "" {
-		path += "?" + r.URL.RawQuery
-	}
+	path := pathAndQueryOf(r)
 	ctx, cancel := context.WithCancel(r.Context())
 	var watching sync.WaitGroup
 	watching.Go(func() { s.watchLeader(ctx, cancel, q.Node) })
-	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: func(string) string { return path }, to: []string{q.Node}, all: true, body: body, time: leaderTime})
+	replies := s.ask(w, r.WithContext(ctx), inquiry{method: r.Method, path: path, to: []string{q.Node}, all: true, body: body, time: leaderTime})
 	cancel()
 	watching.Wait()
 	if len(replies) == 0 || replies[0].status == 0 {
@@ -158,11 +144,11 @@ func (s *Server) askedLeader(w http.ResponseWriter, r *http.Request, args []stri
 // watchLeader calls lost when the broker becomes unreachable. No reply will come then, and another
 // broker will soon be the leader.
 func (s *Server) watchLeader(ctx context.Context, lost func(), broker string) {
-	look := time.NewTicker(leaderLook)
-	defer look.Stop()
+	ticker := time.NewTicker(leaderCheckInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-look.C:
+		case <-ticker.C:
 			if !slices.Contains(s.config.Source.Others(), broker) {
 				lost()
 				return

@@ -74,10 +74,10 @@ func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 	for range 20 {
 		open("GET /api/queues HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n")
 	}
-	unread := func() (answers, bytes int) {
-		s.places.reads.mu.Lock()
-		defer s.places.reads.mu.Unlock()
-		return len(s.places.reads.unread), int(s.places.reads.bytes)
+	unread := func() (limiter, bytes int) {
+		s.limiters.reads.mu.Lock()
+		defer s.limiters.reads.mu.Unlock()
+		return len(s.limiters.reads.unread), int(s.limiters.reads.bytes)
 	}
 	for n, _ := unread(); n == 0; n, _ = unread() { // This can be slow on a loaded machine.
 		<-time.After(time.Millisecond)
@@ -94,8 +94,8 @@ func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 	s.sockets.mu.Lock()
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
-	if answers, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || answers == 0 {
-		t.Errorf("%d sockets, %d answers of %d bytes unread; want some answers, within DefaultMaxSockets and maxUnread", sockets, answers, bytes)
+	if limiter, bytes := unread(); sockets > DefaultMaxSockets || bytes > maxUnread || limiter == 0 {
+		t.Errorf("%d sockets, %d answers of %d bytes unread; want some answers, within DefaultMaxSockets and maxUnread", sockets, limiter, bytes)
 	}
 }
 
@@ -131,14 +131,14 @@ func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 	const drain = `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`
 	stuck := []struct {
 		method, path, body string
-		places             int
+		limiters           int
 	}{
-		{"POST", "/api/exchanges/%2f/amq.default/publish", message, makersOfMessages},
-		{"POST", "/api/definitions/%2f", `{"queues":[{"name":"q"}]}`, makersOfImports},
-		{"GET", "/api/aliveness-test/%2f", "", makersOfMessages},
+		{"POST", "/api/exchanges/%2f/amq.default/publish", message, maxConcurrentWaiting},
+		{"POST", "/api/definitions/%2f", `{"queues":[{"name":"q"}]}`, maxConcurrentImports},
+		{"GET", "/api/aliveness-test/%2f", "", maxConcurrentWaiting},
 	}
 	ended := make(chan struct{})
-	source := &stuckSource{newFake(), make(chan struct{}, 2*makersOfMessages+makersOfImports), ended}
+	source := &stuckSource{newFake(), make(chan struct{}, 2*maxConcurrentWaiting+maxConcurrentImports), ended}
 	s := New(Config{Source: source, Authenticator: guestOnly{}, Metrics: metrics.NewRegistry()})
 	ask := func(method, path, body string) *httptest.ResponseRecorder {
 		r := request(method, path)
@@ -149,7 +149,7 @@ func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 	defer waiting.Wait()
 	defer close(ended)
 	for _, w := range stuck {
-		for range w.places {
+		for range w.limiters {
 			waiting.Go(func() { ask(w.method, w.path, w.body) })
 		}
 	}
