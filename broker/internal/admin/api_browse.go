@@ -90,8 +90,10 @@ func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
 func payloadView(body []byte, size int) (payload, encoding string) {
 	text := body
 	if len(body) < size { // The cut may have split a character.
-		for cut := 0; cut < utf8.UTFMax && len(text) > 0 && !utf8.Valid(text[max(len(text)-utf8.UTFMax, 0):]); cut++ {
-			text = text[:len(text)-1]
+		for i := max(len(body)-utf8.UTFMax+1, 0); i < len(text); i++ {
+			if !utf8.FullRune(body[i:]) {
+				text = body[:i]
+			}
 		}
 	}
 	if utf8.Valid(text) {
