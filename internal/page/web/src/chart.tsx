@@ -68,7 +68,7 @@ export function Chart({ title, lines, show }: { title: string; lines: Line[]; sh
             <line class="cursor" x1={x(times[at])} x2={x(times[at])} y1="0" y2={height} />
           )}
         </svg>
-        {times.length < 2 && <span class="none">Nothing is known yet.</span>}
+        {times.length < 2 && <span class="none">No data yet.</span>}
       </div>
       <div class="axis">
         <span>{times.length > 1 && moment(first)}</span>

@@ -82,7 +82,7 @@ function Silence() {
   if (!since) return null;
   return (
     <p class="trouble" role="alert">
-      <b>This broker has not answered since {clock(since)}.</b> What you see is from before. The other brokers have the
+      <b>This broker has not answered since {clock(since)}.</b> The data may be outdated. The other brokers have the
       same page, at their own addresses.
     </p>
   );
@@ -190,7 +190,8 @@ function Root() {
         : undefined,
     [rights],
   );
-  if (failure && !rights) return <Empty title="The broker can't show this yet.">{failure} It is asked again.</Empty>;
+  if (failure && !rights)
+    return <Empty title="The broker can't show this yet.">{failure} The page keeps trying.</Empty>;
   if (rights === null) return <Login done={load} />;
   if (!app) return null;
   const signOut = () =>

@@ -180,7 +180,7 @@ export function Dialog({
       </header>
       {warned && (
         <p class="failure" role="alert">
-          Escape once more drops what you have typed.
+          Press Escape again to discard your input.
         </p>
       )}
       {children}
@@ -404,7 +404,7 @@ export function Loaded<T>({ poll, children }: { poll: Poll<T>; children: (data: 
     );
   }
   if (!poll.failure) return <p class="muted">Loading…</p>;
-  if (poll.failure.status === 404) return <Empty title="This is not there (any more)." />;
+  if (poll.failure.status === 404) return <Empty title="This does not exist, or was deleted." />;
   return <Empty title="This can't be shown.">{poll.failure.message}</Empty>;
 }
 
@@ -487,5 +487,5 @@ export function tableOf(text: string, what: string): Fields {
   } catch (e) {
     throw new Failure(0, `${what}: ${e instanceof Error ? e.message : e}`);
   }
-  throw new Failure(0, `${what}: want an object of JSON, such as {"name": "value"}`);
+  throw new Failure(0, `${what}: want a JSON object, such as {"name": "value"}`);
 }

@@ -140,7 +140,7 @@ test("several queues are purged and deleted, and it is said what is lost", optio
   await page.getByText("2 queues of").waitFor();
   await page.getByRole("checkbox", { name: "Select all on this page" }).check();
   await page.getByRole("button", { name: "Purge" }).click();
-  await page.getByRole("dialog").getByText("4 ready messages will be gone for good").waitFor();
+  await page.getByRole("dialog").getByText("4 ready messages will be deleted permanently").waitFor();
   await page.keyboard.press("Escape");
   await closed(page);
   assert.equal(await count("old.1"), 2);
@@ -178,7 +178,7 @@ test("a session that ends takes nothing away that somebody was typing", options,
   await signIn(page, "typist", "after");
   await page.getByRole("dialog", { name: "Sign in again" }).waitFor({ state: "detached" });
   assert.equal(await page.getByLabel("Name", { exact: true }).inputValue(), "half-typed");
-  await page.getByRole("button", { name: "Make the queue" }).click();
+  await page.getByRole("button", { name: "Create the queue" }).click();
   await page.getByRole("link", { name: "half-typed" }).waitFor();
 });
 
@@ -188,7 +188,7 @@ test("what is there is not changed by making it anew", options, async () => {
   await page.getByRole("button", { name: "New user" }).click();
   await page.getByLabel("Name", { exact: true }).fill("dev");
   await page.getByLabel("Password").fill("new");
-  await page.getByRole("button", { name: "Make the user" }).click();
+  await page.getByRole("button", { name: "Create the user" }).click();
   await page.getByText("There is a user “dev” already.").waitFor();
   const { tags } = await api<{ tags: string[] }>("GET", "users/dev");
   assert.deepEqual(tags, ["management"]);
@@ -199,7 +199,7 @@ test("it is told where a message would go", options, async () => {
   await declare("mails");
   await api("POST", "bindings/%2F/e/events/q/mails", { routing_key: "mail.#" });
   const page = await start("#/exchanges/%2F/events");
-  await page.getByRole("list", { name: "Where messages go" }).getByText("mail.#").waitFor();
+  await page.getByRole("list", { name: "Destinations" }).getByText("mail.#").waitFor();
   await page.getByLabel("Routing key").fill("mail.out");
   await page.getByRole("button", { name: "Find out" }).click();
   await page.getByText("To 1 queue: mails").waitFor();
@@ -222,7 +222,7 @@ test("everything can be done by keyboard", options, async () => {
   await page.getByRole("button", { name: "Publish" }).press("Enter");
   await page.keyboard.type("order 1"); // The first field has the focus.
   await page.keyboard.press("Escape");
-  await page.getByText("Escape once more drops what you have typed.").waitFor();
+  await page.getByText("Press Escape again to discard your input.").waitFor();
   assert.equal(await page.getByLabel("Body").inputValue(), "order 1");
   await page.keyboard.press("Escape");
   await closed(page);

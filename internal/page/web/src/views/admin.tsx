@@ -20,7 +20,7 @@ export function Admin({ route }: { route: Route }) {
     <>
       <div class="bar">
         <h1>{pages[name]}</h1>
-        <nav class="segments" aria-label="What to administrate">
+        <nav class="segments" aria-label="Admin sections">
           {offered.map(([path, title]) => (
             <a key={path} href={link([path])} aria-current={path === name ? "page" : undefined}>
               {title}

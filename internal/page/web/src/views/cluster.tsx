@@ -9,12 +9,12 @@ import { Badge, Choice, type Column, Dialog, Empty, Field, Form, List, Loaded, S
 /** advice returns a text that explains how to clear an alarm. */
 export function advice(alarm: string): string {
   if (alarm.includes("disk")) {
-    return "Publishers wait until there is room where its data lie: consume or purge queues, remove other files, or lower --disk-free-limit.";
+    return "Publishers wait until its disk has free space: consume or purge queues, remove other files, or lower --disk-free-limit.";
   }
   if (alarm.includes("memory")) {
-    return "Publishers wait until there is room: give the broker more memory, raise --memory-high-watermark, or have clients do less at a time.";
+    return "Publishers wait until memory is free: give the broker more memory, raise --memory-high-watermark, or have clients do less at a time.";
   }
-  return "Publishers wait until this is over.";
+  return "Publishers wait until the alarm ends.";
 }
 
 /** stateOf returns a broker's state with an explanation. */
@@ -23,14 +23,14 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
     return [
       "has lost its data",
       "bad",
-      `It is kept out. If it is to begin anew with the data of the others: mirrormq replace ${b.name}`,
+      `It is kept out. To refill it from the other brokers, run: mirrormq replace ${b.name}`,
     ];
   }
   if (b.dead_link)
     return [
       "can't be reached",
       "bad",
-      `It lives, but its ${b.dead_link} link stays closed: look at the network between the brokers.`,
+      `It is running, but its ${b.dead_link} link stays closed: look at the network between the brokers.`,
     ];
   if (!b.running) return ["down", "bad", "Start it again. The others go on as long as they are a majority."];
   if (b.alarm) return [b.alarm, "bad", advice(b.alarm)];
@@ -45,12 +45,12 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
       ];
     }
     if (!b.leaves && b.may_stop && b.copies === 0)
-      return ["drained", "good", "It has nothing that others wait for, and may be stopped."];
+      return ["drained", "good", "No other broker depends on it. It may be stopped."];
     if (!b.leaves && !b.may_stop && b.leads === 0 && b.copies <= b.copies_ahead)
       return ["draining", "warn", "Don't stop it yet: too many of the others are drained, down or behind."];
     const left = plural(Math.max(b.copies - b.copies_ahead, 0), "copy", "copies");
     const next = b.leaves
-      ? "It is taken out of the cluster then."
+      ? "It will then be removed from the cluster."
       : b.may_stop
         ? "It may be stopped."
         : "Don't stop it yet.";
@@ -64,7 +64,7 @@ export function stateOf(b: Broker): [text: string, tone: Tone, why: string] {
     return [
       "reached by a detour",
       "warn",
-      `The way to it is cut, and ${b.detour} passes messages on: look at the network.`,
+      `The direct link is cut, and ${b.detour} relays messages: look at the network.`,
     ];
   return ["running", "good", ""];
 }
@@ -77,7 +77,7 @@ export function upgrade(nodes: Node[]): string {
   }
   if (versions.size < 2) return "";
   const each = [...versions].map(([version, names]) => `${names.join(", ")} with ${version}`);
-  return `An upgrade is under way: ${each.join("; ")}. Go on with one broker after the other, when all are running.`;
+  return `An upgrade is under way: ${each.join("; ")}. Upgrade the next broker once all are running.`;
 }
 
 export function Cluster() {
@@ -133,7 +133,7 @@ export function Cluster() {
               </BrokerCard>
             ))}
           </div>
-          <Section title="Who leads what">
+          <Section title="Groups and their leaders">
             <Groups groups={c.groups} transfer={rights.administrates && c.brokers.length > 1 ? transfer : undefined} />
           </Section>
           <Section title="Changes of leaders">
@@ -264,13 +264,13 @@ function Mirrors({ group: g }: { group: Group }) {
 }
 
 const reasons: Record<string, string> = {
-  started: "the first one",
-  silent: "the one before was silent",
-  gone: "the one before was gone",
+  started: "first leader",
+  silent: "the previous leader was silent",
+  gone: "the previous leader was gone",
   "handed over": "its broker was stopped",
-  balanced: "back to its usual broker",
-  ordered: "an operator, or a drain, moved it",
-  unstuck: "a broker could not reach the one before",
+  balanced: "returned to the preferred broker",
+  ordered: "transferred by an operator or a drain",
+  unstuck: "a broker could not reach the previous leader",
 };
 
 const promotionColumns: Column<Promotion>[] = [
@@ -303,7 +303,7 @@ const promotionColumns: Column<Promotion>[] = [
 ];
 
 function Promotions({ list }: { list: Promotion[] }) {
-  if (list.length === 0) return <Empty title="There were none since this broker has started." />;
+  if (list.length === 0) return <Empty title="No leader has changed since this broker started." />;
   return (
     <Table label="Changes of leaders" columns={promotionColumns} rows={list} rowKey={(p) => `${p.group}/${p.term}`} />
   );
@@ -315,10 +315,7 @@ const changes = {
     "Its leaders and copies move to the others, as far as there is room. This page says when it may be stopped.",
   ],
   undrain: ["Undrain", "It gets its share again: leaders and copies move to it again."],
-  remove: [
-    "Remove",
-    "Everything moves away from it, and then it is taken out of the cluster for good: it can't come back with its data.",
-  ],
+  remove: ["Remove", "It is drained and then permanently removed from the cluster. It can't come back with its data."],
 } as const;
 
 function Change({
@@ -340,9 +337,9 @@ function Change({
         submit={`${title} ${broker.name}`}
         danger={action === "remove"}
         close={close}
-        done={`${title} ${broker.name}: the cluster is at it, and this page shows how far it is.`}
+        done={`${title} ${broker.name}: started. This page shows the progress.`}
         action={async () => {
-          if (action === "remove" && name !== broker.name) throw new Error("That is another name.");
+          if (action === "remove" && name !== broker.name) throw new Error("The name does not match.");
           await call("POST", `cluster/${action}`, { broker: broker.name });
           done();
         }}

@@ -155,7 +155,7 @@ export function Connections({ route }: { route: Route }) {
     <>
       <div class="bar">
         <h1>{kinds[kind]}</h1>
-        <nav class="segments" aria-label="What to list">
+        <nav class="segments" aria-label="Lists">
           {Object.entries(kinds).map(([path, title]) => (
             <a key={path} href={link([path])} aria-current={path === kind ? "page" : undefined}>
               {title}
@@ -203,9 +203,9 @@ function Listing<T>({
       rowKey={rowKey}
       empty={(page) =>
         page.total_count > 0 ? (
-          <Empty title="None has such a name." />
+          <Empty title="No name matches the filter." />
         ) : !rights.monitors ? (
-          <Empty title={`You have no ${kind}.`}>Those of others are shown to users with the tag monitoring.</Empty>
+          <Empty title={`You have no ${kind}.`}>You need the tag monitoring to see other users' clients.</Empty>
         ) : (
           <Empty title={`There are no ${kind}.`}>
             Clients connect with AMQP 0-9-1, as to RabbitMQ. <Address />
@@ -268,7 +268,7 @@ export function Connection({ route: { path } }: { route: Route }) {
                   ]}
                 />
               </Section>
-              <Section title="What the client says of itself">
+              <Section title="Client properties">
                 <Arguments table={c.client_properties} none="nothing" />
               </Section>
             </div>
@@ -304,7 +304,7 @@ export function Connection({ route: { path } }: { route: Route }) {
                     value={reason}
                     set={setReason}
                     placeholder="Maintenance"
-                    hint="The client is told."
+                    hint="The client receives this text."
                   />
                 </Form>
               </Dialog>

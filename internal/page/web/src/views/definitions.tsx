@@ -26,7 +26,7 @@ export function Definitions() {
         </p>
       </Section>
       <Section title="In">
-        <p>A file from here or from RabbitMQ. It is made whole or not at all; what is there already stays.</p>
+        <p>A file from here or from RabbitMQ. It is imported completely or not at all. Nothing is deleted.</p>
         <form
           onSubmit={(e) => {
             e.preventDefault();

@@ -58,7 +58,7 @@ const columns: Column<ExchangeInfo>[] = [
   {
     title: "Lasts",
     wide: true,
-    cell: (x) => (x.auto_delete ? "while it has bindings" : x.durable ? "for good" : "until all brokers stop"),
+    cell: (x) => (x.auto_delete ? "while it has bindings" : x.durable ? "until deleted" : "until all brokers stop"),
   },
   { title: "Policy", wide: true, cell: (x) => x.policy ?? <span class="muted">–</span> },
 ];
@@ -102,7 +102,7 @@ function NewExchange({ close, done }: { close: () => void; done: () => void }) {
   return (
     <Dialog title="New exchange" close={close}>
       <Form
-        submit="Make the exchange"
+        submit="Create the exchange"
         close={close}
         done={`Made exchange “${name}”.`}
         action={async () => {
@@ -130,7 +130,7 @@ function NewExchange({ close, done }: { close: () => void; done: () => void }) {
           value={table}
           set={setTable}
           placeholder='{"alternate-exchange": "unrouted"}'
-          hint="An object of JSON"
+          hint="A JSON object"
         />
         <Check label="Durable" value={durable} set={setDurable} />
       </Form>
@@ -183,14 +183,14 @@ export function Exchange({ route: { path } }: { route: Route }) {
                 )}
               </div>
               {isDefault ? (
-                <Section title="What goes where">
+                <Section title="Routing">
                   <Empty title="Every queue is bound to this exchange by its own name.">
                     A message goes to the queue whose name is its routing key.
                   </Empty>
                 </Section>
               ) : (
                 <>
-                  <Section title="What goes where">
+                  <Section title="Routing">
                     <Loaded poll={out}>
                       {(to) => (
                         <Picture
@@ -202,7 +202,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
                       )}
                     </Loaded>
                   </Section>
-                  <Section title="Where would a message go?">
+                  <Section title="Test the routing">
                     <WhereTo exchange={x} />
                   </Section>
                 </>
@@ -232,8 +232,8 @@ export function Exchange({ route: { path } }: { route: Route }) {
                     }}
                   >
                     <p>
-                      {plural((out.data?.length ?? 0) + (into.data?.length ?? 0), "binding")} will be gone with it. Who
-                      publishes to it then fails.
+                      {plural((out.data?.length ?? 0) + (into.data?.length ?? 0), "binding")} will be deleted too.
+                      Publishing to it will fail.
                     </p>
                   </Form>
                 </Dialog>

@@ -358,7 +358,7 @@ function Move({
       }
     });
   return (
-    <Dialog title="Bring messages to another queue" close={close} busy={busy}>
+    <Dialog title="Move messages to another queue" close={close} busy={busy}>
       <form
         onSubmit={(e) => {
           e.preventDefault();
@@ -366,7 +366,7 @@ function Move({
         }}
       >
         <Choice
-          label="Which"
+          label="Messages to move"
           value={which}
           set={setWhich}
           options={[
@@ -378,17 +378,17 @@ function Move({
           ]}
         />
         <Choice
-          label="Where"
+          label="Target"
           value={where}
           set={setWhere}
           options={[
-            ["back", "Back to the queue where each has died last"],
+            ["back", "Back to the queue that last dead-lettered each message"],
             ["queue", "To one queue"],
           ]}
         />
         {where === "queue" && <Field label="Queue" value={to} set={setTo} required />}
         <p class="muted">
-          Each message is there once, whatever happens on the way. Those that have no queue to go to stay.
+          No message is lost or duplicated, even after a failure. Messages without a target queue stay here.
         </p>
         {done && (
           <p role="status">
@@ -399,9 +399,9 @@ function Move({
               moved{where === "queue" && ` to ${to}`}.
             </b>
             {done.stay > 0 && ` ${plural(done.stay, "message")} had no queue to go to and stayed.`}
-            {done.full > 0 && ` ${plural(done.full, "message")} met a full queue.`}
+            {done.full > 0 && ` ${plural(done.full, "message")} did not fit into a full queue.`}
             {done.ended && " That was all."}
-            {!done.ended && !busy && " Stopped: the others are where they were."}
+            {!done.ended && !busy && " Stopped: the remaining messages were not moved."}
           </p>
         )}
         {waiting && busy && <p role="status">Waiting: {waiting}</p>}

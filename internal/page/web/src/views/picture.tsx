@@ -55,9 +55,7 @@ export function Picture({
   const [asked, ask] = useState<Binding>();
   if (out.length === 0 && into.length === 0) {
     return (
-      <Empty title="Nothing is bound to this exchange.">
-        What is published to it goes nowhere, until a queue is bound.
-      </Empty>
+      <Empty title="Nothing is bound to this exchange.">Published messages go nowhere until a queue is bound.</Empty>
     );
   }
   const left = ends(into, "source");
@@ -107,7 +105,7 @@ export function Picture({
             <path key={end.href} d={line(height / 2, place(i, right.length))} />
           ))}
         </svg>
-        <ul aria-label="Where messages go">{right.map((end) => entry(end, true))}</ul>
+        <ul aria-label="Destinations">{right.map((end) => entry(end, true))}</ul>
       </div>
       {asked && <Unbind binding={asked} type={x.type} close={() => ask(undefined)} done={() => removed?.()} />}
       {hidden > 0 && <p class="muted">{count(hidden)} more bindings are not drawn.</p>}

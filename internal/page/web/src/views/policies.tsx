@@ -30,7 +30,7 @@ export function Policies() {
     },
     { title: "Priority", number: true, wide: true, cell: (p) => count(p.priority) },
     {
-      title: "Gives them",
+      title: "Definition",
       cell: (p) => (
         <span class="badges">
           {Object.entries(p.definition).map(([name, v]) => (
@@ -51,7 +51,7 @@ export function Policies() {
             remove={() =>
               remove({
                 title: `Delete policy “${p.name}”?`,
-                text: "Queues and exchanges are at once as they would be without it.",
+                text: "Its settings stop applying to queues and exchanges immediately.",
                 path: `${kind}/${at`${p.vhost}/${p.name}`}`,
               })
             }
@@ -74,7 +74,7 @@ export function Policies() {
         create={rights.makesPolicies ? () => edit({ policy: {}, kind: "policies" }) : undefined}
         empty={
           <Empty title="There are no policies.">
-            A policy gives arguments to all queues and exchanges with certain names, such as a longest length.
+            A policy gives arguments to all queues and exchanges with certain names, such as a maximum length.
           </Empty>
         }
       />
@@ -117,7 +117,7 @@ function EditPolicy({
       close={close}
     >
       <Form
-        submit={p.name ? "Change the policy" : "Make the policy"}
+        submit={p.name ? "Change the policy" : "Create the policy"}
         close={close}
         done={`Policy “${name}” is in force.`}
         action={async () => {
@@ -140,7 +140,7 @@ function EditPolicy({
         <div class="pair">
           <Choice label="For" value={to} set={setTo} options={targets.map((t) => [t, t.replace("_", " ")])} />
           <Field
-            label="With names like"
+            label="Name pattern"
             value={pattern}
             set={setPattern}
             required
@@ -154,14 +154,14 @@ function EditPolicy({
           set={setDefinition}
           required
           placeholder='{"max-length": 100000, "dead-letter-exchange": "dead"}'
-          hint="An object of JSON"
+          hint="A JSON object"
         />
         <Field
           label="Priority"
           inputMode="numeric"
           value={priority}
           set={setPriority}
-          hint="Of several that match, the one with the highest counts."
+          hint="If several policies match, the highest priority wins."
         />
       </Form>
     </Dialog>

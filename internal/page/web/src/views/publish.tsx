@@ -43,7 +43,7 @@ export function Publish({
       },
     );
     if (!routed) throw new Error("No queue has taken the message: no binding matches.");
-    tell("Published, and in a queue.");
+    tell("Published and routed to a queue.");
     done?.();
   };
   return (
@@ -55,19 +55,13 @@ export function Publish({
         {exchange !== "" && <Field label="Routing key" value={key} set={setKey} />}
         <Area label="Body" value={body} set={setBody} />
         <Field label="Content type" value={kind} set={setKind} placeholder="application/json" />
-        <Field
-          label="Headers"
-          value={headers}
-          set={setHeaders}
-          placeholder='{"region": "eu"}'
-          hint="An object of JSON"
-        />
+        <Field label="Headers" value={headers} set={setHeaders} placeholder='{"region": "eu"}' hint="A JSON object" />
         <Field
           label="Other properties"
           value={more}
           set={setMore}
           placeholder='{"message_id": "7", "priority": 5, "expiration": "60000"}'
-          hint="An object of JSON"
+          hint="A JSON object"
         />
         <Check label="Persistent" value={persistent} set={setPersistent} />
       </Form>

@@ -126,13 +126,13 @@ export function Queue({ route: { path } }: { route: Route }) {
                     ["Policy", q.policy && <a href={link(["policies"])}>{q.policy}</a>],
                     ["Operator policy", q.operator_policy],
                     [
-                      "In force by policies",
+                      "Set by policies",
                       (q.policy || q.operator_policy) && <Arguments table={q.effective_policy_definition} />,
                     ],
                   ]}
                 />
               </Section>
-              <Section title="Where it is">
+              <Section title="Location">
                 <Places queue={q} />
               </Section>
             </div>
@@ -202,7 +202,7 @@ export const ConnectionLink = ({ of }: { of: ChannelDetails }) => (
 function Bindings({ queue: q }: { queue: QueueInfo }) {
   const bindings = usePoll<Binding[]>(at`queues/${q.vhost}/${q.name}/bindings`, 30_000);
   return (
-    <Section title="What comes here">
+    <Section title="Bindings">
       <Loaded poll={bindings}>
         {(list) => (
           <ul class="arguments">
@@ -255,7 +255,7 @@ function Consumers({ queue: q }: { queue: QueueInfo }) {
         )}
       </Section>
       {q.unacknowledged_details.length > 0 && (
-        <Section title="Who has unacknowledged messages">
+        <Section title="Channels with unacknowledged messages">
           <Table
             label="Unacknowledged messages"
             columns={holderColumns}

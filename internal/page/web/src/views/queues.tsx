@@ -21,11 +21,11 @@ import {
 import { NameFilter, Paged, usePages } from "./paged";
 
 export const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
-  unavailable: ["unavailable", "bad", "No broker that leads it can be reached"],
+  unavailable: ["unavailable", "bad", "It has no reachable leader"],
   near_limit: ["near its limit", "bad", "At least 90 % of its maximum length, or of its bytes, are used"],
-  growing: ["growing", "warn", "Its lowest length of a minute has risen twice"],
-  no_consumers: ["no consumer", "warn", "It has messages, and nobody gets them"],
-  old_messages: ["old messages", "warn", "The oldest message is there for more than an hour"],
+  growing: ["growing", "warn", "Its minimum length has risen for two minutes in a row"],
+  no_consumers: ["no consumer", "warn", "It has messages, but no consumer"],
+  old_messages: ["old messages", "warn", "The oldest message has waited for more than an hour"],
 };
 
 export const Reasons = ({ queue }: { queue: Queue }) => (
@@ -180,7 +180,7 @@ export function Queues({ route: { query } }: { route: Route }) {
             <>
               {" · "}
               <button type="button" class="link" onClick={() => amend({ sort: "", reverse: "", page: "" })}>
-                What needs attention on top
+                Sort by urgency
               </button>
             </>
           )
@@ -301,8 +301,8 @@ export function RemoveQueues({
       >
         <p>
           {purge
-            ? `${plural(ready, "ready message")} will be gone for good. ${plural(unacked, "message")} that consumers have stay.`
-            : `${plural(ready + unacked, "message")} will be gone for good, and ${plural(consumers, "consumer")} cancelled.`}
+            ? `${plural(ready, "ready message")} will be deleted permanently. ${plural(unacked, "message")} held by consumers will stay.`
+            : `${plural(ready + unacked, "message")} will be deleted permanently, and ${plural(consumers, "consumer")} cancelled.`}
         </p>
         {queues.length > 1 && (
           <ul class="names">
@@ -334,7 +334,7 @@ function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void
   };
   return (
     <Dialog title="New queue" close={close}>
-      <Form submit="Make the queue" action={make} close={close} done={`Made queue “${name}”.`}>
+      <Form submit="Create the queue" action={make} close={close} done={`Made queue “${name}”.`}>
         {vhosts.length > 1 && (
           <Choice label="Virtual host" value={vhost} set={setVhost} options={vhosts.map((v) => [v, v])} />
         )}
@@ -344,7 +344,7 @@ function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void
           value={type}
           set={setType}
           options={[
-            ["", "That of the virtual host"],
+            ["", "The virtual host's default"],
             ["classic", "classic"],
             ["quorum", "quorum"],
           ]}
@@ -354,7 +354,7 @@ function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void
           value={table}
           set={setTable}
           placeholder='{"x-max-length": 1000}'
-          hint="An object of JSON"
+          hint="A JSON object"
         />
         <div class="pair">
           <Check label="Durable" value={durable} set={setDurable} />

@@ -32,7 +32,7 @@ export function TopicPermissions({ users, vhosts }: { users: string[]; vhosts: s
           remove={() =>
             remove({
               title: `Delete the topic permissions of “${p.user}” in “${p.vhost}”?`,
-              text: "Their other permissions decide alone then, for all topic exchanges of this virtual host.",
+              text: "Only their ordinary permissions will then apply to the topic exchanges of this virtual host.",
               path: at`topic-permissions/${p.vhost}/${p.user}`,
             })
           }
@@ -49,7 +49,7 @@ export function TopicPermissions({ users, vhosts }: { users: string[]; vhosts: s
         rowKey={(p) => `${p.vhost}\n${p.user}\n${p.exchange}`}
         add="New topic permission"
         create={() => edit({})}
-        empty={<Empty title="There are none.">Who may write to a topic exchange may use any routing key.</Empty>}
+        empty={<Empty title="There are none.">Users with write permission may use any routing key.</Empty>}
       />
       {edited && (
         <Edit
@@ -88,7 +88,7 @@ function Edit({
       <Form
         submit="Set the permissions"
         close={close}
-        done={`Set with which routing keys “${user}” may use “${exchange}”.`}
+        done={`The permissions of “${user}” for “${exchange}” are saved.`}
         action={async () => {
           await call("PUT", at`topic-permissions/${vhost}/${user}`, { exchange, write, read });
           done();

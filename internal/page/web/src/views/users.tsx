@@ -17,10 +17,10 @@ interface Permission {
 }
 
 const tags: [string, string][] = [
-  ["", "none: a client alone"],
-  ["management", "management: sees its own"],
-  ["policymaker", "policymaker: and makes policies"],
-  ["monitoring", "monitoring: and sees all connections and brokers"],
+  ["", "none: AMQP only"],
+  ["management", "management: sees own virtual hosts and connections"],
+  ["policymaker", "policymaker: also sets policies"],
+  ["monitoring", "monitoring: also sees all connections and brokers"],
   ["administrator", "administrator: everything"],
 ];
 
@@ -50,7 +50,7 @@ export function Users() {
           remove={() =>
             remove({
               title: `Delete user “${u.name}”?`,
-              text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions go with them, and their connections are closed.`,
+              text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions are deleted too, and their connections are closed.`,
               path: at`users/${u.name}`,
             })
           }
@@ -102,7 +102,7 @@ export function Users() {
         rowKey={(p) => `${p.vhost}\n${p.user}`}
         add="New permission"
         create={() => permit({})}
-        empty={<Empty title="Nobody may do anything yet." />}
+        empty={<Empty title="No user has permissions yet." />}
       />
       <TopicPermissions users={users.data?.map((u) => u.name) ?? []} vhosts={vhosts.map((v) => v.name)} />
       {edited && <EditUser user={edited} close={() => edit(undefined)} done={again} />}
@@ -130,9 +130,9 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
   return (
     <Dialog title={user.name ? `Change user “${user.name}”` : "New user"} close={close}>
       <Form
-        submit={user.name ? "Change the user" : "Make the user"}
+        submit={user.name ? "Change the user" : "Create the user"}
         close={close}
-        done={`User “${name}” is as you said.`}
+        done={`User “${name}” is saved.`}
         action={async () => {
           const credentials = password
             ? { password }
@@ -152,18 +152,18 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
           value={password}
           set={setPassword}
           required={!user.name}
-          hint={user.name ? "Leave it empty to keep the one that is there." : undefined}
+          hint={user.name ? "Leave it empty to keep the current password." : undefined}
         />
         <Choice label="Tag" value={tag} set={setTag} options={known ? tags : [...tags, [tag, tag]]} />
         <div class="pair">
           <Field
-            label="Most connections"
+            label="Max. connections"
             inputMode="numeric"
             value={connections}
             set={setConnections}
             placeholder="no limit"
           />
-          <Field label="Most channels" inputMode="numeric" value={channels} set={setChannels} placeholder="no limit" />
+          <Field label="Max. channels" inputMode="numeric" value={channels} set={setChannels} placeholder="no limit" />
         </div>
       </Form>
     </Dialog>
@@ -206,7 +206,7 @@ function EditPermission({
             <Choice label="Virtual host" value={vhost} set={setVhost} options={vhosts.map((v) => [v, v])} />
           </div>
         )}
-        <p class="muted">Regular expressions for the names of queues and exchanges. An empty one is for none.</p>
+        <p class="muted">Regular expressions for the names of queues and exchanges. An empty one matches nothing.</p>
         <Field label="Configure: declare and delete" value={configure} set={setConfigure} />
         <Field label="Write: publish and bind" value={write} set={setWrite} />
         <Field label="Read: consume, purge and look" value={read} set={setRead} />

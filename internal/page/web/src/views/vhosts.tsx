@@ -18,7 +18,7 @@ export function Vhosts() {
     { title: "Virtual host", cell: (v) => <a href={link(["queues"], { vhost: v.name })}>{v.name}</a> },
     { title: "Description", wide: true, cell: (v) => v.description },
     { title: "Messages", number: true, cell: (v) => count(v.messages) },
-    { title: "Queues are", wide: true, cell: (v) => v.default_queue_type },
+    { title: "Queue type", wide: true, cell: (v) => v.default_queue_type },
     { title: "Limits", wide: true, cell: (v) => limitsText(of(v.name)) },
     {
       title: "Actions",
@@ -29,7 +29,7 @@ export function Vhosts() {
           remove={() =>
             remove({
               title: `Delete virtual host “${v.name}”?`,
-              text: `All its queues go with it, and ${plural(v.messages, "message")}.`,
+              text: `This also deletes its queues and ${plural(v.messages, "message")}.`,
               path: at`vhosts/${v.name}`,
             })
           }
@@ -76,9 +76,9 @@ function EditVhost({
   return (
     <Dialog title={vhost.name ? `Change virtual host “${vhost.name}”` : "New virtual host"} close={close}>
       <Form
-        submit={vhost.name ? "Change the virtual host" : "Make the virtual host"}
+        submit={vhost.name ? "Change the virtual host" : "Create the virtual host"}
         close={close}
-        done={`Virtual host “${name}” is as you said.`}
+        done={`Virtual host “${name}” is saved.`}
         action={async () => {
           if (!vhost.name) await mustBeNew(at`vhosts/${name}`, `a virtual host “${name}”`);
           await call("PUT", at`vhosts/${name}`, { description, tags: vhost.tags ?? [], default_queue_type: type });
@@ -90,7 +90,7 @@ function EditVhost({
         {!vhost.name && <Field label="Name" value={name} set={setName} required maxLength={255} />}
         <Field label="Description" value={description} set={setDescription} />
         <Choice
-          label="Queues without a type are"
+          label="Default queue type"
           value={type}
           set={setType}
           options={[
@@ -100,13 +100,13 @@ function EditVhost({
         />
         <div class="pair">
           <Field
-            label="Most connections"
+            label="Max. connections"
             inputMode="numeric"
             value={connections}
             set={setConnections}
             placeholder="no limit"
           />
-          <Field label="Most queues" inputMode="numeric" value={queues} set={setQueues} placeholder="no limit" />
+          <Field label="Max. queues" inputMode="numeric" value={queues} set={setQueues} placeholder="no limit" />
         </div>
       </Form>
     </Dialog>
