@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/savedtext"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
@@ -98,8 +99,8 @@ func (b *Broker) applyDefinitions(ctx context.Context, path string, d *definitio
 		})
 	})
 	done, err := b.openDefinitions().Import(ctx, d, o)
-	if errors.Is(err, definitions.ErrInvalid) || errors.Is(err, definitions.ErrRefused) {
-		return fmt.Errorf("%w: %s: %s", ErrDefinitions, path, definitions.Reason(err))
+	if errors.Is(err, httpapi.ErrInvalid) || errors.Is(err, httpapi.ErrRefused) {
+		return fmt.Errorf("%w: %s: %s", ErrDefinitions, path, httpapi.Reason(err))
 	}
 	if err == nil && (o.Hash != "" || done.Made > 0) {
 		b.logger.Info("definitions applied", "file", path, "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))

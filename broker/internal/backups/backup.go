@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/backup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -24,7 +25,7 @@ const replyQueues = "amq.rabbitmq.reply-to."
 // Backup writes a backup of the selection to w while the cluster keeps running. An error that
 // occurs after writing has begun is also written to w, and marks the backup as invalid.
 //
-// Errors: ErrNotFound, ErrRefused, errors from w, and errors for unreachable brokers.
+// Errors: httpapi.ErrNotFound, httpapi.ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
 	if err := s.learn(ctx); err != nil {
 		return err
@@ -41,9 +42,9 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	}()
 	switch {
 	case errors.Is(err, queuegroup.ErrCapturing):
-		return fmt.Errorf("%w: another backup is under way", ErrRefused)
+		return fmt.Errorf("%w: another backup is under way", httpapi.ErrRefused)
 	case errors.Is(err, bodies.ErrNoCopy):
-		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask others before all are upgraded: %w", ErrRefused, err)
+		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask others before all are upgraded: %w", httpapi.ErrRefused, err)
 	case err != nil:
 		return err
 	}
@@ -87,13 +88,13 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 		q := state.Queue(selected.Vhost, selected.Queue)
 		switch {
 		case selected.Vhost != "" && !there:
-			err = fmt.Errorf("%w: there is no vhost %q", ErrNotFound, selected.Vhost)
+			err = fmt.Errorf("%w: there is no vhost %q", httpapi.ErrNotFound, selected.Vhost)
 		case selected.Queue == "":
 			groups = slices.Collect(s.Layout.QueueGroups())
 		case q == nil:
-			err = fmt.Errorf("%w: there is no queue %q in vhost %q", ErrNotFound, selected.Queue, selected.Vhost)
+			err = fmt.Errorf("%w: there is no queue %q in vhost %q", httpapi.ErrNotFound, selected.Queue, selected.Vhost)
 		case q.Group >= entry.Volatile:
-			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", ErrRefused, q.Name)
+			err = fmt.Errorf("%w: queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", httpapi.ErrRefused, q.Name)
 		default:
 			if groups = []entry.GroupID{q.Group}; q.Former != 0 {
 				groups = []entry.GroupID{q.Former, q.Group}
@@ -120,7 +121,7 @@ func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, sele
 		}
 		now, later := slices.DeleteFunc(slices.Clone(groups), waits), slices.DeleteFunc(slices.Clone(groups), func(g entry.GroupID) bool { return !waits(g) })
 		if len(now) == 0 {
-			return backlogs, fmt.Errorf("%w: queues are on their way between groups %v in both directions: try again in a minute", ErrRefused, groups)
+			return backlogs, fmt.Errorf("%w: queues are on their way between groups %v in both directions: try again in a minute", httpapi.ErrRefused, groups)
 		}
 		some, err := s.capture(ctx, now, selected)
 		if backlogs = append(backlogs, some...); err != nil {

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -44,7 +45,7 @@ func (p *plan) err() error {
 	if more := len(p.conflicts) - maxConflicts; more > 0 {
 		text += fmt.Sprintf("; and %d more", more)
 	}
-	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", ErrRefused, text)
+	return fmt.Errorf("%w: nothing was changed, since these objects exist and differ from the backup: %s", httpapi.ErrRefused, text)
 }
 
 func (p *plan) conflict(format string, args ...any) {

@@ -31,7 +31,7 @@ const cleanTime = time.Minute
 // Restore recreates a backup's objects and messages in this cluster, which may have any size.
 // Existing objects that match the backup are kept.
 //
-// Before it changes anything, it may return ErrNotFound, ErrRefused or an error of package backup.
+// Before it changes anything, it may return httpapi.ErrNotFound, httpapi.ErrRefused or an error of package backup.
 // Later errors wrap ErrStopped, and the queues that the restore created are deleted.
 func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done httpapi.Restored, err error) {
 	r, err := backup.NewReader(from)
@@ -43,7 +43,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 		return done, err
 	}
 	if s.Metadata.FormatLevel() < 1 {
-		return done, fmt.Errorf("%w: a broker of the cluster is of release 0.1.0, which can't read what a restore writes: upgrade it first", ErrRefused)
+		return done, fmt.Errorf("%w: a broker of the cluster is of release 0.1.0, which can't read what a restore writes: upgrade it first", httpapi.ErrRefused)
 	}
 	if err := s.learn(ctx); err != nil {
 		return done, err
@@ -59,7 +59,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 		return done, err
 	}
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
-		return done, fmt.Errorf("%w: %w", ErrRefused, err)
+		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: httpapi.Restored{Kept: p.kept}}
 	if err := job.run(ctx, r); err != nil {
@@ -74,10 +74,10 @@ func choose(state *topology.State, selected topology.Selection) (*topology.State
 		return state, nil
 	}
 	if _, there := state.Vhost(selected.Vhost); !there {
-		return nil, fmt.Errorf("%w: the backup has no vhost %q", ErrNotFound, selected.Vhost)
+		return nil, fmt.Errorf("%w: the backup has no vhost %q", httpapi.ErrNotFound, selected.Vhost)
 	}
 	if selected.Queue != "" && state.Queue(selected.Vhost, selected.Queue) == nil {
-		return nil, fmt.Errorf("%w: the backup has no queue %q in vhost %q", ErrNotFound, selected.Queue, selected.Vhost)
+		return nil, fmt.Errorf("%w: the backup has no queue %q in vhost %q", httpapi.ErrNotFound, selected.Queue, selected.Vhost)
 	}
 	chosen, _ := state.Extract(selected)
 	return chosen, nil

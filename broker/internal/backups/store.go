@@ -30,14 +30,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-var (
-	// ErrNotFound is returned when the selected vhost or queue does not exist.
-	ErrNotFound = errors.New("backups: not found")
-	// ErrRefused is returned when the cluster's current state does not allow the operation.
-	ErrRefused = errors.New("backups: refused")
-	// ErrStopped is returned when a restore fails after it has begun to make changes.
-	ErrStopped = errors.New("backups: stopped")
-)
+// ErrStopped is returned when a restore fails after it has begun to make changes.
+var ErrStopped = errors.New("backups: stopped")
 
 // Config holds a Store's settings and its dependencies on the rest of the broker.
 type Config struct {

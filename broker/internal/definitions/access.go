@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -54,7 +55,7 @@ func (p *plan) planUsers(d *File) error {
 		}
 	}
 	if !manages {
-		return fmt.Errorf("%w: users: nobody would be left who may manage users: one needs a password and the tag administrator", ErrInvalid)
+		return fmt.Errorf("%w: users: nobody would be left who may manage users: one needs a password and the tag administrator", httpapi.ErrInvalid)
 	}
 	// Put managers first. Otherwise a user might still be the only manager and could not be demoted.
 	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)

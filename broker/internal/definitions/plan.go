@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
@@ -67,7 +68,7 @@ func newPlan(now *topology.State, d *File, o Options, copies int) (*plan, error)
 func each[T any](section []Defined[T], fn func(T, Position) string) error {
 	for _, one := range section {
 		if problem := fn(one.Is, one.At); problem != "" {
-			return fmt.Errorf("%w: %s: %s", ErrInvalid, one.At, problem)
+			return fmt.Errorf("%w: %s: %s", httpapi.ErrInvalid, one.At, problem)
 		}
 	}
 	return nil
@@ -187,7 +188,7 @@ func (p *plan) ops() ([]byte, error) {
 	}
 	if err != nil {
 		raftgroup.GiveOps(b)
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
 	return b, nil
 }
@@ -217,7 +218,7 @@ func (p *plan) checkRoom(*File) error {
 			continue
 		}
 		if !p.rules.sets(of, topology.MaxQueues) && would > most {
-			return fmt.Errorf("%w: vhost '%s' may have %d queues, and would have %d", ErrInvalid, vhost, most, would)
+			return fmt.Errorf("%w: vhost '%s' may have %d queues, and would have %d", httpapi.ErrInvalid, vhost, most, would)
 		}
 		p.rules.lift(of, limits)
 	}

@@ -11,7 +11,6 @@ package definitions
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -21,23 +20,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
-
-var (
-	// ErrInvalid is returned for invalid definitions.
-	ErrInvalid = errors.New("definitions: invalid")
-	// ErrRefused is returned when the cluster's current state does not allow the import.
-	ErrRefused = errors.New("definitions: refused")
-)
-
-// Reason returns an error's text without the prefix of ErrInvalid or ErrRefused.
-func Reason(err error) string {
-	for _, known := range []error{ErrInvalid, ErrRefused} {
-		if errors.Is(err, known) {
-			return strings.TrimPrefix(err.Error(), known.Error()+": ")
-		}
-	}
-	return err.Error()
-}
 
 // Config holds a Store's dependencies on the rest of the broker.
 type Config struct {
@@ -63,7 +45,7 @@ type Options struct {
 	New string
 }
 
-// Import applies the definitions atomically. After an error other than ErrInvalid or ErrRefused,
+// Import applies the definitions atomically. After an error other than httpapi.ErrInvalid or httpapi.ErrRefused,
 // the import may still take effect later.
 func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Imported, err error) {
 	if err := s.Metadata.Learn(ctx); err != nil {
@@ -75,10 +57,10 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 		return done, err
 	}
 	if p.isNew() && s.Metadata.FormatLevel() < 1 {
-		return done, fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which knows neither policies, limits and parameters nor topic permissions", ErrRefused)
+		return done, fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which knows neither policies, limits and parameters nor topic permissions", httpapi.ErrRefused)
 	}
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
-		return done, fmt.Errorf("%w: %w", ErrRefused, err)
+		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	if !p.isEmpty() {
 		results, err := s.Metadata.Import(ctx, p.queues, p.size(), p.ops)
@@ -107,7 +89,7 @@ func (s *Store) checkResults(ctx context.Context, results []topology.OpResult, o
 				return err
 			}
 		}
-		return fmt.Errorf("%w: %s: %s: it was changed during the import; everything else took effect: import the file again", ErrRefused, r.Name, r.Code)
+		return fmt.Errorf("%w: %s: %s: it was changed during the import; everything else took effect: import the file again", httpapi.ErrRefused, r.Name, r.Code)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/backups"
 	"github.com/mirrormq/mirrormq/internal/backup"
@@ -45,23 +46,13 @@ func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// backupError maps errors of package backups to errors of package admin.
+// backupError marks a damaged backup as invalid input.
 func backupError(err error) error {
-	for _, known := range []struct{ from, to error }{
-		{backups.ErrStopped, nil}, {backups.ErrNotFound, httpapi.ErrNotFound}, {backups.ErrRefused, httpapi.ErrRefused},
-	} {
-		if errors.Is(err, known.from) {
-			text := err.Error()[len(known.from.Error())+len(": "):]
-			switch {
-			case known.to != nil:
-				return fmt.Errorf("%w: %s", known.to, text)
-			case backup.IsFault(err):
-				return fmt.Errorf("%w: %s", httpapi.ErrInvalid, text)
-			}
-			return errors.New(text)
-		}
+	damaged := backup.IsFault(err)
+	if errors.Is(err, backups.ErrStopped) { // Keep only the text: ErrRefused would promise that nothing has changed.
+		err = errors.New(strings.TrimPrefix(err.Error(), backups.ErrStopped.Error()+": "))
 	}
-	if backup.IsFault(err) {
+	if damaged {
 		return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
 	return err

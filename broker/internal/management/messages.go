@@ -65,15 +65,8 @@ func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messa
 	return moved, messagesError(err)
 }
 
-// messagesError maps errors of package messages to errors of package admin.
+// messagesError explains the errors that a change of leader causes.
 func messagesError(err error) error {
-	for _, known := range []struct{ from, to error }{
-		{messages.ErrNotFound, httpapi.ErrNotFound}, {messages.ErrRefused, httpapi.ErrRefused}, {messages.ErrForbidden, httpapi.ErrForbidden},
-	} {
-		if errors.Is(err, known.from) {
-			return fmt.Errorf("%w: %s", known.to, err.Error()[len(known.from.Error())+len(": "):])
-		}
-	}
 	if errors.Is(err, messages.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
 		return errors.New("another broker has begun to lead the queue: try again")
 	}

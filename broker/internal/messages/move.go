@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -22,13 +23,7 @@ const (
 )
 
 var (
-	// ErrNotFound is returned when a queue does not exist.
-	ErrNotFound = errors.New("messages: not found")
-	// ErrRefused is returned when a queue does not allow the operation because it is exclusive.
-	ErrRefused = errors.New("messages: refused")
-	// ErrForbidden is returned when the user may not publish a message with the exchange and the key of its x-death.
-	ErrForbidden   = errors.New("messages: forbidden")
-	errExclusive   = fmt.Errorf("%w: an exclusive queue can be used only by its connection", ErrRefused)
+	errExclusive   = fmt.Errorf("%w: an exclusive queue can be used only by its connection", httpapi.ErrRefused)
 	errUnconfirmed = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
 )
 
@@ -68,9 +63,9 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	})
 	switch {
 	case j.from == nil:
-		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", ErrNotFound, move.From, move.Vhost)
+		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.From, move.Vhost)
 	case move.To != "" && j.to == nil:
-		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", ErrNotFound, move.To, move.Vhost)
+		return done, fmt.Errorf("%w: there is no queue '%s' in vhost '%s'", httpapi.ErrNotFound, move.To, move.Vhost)
 	case j.from.Exclusive || j.to != nil && j.to.Exclusive:
 		return done, errExclusive
 	}

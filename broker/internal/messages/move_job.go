@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/slots"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/log"
@@ -194,7 +195,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 	return batches, nil
 }
 
-// checkRetry returns ErrForbidden unless the user may publish with a retried message's exchange and
+// checkRetry returns httpapi.ErrForbidden unless the user may publish with a retried message's exchange and
 // routing key. Both come from x-death, which any publisher can write. A message that moves to a
 // named queue keeps its exchange and key, and is not checked.
 func (j *moveJob) checkRetry(l *letter) error {
@@ -210,7 +211,7 @@ func (j *moveJob) checkRetry(l *letter) error {
 		)
 	})
 	if refusal != nil {
-		return fmt.Errorf("%w: message %d: %s", ErrForbidden, l.id, refusal.Text)
+		return fmt.Errorf("%w: message %d: %s", httpapi.ErrForbidden, l.id, refusal.Text)
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ var table = []family{
 	{brokerWide, "", []metric{
 		{gauge, "connections", "connections", "Open client connections.", total(func(t totals) int { return t.Connections })},
 		{gauge, "channels", "channels", "Open channels.", total(func(t totals) int { return t.Channels })},
-		{gauge, "consumers", "consumers", "Consumers on all queues.", total(func(t totals) int { return t.Consumers })},
+		{gauge, "consumers", "consumers", "Consumers connected to this broker.", total(func(t totals) int { return t.Consumers })},
 		{gauge, "", "queues", "Queues that this broker leads.", one(func(s *snapshot) int { return len(s.queues()) })},
 		{gauge, "memory_alarm", "alarms_memory_used_watermark", "1 while publishers are blocked for memory.", one(func(s *snapshot) float64 { return boolean(s.node().MemoryAlarm) })},
 		{gauge, "disk_alarm", "alarms_free_disk_space_watermark", "1 while publishers are blocked for disk space.", one(func(s *snapshot) float64 { return boolean(s.node().DiskAlarm) })},
@@ -121,7 +121,7 @@ var table = []family{
 		{counter, "", "global_messages_delivered_consume_manual_ack_total", "Messages delivered, to be acknowledged.", total(func(t totals) uint64 { return t.Deliver })},
 		{counter, "", "global_messages_delivered_get_auto_ack_total", "Messages fetched by basic.get without acknowledgement.", total(func(t totals) uint64 { return t.GetNoAck })},
 		{counter, "", "global_messages_delivered_get_manual_ack_total", "Messages fetched by basic.get, to be acknowledged.", total(func(t totals) uint64 { return t.Get })},
-		{counter, "gets_empty_total", "global_messages_get_empty_total", "basic.get that found nothing.", total(func(t totals) uint64 { return t.GetEmpty })},
+		{counter, "gets_empty_total", "global_messages_get_empty_total", "Calls of basic.get that found nothing.", total(func(t totals) uint64 { return t.GetEmpty })},
 		{counter, "messages_redelivered_total", "global_messages_redelivered_total", "Messages redelivered.", total(func(t totals) uint64 { return t.Redeliver })},
 		{counter, "messages_acked_total", "global_messages_acknowledged_total", "Messages acknowledged.", total(func(t totals) uint64 { return t.Ack })},
 		{counter, "", "message_size_bytes", "Sizes of the bodies of published messages.", reading{histogram: messageSizes}},
