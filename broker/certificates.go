@@ -2,68 +2,59 @@ package broker
 
 import (
 	"errors"
+	"maps"
 	"net"
 	"slices"
-	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/address"
 	"github.com/mirrormq/mirrormq/internal/certificates"
 )
 
-// openCertificates reads the certificate files for the listeners and for the links to other
-// brokers, and watches them for changes until the broker stops.
-func (b *Broker) openCertificates() (err error) {
-	c := b.config
+// certificateSources holds the certificates for clients and for other brokers. Each is nil without
+// TLS.
+type certificateSources struct{ clients, cluster *certificates.Source }
+
+func (s certificateSources) all() []*certificates.Source {
+	return slices.DeleteFunc([]*certificates.Source{s.clients, s.cluster}, func(s *certificates.Source) bool { return s == nil })
+}
+
+// openCertificates reads all certificate files. After an error it still returns the readable ones.
+// joined is certificates.Config.Joined.
+func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
+	var clientsError, clusterError error
 	if c.TLSCert != "" {
-		if b.certificates, err = certificates.Open(c.listenerCertificates()); err != nil {
-			return err
+		files := certificates.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSClientCA}
+		s.clients, clientsError = certificates.Open(certificates.Config{Use: "clients", Files: files, Logger: c.Logger})
+	}
+	if c.clusterTLS() {
+		files := certificates.Files{Cert: c.ClusterTLSCert, Key: c.ClusterTLSKey, CA: c.ClusterTLSCA}
+		config := certificates.Config{Use: "the cluster", Files: files, Joined: joined, Logger: c.Logger}
+		if c.NATS == "" {
+			config.Self, config.Peers = c.hosts()
+			config.Guests = c.ClusterSecret != ""
 		}
-		b.background.Go(func() { b.certificates.Follow(b.context) })
+		s.cluster, clusterError = certificates.Open(config)
 	}
-	if !c.clusterTLS() {
-		return nil
-	}
-	links := c.clusterCertificates()
-	links.Joined = b.joinedHosts
-	if b.clusterCertificates, err = certificates.Open(links); err != nil {
-		return err
-	}
-	b.background.Go(func() { b.clusterCertificates.Follow(b.context) })
-	return nil
+	return s, errors.Join(clientsError, clusterError)
 }
 
-// certificateEnds returns the earliest expiry of the listeners' certificates, or zero without TLS.
-func (b *Broker) certificateEnds() (first time.Time) {
-	if b.certificates == nil {
-		return first
-	}
-	for _, life := range b.certificates.Lives() {
-		if first.IsZero() || life.End.Before(first) {
-			first = life.End
+// hosts returns this broker's backbone host and the hosts of all configured brokers.
+func (c Config) hosts() (own string, all []string) {
+	for _, at := range slices.AppendSeq(slices.Clone(c.Join), maps.Values(c.Cluster)) {
+		if host, _, err := net.SplitHostPort(at); err == nil { // The backbone refuses the others.
+			all = append(all, host)
 		}
 	}
-	return first
-}
-
-func (c Config) listenerCertificates() certificates.Config {
-	return certificates.Config{
-		Use: "clients", Files: certificates.Files{Cert: c.TLSCert, Key: c.TLSKey, CA: c.TLSClientCA}, Logger: c.Logger,
+	if own = address.Host(c.Cluster[c.Name]); own == "" && !address.IsWildcard(c.Backbone) {
+		own = address.Host(c.Backbone)
 	}
-}
-
-func (c Config) clusterCertificates() certificates.Config {
-	config := certificates.Config{
-		Use: "the cluster", Files: certificates.Files{Cert: c.ClusterTLSCert, Key: c.ClusterTLSKey, CA: c.ClusterTLSCA}, Logger: c.Logger,
-	}
-	if c.NATS == "" {
-		config.Self, config.Peers = hosts(c)
-		config.Guests = c.ClusterSecret != ""
-	}
-	return config
+	slices.Sort(all)
+	return own, slices.Compact(all)
 }
 
 // joinedHosts returns the backbone hosts of the cluster's current members.
 func (b *Broker) joinedHosts() (hosts []string) {
-	if c := b.joined.Load(); c != nil {
+	if c := b.life.Cluster(); c != nil {
 		for _, name := range c.Layout.Names() {
 			if host, _, err := net.SplitHostPort(c.Address(name)); err == nil {
 				hosts = append(hosts, host)
@@ -73,38 +64,12 @@ func (b *Broker) joinedHosts() (hosts []string) {
 	return hosts
 }
 
-// hosts returns this broker's backbone host and the hosts of all configured brokers.
-func hosts(c Config) (own string, all []string) {
-	for name, address := range c.Cluster {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			continue // The backbone refuses it.
-		}
-		if name == c.Name {
-			own = host
-		}
-		all = append(all, host)
-	}
-	for _, address := range c.Join {
-		if host, _, err := net.SplitHostPort(address); err == nil {
-			all = append(all, host)
-		}
-	}
-	if host, _, err := net.SplitHostPort(c.Backbone); own == "" && err == nil && !everywhere(host) {
-		own = host
-	}
-	slices.Sort(all)
-	return own, slices.Compact(all)
-}
-
 // ReloadCertificates reloads the certificates if their files have changed. On error the previous
 // certificates stay in use.
 func (b *Broker) ReloadCertificates() error {
 	var errs []error
-	for _, source := range []*certificates.Source{b.certificates, b.clusterCertificates} {
-		if source != nil {
-			errs = append(errs, source.Reload())
-		}
+	for _, source := range b.certificates.all() {
+		errs = append(errs, source.Reload())
 	}
 	return errors.Join(errs...)
 }
@@ -115,23 +80,8 @@ func (b *Broker) ReloadCertificates() error {
 // in use.
 func (b *Broker) Reload(c Config) error {
 	err := b.ReloadCertificates()
-	if b.cluster.Alone() {
-		return err
-	}
-	next := c.ClusterSecret
-	if next == b.linkConfig().Secret {
-		next = ""
-	}
-	if before := b.nextSecret.Swap(&next); next != "" && (before == nil || *before != next) {
-		b.logger.Info("brokers with the new cluster secret are now accepted; restart this broker so that it uses the new secret too")
+	if !b.cluster.Alone() {
+		b.link.AcceptSecret(c.ClusterSecret)
 	}
 	return err
-}
-
-// loadNextSecret returns the new cluster secret from the last Reload, or "" if it is unchanged.
-func (b *Broker) loadNextSecret() string {
-	if next := b.nextSecret.Load(); next != nil {
-		return *next
-	}
-	return ""
 }

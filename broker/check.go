@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,13 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
-	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/machine"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -58,16 +57,13 @@ type Certificate struct {
 // running broker holds the data directory and its addresses, since c may be meant for its next
 // start.
 func Check(c Config) (Outlook, error) {
-	c, err := c.withDefaults().withOpened()
+	c, err := c.complete()
 	o := Outlook{Config: c, FreeDisk: -1}
 	if err != nil {
 		return o, err
 	}
-	if err := c.validate(); err != nil {
-		return o, err
-	}
-	shares, err := shareFiles(openFileLimit(), max(len(c.Cluster)-1, 0), c.MemoryLimit, c.MaxConnections)
-	o.MaxConnections = shares.connections
+	limits, err := c.socketLimits()
+	o.MaxConnections = limits.Connections
 	o.LargestMessage, o.MemoryNeeded = c.largestMessage(machine.Memory()), c.memoryNeeded()
 	return o, errors.Join(err, o.checkData(), o.checkAddresses(), o.checkCertificates())
 }
@@ -86,12 +82,12 @@ func (o *Outlook) checkData() error {
 		return err
 	}
 	o.Config.Cluster = c.Cluster
-	found, err := log.Look(filepath.Join(c.Data, "log"))
+	found, err := log.Look(c.logDirectory())
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
-	if len(c.Join) > 0 && len(c.Cluster) == 0 {
+	if c.mustJoin() {
 		return nil // The rest comes from the cluster when the broker joins.
 	}
 	layout, _, err := cluster.ReadLayout(c.Data, c.layout(), found.Incarnation, found.Group, logger)
@@ -99,10 +95,7 @@ func (o *Outlook) checkData() error {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	o.Copies, o.Groups = layout.Copies(), max(layout.Groups(), c.Groups)
-	if n, _ := strconv.Atoi(c.AckQuorum); n > o.Copies {
-		return aboveCopies(n, o.Copies)
-	}
-	return nil
+	return c.validateCopies(o.Copies)
 }
 
 // usableDirectory checks that the broker can use or create a directory. It returns the longest
@@ -133,7 +126,9 @@ func usableDirectory(path string) (string, error) {
 // checkAddresses binds all addresses at the same time, so that it detects duplicates.
 func (o *Outlook) checkAddresses() error {
 	c := o.Config
-	o.Backbone = c.backboneAddress()
+	if c.clustered() && c.NATS == "" {
+		o.Backbone = cmp.Or(c.Backbone, c.Cluster[c.Name])
+	}
 	var errs []error
 	var tried []string
 	for _, l := range []struct{ flag, address string }{
@@ -157,48 +152,22 @@ func (o *Outlook) checkAddresses() error {
 	return errors.Join(errs...)
 }
 
-// backboneAddress is where the broker listens for others, "" if it doesn't.
-func (c Config) backboneAddress() string {
-	switch {
-	case !c.clustered() || c.NATS != "":
-		return ""
-	case c.Backbone != "":
-		return c.Backbone
-	}
-	return c.Cluster[c.Name]
-}
-
 // checkCertificates reads all certificate files, and checks that the cluster's links are secure.
 func (o *Outlook) checkCertificates() error {
 	c := o.Config
-	var errs []error
-	open := func(config certificates.Config) *certificates.Source {
-		config.Logger = slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
-		source, err := certificates.Open(config)
-		if err != nil {
-			errs = append(errs, err)
-			return nil
-		}
+	c.Logger = slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
+	sources, err := c.openCertificates(nil)
+	for _, source := range sources.all() {
 		for _, life := range source.Lives() {
 			o.Certificates = append(o.Certificates, Certificate{life.File, life.Start, life.End})
 		}
-		return source
 	}
-	if c.TLSCert != "" {
-		open(c.listenerCertificates())
+	if !c.clustered() || c.clusterTLS() && sources.cluster == nil {
+		return err
 	}
-	if !c.clustered() {
-		return errors.Join(errs...)
+	if c.mustJoin() {
+		c.Cluster = map[string]string{c.Name: c.Backbone}
 	}
-	peers := c.Cluster
-	if len(peers) == 0 {
-		peers = map[string]string{c.Name: c.Backbone}
-	}
-	link := backbone.Config{Name: c.Name, Peers: peers, Listen: c.Backbone, Secret: c.ClusterSecret, NATS: c.NATS}
-	if c.clusterTLS() {
-		if link.TLS = open(c.clusterCertificates()); link.TLS == nil {
-			return errors.Join(errs...)
-		}
-	}
-	return errors.Join(append(errs, link.ValidateLinks())...)
+	link := c.link(sources.cluster)
+	return errors.Join(err, link.ValidateLinks())
 }

@@ -1,21 +1,26 @@
 package broker
 
 import (
-	"errors"
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/address"
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
+	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/certificates"
 	"github.com/mirrormq/mirrormq/internal/machine"
-	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/internal/savedtext"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -23,10 +28,9 @@ import (
 const (
 	// MaxMessageSizeLimit is the largest value of Config.MaxMessageSize.
 	MaxMessageSizeLimit = 512 << 20
-	maxGroups           = cluster.MaxGroups
 	// MinClusterSecret is how long a new cluster's secret should be, in bytes. A shorter
 	// one works, with a warning.
-	MinClusterSecret = 16
+	MinClusterSecret = membership.MinSecret
 )
 
 // Config configures a broker. The zero value of a field means its default. Start validates all
@@ -152,7 +156,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.FrameMax, 131072)
 	setDefault(&c.ChannelMax, 2047)
 	if len(c.Join) > 0 {
-		setDefault(&c.Backbone, defaultBackbone)
+		setDefault(&c.Backbone, "0.0.0.0:6222")
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now
@@ -175,197 +179,12 @@ func (c Config) layout() cluster.LayoutConfig {
 	return cluster.LayoutConfig{Self: c.Name, Cluster: slices.Sorted(maps.Keys(c.Cluster)), Copies: c.Copies, Groups: c.Groups}
 }
 
-// Validate returns all problems in c, joined into one error. Start validates too; call Validate
-// first to distinguish an invalid configuration from a failure to start.
-func (c Config) Validate() error {
-	c, err := c.withDefaults().withOpened()
-	if err != nil {
-		return err
-	}
-	return c.validate()
-}
-
-// validate is Validate for a configuration with its defaults filled in.
-func (c Config) validate() error {
-	var errs []error
-	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if !validName(c.Name) {
-		refuse("name %q: use letters, digits, '-', '_', '.' and '@', at most 64", c.Name)
-	}
-	if c.Data == "" {
-		refuse("data directory: none given")
-	}
-	c.validateAddresses(refuse)
-	c.validateTLS(refuse)
-	if _, err := fsyncPolicy(c.Fsync); err != nil {
-		errs = append(errs, err)
-	}
-	if err := validFirstUser(c.AdminUser, c.AdminPassword); err != nil {
-		errs = append(errs, err)
-	}
-	if c.LoadDefinitions != "" {
-		if _, _, err := readDefinitions(c.LoadDefinitions); err != nil {
-			errs = append(errs, err)
-		}
-	}
-	if c.FsyncInterval < time.Millisecond || c.FsyncInterval > time.Minute {
-		refuse("fsync interval %v: from 1ms to 1m", c.FsyncInterval)
-	}
-	if c.CommitDelay < 0 || c.CommitDelay > time.Second {
-		refuse("commit delay %v: from 0 to 1s", c.CommitDelay)
-	}
-	if err := validAckQuorum(c.AckQuorum); err != nil {
-		errs = append(errs, err)
-	} else if n, _ := strconv.Atoi(c.AckQuorum); n > max(len(c.Cluster), 1) && len(c.Join) == 0 {
-		refuse("ack quorum %d: above the %d brokers of the cluster", n, max(len(c.Cluster), 1))
-	}
-	if _, in := c.Cluster[c.Name]; len(c.Cluster) > 0 && !in {
-		refuse("cluster: this broker, %q, is not in it", c.Name)
-	}
-	if !c.clustered() && (c.Backbone != "" || c.NATS != "") {
-		refuse("a backbone address or NATS URL is given, but no cluster")
-	}
-	c.validateJoin(refuse)
-	if c.Groups < 0 || c.Groups > maxGroups {
-		refuse("groups %d: from 1 to %d", c.Groups, maxGroups)
-	}
-	switch brokers := len(c.Cluster); {
-	case len(c.Join) > 0: // The cluster determines the number of copies.
-	case brokers == 0 && c.Copies > 1:
-		refuse("copies %d: a broker alone has one", c.Copies)
-	case c.Copies < 0 || c.Copies > max(brokers, 1):
-		refuse("copies %d: from 1 to the %d brokers of the cluster", c.Copies, brokers)
-	}
-	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
-		refuse("max message size %d: from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
-	}
-	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
-		refuse("memory and disk limits: not below 0")
-	}
-	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
-		refuse("heartbeat %v: from 0 to 65535s", c.Heartbeat)
-	}
-	if c.FrameMax < amqpserver.MinFrameMax || c.FrameMax > 1<<30 {
-		refuse("frame max %d: from %d to %d", c.FrameMax, amqpserver.MinFrameMax, 1<<30)
-	}
-	if c.MaxConnections < 0 {
-		refuse("max connections %d: at least 1", c.MaxConnections)
-	}
-	if c.ChannelMax < 1 || c.ChannelMax > 65535 {
-		refuse("channel max %d: from 1 to 65535", c.ChannelMax)
-	}
-	return errors.Join(errs...)
-}
-
 // clustered reports whether the broker is configured as part of a cluster.
 func (c Config) clustered() bool { return len(c.Cluster)+len(c.Join) > 0 }
-
-func (c Config) validateJoin(refuse func(format string, args ...any)) {
-	if len(c.Join) == 0 {
-		return
-	}
-	if len(c.Cluster) > 0 {
-		refuse("cluster and join: give one, to make a cluster or to join one that runs")
-	}
-	for _, address := range append([]string{c.Backbone}, c.Join...) {
-		if _, _, err := net.SplitHostPort(address); err != nil {
-			refuse("join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", address)
-		}
-	}
-}
 
 // clusterTLS says whether any certificate file for the other brokers is given.
 func (c Config) clusterTLS() bool {
 	return c.ClusterTLSCert != "" || c.ClusterTLSKey != "" || c.ClusterTLSCA != ""
-}
-
-func (c Config) validateTLS(refuse func(format string, args ...any)) {
-	switch {
-	case c.AMQPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
-		refuse("amqps needs a certificate and a key")
-	case c.HTTPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
-		refuse("https needs a certificate and a key")
-	case c.AMQPS == "" && c.TLSClientCA != "":
-		refuse("a client CA is given, but no amqps address")
-	case c.AMQPS == "" && c.HTTPS == "" && (c.TLSCert != "" || c.TLSKey != ""):
-		refuse("a certificate or key is given, but no amqps or https address")
-	}
-	switch {
-	case !c.clusterTLS():
-	case !c.clustered():
-		refuse("cluster tls: certificate files are given, but no cluster")
-	case c.NATS == "" && (c.ClusterTLSCert == "" || c.ClusterTLSKey == "" || c.ClusterTLSCA == ""):
-		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
-	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
-		refuse("cluster tls: a certificate needs its key, and a key its certificate")
-	}
-}
-
-func (c Config) validateAddresses(refuse func(format string, args ...any)) {
-	for _, address := range []struct{ flag, value string }{{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"prometheus", c.Prometheus}} {
-		if address.value == "" || address.value == "-" {
-			continue
-		}
-		if err := checkListening(address.value); err != nil {
-			refuse("%s address %q: %w", address.flag, address.value, err)
-		}
-	}
-	for _, address := range []struct{ flag, value string }{{"advertise-amqp", c.AdvertiseAMQP}, {"advertise-amqps", c.AdvertiseAMQPS}} {
-		if err := validAdvertised(address.value); err != nil {
-			refuse("%s %q: %w", address.flag, address.value, err)
-		}
-	}
-}
-
-func checkListening(address string) error {
-	_, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return errors.New("write HOST:PORT, as in 127.0.0.1:5672; an IPv6 host stands in [brackets]")
-	}
-	if _, err := net.LookupPort("tcp", port); err != nil {
-		return fmt.Errorf("%q is no port: from 0, for a free one, to 65535", port)
-	}
-	return nil
-}
-
-func validName(name string) bool {
-	if name == "" || len(name) > 64 {
-		return false
-	}
-	for _, r := range name {
-		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
-		case r == '-', r == '_', r == '.', r == '@':
-		default:
-			return false
-		}
-	}
-	return true
-}
-
-// validAckQuorum checks an ack quorum's spelling, not whether a group is large
-// enough for it.
-func validAckQuorum(quorum string) error {
-	switch quorum {
-	case "leader", "majority", "all":
-		return nil
-	}
-	if n, err := strconv.Atoi(quorum); err != nil || n < 1 {
-		return fmt.Errorf("ack quorum %q: leader, majority, all, or a number from 1", quorum)
-	}
-	return nil
-}
-
-func fsyncPolicy(name string) (log.Policy, error) {
-	switch name {
-	case "always":
-		return log.Always, nil
-	case "interval":
-		return log.Interval, nil
-	case "never":
-		return log.Never, nil
-	}
-	return 0, fmt.Errorf("fsync %q: always, interval or never", name)
 }
 
 // machineMemory returns the bytes of memory available to the broker. If that is unknown, it returns
@@ -379,19 +198,79 @@ func machineMemory() int64 {
 	return int64(stats.Sys) * 8
 }
 
-// validFirstUser checks the name and password of the first administrator.
-func validFirstUser(name, password string) error {
-	switch {
-	case name == "" && password == "":
-		return nil
-	case name == "":
-		return errors.New("admin user: a password is given, but no name")
-	case password == "":
-		return fmt.Errorf("admin user %q: no password", name)
-	case name == topology.Guest:
-		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
-	case len(name) > 255:
-		return errors.New("admin user: a name of more than 255 bytes")
+// readDefinitions reads the file c.LoadDefinitions.
+func (c Config) readDefinitions() (f definitions.StartupConfig, _ error) {
+	text, err := savedtext.ReadFile(c.LoadDefinitions, admin.MaxDefinitions)
+	if err != nil {
+		return f, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
-	return nil
+	f.Path, f.Hash = c.LoadDefinitions, fmt.Sprintf("%x", sha256.Sum256(text))
+	if f.File, err = admin.ReadDefinitions(text); err != nil {
+		return f, fmt.Errorf("%w: %s: %w", ErrDefinitions, f.Path, err)
+	}
+	return f, nil
 }
+
+// withOpened adjusts the configuration of a broker that started alone and was later opened to
+// others. Such a broker restarts as if it had joined its cluster.
+func (c Config) withOpened() (Config, error) {
+	if c.clustered() || c.Data == "" || c.NATS != "" {
+		return c, nil
+	}
+	at, secret, err := cluster.ReadOpened(c.Data)
+	if err != nil {
+		return c, fmt.Errorf("data directory: %w", err)
+	}
+	if at != "" {
+		c.Join = []string{at}
+		setDefault(&c.Backbone, at)
+		setDefault(&c.ClusterSecret, secret)
+	}
+	return c, nil
+}
+
+// peers returns the backbone addresses of all brokers by name, including this broker's current
+// address. It returns none if the broker is alone or has not joined yet.
+func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
+	peers, err := cluster.Peers(c.Data, c.Name, c.Cluster, len(c.Join) > 0, logger)
+	if err != nil || len(c.Join) == 0 || c.NATS != "" {
+		return peers, err
+	}
+	if len(peers) == 0 {
+		return nil, address.CheckJoin(c.Backbone, c.Join)
+	}
+	if cluster.IsFounder(c.Data, c.Name) && address.MayLeadTo(peers[c.Name], c.Backbone) {
+		return peers, nil
+	}
+	peers[c.Name] = address.Current(c.Backbone, peers[c.Name], slices.Concat(c.Join, slices.Sorted(maps.Values(peers))))
+	return peers, nil
+}
+
+// mustJoin reports whether the broker has yet to join its cluster. REQUIRES: c.Cluster holds the
+// result of peers.
+func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 }
+
+// link returns the part of c that says how to reach the other brokers.
+func (c Config) link(source *certificates.Source) backbone.Config {
+	return backbone.Config{
+		Name: c.Name, Peers: c.Cluster, Listen: c.Backbone, Secret: c.ClusterSecret, TLS: source, NATS: c.NATS,
+		MaxMessage: int(c.MaxMessageSize) + 64<<20, Logger: c.Logger,
+	}
+}
+
+// listeners returns the part of c that says where clients connect.
+func (c Config) listeners() listeners.Config {
+	all := map[listeners.Kind]string{
+		listeners.AMQP: c.AMQP, listeners.AMQPS: c.AMQPS, listeners.HTTP: c.HTTP, listeners.HTTPS: c.HTTPS, listeners.Prometheus: c.Prometheus,
+	}
+	maps.DeleteFunc(all, func(_ listeners.Kind, at string) bool { return at == "" || at == "-" })
+	return listeners.Config{Addresses: all, AdvertiseAMQP: c.AdvertiseAMQP, AdvertiseAMQPS: c.AdvertiseAMQPS, Logger: c.Logger}
+}
+
+func (c Config) socketLimits() (listeners.Limits, error) {
+	return listeners.ShareFiles(max(len(c.Cluster)-1, 0), c.MemoryLimit, c.MaxConnections)
+}
+
+func (c Config) logDirectory() string { return filepath.Join(c.Data, "log") }
+
+var fsyncPolicies = map[string]log.Policy{"always": log.Always, "interval": log.Interval, "never": log.Never}

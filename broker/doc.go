@@ -1,6 +1,9 @@
-// Package broker runs a broker. It owns the configuration, the listeners, the alarms, and the
-// order in which the parts start and stop. It joins the packages in broker/internal, which do
-// the work: docs/architecture.md lists them, and follows a message through them.
+// Package broker runs a broker. It owns the configuration and the order in which the parts start
+// and stop. It wires up the packages in broker/internal, which do the work: docs/architecture.md
+// lists them, and follows a message through them.
+//
+// To read the wiring, begin with start.go and shutdown.go. storage.go, open.go and servers.go create
+// the parts, ready.go waits for them, and events.go passes their events to one another.
 //
 // # Overload
 //

@@ -9,14 +9,19 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/management"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -24,7 +29,7 @@ import (
 // This file is the only way in for the tests of package broker_test. They can't be in package broker,
 // because brokertest imports it. A test that needs nothing from here belongs in broker/tests.
 
-func init() { keepMoved = 50 * time.Millisecond }
+func init() { keepRelocated = 50 * time.Millisecond }
 
 func (b *Broker) Config() Config                                        { return b.config }
 func (b *Broker) Log() *log.Log                                         { return b.log }
@@ -35,30 +40,34 @@ func (b *Broker) Groups() *base.Table[entry.GroupID, *queuegroup.Group] { return
 func (b *Broker) Gateways() *base.Table[entry.GroupID, *gateway.Client] { return &b.gateways }
 func (b *Broker) Servers() *base.Table[entry.GroupID, *gateway.Server]  { return &b.servers }
 
-func (b *Broker) AMQPConfig() amqpserver.Config { return b.amqpConfig() }
-func (b *Broker) SetReady()                     { b.ready.Store(true) }
-func (b *Broker) Alarmed(reason string)         { b.alarmed(reason) }
+func (b *Broker) AMQPConfig() amqpserver.Config { return b.amqpConfig(listeners.Limits{}) }
+func (b *Broker) SetReady()                     { b.life.SetReady() }
+func (b *Broker) Alarmed(reason string)         { b.cluster.SetAlarm(reason) }
 func (b *Broker) AnyAlarm() string              { return b.anyAlarm() }
 func (b *Broker) ReadFailed(err error)          { b.readFailed(err) }
-func (b *Broker) WhyFailed() error              { return b.whyFailed() }
+func (b *Broker) WhyFailed() error              { return b.life.Failure() }
 func (b *Broker) CheckpointNow()                { b.checkpointNow() }
-
-func (s *Survivor) Layout() *cluster.Layout { return s.layout }
 
 // BeforeDroppingCopy calls check before the broker drops a copy of a group. An error fails the drop.
 func (b *Broker) BeforeDroppingCopy(check func() error) {
-	forget := b.copies.forget
-	b.copies.forget = func(g entry.GroupID, reached entry.Position) error {
-		if err := check(); err != nil {
-			return err
-		}
-		return forget(g, reached)
+	b.member.Copies = checkedCopies{b.member.Copies, check}
+}
+
+type checkedCopies struct {
+	membership.Copies
+	check func() error
+}
+
+func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
+	if err := c.check(); err != nil {
+		return err
 	}
+	return c.Copies.Forget(g, reached)
 }
 
 // Source returns a source for the HTTP API, however the broker was started.
 func (b *Broker) Source() *management.Source {
-	s := management.New(b.managementConfig())
+	s := b.newManagement(b.listeners, listeners.Limits{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
 	s.Serve(b.server)
 	return s
@@ -66,9 +75,7 @@ func (b *Broker) Source() *management.Source {
 
 // StartingSource returns the source as it is before the broker serves clients.
 func (b *Broker) StartingSource() *management.Source {
-	config := b.managementConfig()
-	config.IsReady = func() bool { return false }
-	s := management.New(config)
+	s := management.New(management.Config{Name: b.config.Name, Life: lifecycle.New(context.Background())})
 	s.Open(b.components())
 	return s
 }
@@ -81,23 +88,25 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	if os.Getenv("MIRRORMQ_TEST_LOG") != "" {
 		out = os.Stderr
 	}
-	b := &Broker{
-		config: Config{Groups: groups}.withDefaults(), session: 1, boot: 1,
-		counters:      &queuegroup.Counters{},
-		failedChannel: make(chan struct{}), failed: make(chan error, 1),
-		logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})),
-	}
-	b.context, b.cancel = context.WithCancel(context.Background())
-	b.openBodies()
+	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	b := newBroker(t.Context(), Config{Groups: groups, Data: t.TempDir(), Logger: logger}.withDefaults())
+	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
+	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
+	var err error
+	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.link, b.pause, nil)); err == nil {
+		err = b.cluster.Start(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	b.openGateways(b.layout.Members())
 	b.makeTopology(b.loopConfig(entry.Volatile, "topology"), topology.New())
 	b.metadata.Loop().SetConsensus(raftgroup.NewMemoryLog())
 	b.metadata.Join(nil, raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{Logger: b.logger}), nil)
-	b.metadata.OnDeleted = func(_, _ []string) {} // The broker has no AMQP server.
-	b.metadata.OnMembers = func(*topology.Members) {}
+	b.metadata.Observer = withoutServer{events{b}}
 	b.deadLetters.TopologyReady()
-	b.background.Go(func() { b.deadLetters.Run(b.context) })
+	b.life.Run(b.deadLetters.Run)
 	b.openMemoryGroup(b.layout.VolatileGroup(b.config.Name), b.loopConfig(entry.Volatile, "volatile"))
 	for id := range groups {
 		b.openMemoryGroup(entry.GroupID(id+1), b.loopConfig(entry.Volatile, "queues"))
@@ -107,13 +116,13 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		go g.Loop().Run()
 	}
 	for _, w := range b.gateways.All() {
-		if err := w.AwaitLeader(b.context); err != nil {
+		if err := w.AwaitLeader(b.life.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	t.Cleanup(func() {
-		b.cancel()
-		b.background.Wait()
+		b.life.Cancel()
+		b.life.Wait()
 		for _, g := range b.groups.All() {
 			g.Loop().Stop()
 		}
@@ -124,3 +133,9 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	})
 	return b
 }
+
+// withoutServer drops the events that need the broker's own AMQP server.
+type withoutServer struct{ events }
+
+func (withoutServer) OnDeleted(_, _ []string)     {}
+func (withoutServer) OnMembers(*topology.Members) {}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -141,9 +142,13 @@ func TestAnInterruptedRecoveryIsDoneAgain(t *testing.T) {
 	p.Publish("", "q", "1")
 	p.ExpectAcks(1, 1)
 	c.Stop("b1", "b2", "b3")
-	s := bt.OpenSurvivor(t, c.Configs["b1"].Data)
-	members, err := s.Layout().Survivor("")
-	if err = errors.Join(err, cluster.KeepSurvivor(c.Configs["b1"].Data, members), s.Close()); err != nil {
+	data := c.Configs["b1"].Data
+	found, err := log.Look(filepath.Join(data, "log"))
+	bt.Must(t, err)
+	layout, err := cluster.ReadSurvivor(data, "b1", found.Incarnation, found.Group)
+	bt.Must(t, err)
+	members, err := layout.Survivor("")
+	if err = errors.Join(err, cluster.KeepSurvivor(data, members)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

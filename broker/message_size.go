@@ -22,13 +22,10 @@ func (c Config) largestMessage(memory int64) int64 {
 // memoryNeeded returns the bytes of memory with which a broker accepts MaxMessageSize.
 func (c Config) memoryNeeded() int64 { return c.MaxMessageSize * memoryPerMessage }
 
-// limitMessages returns the largest body that this machine has memory for, and warns if that is
-// less than configured.
-func limitMessages(c Config) int64 {
-	largest := c.largestMessage(machine.Memory())
-	if largest < c.MaxMessageSize {
+// warnOfMessageSize logs a warning if this machine has too little memory for c.MaxMessageSize.
+func warnOfMessageSize(c Config) {
+	if largest := c.largestMessage(machine.Memory()); largest < c.MaxMessageSize {
 		c.Logger.Warn("too little memory for --max-message-size: larger messages than the limit are refused",
 			"limit", bytesize.Format(largest), "configured", bytesize.Format(c.MaxMessageSize), "memory needed", bytesize.Format(c.memoryNeeded()))
 	}
-	return largest
 }

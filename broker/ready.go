@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// leaderPatience is how long a start waits for the leader of a queue group that has no majority. It
+// leaderTimeout is how long a start waits for the leader of a queue group that has no majority. It
 // is long enough for running brokers to connect.
-const leaderPatience = 3 * time.Second
+const leaderTimeout = 3 * time.Second
 
 // awaitReady waits until every group has a leader, and reconciles the registry with the groups that
 // this broker leads. The topology must have a leader. A queue group without a majority doesn't hold
@@ -21,50 +21,38 @@ const leaderPatience = 3 * time.Second
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() {
-		select {
-		case <-b.failedChannel:
-			cancel(b.failure)
-		case <-ctx.Done():
-		}
-	}()
-	b.waitsFor("the brokers have yet to agree on leaders")
+	stop := b.life.OnFailure(cancel)
+	defer stop()
+	b.life.SetNotReady("the brokers have yet to agree on leaders")
 	if err := b.awaitTopology(ctx); err != nil {
 		return err
 	}
-	b.waitsFor("a majority has yet to confirm that this broker's topology is current")
-	if err := confirmed(func() error { return b.metadata.Learn(ctx) }); err != nil {
+	b.life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
+	if err := retryOnTimeout(func() error { return b.metadata.Learn(ctx) }); err != nil {
 		return err
 	}
-	// Groups may have been added or moved while this broker was away.
-	brief, cancelAlign := context.WithTimeout(ctx, leaderPatience)
+	// Groups may have been added or rebalanced while this broker was away.
+	brief, cancelAlign := context.WithTimeout(ctx, leaderTimeout)
 	defer cancelAlign()
-	if err := b.alignCopies(brief); err != nil && b.whyFailed() == nil {
-		b.signalMembers() // followMembers retries.
+	if err := b.member.AlignCopies(brief); err != nil && b.life.Failure() == nil {
+		b.member.Wake() // It retries in the background.
 	}
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
 	}
 	// Delete the in-memory queues left by this broker's earlier runs and their connections.
-	if err := confirmed(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.boot) }); err != nil {
+	if err := retryOnTimeout(func() error { return b.metadata.DeleteMemoryQueues(ctx, b.config.Name, b.metadata.Boot) }); err != nil {
 		return err
 	}
-	if err := confirmed(func() error { return b.metadata.ForgetTransient(ctx) }); err != nil {
+	if err := retryOnTimeout(func() error { return b.metadata.ForgetTransient(ctx) }); err != nil {
 		return err
 	}
 	b.deadLetters.TopologyReady()
-	made := false
-	if err := confirmed(func() (err error) {
-		made, err = b.metadata.MakeFirstUser(ctx, b.config.AdminUser, b.config.AdminPassword)
-		return err
-	}); err != nil {
-		return err
-	}
-	if err := b.loadDefinitions(ctx, made); err != nil {
+	if err := b.loadDefinitions(ctx); err != nil {
 		return err
 	}
 	if !b.cluster.Alone() {
-		b.waitsFor("this broker is catching up with the others")
+		b.life.SetNotReady("this broker is catching up with the others")
 		// Leave reconciling to the sweeper, since other brokers may be declaring queues.
 		if err := b.awaitMirrors(ctx); err != nil {
 			return err
@@ -81,11 +69,42 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	return nil
 }
 
+// retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority may
+// come and go while a broker starts.
+func retryOnTimeout(do func() error) error {
+	for {
+		if err := do(); !errors.Is(err, raftgroup.ErrPublishTimeout) {
+			return err
+		}
+	}
+}
+
+// loadDefinitions creates the configured first administrator, and applies Config.LoadDefinitions.
+func (b *Broker) loadDefinitions(ctx context.Context) error {
+	newUser := ""
+	err := retryOnTimeout(func() error {
+		made, err := b.metadata.MakeFirstUser(ctx, b.config.AdminUser, b.config.AdminPassword)
+		if made && err == nil {
+			newUser = b.config.AdminUser
+		}
+		return err
+	})
+	if err != nil || b.config.LoadDefinitions == "" {
+		return err
+	}
+	file, err := b.config.readDefinitions()
+	if err != nil {
+		return err
+	}
+	file.NewUser = newUser
+	return retryOnTimeout(func() error { return b.newDefinitions().Load(ctx, b.life, file) })
+}
+
 // awaitLeaders waits until every group with a majority has a leader, and this broker's in-memory
 // group is ready.
 func (b *Broker) awaitLeaders(ctx context.Context) error {
-	b.waitsFor("the brokers have yet to agree on leaders")
-	brief, cancel := context.WithTimeout(ctx, leaderPatience)
+	b.life.SetNotReady("the brokers have yet to agree on leaders")
+	brief, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for id, w := range b.gateways.All() {
 		if id >= entry.Volatile && id != b.layout.VolatileGroup(b.config.Name) {
@@ -100,7 +119,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 		if w.AwaitLeader(brief) == nil {
 			continue
 		}
-		quorate, cancel := b.withQuorum(ctx, id)
+		quorate, cancel := b.cluster.UntilMinority(ctx, id)
 		err := w.AwaitLeader(quorate)
 		cancel()
 		if ctx.Err() != nil {
@@ -115,18 +134,19 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 }
 
 // awaitTopology waits until the topology has a leader. If there is no majority after
-// leaderPatience, it refuses clients while it waits.
+// leaderTimeout, it refuses clients while it waits.
 func (b *Broker) awaitTopology(ctx context.Context) error {
-	for {
-		brief, cancel := context.WithTimeout(ctx, leaderPatience)
+	for refusing := false; ; {
+		brief, cancel := context.WithTimeout(ctx, leaderTimeout)
 		err := b.gateways.Get(entry.Topology).AwaitLeader(brief)
 		cancel()
 		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if why := b.cutOff(); why != nil && !b.refusing {
+		if why := b.life.CutOff(); why != nil && !refusing {
 			b.logger.Warn("clients are refused until most brokers can be reached", "err", why)
-			b.refuseClients()
+			b.listeners.RefuseAMQP()
+			refusing = true
 			if b.config.OnCutOff != nil {
 				b.config.OnCutOff(b)
 			}
@@ -141,9 +161,9 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 		if g.Node() == nil || !b.cluster.HasWhole(g.ID()) {
 			continue // A new copy reads missing bodies from other brokers.
 		}
-		quorate, cancel := b.withQuorum(ctx, g.ID())
+		quorate, cancel := b.cluster.UntilMinority(ctx, g.ID())
 		var o raftgroup.Outcome
-		err := confirmed(func() (err error) {
+		err := retryOnTimeout(func() (err error) {
 			o, err = b.gateways.Get(g.ID()).SubmitAndWait(quorate, raftgroup.TakeOps())
 			return err
 		})
@@ -164,13 +184,13 @@ func (b *Broker) awaitMirrors(ctx context.Context) error {
 	return nil
 }
 
-// calmTicks is the tick interval of idle gateways. A short publish timeout lowers it.
-const calmTicks = time.Second
+// idleTick is the tick interval of idle gateways. A short publish timeout lowers it.
+const idleTick = time.Second
 
-// hurryGateways requests an early tick of the gateways.
-func (b *Broker) hurryGateways() {
+// tickSoon requests an early tick of the gateways.
+func (b *Broker) tickSoon() {
 	select {
-	case b.hurry <- struct{}{}:
+	case b.earlyTick <- struct{}{}:
 	default:
 	}
 }
@@ -179,34 +199,27 @@ func (b *Broker) hurryGateways() {
 func (b *Broker) tickGateways() {
 	ticker := pulse.New(raftgroup.TickInterval)
 	defer ticker.Stop()
-	calm := max(min(calmTicks, b.config.PublishTimeout/4), raftgroup.TickInterval)
+	idle := max(min(idleTick, b.config.PublishTimeout/4), raftgroup.TickInterval)
 	if b.config.PublishTimeout <= 0 {
-		calm = calmTicks
+		idle = idleTick
 	}
 	for {
 		select {
 		case <-ticker.C:
-		case <-b.hurry:
+		case <-b.earlyTick:
 			ticker.Next(raftgroup.TickInterval)
 			continue
 		case <-b.pause.Paused():
 			b.logger.Warn("the broker stood still, or lost all others at once: its deliveries wait until their leaders have been asked")
-		case <-b.context.Done():
+		case <-b.life.Context().Done():
 			return
 		}
-		interval := calm
+		interval := idle
 		for _, w := range b.gateways.All() {
 			if !w.Tick() {
 				interval = raftgroup.TickInterval
 			}
 		}
 		ticker.Next(interval)
-	}
-}
-
-// recheckStale asks the connections to recheck deliveries whose ownership was in doubt.
-func (b *Broker) recheckStale() {
-	if b.ready.Load() {
-		b.server.RecheckStale()
 	}
 }

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"errors"
-	"net"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
@@ -14,9 +13,9 @@ import (
 // stopGrace is how long a stop waits for clients to answer connection.close.
 const stopGrace = 2 * time.Second
 
-// moveGrace is how long a stop waits for messages in flight to another group. Messages that have
+// relocationGrace is how long a stop waits for messages in flight to another group. Messages that have
 // not arrived by then are marked as redelivered.
-const moveGrace = time.Second
+const relocationGrace = time.Second
 
 // Stop closes all connections with 320 CONNECTION_FORCED, writes checkpoints
 // and syncs the log. Idempotent; later calls return the first one's error.
@@ -25,31 +24,25 @@ func (b *Broker) Stop(ctx context.Context) error {
 	return b.stopError
 }
 
-// stop ends what start began, in the reverse order:
-//
-//  1. Clients and groups (one of three ways below).
-//  2. Background goroutines. From then on spawn starts nothing: joining prevents it from
-//     adding a goroutine while stop waits for them.
-//  3. The groups' loops, with a last checkpoint of each.
-//  4. Pending requests to remote leaders, then the links, HTTP, the log.
+// stop ends the parts in the reverse order of start. After a failed start, the later parts are nil.
 func (b *Broker) stop(ctx context.Context) error {
-	b.waitsFor("the broker stops")
-	served := b.ready.Swap(false)
+	served := b.life.Ready()
+	b.life.SetNotReady("the broker stops")
 	switch {
 	case !b.running:
-		b.abandon()
-	case b.whyFailed() != nil:
+		for l := range b.loops {
+			l.Abandon() // The loop never ran, so nothing may wait for it.
+		}
+	case b.life.Failure() != nil:
 		b.stopFailed(ctx)
 	default:
 		b.stopOrderly(ctx, served)
 	}
-	b.joining.Lock()
-	b.cancel()
-	b.joining.Unlock()
+	b.life.Cancel()
 	if b.cluster != nil {
 		b.cluster.Transfers().Stop()
 	}
-	b.background.Wait()
+	b.life.Wait()
 	errs := b.stopLoops()
 	b.stopGateways()
 	if b.cluster != nil {
@@ -58,13 +51,11 @@ func (b *Broker) stop(ctx context.Context) error {
 	if b.http != nil {
 		errs = append(errs, b.stopHTTP(ctx))
 	}
-	for _, l := range []net.Listener{b.amqpListener, b.amqpsListener, b.httpListener, b.httpsListener, b.prometheusListener} {
-		if l != nil {
-			l.Close()
-		}
+	if b.listeners != nil {
+		b.listeners.Close()
 	}
 	if b.log != nil {
-		if err := b.log.Close(); b.whyFailed() == nil {
+		if err := b.log.Close(); b.life.Failure() == nil {
 			errs = append(errs, err)
 		}
 	}
@@ -74,22 +65,20 @@ func (b *Broker) stop(ctx context.Context) error {
 // stopReason is the text of the connection.close that clients receive.
 const stopReason = "broker forced connection closure with reason 'shutdown'"
 
-// stopOrderly hands leadership over, closes the connections, and waits until their submissions are
+// stopOrderly transfers leadership, closes the connections, and waits until their submissions are
 // committed. served is true if the broker was serving clients.
 func (b *Broker) stopOrderly(ctx context.Context, served bool) {
-	moving, cancel := context.WithTimeout(ctx, moveGrace)
-	b.mover.Drain(moving)
+	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
+	b.relocator.Drain(relocating)
 	cancel()
-	if b.cluster != nil {
-		b.cluster.HandOver(ctx)
-	}
+	b.cluster.HandOver(ctx)
 	if b.server != nil {
 		b.server.Stop(ctx, stopReason)
 	}
 	if served {
 		b.awaitCommits(ctx)
 	}
-	committing, cancel := b.withQuorum(ctx, b.gateways.Keys()...)
+	committing, cancel := b.cluster.UntilMinority(ctx, b.gateways.Keys()...)
 	if b.deadLetters.IsTopologyReady() {
 		for _, g := range b.groups.All() {
 			g.AwaitDeadLetters(committing)
@@ -115,31 +104,13 @@ func (b *Broker) stopFailed(ctx context.Context) {
 // stopLoops ends the groups' loops, and writes a last checkpoint of each unless the log
 // has failed.
 func (b *Broker) stopLoops() (errs []error) {
-	checkpoint := func(c *raftgroup.Checkpointer) {
-		if c != nil && b.running && b.whyFailed() == nil {
-			errs = append(errs, c.WriteLast())
+	for l, checkpoints := range b.loops {
+		l.Stop()
+		if checkpoints != nil && b.running && b.life.Failure() == nil {
+			errs = append(errs, checkpoints.WriteLast())
 		}
 	}
-	for _, g := range b.groups.All() {
-		g.Loop().Stop()
-		checkpoint(g.Checkpoints())
-	}
-	if b.metadata != nil {
-		b.metadata.Loop().Stop()
-		checkpoint(b.metadata.Checkpoints())
-	}
 	return errs
-}
-
-// abandon releases the loops of a start that failed before they ran, so that nothing waits for
-// them.
-func (b *Broker) abandon() {
-	for _, g := range b.groups.All() {
-		g.Loop().Abandon()
-	}
-	if b.metadata != nil {
-		b.metadata.Loop().Abandon()
-	}
 }
 
 // stopGateways fails all requests that wait for a group's leader.
@@ -155,7 +126,7 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 		if id >= entry.Volatile && b.groups.Get(id) == nil {
 			continue
 		}
-		ctx, cancel := b.withQuorum(ctx, id)
+		ctx, cancel := b.cluster.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, raftgroup.TakeOps()); err != nil {
 			b.logger.Warn("stopping with work undone", "group", id, "err", err)
 		}
@@ -170,7 +141,7 @@ func (b *Broker) removeRecipients(ctx context.Context) {
 		if id == entry.Topology || id >= entry.Volatile || w.HasChannels() {
 			continue
 		}
-		ctx, cancel := b.withQuorum(ctx, id)
+		ctx, cancel := b.cluster.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, queue.AppendRemoveRecipient(raftgroup.TakeOps(), w.Session)); err != nil {
 			b.logger.Debug("stopping without telling a group that clients hold nothing", "group", id, "err", err)
 		}

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -132,18 +132,18 @@ func (p *simProcess) open() error {
 			names[b.name] = b.name
 		}
 	}
-	b := &Broker{
-		config: Config{Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual, PublishTimeout: s.plan.timeout, Clock: time.Now},
-		logger: s.logger.With("broker", p.of.name), session: entry.SessionID(base.RandomID()), boot: base.RandomID(),
-		counters: &queuegroup.Counters{}, recent: replicate.NewBudget(64<<10, 32<<10), // Too small to cache everything.
-		failedChannel: make(chan struct{}), failed: make(chan error, 1), membersChanged: make(chan struct{}, 1), aligning: make(chan struct{}, 1),
+	b := newBroker(context.Background(), Config{
+		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
+		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
+	})
+	b.raft = replicate.Config{
+		Recent:          replicate.NewBudget(64<<10, 32<<10), // Too small to cache everything.
+		RetainReachable: s.plan.keep, RetainUnreachable: s.plan.keep, RetainFollower: s.plan.keep,
 	}
-	b.context, b.cancel = context.WithCancel(context.Background())
-	b.keeps.live, b.keeps.absent, b.keeps.tail = s.plan.keep, s.plan.keep, s.plan.keep
 	p.broker = b
 	b.layout = cluster.NewLayout(b.config.layout(), p.of.members, 0)
-	b.pause, b.promises = pause.New(time.Now), p.of.promises
-	config := b.clusterConfig()
+	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
+	config := b.clusterConfig(b.layout, b.link, b.pause, nil)
 	config.Log, config.Jitter, config.NewTimer = simClusterLog{b.log, p.of.disk}, s.random.Float64, p.newTimer
 	config.Connect = func(_ context.Context, c backbone.Config) (cluster.Backbone, error) {
 		p.backbone.begin(c)
@@ -160,21 +160,21 @@ func (p *simProcess) open() error {
 	if err := b.cluster.Start(context.Background()); err != nil {
 		return err
 	}
-	b.joined.Store(b.cluster)
-	b.openBodies()
+	b.life.SetCluster(b.cluster)
+	b.bodies = b.cluster.Bodies()
 	b.openGateways(b.layout.Members())
 	return p.openGroups()
 }
 
 func (p *simProcess) openGroups() error {
-	s, b, log := p.s, p.broker, groupLog{simGroupLog{p.of.disk}, simCheckpoints{p}}
+	s, b, log := p.s, p.broker, stores{simGroupLog{p.of.disk}, simCheckpoints{p}, p.of.promises}
 	state, from, err := restoreSim(p, entry.Topology, topology.New, topology.Restore)
 	if err != nil {
 		return err
 	}
 	b.makeTopology(p.loopConfig(entry.Topology), state)
-	b.metadata.OnMoved = p.queuesMoved
-	b.copies = p.copyKeeper(log)
+	b.metadata.Observer = simObserver{events{b}, p}
+	b.member = b.newMember(b.metadata, simCopies{p, log}, p.keepMembers)
 	p.drive(b.metadata.Loop())
 	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, log, from)
 	if err != nil {
@@ -184,7 +184,7 @@ func (p *simProcess) openGroups() error {
 	p.elects(entry.Topology, checkpoints)
 
 	if m := b.metadata.Members(); m != nil {
-		b.setMembers(m)
+		events{b}.OnMembers(m)
 	}
 	for id := range s.groups() {
 		if left := simLogOf(p.of.disk.seen, id).last().Index > 0; !left && !b.layout.HasCopy(p.of.name, id) {
@@ -200,7 +200,7 @@ func (p *simProcess) openGroups() error {
 	return nil
 }
 
-func (p *simProcess) openGroup(id entry.GroupID, log groupLog) error {
+func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 	b := p.broker
 	machine, from, err := restoreSim(p, id, queue.NewMachine, queue.Restore)
 	if err != nil {
@@ -322,13 +322,13 @@ func (p *simProcess) rouse() {
 		l.scheduled = true
 		p.later(p.s.between(0, 100*time.Microsecond), func() { p.round(l) })
 	}
-	if !p.dead && base.IsClosed(p.broker.failedChannel) {
-		if errors.Is(p.broker.failure, ErrRemoved) {
+	if !p.dead && p.broker.life.Failure() != nil {
+		if errors.Is(p.broker.life.Failure(), ErrRemoved) {
 			p.of.removed()
 			return
 		}
 		if !p.of.disk.broken {
-			p.s.fatalf("%s fails: %v", p.of.name, p.broker.failure)
+			p.s.fatalf("%s fails: %v", p.of.name, p.broker.life.Failure())
 		}
 		p.of.crash()
 	}

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"context"
+	"strings"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -55,8 +57,9 @@ func (b *simBroker) anew() {
 	b.joins, b.asks, b.upgraded = true, false, true
 }
 
-// askWhetherRemoved is Broker.askWhetherRemoved over the simulated network.
-func (p *simProcess) askWhetherRemoved() joinAnswer {
+// askOthers passes a request to the reachable brokers, and returns the first answer that is not a
+// refusal.
+func (p *simProcess) askOthers(request []byte) []byte {
 	s := p.s
 	for _, other := range s.brokers {
 		q := other.process
@@ -64,12 +67,12 @@ func (p *simProcess) askWhetherRemoved() joinAnswer {
 		if q == nil || q == p || !q.ready || q.paused || s.network.cut[ways[0]] || s.network.cut[ways[1]] {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(p.broker.context, removalInterval)
-		answer, err := q.broker.hasRemoved(ctx, p.broker.layout.ID())
+		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 3*time.Second)
+		answer := q.broker.member.Answer(ctx, request)
 		cancel()
-		if err == nil {
+		if answer != nil && !strings.Contains(string(answer), `"refusal"`) {
 			return answer
 		}
 	}
-	return joinAnswer{}
+	return nil
 }

@@ -95,12 +95,12 @@ func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 // beside starts the broker's background goroutines.
 func (p *simProcess) beside() {
 	b := p.broker
-	b.background.Go(func() { b.deadLetters.Run(b.context) })
-	b.background.Go(func() { b.mover.Run(b.context) })
-	b.background.Go(b.followMembers)
-	b.background.Go(func() { b.watchRemoval(p.askWhetherRemoved) })
-	b.background.Go(func() {
-		if b.awaitReady(b.context) != nil {
+	b.life.Run(b.deadLetters.Run)
+	b.life.Run(b.relocator.Run)
+	b.life.Spawn(b.member.Follow)
+	b.life.Spawn(func() { b.member.WatchRemoval(p.askOthers) })
+	b.life.Spawn(func() {
+		if b.awaitReady(b.life.Context()) != nil {
 			return // The process has died or is stopping.
 		}
 		p.s.now = time.Since(simStart)
@@ -205,7 +205,7 @@ func (p *simProcess) die() {
 		done <- errSimDead
 	}
 	clear(p.files)
-	p.broker.cancel()
+	p.broker.life.Cancel()
 	for _, l := range p.loops {
 		l.Abandon()
 	}
@@ -224,13 +224,13 @@ func (p *simProcess) stop() {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 		defer cancel()
-		context.AfterFunc(b.context, cancel)
+		context.AfterFunc(b.life.Context(), cancel)
 		b.cluster.HandOver(ctx)
 		if p.dead {
 			return // It was killed meanwhile.
 		}
 		p.leave()
-		if err := b.stop(ctx); err != nil && b.failure == nil && !p.dead && !p.of.disk.broken {
+		if err := b.stop(ctx); err != nil && b.life.Failure() == nil && !p.dead && !p.of.disk.broken {
 			s.t.Errorf("stop of %s: %v", p.of.name, err)
 		}
 		s.now = time.Since(simStart)

@@ -46,7 +46,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 // changeMembers requests a change of the members with a timeout, as an operator would.
 func (p *simProcess) changeMembers(change func(*topology.Members) (*topology.Members, error)) {
 	go func() {
-		ctx, cancel := context.WithTimeout(p.broker.context, 2*time.Second)
+		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
 		defer cancel()
 		_ = p.broker.metadata.ChangeMembers(ctx, change)
 	}()
@@ -66,7 +66,7 @@ func (b *simBroker) join() {
 			if s.over || p == nil || !p.ready {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(p.broker.context, 2*time.Second)
+			ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
 			err := p.broker.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
 				return cluster.Join(m, b.name, b.name, uint64(b.incarnation))
 			})
@@ -100,37 +100,41 @@ func (p *simProcess) played(what string, do func() error) error {
 
 var errSimBusy = errors.New("what was written before is not on the disk yet")
 
-// copyKeeper opens and closes copies on the simulated disk.
-func (p *simProcess) copyKeeper(log groupLog) copyKeeper {
-	return copyKeeper{
-		open: func(id entry.GroupID) error {
-			return p.played(fmt.Sprint("opens ", id), func() error {
-				p.s.tell("%s opens group %d", p.of.name, id)
-				return p.openGroup(id, log)
-			})
-		},
-		run: func(l *raftgroup.Loop) {
-			_ = p.played("runs "+l.Name(), func() error {
-				p.run(p.loops[slices.IndexFunc(p.loops, func(s *simLoop) bool { return s.Loop == l })])
-				return nil
-			})
-		},
-		forget: func(id entry.GroupID, reached entry.Position) error {
-			for {
-				err := p.played(fmt.Sprint("forgets ", id), func() error { return p.forget(id, reached) })
-				if !errors.Is(err, errSimBusy) {
-					return err
-				}
-				pass(time.Millisecond)
-			}
-		},
-		keepMembers: func(m *topology.Members) error {
-			return p.played("keeps members", func() error {
-				p.of.members = m
-				return nil
-			})
-		},
+// simCopies opens and drops copies on the simulated disk.
+type simCopies struct {
+	*simProcess
+	stores stores
+}
+
+func (p simCopies) Open(id entry.GroupID) error {
+	return p.played(fmt.Sprint("opens ", id), func() error {
+		p.s.tell("%s opens group %d", p.of.name, id)
+		return p.openGroup(id, p.stores)
+	})
+}
+
+func (p simCopies) Run(l *raftgroup.Loop) {
+	_ = p.played("runs "+l.Name(), func() error {
+		p.run(p.loops[slices.IndexFunc(p.loops, func(s *simLoop) bool { return s.Loop == l })])
+		return nil
+	})
+}
+
+func (p simCopies) Forget(id entry.GroupID, reached entry.Position) error {
+	for {
+		err := p.played(fmt.Sprint("forgets ", id), func() error { return p.forget(id, reached) })
+		if !errors.Is(err, errSimBusy) {
+			return err
+		}
+		pass(time.Millisecond)
 	}
+}
+
+func (p *simProcess) keepMembers(m *topology.Members) error {
+	return p.played("keeps members", func() error {
+		p.of.members = m
+		return nil
+	})
 }
 
 // forget simulates log.Log.Forget.
@@ -140,7 +144,7 @@ func (p *simProcess) forget(id entry.GroupID, reached entry.Position) error {
 		return errSimBusy
 	}
 	p.s.tell("%s forgets group %d", p.of.name, id)
-	if err := p.broker.promises.Keep(id, reached); err != nil {
+	if err := p.of.promises.Keep(id, reached); err != nil {
 		return err
 	}
 	for _, logs := range []map[entry.GroupID]*simLog{d.durable, d.seen} {

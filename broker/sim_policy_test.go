@@ -32,7 +32,7 @@ func (s *simulation) changePolicy(by *simProcess) {
 		}
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(by.broker.context, 2*time.Second)
+		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 2*time.Second)
 		defer cancel()
 		_, _ = by.broker.metadata.Change(ctx, ops)
 	}()
@@ -56,7 +56,7 @@ func (s *simulation) declareMore(by *simProcess) {
 		s.t.Fatal(err)
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(by.broker.context, 2*time.Second)
+		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 2*time.Second)
 		defer cancel()
 		_, _ = by.broker.metadata.Change(ctx, ops)
 	}()

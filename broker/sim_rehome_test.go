@@ -18,7 +18,7 @@ func (s *simulation) rehome(by *simProcess) {
 	s.counts.rehomes++
 	s.tell("%s has queue %d go to group %d", by.of.name, q, to)
 	go func() {
-		ctx, cancel := context.WithTimeout(by.broker.context, 3*time.Second)
+		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 3*time.Second)
 		defer cancel()
 		moved, err := by.broker.metadata.MoveQueues(ctx, []entry.QueueID{q}, to)
 		s.posted.post("rehomed "+by.of.name, func() {
@@ -28,8 +28,15 @@ func (s *simulation) rehome(by *simProcess) {
 	}()
 }
 
-// queuesMoved simulates how a broker's connections react when queues move.
-func (p *simProcess) queuesMoved(_ uint64, _ []topology.MovedQueue) {
+// simObserver passes a broker's events to the simulated clients.
+type simObserver struct {
+	events
+	p *simProcess
+}
+
+// OnRelocated simulates how a broker's connections react when queues are relocated.
+func (e simObserver) OnRelocated(uint64, []topology.MovedQueue) {
+	p := e.p
 	p.s.posted.post(p.of.name+" follows", func() {
 		for _, c := range slices.Clone(p.s.clients) {
 			if ch, is := c.(*simChannel); is && ch.p == p && !p.dead {
@@ -40,7 +47,7 @@ func (p *simProcess) queuesMoved(_ uint64, _ []topology.MovedQueue) {
 		}
 	})
 	p.broker.deadLetters.AwaitRouted()
-	p.broker.mover.Wake()
+	p.broker.relocator.Wake()
 }
 
 // follow attaches a consumer to its queue's new group.

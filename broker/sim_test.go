@@ -364,7 +364,7 @@ func (s *simulation) declare() {
 			i++
 			continue
 		}
-		ctx, cancel := context.WithTimeout(p.broker.context, 2*time.Second)
+		ctx, cancel := context.WithTimeout(p.broker.life.Context(), 2*time.Second)
 		q, _, err := p.broker.metadata.DeclareQueue(ctx, s.wanted(len(s.queues)))
 		cancel()
 		if err != nil {

@@ -23,6 +23,10 @@ const brokertest = "broker/internal/brokertest"
 var below = map[string][]string{
 	"broker/internal/raftgroup":   {},
 	"broker/internal/queueargs":   {},
+	"broker/internal/address":     {},
+	"broker/internal/alarms":      {},
+	"broker/internal/listeners":   {"address"},
+	"broker/internal/watchdog":    {"raftgroup"},
 	"broker/internal/gateway":     {"raftgroup"},
 	"broker/internal/deadletter":  {"gateway", "queueargs", "raftgroup"},
 	"broker/internal/queuegroup":  {"deadletter", "gateway", "queueargs", "raftgroup"},
@@ -30,12 +34,15 @@ var below = map[string][]string{
 	"broker/internal/snapshot":    {"raftgroup"},
 	"broker/internal/cluster":     {"bodies", "gateway", "queuegroup", "raftgroup", "snapshot"},
 	"broker/internal/metadata":    {"cluster", "gateway", "queueargs", "queuegroup", "raftgroup"},
+	"broker/internal/lifecycle":   {"cluster", "gateway", "raftgroup"},
+	"broker/internal/membership":  {"address", "cluster", "gateway", "lifecycle", "metadata", "queuegroup", "raftgroup"},
+	"broker/internal/survivor":    {"cluster", "queueargs", "raftgroup"},
 	"broker/internal/amqpserver":  {"gateway", "queueargs", "raftgroup"},
 	"broker/internal/relocation":  {"gateway", "raftgroup"},
 	"broker/internal/backups":     {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/messages":    {"bodies", "cluster", "gateway", "metadata", "queueargs", "queuegroup", "raftgroup"},
-	"broker/internal/definitions": {"metadata", "queueargs", "raftgroup"},
-	"broker/internal/management":  {"amqpserver", "backups", "cluster", "definitions", "gateway", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
+	"broker/internal/definitions": {"lifecycle", "metadata", "queueargs", "raftgroup"},
+	"broker/internal/management":  {"alarms", "amqpserver", "backups", "cluster", "definitions", "gateway", "lifecycle", "listeners", "membership", "messages", "metadata", "queueargs", "queuegroup", "raftgroup"},
 	"broker/internal/metrics":     {},
 	"broker/internal/admin":       {"backups", "definitions", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
@@ -62,11 +69,11 @@ func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
 // may use. Every configuration counts as one too. Other structs are used only through their
 // methods.
 var values = []string{
-	"backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
+	"alarms.Resources", "backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",
 	"gateway.Applied", "gateway.CopyRequest", "gateway.GetReply", "gateway.Message", "gateway.OwnershipKey", "gateway.QueueCounts",
 	"gateway.QueueTraffic", "gateway.Receiver", "gateway.Result", "gateway.Settlement", "gateway.Submission",
-	"management.Components", "management.Resources", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
+	"listeners.Limits", "management.Components", "messages.Message", "messages.Move", "messages.Moved", "messages.Part", "messages.Selection", "queueargs.PublishOptions",
 	"queuegroup.Counters", "queuegroup.LogBodies", "queuegroup.MemoryBodies",
 	"raftgroup.CheckpointInfo", "raftgroup.Outcome", "raftgroup.Raft",
 	"raftgroup.Storage", "raftgroup.Submission",
@@ -90,6 +97,9 @@ func TestPackagesOfTheBrokerKeepToTheirOwn(t *testing.T) {
 	}
 	found := map[string]bool{}
 	for name, use := range usesOfTheBroker(t) {
+		if strings.HasPrefix(name, "survivor.") {
+			continue // Package broker exports these types under aliases.
+		}
 		isValue := slices.Contains(values, use.field) || strings.HasSuffix(use.field, "Config")
 		if use.production != "" && use.field != "" && !isValue {
 			found["field "+name] = true

@@ -108,10 +108,8 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	s.metadata.View(func(state *topology.State) {
 		properties["cluster_name"] = cmp.Or(state.ClusterName(), s.config.Name)
 	})
-	if s.config.Nodes != nil {
-		if nodes := s.config.Nodes(client); len(nodes) > 0 {
-			properties[clusterNodesKey] = nodes
-		}
+	if nodes := s.config.Cluster.ClientAddresses(client); len(nodes) > 0 {
+		properties[clusterNodesKey] = nodes
 	}
 	return properties
 }

@@ -37,9 +37,7 @@ type Config struct {
 	Slots            int             // connections that work at a time; 0 for the default of slots.New
 	Pause            *pause.Detector // nil for a single broker, whose deliveries are never reassigned
 	Logger           *slog.Logger
-	// Nodes returns the URLs of the cluster's brokers for a client at an address. Nil for
-	// a single broker.
-	Nodes func(client net.Addr) []any
+	Cluster          Cluster
 	// Group returns the handle to a group, or nil if this broker can't reach it.
 	Group func(entry.GroupID) Group
 	// Bodies returns a reader of message bodies for one goroutine. The reader releases slot while it
@@ -47,14 +45,20 @@ type Config struct {
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Unique returns this broker's nth number, which no other broker of the cluster has.
 	Unique func(n uint64) uint64
-	// UseElsewhere returns the connections and channels that a vhost or user has on the other
-	// brokers. OnUse is called when the local counts change for a vhost or user with limits. Neither
-	// may block. Both are nil for a single broker.
-	UseElsewhere func(topology.LimitOf) topology.Use
-	OnUse        func()
 	// CallContext bounds how long a method may wait for other brokers. The context's cause explains a
 	// timeout. By default there is no timeout.
 	CallContext boundContext
+}
+
+// Cluster is the server's view of the other brokers. Its methods must not block.
+type Cluster interface {
+	// ClientAddresses returns the URLs of the cluster's brokers for a client at an address. It
+	// returns none for a standalone broker.
+	ClientAddresses(client net.Addr) []any
+	// UseElsewhere returns the connections and channels that a vhost or user has on other brokers.
+	UseElsewhere(topology.LimitOf) topology.Use
+	// AnnounceSoon is called when the local counts change for a vhost or user with limits.
+	AnnounceSoon()
 }
 
 // churn counts opens, closes and declares since the broker started.

@@ -41,20 +41,15 @@ func (c *connection) limited() (l limited) {
 
 // reportUsage notifies the other brokers of changed counts, if the vhost or user has limits.
 func (s *Server) reportUsage(l limited) {
-	if (l.ofVhost.OfClients() || l.ofUser.OfClients()) && s.config.OnUse != nil {
-		s.config.OnUse()
+	if l.ofVhost.OfClients() || l.ofUser.OfClients() {
+		s.config.Cluster.AnnounceSoon()
 	}
 }
 
 // use returns the cluster-wide counts of a vhost or user. REQUIRES: s.usage.mu is held.
 func (s *Server) use(of topology.LimitOf) topology.Use {
-	use := s.usage.of[of]
-	if s.config.UseElsewhere != nil {
-		elsewhere := s.config.UseElsewhere(of)
-		use.Connections += elsewhere.Connections
-		use.Channels += elsewhere.Channels
-	}
-	return use
+	here, elsewhere := s.usage.of[of], s.config.Cluster.UseElsewhere(of)
+	return topology.Use{Connections: here.Connections + elsewhere.Connections, Channels: here.Channels + elsewhere.Channels}
 }
 
 // changeUse adjusts the counts of the connection's vhost and user, unless check returns an error.

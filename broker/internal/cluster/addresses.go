@@ -39,6 +39,9 @@ func IsLoopback(address net.Addr) bool {
 // spread over the others. A remote client gets no loopback addresses, which could lead it to an
 // unrelated broker.
 func (c *Cluster) ClientAddresses(client net.Addr) []any {
+	if c.Alone() {
+		return nil
+	}
 	names := slices.Clone(c.Layout.Names())
 	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	rank := make(map[string]int, len(names))

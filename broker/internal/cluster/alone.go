@@ -13,13 +13,10 @@ var ErrNotAlone = errors.New("this broker is already in a cluster: others join i
 
 // Alone reports whether this broker is standalone: it has no backbone yet, so no other broker can
 // reach it. A nil Cluster is standalone.
-func (c *Cluster) Alone() bool { return c == nil || c.StartsAlone && c.started.Load() == nil }
+func (c *Cluster) Alone() bool { return c.StartsAlone && c.started.Load() == nil }
 
 // Mirrored reports whether every group with a copy on this broker has at least two voters.
 func (c *Cluster) Mirrored() bool {
-	if c == nil {
-		return false
-	}
 	for _, e := range c.elections.All() {
 		if len(*e.known.Load()) < 2 {
 			return false

@@ -120,32 +120,36 @@ type Config struct {
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
-	// SmallestQuorum returns the smallest ack quorum in use in a group. Elections depend on it.
-	SmallestQuorum func(entry.GroupID) int
+	Broker   Broker
 	// Jitter returns a number in [0, 1) that spreads elections; nil for a random one.
 	Jitter func() float64
 	// NewTimer creates a timer that calls wake when the duration passed to set has elapsed. Each call
 	// of set replaces the previous one. Nil means a real timer.
 	NewTimer func(wake func()) (set func(time.Duration) bool)
+}
 
+// Broker is the broker that a Cluster works for.
+type Broker interface {
+	// SmallestQuorum returns the smallest ack quorum in use in a group. Elections depend on it.
+	SmallestQuorum(entry.GroupID) int
 	// Answer handles a request from another broker's HTTP API.
-	Answer func([]byte) []byte
+	Answer([]byte) []byte
 	// Ready reports whether clients are served.
-	Ready func() bool
+	Ready() bool
 	// Fail is called with an error that is fatal to the broker.
-	Fail func(error)
+	Fail(error)
 	// OnAlarm is called with the reason for blocking publishers, or with "" to unblock them. It is
 	// called only while the broker serves clients.
-	OnAlarm func(reason string)
+	OnAlarm(reason string)
 	// Use returns the local connection and channel counts of vhosts and users that have limits.
-	Use func() map[topology.LimitOf]topology.Use
+	Use() map[topology.LimitOf]topology.Use
 	// OnPeerUp is called when another broker becomes trusted, and again whenever that broker may have
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
-	OnPeerUp   func()
-	OnPeerDown func(name string)
+	OnPeerUp()
+	OnPeerDown(name string)
 	// OnSettled is called on the loop of a group led here, once the group is rebalanced. at holds the
 	// numbers of its brokers.
-	OnSettled func(g entry.GroupID, at []uint64)
+	OnSettled(g entry.GroupID, at []uint64)
 }
 
 // New makes a cluster that is not connected yet.

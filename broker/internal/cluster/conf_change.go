@@ -249,7 +249,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 		}
 	}
 	e.reportedAt = now
-	e.cluster.OnSettled(e.group, p.Brokers)
+	e.cluster.Broker.OnSettled(e.group, p.Brokers)
 }
 
 // transferLeadership transfers leadership because this broker is losing its copy or is draining.

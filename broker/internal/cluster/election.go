@@ -106,7 +106,7 @@ func (e *election) AfterRound(ticked bool) {
 	if e.alone { // Start a new elector: the old one would count its idle time as silence.
 		e.alone = false
 		if err := e.newElector(now); err != nil {
-			e.cluster.Fail(err)
+			e.cluster.Broker.Fail(err)
 			return
 		}
 	}
@@ -145,7 +145,7 @@ func (e *election) reportState(now time.Time) {
 	local := elect.LocalState{
 		Role: elect.Role(s.Role), Term: s.Term, Leader: leader, Last: s.Last,
 		Fence: e.node.Fenced(), OldestWrite: e.cluster.oldestWrite(),
-		SmallestQuorum: e.cluster.SmallestQuorum(e.group), Missed: e.cluster.Missed(),
+		SmallestQuorum: e.cluster.Broker.SmallestQuorum(e.group), Missed: e.cluster.Missed(),
 	}
 	if s.Role == replicate.Leader {
 		e.mirrors = e.node.Mirrors(e.mirrors[:0])

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/pause"
+	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // testNetwork connects the Clusters of several brokers that have no groups. Messages arrive
@@ -47,8 +48,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 			},
 			Layout: NewLayout(LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: t.TempDir(), Log: b,
 			Connect: func(context.Context, backbone.Config) (Backbone, error) { return testBackbone{b}, nil },
-			Pause:   pause.New(time.Now), Ready: func() bool { return true }, Fail: func(err error) { b.failure = err },
-			OnAlarm: func(reason string) { b.alarm = reason }, OnPeerUp: func() {}, OnPeerDown: func(string) {},
+			Pause:   pause.New(time.Now), Broker: b,
 			Addresses: []string{"amqp://" + name + ".example:5672"},
 		})
 		if err == nil {
@@ -72,6 +72,16 @@ func (b *testBroker) meet(names ...string) {
 		b.PeerUp(name, b.network[name].Layout.incarnation())
 	}
 }
+
+func (b *testBroker) Fail(err error)                       { b.failure = err }
+func (b *testBroker) OnAlarm(reason string)                { b.alarm = reason }
+func (*testBroker) Ready() bool                            { return true }
+func (*testBroker) Answer([]byte) []byte                   { return nil }
+func (*testBroker) SmallestQuorum(entry.GroupID) int       { return 0 }
+func (*testBroker) Use() map[topology.LimitOf]topology.Use { return nil }
+func (*testBroker) OnPeerUp()                              {}
+func (*testBroker) OnPeerDown(string)                      {}
+func (*testBroker) OnSettled(entry.GroupID, []uint64)      {}
 
 func (b *testBroker) Bounds(entry.GroupID) (first, last entry.Position, ok bool) {
 	return first, entry.Position{Term: 1, Index: b.logged}, b.logged > 0

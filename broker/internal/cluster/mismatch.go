@@ -28,10 +28,10 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 		return
 	}
 	c.Logger.Error("brokers differ", "err", err)
-	if copies != own.Copies() && !c.Ready() {
+	if copies != own.Copies() && !c.Broker.Ready() {
 		c.Spawn(func() {
 			_ = base.Sleep(c.Context, mismatchDelay)
-			c.Fail(err)
+			c.Broker.Fail(err)
 		})
 	}
 }

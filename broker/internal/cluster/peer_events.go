@@ -31,7 +31,7 @@ func (c *Cluster) welcome(name string) {
 	c.shareIncarnations(name)
 	c.announceStatus(name)
 	c.ApplyAlarms()
-	c.OnPeerUp()
+	c.Broker.OnPeerUp()
 	now := time.Now()
 	for _, e := range c.elections.All() {
 		e.loop.CallUrgent(func() {
@@ -81,7 +81,7 @@ func (c *Cluster) PeerDown(name string) {
 	}
 	c.links.Get(name).clear()
 	c.bodies.LinkBroken(name)
-	c.OnPeerDown(name)
+	c.Broker.OnPeerDown(name)
 }
 
 // linksBreakWithin is how far apart links may break and still count as broken at once. The first
@@ -157,7 +157,7 @@ func (c *Cluster) suspendSessions(name string) {
 // resumeGateways makes the local gateways resend their state for the groups that a broker leads.
 func (c *Cluster) resumeGateways(name string) {
 	c.announceStatus(name)
-	c.OnPeerUp()
+	c.Broker.OnPeerUp()
 	for _, w := range c.Gateways.All() {
 		w.LinkBroken(name)
 		w.LinkRestored(name)

@@ -61,7 +61,7 @@ func (c *Cluster) Ask(ctx context.Context, to string, question []byte) ([]byte, 
 func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 	reply := func(answer []byte) { c.SendTo(from, gateway.ToGateway, gateway.NewAnswer(m.Call, answer)) }
 	q.mu.Lock()
-	answers := q.served < maxQuestions && c.Answer != nil && c.Ready()
+	answers := q.served < maxQuestions && c.Broker.Ready()
 	if answers {
 		q.served++
 	}
@@ -72,7 +72,7 @@ func (q *questions) receive(c *Cluster, from string, m *gateway.Message) {
 	}
 	question := m.Payload()
 	answered := c.Spawn(func() {
-		answer := c.Answer(question)
+		answer := c.Broker.Answer(question)
 		if len(answer) > maxAnswer {
 			answer = nil
 		}

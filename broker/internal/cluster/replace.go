@@ -89,11 +89,11 @@ func (c *Cluster) receiveWiped(from string, m *gateway.Message) {
 		err = c.Layout.becomeReplacement(c.Data, members, copies, groups)
 	}
 	if err != nil {
-		c.Fail(err)
+		c.Broker.Fail(err)
 		return
 	}
 	c.Logger.Warn("this broker has lost its data", "known to", from)
-	c.Fail(ErrDataLost)
+	c.Broker.Fail(ErrDataLost)
 }
 
 // WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.

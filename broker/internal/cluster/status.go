@@ -125,7 +125,7 @@ func (c *Cluster) SetAlarm(reason string) {
 // ApplyAlarms blocks local publishers while this broker or a trusted peer has an alarm. It does
 // nothing until the broker serves clients.
 func (c *Cluster) ApplyAlarms() {
-	if !c.Ready() {
+	if !c.Broker.Ready() {
 		return
 	}
 	c.statuses.blocking.Lock()
@@ -138,6 +138,6 @@ func (c *Cluster) ApplyAlarms() {
 	}
 	if reason != c.statuses.blocked {
 		c.statuses.blocked = reason
-		c.OnAlarm(reason)
+		c.Broker.OnAlarm(reason)
 	}
 }

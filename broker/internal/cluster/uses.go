@@ -23,10 +23,7 @@ func numberOf(of topology.LimitOf) uint64 {
 
 // usesHere returns three numbers for each vhost and user: its hash, connections and channels.
 func (c *Cluster) usesHere() (numbers []uint64) {
-	if c.Use == nil {
-		return nil
-	}
-	for of, use := range c.Use() {
+	for of, use := range c.Broker.Use() {
 		if use != (topology.Use{}) {
 			numbers = append(numbers, numberOf(of), uint64(use.Connections), uint64(use.Channels))
 		}

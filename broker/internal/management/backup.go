@@ -39,7 +39,7 @@ var errStopping = errors.New("the broker stops")
 // untilStopped returns a context that also ends when the broker stops.
 func (s *Source) untilStopped(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(s.Context, func() { cancel(errStopping) })
+	stop := context.AfterFunc(s.Life.Context(), func() { cancel(errStopping) })
 	return ctx, func() {
 		stop()
 		cancel(nil)

@@ -51,21 +51,21 @@ func (s *Source) Totals(queues []httpapi.Queue) figures.Totals {
 }
 
 func (s *Source) Connections() []httpapi.Connection {
-	if !s.IsReady() {
+	if !s.Life.Ready() {
 		return nil
 	}
 	return s.server.ListConnections()
 }
 
 func (s *Source) Channels() []httpapi.Channel {
-	if !s.IsReady() {
+	if !s.Life.Ready() {
 		return nil
 	}
 	return s.server.ListChannels()
 }
 
 func (s *Source) Consumers() []httpapi.Consumer {
-	if !s.IsReady() {
+	if !s.Life.Ready() {
 		return nil
 	}
 	return s.server.ListConsumers()
@@ -79,7 +79,7 @@ func (s *Source) Connect(client net.Addr, user string) (net.Conn, error) {
 }
 
 func (s *Source) CloseConnection(name, reason string) error {
-	if !s.IsReady() || !s.server.CloseConnection(name, reason) {
+	if !s.Life.Ready() || !s.server.CloseConnection(name, reason) {
 		return httpapi.ErrNotFound
 	}
 	return nil

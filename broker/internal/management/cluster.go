@@ -73,7 +73,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 				Name: s.Layout.Name(m.ID), Match: m.Match, Lag: lag(m.Match, status.Last.Index), Heard: m.Heard, Behind: m.NeedsSnapshot,
 			})
 		}
-	} else if s.Membership != nil {
+	} else {
 		g.Lag = lag(status.Last.Index, s.Membership.LeaderPosition(id).Index)
 	}
 	return g
@@ -85,7 +85,7 @@ func lag(index, target uint64) uint64 { return target - min(index, target) }
 // Cluster implements admin.Source.
 func (s *Source) Cluster() httpapi.Cluster {
 	v := httpapi.Cluster{Name: s.Name, ClusterName: s.Name, AckQuorum: s.AckQuorum}
-	self := httpapi.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Resources().Alarm}
+	self := httpapi.Broker{Name: s.Name, Address: s.addressOf(s.Name), Running: s.Healthy() == nil, Since: s.Started, Alarm: s.Alarms.Resources().Alarm}
 	v.Brokers = append(v.Brokers, self)
 	if !s.isOpen.Load() {
 		return v
@@ -99,9 +99,6 @@ func (s *Source) Cluster() httpapi.Cluster {
 		v.ID = members.Cluster
 	}
 	v.Brokers[0].Number, v.Brokers[0].State, v.Brokers[0].Leaves = memberOf(members, s.Name)
-	if s.Membership == nil {
-		return v
-	}
 	for _, p := range s.Membership.Peers() {
 		if p.Since.IsZero() {
 			p.Since = s.Started // The peer has been down since this broker started.
@@ -130,7 +127,7 @@ func (s *Source) Cluster() httpapi.Cluster {
 
 // addressOf returns the backbone address of the named broker.
 func (s *Source) addressOf(name string) string {
-	if !s.isOpen.Load() || s.Membership == nil {
+	if !s.isOpen.Load() {
 		return s.Addresses[name]
 	}
 	return s.Membership.Address(name)
@@ -182,7 +179,7 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	if err := s.notServing(); err != nil {
 		return err
 	}
-	if s.Membership == nil || name == s.Name || !slices.Contains(s.Layout.Names(), name) {
+	if name == s.Name || !slices.Contains(s.Layout.Names(), name) {
 		return fmt.Errorf("%w: there is no other broker %q", httpapi.ErrNotFound, name)
 	}
 	c := s.Membership

@@ -15,7 +15,7 @@ func (s *Source) Import(ctx context.Context, d *definitions.File, by string) (ht
 	if err := s.notServing(); err != nil {
 		return httpapi.Imported{}, err
 	}
-	ctx, cancel := s.CallContext(ctx)
+	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
 	done, err := s.Definitions.Import(ctx, d, definitions.Options{By: by})
 	var full *amqp.Error

@@ -82,9 +82,9 @@ func (s *Source) OpenCluster(ctx context.Context, o httpapi.Opening) error {
 	if err := s.notServing(); err != nil {
 		return err
 	}
-	ctx, cancel := s.CallContext(ctx)
+	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
-	if err := s.OpenBackbone(ctx, o); err != nil {
+	if err := s.Member.Open(ctx, o, s.Listeners.Advertised(o.Backbone)); err != nil {
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}
 	return nil
@@ -94,7 +94,7 @@ func (s *Source) OpenCluster(ctx context.Context, o httpapi.Opening) error {
 func (s *Source) reaches(m *topology.Members) func(number uint64) bool {
 	return func(number uint64) bool {
 		name := m.Member(number).Name
-		return name == s.Name || s.Membership == nil || s.Membership.Trusted(name)
+		return name == s.Name || s.Membership.Trusted(name)
 	}
 }
 
@@ -102,7 +102,7 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 	if err := s.notServing(); err != nil {
 		return err
 	}
-	ctx, cancel := s.CallContext(ctx)
+	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
 	var refusal error
 	err := s.Metadata.ChangeMembers(ctx, func(m *topology.Members) (next *topology.Members, err error) {
@@ -123,7 +123,7 @@ func (s *Source) changeMembers(ctx context.Context, change func(*topology.Member
 // checkRemovalLoss returns an error if removing an unreachable broker would lose groups. A group without a
 // majority has no leader, and only a leader can add new copies.
 func (s *Source) checkRemovalLoss(m *topology.Members, name string) error {
-	if name == s.Name || s.Membership == nil || s.Membership.Trusted(name) {
+	if name == s.Name || s.Membership.Trusted(name) {
 		return nil
 	}
 	var groups []entry.GroupID

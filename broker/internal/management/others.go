@@ -1,16 +1,13 @@
 package management
 
-import (
-	"context"
-	"errors"
-)
+import "context"
 
 // Others implements admin.Others.
 func (s *Source) Others() (names []string) {
-	if !s.isOpen.Load() || s.Membership == nil {
+	if !s.isOpen.Load() {
 		return nil
 	}
-	for _, name := range s.Living() {
+	for _, name := range s.Membership.Living() {
 		if name != s.Name {
 			names = append(names, name)
 		}
@@ -18,12 +15,7 @@ func (s *Source) Others() (names []string) {
 	return names
 }
 
-var errAlone = errors.New("there are no other brokers")
-
 // Ask implements admin.Others.
 func (s *Source) Ask(ctx context.Context, broker string, question []byte) ([]byte, error) {
-	if s.Membership == nil {
-		return nil, errAlone
-	}
 	return s.Membership.Ask(ctx, broker, question)
 }

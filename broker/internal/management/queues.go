@@ -21,7 +21,7 @@ import (
 // the publishers that wait behind them.
 func (s *Source) Queues() []httpapi.Queue {
 	records := read(s, (*topology.State).UnsortedQueues)
-	if s.IsReady() {
+	if s.Life.Ready() {
 		s.Counters.Totals.KeepOnly(records)
 	}
 	return s.describe(amqpserver.WithoutReplyQueues(records))
@@ -87,7 +87,7 @@ func (s *Source) Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, e
 		return httpapi.Queue{}, nil, httpapi.ErrNotFound
 	}
 	var consumers []httpapi.Consumer
-	if s.IsReady() {
+	if s.Life.Ready() {
 		consumers = s.server.ConsumersOf(record.ID)
 	}
 	return s.describe([]*topology.Queue{record})[0], consumers, nil
@@ -96,7 +96,7 @@ func (s *Source) Queue(vhost, name string) (httpapi.Queue, []httpapi.Consumer, e
 func (s *Source) Holders(vhost, name string) []httpapi.Holder {
 	var record *topology.Queue
 	s.topology(func(state *topology.State) { record = state.Queue(vhost, name) })
-	if record == nil || !s.IsReady() {
+	if record == nil || !s.Life.Ready() {
 		return nil
 	}
 	return s.server.HoldersOf(record.ID)
@@ -105,7 +105,7 @@ func (s *Source) Holders(vhost, name string) []httpapi.Holder {
 // describe returns the queues with their counts. The totals carry over leader changes.
 func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
-		counts, term := s.counts(id, ids, s.Living())
+		counts, term := s.counts(id, ids, s.Membership.Living())
 		for i, q := range ids {
 			s.Counters.Totals.Record(q, queuegroup.Epoch(id, term, &counts[i]), &counts[i])
 		}
@@ -122,7 +122,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 	byGroup := make(map[entry.GroupID][]int)
 	var owners map[string]string
 	for i, q := range records {
-		if q.Owner != "" && owners == nil && s.IsReady() {
+		if q.Owner != "" && owners == nil && s.Life.Ready() {
 			owners = s.server.ConnectionNames()
 		}
 		byGroup[q.Group] = append(byGroup[q.Group], i)
@@ -137,7 +137,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			queues[i].Owner = &httpapi.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
 		}
 	}
-	living := s.Living()
+	living := s.Membership.Living()
 	var asking sync.WaitGroup
 	for id, indexes := range byGroup {
 		leader, members := s.home(id)
@@ -176,7 +176,7 @@ func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []httpap
 			indexes[q.Former] = append(indexes[q.Former], i)
 		}
 	}
-	living := s.Living()
+	living := s.Membership.Living()
 	for id, in := range indexes {
 		ids := make([]entry.QueueID, len(in))
 		for i, index := range in {
@@ -240,7 +240,7 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
 		return s.ownCounts(id, ids, (*queuegroup.Group).Count)
 	}
-	ctx, cancel := context.WithTimeout(s.Context, answerTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
 	_, term = w.Known()
 	counts, err := w.CountNow(ctx, ids)
@@ -262,7 +262,7 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*qu
 	}
 	var own reading
 	if g := s.QueueGroups.Get(id); g != nil {
-		ctx, cancel := context.WithTimeout(s.Context, answerTime)
+		ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 		defer cancel()
 		own, _ = raftgroup.Look(ctx, g.Loop(), func() reading {
 			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}

@@ -18,10 +18,7 @@ func (s *Source) ClusterWithShares() httpapi.Cluster {
 		return v
 	}
 	members := s.Layout.Members()
-	reaches := func(uint64) bool { return true }
-	if s.Membership != nil {
-		reaches = s.Membership.Reaches
-	}
+	reaches := s.Membership.Reaches
 	then, steps := cluster.Ahead(members, reaches)
 	v.MovesLeft = steps
 	leaders, needed := s.needed(len(members.Groups))
@@ -49,9 +46,9 @@ func (s *Source) ClusterWithShares() httpapi.Cluster {
 // list is nil if its leader did not answer.
 func (s *Source) needed(groups int) (leaders []string, needed [][]string) {
 	leaders, needed = make([]string, groups), make([][]string, groups)
-	ctx, cancel := context.WithTimeout(s.Context, answerTime)
+	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
-	living := s.Living()
+	living := s.Membership.Living()
 	var asking sync.WaitGroup
 	for g := range groups {
 		w := s.Gateways.Get(entry.GroupID(g))

@@ -10,11 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/alarms"
 	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
 	"github.com/mirrormq/mirrormq/broker/internal/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/definitions"
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/messages"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
@@ -38,37 +42,12 @@ type Config struct {
 	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
-	Listeners []httpapi.Listener
-	// Resources returns the current memory and disk usage.
-	Resources func() Resources
-	Store     *log.Log
-	// IsReady reports whether the broker serves clients. Failure returns the error that has stopped
-	// the broker, or nil.
-	IsReady func() bool
-	// Readiness returns why the broker can't serve clients yet, or nil.
-	Readiness func() error
-	// CallContext bounds how long a change may wait for other brokers.
-	CallContext func(context.Context) (context.Context, context.CancelFunc)
-	Failure     func() error
 	// MaxConnections limits client connections; 0 means no limit.
 	MaxConnections int
-	// CertificateEnds returns the earliest expiry of the listeners' certificates, or zero without
-	// TLS.
-	CertificateEnds func() time.Time
-	// OpenBackbone lets other brokers join a standalone broker. It is called while clients are
-	// served.
-	OpenBackbone func(context.Context, httpapi.Opening) error
-	// Context ends when the broker stops.
-	Context context.Context
-}
-
-// Resources describes a broker's memory and disk usage.
-type Resources struct {
-	MemoryUsed, MemoryLimit int64
-	DiskFree, DiskFreeLimit int64
-	MemoryAlarm, DiskAlarm  bool
-	// Alarm says why publishers are blocked, or is "".
-	Alarm string
+	Life           *lifecycle.State
+	Listeners      *listeners.Set
+	Alarms         *alarms.Monitor
+	Store          *log.Log
 }
 
 // Components holds the parts of a broker that the HTTP API uses.
@@ -77,9 +56,9 @@ type Components struct {
 	Gateways    *base.Table[entry.GroupID, *gateway.Client]
 	QueueGroups *base.Table[entry.GroupID, *queuegroup.Group]
 	Metadata    *metadata.Store
-	// Membership tracks the other brokers. It is nil for a standalone broker.
+	// Membership tracks the other brokers.
 	Membership *cluster.Cluster
-	Living     func() []string
+	Member     *membership.Member
 	Counters   *queuegroup.Counters
 	Backups    *backups.Store
 	// Definitions imports definitions.
@@ -107,7 +86,7 @@ func (s *Source) Open(c Components) {
 	s.isOpen.Store(true)
 }
 
-// Serve gives the source the AMQP server, before IsReady reports true.
+// Serve gives the source the AMQP server, before the broker is ready.
 func (s *Source) Serve(server *amqpserver.Server) {
 	s.server = server
 	s.hasServer.Store(true)
@@ -116,7 +95,7 @@ func (s *Source) Serve(server *amqpserver.Server) {
 // Opened implements admin.Authenticator.
 func (s *Source) Opened() error {
 	if !s.isOpen.Load() {
-		return fmt.Errorf("%w: %w", httpapi.ErrNotReady, cmp.Or(s.Readiness(), errStarting))
+		return fmt.Errorf("%w: %w", httpapi.ErrNotReady, cmp.Or(s.Life.Readiness(), errStarting))
 	}
 	return nil
 }
@@ -137,29 +116,29 @@ var errStarting = errors.New("the broker starts or stops")
 
 // notServing returns why the broker does not serve clients, or nil if it does.
 func (s *Source) notServing() error {
-	if s.IsReady() {
+	if s.Life.Ready() {
 		return nil
 	}
-	return cmp.Or(s.Readiness(), errStarting)
+	return cmp.Or(s.Life.Readiness(), errStarting)
 }
 
 // Healthy implements admin.Source, and so do the methods below and in the other files.
-func (s *Source) Healthy() error { return s.Failure() }
+func (s *Source) Healthy() error { return s.Life.Failure() }
 
 func (s *Source) Ready() error {
 	if err := s.Healthy(); err != nil {
 		return err
 	}
-	return s.Readiness()
+	return s.Life.Readiness()
 }
 
 func (s *Source) Node() httpapi.Node {
-	r := s.Resources()
+	r := s.Alarms.Resources()
 	node := httpapi.Node{
-		Name: s.Name, Started: s.Started, DataDirectory: s.Data, Listeners: s.Listeners,
+		Name: s.Name, Started: s.Started, DataDirectory: s.Data, Listeners: s.Listeners.Describe(s.Name),
 		MemoryUsed: r.MemoryUsed, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
 		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
-		SocketsTotal: s.MaxConnections, CertificateEnds: s.CertificateEnds(),
+		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
 	}
 	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
 		node.FilesUsed = len(open)
@@ -199,7 +178,7 @@ func (s *Source) Exchanges() (exchanges []httpapi.Exchange) {
 			}
 		}
 	})
-	if s.IsReady() {
+	if s.Life.Ready() {
 		s.server.CountExchanges(exchanges)
 	}
 	return exchanges

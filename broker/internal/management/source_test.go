@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -46,7 +47,8 @@ func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
 	if err := state.Apply(1, batch, new(topology.Effects)); err != nil {
 		t.Fatal(err)
 	}
-	s := New(Config{IsReady: func() bool { return true }})
+	s := New(Config{Life: lifecycle.New(t.Context())})
+	s.Life.SetReady()
 	s.Open(Components{Metadata: metadata.New(metadata.Config{}, state)})
 	for _, c := range []struct {
 		name  string

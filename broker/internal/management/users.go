@@ -50,7 +50,7 @@ func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found fu
 		raftgroup.GiveOps(ops)
 		return err
 	}
-	ctx, cancel := s.CallContext(ctx)
+	ctx, cancel := s.Life.CallContext(ctx)
 	defer cancel()
 	submit := s.Metadata.Change
 	if creates {

@@ -16,10 +16,7 @@ func (r *replica) raiseFormatLevel() {
 	if r.loop.Term() == 0 || r.mu.state.FormatLevel() >= topology.FormatLevel || r.proposing.Load() {
 		return
 	}
-	level := uint64(topology.FormatLevel)
-	if r.store.Cluster != nil {
-		level = r.store.Cluster.FormatLevel()
-	}
+	level := r.store.Cluster.FormatLevel()
 	if level <= r.mu.state.FormatLevel() {
 		return
 	}

@@ -81,7 +81,7 @@ func (r *replica) noteMembers() {
 			r.store.evenly.Store(true)
 		}
 		r.members, r.aligned = m, time.Time{} // Align again now: another step may follow.
-		r.store.OnMembers(m)
+		r.store.Observer.OnMembers(m)
 	}
 }
 

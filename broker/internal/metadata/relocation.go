@@ -89,7 +89,7 @@ func (r *replica) flushed() uint64 {
 
 // flush waits until local clients' publishes to the relocated queues have reached the old groups.
 func (m *Store) flush(count uint64, queues []topology.MovedQueue) {
-	m.OnMoved(count, queues)
+	m.Observer.OnRelocated(count, queues)
 	groups := make(map[entry.GroupID]bool)
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // Otherwise publishes keep their destination.

@@ -68,7 +68,7 @@ func (m *Store) open(state *topology.State) {
 	r := &m.replica
 	r.store = m
 	r.loop = raftgroup.New(m.LoopConfig)
-	r.server = gateway.NewServer(r.loop, entry.Topology, m.Living)
+	r.server = gateway.NewServer(r.loop, entry.Topology, m.Cluster.Living)
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())
@@ -187,7 +187,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		r.store.Cluster.AnnounceSoon() // The other brokers need the local usage to enforce the limits.
 	}
 	if len(fx.UsersDeleted)+len(fx.VhostsDeleted) > 0 {
-		r.store.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
+		r.store.Observer.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
 	}
 	for i := range fx.Results {
 		o := &fx.Results[i]
@@ -243,9 +243,7 @@ func (m *Store) Announce() { m.replica.loop.Call(m.replica.announce) }
 
 func (r *replica) announce() {
 	r.announced = r.mu.state.Applied()
-	if r.store.Cluster != nil {
-		r.store.Cluster.AnnounceApplied(r.announced, r.flushed(), r.phase())
-	}
+	r.store.Cluster.AnnounceApplied(r.announced, r.flushed(), r.phase())
 }
 
 func (r *replica) Lead(term uint64) {
@@ -321,7 +319,7 @@ func (r *replica) adopt(state *topology.State) {
 	if r.isCurrent() {
 		r.store.applyPolicies(state.AllQueues())
 	}
-	r.store.OnDeleted(nil, nil)
+	r.store.Observer.OnDeleted(nil, nil)
 	r.store.Cluster.AnnounceSoon() // The limits may have changed.
 }
 

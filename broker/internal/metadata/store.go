@@ -29,26 +29,28 @@ type Config struct {
 	// Gateways holds the gateway to every group. Groups holds this broker's copies of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
-	// Living names the brokers that can be reached.
-	Living func() []string
-	// Cluster may be nil for a standalone broker.
 	Cluster  *cluster.Cluster
 	Counters *queuegroup.Counters
-	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
-	// that any user or vhost may have been deleted.
-	OnDeleted func(users, vhosts []string)
-	// OnMoved is called with queues that have changed groups. It returns once no local client has an
-	// unsubmitted publish for their old groups. relocations is the value of Store.Moves after the change.
-	OnMoved func(relocations uint64, queues []topology.MovedQueue)
-	// OnMembers is called on the topology's loop when the members change, before queues in new groups
-	// become visible. It must not read the topology.
-	OnMembers func(*topology.Members)
+	Observer Observer
 
 	// Context ends when the broker stops. Spawn runs a function in a goroutine, or returns false if
 	// the broker is stopping.
 	Context context.Context
 	Spawn   func(func()) bool
 	Logger  *slog.Logger
+}
+
+// Observer receives the changes of the topology that concern the rest of the broker.
+type Observer interface {
+	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
+	// that any user or vhost may have been deleted.
+	OnDeleted(users, vhosts []string)
+	// OnRelocated is called with queues that have changed groups. It returns once no local client has an
+	// unsubmitted publish for their old groups. relocations is the value of Store.Moves after the change.
+	OnRelocated(relocations uint64, queues []topology.MovedQueue)
+	// OnMembers is called on the topology's loop when the members change, before queues in new groups
+	// become visible. It must not read the topology.
+	OnMembers(*topology.Members)
 }
 
 // Store is this broker's replica of the topology and the operations on it.

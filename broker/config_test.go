@@ -8,19 +8,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-func TestAMemberThatStartsAgainKnowsItsAddress(t *testing.T) {
-	for _, c := range []struct{ listens, former, want string }{
-		{"127.0.0.1:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
-		{"0.0.0.0:7000", "b2.example:6222", "b2.example:7000"},
-		{"0.0.0.0:6222", "203.0.113.2:6222", "127.0.0.1:6222"}, // The machine has lost that address.
-	} {
-		if got := currentAddress(c.listens, c.former, []string{freeAddress(t), c.former}); got != c.want {
-			t.Errorf("listening on %s, formerly at %s: got %s, want %s", c.listens, c.former, got, c.want)
-		}
-	}
-}
-
 func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.T) {
+	at, err := freeport.Addresses(1)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct{ listens, former, want string }{
 		{"0.0.0.0:6222", "203.0.113.2:7000", "203.0.113.2:7000"},
 		{"0.0.0.0:6222", "b1.example:7000", "b1.example:7000"},
@@ -28,7 +20,7 @@ func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.
 		{"127.0.0.1:6222", "203.0.113.2:6222", "127.0.0.1:6222"},
 		{"0.0.0.0:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
 	} {
-		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: []string{freeAddress(t)}}
+		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: at}
 		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().Changed()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
 		if err := cluster.KeepSurvivor(config.Data, m); err != nil {
@@ -55,13 +47,4 @@ func TestALoopbackAddressCanNotJoinAnotherMachine(t *testing.T) {
 			t.Errorf("%s joins %s: got %v, want a refusal: %v", c.listens, c.join, err, c.refused)
 		}
 	}
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	addresses, err := freeport.Addresses(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addresses[0]
 }

@@ -1,6 +1,7 @@
-package broker
+package listeners
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/machine"
@@ -18,38 +19,35 @@ const (
 	maxHTTPSockets = 272
 )
 
-// socketShares is how many sockets clients may have open.
-type socketShares struct {
-	connections int // AMQP connections that have logged in
-	amqp        int // connections, plus AMQP sockets that are opening or closing
-	http        int
+// Limits says how many sockets clients may have open.
+type Limits struct {
+	Connections int // AMQP connections that have logged in
+	AMQP        int // connections, plus AMQP sockets that are opening or closing
+	HTTP        int
 }
 
-// shareFiles shares a process's file descriptors among its log, other brokers and clients.
-// wanted is Config.MaxConnections.
-func shareFiles(files uint64, peers int, memory int64, wanted int) (socketShares, error) {
+// ShareFiles shares this process's file descriptors among its log, its peers and clients. memory is
+// the broker's limit in bytes. wanted is the configured number of connections, or 0.
+func ShareFiles(peers int, memory int64, wanted int) (Limits, error) {
+	const usualLimit = 1024 // for systems that don't report one
+	return shareFiles(cmp.Or(uint64(max(machine.FileLimit(), 0)), usualLimit), peers, memory, wanted)
+}
+
+func shareFiles(files uint64, peers int, memory int64, wanted int) (Limits, error) {
 	all := int(min(files, 1<<24))
 	own := filesOfLog + peers*filesOfPeer
 	left := all - min(own, all/2)
-	s := socketShares{http: min(max(left/8, 4), maxHTTPSockets)}
+	s := Limits{HTTP: min(max(left/8, 4), maxHTTPSockets)}
 	opening := min(max(left/16, 4), 1024)
-	room := max(left-s.http-opening, 1)
+	room := max(left-s.HTTP-opening, 1)
 	switch {
 	case wanted > room:
 		return s, fmt.Errorf("max connections %d: of the %d files that this process may open, %d can be connections; raise the limit (ulimit -n, LimitNOFILE of systemd)", wanted, all, room)
 	case wanted > 0:
-		s.connections = wanted
+		s.Connections = wanted
 	default:
-		s.connections = min(room, max(int(memory/connectionBytes), fewestByMemory))
+		s.Connections = min(room, max(int(memory/connectionBytes), fewestByMemory))
 	}
-	s.amqp = s.connections + opening
+	s.AMQP = s.Connections + opening
 	return s, nil
-}
-
-// openFileLimit is how many files this process may open.
-func openFileLimit() uint64 {
-	if n := machine.FileLimit(); n > 0 {
-		return uint64(n)
-	}
-	return 1024 // The usual limit, for systems that don't report one.
 }

@@ -1,4 +1,4 @@
-package broker
+package membership
 
 import (
 	"context"
@@ -7,20 +7,18 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/address"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-const (
-	// defaultBackbone is where a broker that joins listens for the others.
-	defaultBackbone = "0.0.0.0:6222"
-	// joinTimeout limits how long a cluster may take to admit a broker.
-	joinTimeout = 20 * time.Second
-)
+// joinTimeout limits how long a cluster may take to admit a broker.
+const joinTimeout = 20 * time.Second
 
 // joinRequest is sent by a broker that wants to join a cluster, and joinAnswer is the reply. Both
 // are encoded as JSON.
@@ -51,22 +49,21 @@ type joinAnswer struct {
 	Lost    bool `json:"lost,omitempty"`
 }
 
-// join asks a cluster to admit this broker, which has a new data directory. It returns once the
-// broker is a member.
-func (b *Broker) join(ctx context.Context) error {
-	b.waitsFor("the cluster has yet to let this broker in")
-	own, err := backboneTowards(b.config.Backbone, b.config.Join[0])
+// Join asks a cluster to admit this broker, which has a new data directory with the given identity.
+// It returns once the broker is a member.
+func (l *Link) Join(ctx context.Context, at []string, identity uint64) error {
+	config := l.Config()
+	own, err := address.Towards(config.Listen, at[0])
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	request, err := json.Marshal(joinRequest{Name: b.config.Name, Backbone: own, Identity: b.log.Incarnation(), Level: topology.FormatLevel, At: b.config.Join})
+	request, err := json.Marshal(joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at})
 	if err != nil {
 		return err
 	}
-	config := b.linkConfig()
-	config.Peers, config.Listen = map[string]string{b.config.Name: own}, b.config.Backbone
-	b.logger.Info("joining a cluster", "at", b.config.Join, "as", b.config.Name, "reached at", own)
-	reply, err := backbone.Ask(ctx, config, b.config.Join, request)
+	config.Peers = map[string]string{config.Name: own}
+	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
+	reply, err := backbone.Ask(ctx, config, at, request)
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
@@ -77,46 +74,47 @@ func (b *Broker) join(ctx context.Context) error {
 	if answer.Refusal != "" || answer.Members == nil {
 		return fmt.Errorf("join: the cluster refuses this broker: %s", answer.Refusal)
 	}
-	if err := cluster.JoinAs(b.config.Data, b.config.Name, answer.Members, b.log.Incarnation()); err != nil {
+	if err := cluster.JoinAs(l.data, config.Name, answer.Members, identity); err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
-	b.config.Cluster, err = cluster.Peers(b.config.Data, b.config.Name, map[string]string{b.config.Name: own}, true, b.logger)
+	config.Peers, err = cluster.Peers(l.data, config.Name, config.Peers, true, config.Logger)
+	l.config.Store(&config)
 	return err
 }
 
-// answerJoin handles the join request of a broker that has proved that it knows the cluster's
+// Answer handles the join request of a broker that has proved that it knows the cluster's
 // secret. It returns nil to let another broker answer.
-func (b *Broker) answerJoin(ctx context.Context, request []byte) []byte {
+func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	var r joinRequest
 	var answer joinAnswer
 	err := json.Unmarshal(request, &r)
 	if err == nil && r.Member != 0 {
-		answer, err = b.hasRemoved(ctx, r.Member)
+		answer, err = m.hasRemoved(ctx, r.Member)
 	} else if err == nil {
-		answer.Members, err = b.admit(ctx, r)
+		answer.Members, err = m.admit(ctx, r)
 	}
-	if errors.Is(err, errNotMeant) {
+	if errors.Is(err, errNotForThisBroker) {
 		return nil
 	}
 	if err != nil {
-		b.logger.Warn("a broker was not let into the cluster", "request", string(request), "err", err)
+		m.Logger.Warn("a broker was not let into the cluster", "request", string(request), "err", err)
 		answer.Refusal = err.Error()
 	}
 	reply, _ := json.Marshal(answer) // A joinAnswer always encodes.
 	return reply
 }
 
-// errNotMeant means that another broker should answer the request.
-var errNotMeant = errors.New("the request is for others, or comes too early")
+// errNotForThisBroker means that another broker should answer the request.
+var errNotForThisBroker = errors.New("the request is for others, or comes too early")
 
-func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
-	if !b.ready.Load() || b.cluster.Alone() || b.config.NATS != "" && !slices.ContainsFunc(b.layout.Names(), func(name string) bool { return slices.Contains(r.At, b.cluster.Address(name)) }) {
-		return nil, errNotMeant
+func (m *Member) admit(ctx context.Context, r joinRequest) (*topology.Members, error) {
+	if !m.Life.Ready() || m.Cluster.Alone() || m.Link.Config().NATS != "" && !slices.ContainsFunc(m.Layout.Names(), func(name string) bool { return slices.Contains(r.At, m.Cluster.Address(name)) }) {
+		return nil, errNotForThisBroker
 	}
-	if level := b.metadata.FormatLevel(); r.Level < level {
+	if level := m.Metadata.FormatLevel(); r.Level < level {
 		return nil, fmt.Errorf("it reads formats up to level %d, and the cluster writes level %d: start a newer release", r.Level, level)
 	}
-	if !validName(r.Name) || r.Identity == 0 {
+	if !ValidName(r.Name) || r.Identity == 0 {
 		return nil, fmt.Errorf("invalid name %q or identity %d", r.Name, r.Identity)
 	}
 	if _, _, err := net.SplitHostPort(r.Backbone); err != nil {
@@ -124,28 +122,29 @@ func (b *Broker) admit(ctx context.Context, r joinRequest) (*topology.Members, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	for r.Name == b.config.Name || b.cluster.Trusted(r.Name) {
+	for r.Name == m.name || m.Cluster.Trusted(r.Name) {
 		// A removed broker with the same name will stop soon, so wait for it.
-		if slices.Contains(b.layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
+		if slices.Contains(m.Layout.Names(), r.Name) || base.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, fmt.Errorf("the cluster has a broker called %s, which is running: give this one another --name", r.Name)
 		}
 	}
-	err := b.metadata.ChangeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Join(m, r.Name, r.Backbone, r.Identity)
+	err := m.Metadata.ChangeMembers(ctx, func(members *topology.Members) (*topology.Members, error) {
+		return cluster.Join(members, r.Name, r.Backbone, r.Identity)
 	})
 	switch {
 	case errors.Is(err, cluster.ErrNameTaken):
 		// A broker that lost its data comes back as a new member, once an operator confirms the loss.
-		b.logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
+		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
 	case err != nil:
 		return nil, err
 	default:
-		b.logger.Info("a broker joins the cluster", "broker", r.Name, "at", r.Backbone)
+		m.Logger.Info("a broker joins the cluster", "broker", r.Name, "at", r.Backbone)
 	}
-	for b.metadata.Members() == nil { // Normally they are already set.
-		if err := base.Sleep(ctx, time.Millisecond); err != nil {
-			return nil, err
-		}
-	}
-	return b.metadata.Members(), nil
+	return m.Metadata.Members(), nil
+}
+
+// ValidName reports whether a broker may have the given name.
+func ValidName(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.@"
+	return name != "" && len(name) <= 64 && strings.Trim(name, allowed) == ""
 }

@@ -1,0 +1,115 @@
+package broker
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// events handles the calls that go up from one part of the broker to the parts built on it. It
+// implements cluster.Broker and metadata.Observer, which describe the methods. It is a type of its
+// own so that they stay out of Broker's API.
+//
+// The AMQP server receives events only while the broker is ready.
+type events struct{ *Broker }
+
+// catchUp handles the events that were dropped before the broker became ready.
+func (b events) catchUp() {
+	b.metadata.Loop().Call(func() { b.server.SetCopies(b.layout.PresentCopies()) })
+	b.cluster.ApplyAlarms()
+	for _, p := range b.cluster.Peers() {
+		if !p.Up { // A peer that never connected is never reported as down.
+			b.OnPeerDown(p.Name)
+		}
+	}
+	b.server.CloseOrphans(nil, nil)
+}
+
+func (b events) Ready() bool                            { return b.life.Ready() }
+func (b events) Fail(err error)                         { b.life.Fail(err) }
+func (b events) Answer(question []byte) []byte          { return b.http.Answer(question) }
+func (b events) SmallestQuorum(g entry.GroupID) int     { return b.metadata.SmallestQuorum(g) }
+func (b events) OnSettled(g entry.GroupID, at []uint64) { b.metadata.Settled(g, at) }
+func (b events) OnPeerUp()                              { b.metadata.Announce() }
+
+func (b events) OnPeerDown(name string) { b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) }) }
+
+// OnAlarm blocks publishers for the given reason. A memory alarm also holds up new declarations.
+func (b events) OnAlarm(reason string) {
+	b.metadata.SetMemoryAlarm(strings.Contains(reason, "memory"))
+	b.server.Block(reason)
+}
+
+// Use returns this broker's usage counts for the vhosts and users that have limits.
+func (b events) Use() map[topology.LimitOf]topology.Use {
+	if !b.life.Ready() {
+		return nil
+	}
+	return b.server.LimitedUses()
+}
+
+// OnRelocated is called when queues start or finish relocating to another group. It returns when this
+// broker has no publishes or dead letters in flight to their former groups.
+func (b events) OnRelocated(relocations uint64, queues []topology.MovedQueue) {
+	if b.life.Ready() {
+		b.server.SettleRelocations(b.life.Context(), relocations, queues)
+	}
+	b.deadLetters.AwaitRouted()
+	b.relocator.Wake()
+}
+
+// OnDeleted closes the connections of deleted users and vhosts.
+func (b events) OnDeleted(users, vhosts []string) {
+	if b.life.Ready() {
+		b.server.CloseOrphans(users, vhosts)
+	}
+}
+
+// OnMembers passes new members on. From then on, queues may be in new groups.
+func (b events) OnMembers(m *topology.Members) {
+	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
+	b.member.SetMembers(m)
+	if b.life.Ready() {
+		b.server.SetCopies(b.layout.PresentCopies())
+	}
+}
+
+// recheckStale asks the connections to recheck deliveries whose ownership was in doubt.
+func (b *Broker) recheckStale() {
+	if b.life.Ready() {
+		b.server.RecheckStale()
+	}
+}
+
+// watchLog fails the broker when its log fails, because the disk may no longer hold the confirmed
+// data.
+func (b *Broker) watchLog() {
+	select {
+	case <-b.log.Failed():
+		b.life.Fail(b.log.Err())
+	case <-b.life.Context().Done():
+	}
+}
+
+// readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
+// brokers have the missing data, and this one must neither serve nor lead without it. A broker with
+// the only copy of a group (it is alone, or others are still joining) keeps running and serves the
+// messages that it can read.
+func (b *Broker) readFailed(err error) {
+	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
+		b.life.Fail(err)
+	}
+}
+
+// checkpointNow requests a checkpoint from every group. The log can drop consumed messages only
+// after a checkpoint.
+func (b *Broker) checkpointNow() {
+	for l, checkpoints := range b.loops {
+		if checkpoints != nil {
+			l.Call(func() { checkpoints.Request() })
+		}
+	}
+}

@@ -1,0 +1,132 @@
+// Package address checks network addresses, and finds the address at which other brokers reach this
+// one. An address is a string of the form HOST:PORT.
+package address
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/backbone"
+)
+
+// Host returns the host of HOST:PORT, "" for anything else.
+func Host(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+// IsWildcard reports whether HOST:PORT means all addresses of a machine, so that nothing can connect
+// to it. It is also true for a malformed address.
+func IsWildcard(address string) bool { return isWildcardHost(Host(address)) }
+
+func isWildcardHost(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "" || err == nil && ip.IsUnspecified()
+}
+
+// CheckListening checks the spelling of a listen address.
+func CheckListening(address string) error {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return errors.New("write HOST:PORT, as in 127.0.0.1:5672; an IPv6 host stands in [brackets]")
+	}
+	if _, err := net.LookupPort("tcp", port); err != nil {
+		return fmt.Errorf("%q is no port: from 0, for a free one, to 65535", port)
+	}
+	return nil
+}
+
+// CheckAdvertised checks the spelling of HOST or HOST:PORT; "" and "-" are fine.
+func CheckAdvertised(address string) error {
+	host := strings.Trim(address, "[]")
+	if h, p, err := net.SplitHostPort(address); err == nil {
+		host = h
+		if n, err := strconv.ParseUint(p, 10, 16); err != nil || n == 0 {
+			return fmt.Errorf("port %q", p)
+		}
+	} else if _, err := netip.ParseAddr(host); err != nil && strings.ContainsAny(host, ":/@ ") {
+		return errors.New("write HOST or HOST:PORT")
+	}
+	if address != "" && isWildcardHost(host) {
+		return errors.New("clients can't connect to all addresses of a machine")
+	}
+	return nil
+}
+
+// CheckJoin returns an error if a broker on a loopback address tries to join brokers on
+// another machine, which could not reach it.
+func CheckJoin(listens string, join []string) error {
+	if i := slices.IndexFunc(join, isRemote); i >= 0 && isLoopback(listens) {
+		return fmt.Errorf("backbone %s is a loopback address, which the broker at %s can't reach: give --backbone an address of this machine in their network", listens, join[i])
+	}
+	return nil
+}
+
+// MayLeadTo reports whether a founder's configured address may still reach its listener, through
+// DNS or through NAT from another network. This doesn't apply to a broker that joined later, which
+// registered its listener's own address.
+func MayLeadTo(address, listens string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	if !IsWildcard(listens) {
+		ips, _ := net.LookupHost(host)
+		return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, port) == listens })
+	}
+	ip := net.ParseIP(host) // nil for a host name, which is in no network
+	return !isLoopback(address) && !hasNetwork(func(n *net.IPNet) bool { return n.Contains(ip) })
+}
+
+// Current returns the address at which other brokers reach a restarted member. A member that
+// listens on a wildcard address keeps its former host, unless it is unreachable there.
+func Current(listens, former string, others []string) string {
+	host, port, _ := net.SplitHostPort(listens) // It was validated.
+	if !isWildcardHost(host) {
+		return listens
+	}
+	remote := slices.IndexFunc(others, func(address string) bool { return address != former && isRemote(address) })
+	if isRemote(former) || isLoopback(former) && remote >= 0 {
+		if address, err := Towards(listens, others[max(remote, 0)]); err == nil {
+			return address
+		}
+	}
+	return net.JoinHostPort(Host(former), port)
+}
+
+// Towards returns the address at which the remote broker "to" reaches a local listener. For
+// a wildcard listener it picks the local address that routes to that broker.
+func Towards(listens, to string) (string, error) {
+	host, port, err := net.SplitHostPort(listens)
+	if err != nil || !isWildcardHost(host) {
+		return listens, err
+	}
+	conn, err := net.Dial("udp", to) // It sends nothing.
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	return net.JoinHostPort(Host(conn.LocalAddr().String()), port), nil
+}
+
+func isLoopback(address string) bool { return backbone.IsLoopback(Host(address)) }
+
+// isRemote reports whether HOST:PORT has an IP address that isn't one of this machine's. It is false for a name.
+func isRemote(address string) bool {
+	ip := net.ParseIP(Host(address))
+	if ip == nil || ip.IsLoopback() || ip.IsUnspecified() {
+		return false
+	}
+	return !hasNetwork(func(n *net.IPNet) bool { return n.IP.Equal(ip) })
+}
+
+// hasNetwork reports whether one of this machine's networks matches. It is true if the system doesn't list them.
+func hasNetwork(matches func(*net.IPNet) bool) bool {
+	own, err := net.InterfaceAddrs()
+	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, is := a.(*net.IPNet)
+		return is && matches(network)
+	})
+}

@@ -1,0 +1,178 @@
+// Package alarms watches a broker's memory and free disk space. While either crosses its limit, the
+// cluster blocks publishers; consuming and acking go on.
+package alarms
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"runtime/metrics"
+	"sync/atomic"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/pulse"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// alarmInterval is how often memory and disk are checked. RabbitMQ waits up to 10 s between checks,
+// but a disk can fill sooner at 100 MB/s.
+const alarmInterval = 250 * time.Millisecond
+
+// Checks slow down to idleInterval while memory and disk change by less than idleChange between
+// checks and each has idleHeadroom left. A broker can't use up idleHeadroom in one second.
+const (
+	idleInterval = time.Second
+	idleChange   = 1 << 20
+	idleHeadroom = 2 << 30
+)
+
+const freeSpaceInterval = 5 * time.Second
+
+// Config holds a Monitor's limits and dependencies.
+type Config struct {
+	// Data is a directory on the watched disk.
+	Data string
+	// MemoryLimit is the most memory to use, and DiskFreeLimit the least free space, in bytes.
+	MemoryLimit, DiskFreeLimit int64
+	Log                        *log.Log
+	// FreeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
+	FreeSpace func()
+	Logger    *slog.Logger
+}
+
+// Monitor measures memory and free disk space.
+type Monitor struct {
+	Config
+	memory, disk         atomic.Bool
+	usedMemory, freeDisk atomic.Int64
+	// Watch owns the fields below.
+	freedAt time.Time
+	garbage garbageCheck
+}
+
+// New returns a monitor. It measures nothing until Watch is called.
+func New(c Config) *Monitor { return &Monitor{Config: c} }
+
+// Resources describes a broker's memory and disk usage.
+type Resources struct {
+	MemoryUsed, MemoryLimit int64
+	DiskFree, DiskFreeLimit int64
+	MemoryAlarm, DiskAlarm  bool
+	// Alarm says why publishers are blocked, or is "".
+	Alarm string
+}
+
+// collectEvery is the number of checks per garbage collection while memory is above the limit. It
+// comes to one collection a second.
+const collectEvery = 4
+
+// garbageCheck distinguishes garbage from live memory. Blocked publishers allocate nothing, so the
+// runtime might not collect for two minutes, and an alarm raised by a burst would last that long.
+type garbageCheck struct {
+	over int // consecutive checks above the limit
+}
+
+// used returns the result of measure. Above the limit it collects garbage and measures again,
+// unless it collected a moment ago.
+func (p *garbageCheck) used(limit int64, measure func() int64, collect func()) int64 {
+	used := measure()
+	if limit <= 0 || used <= limit {
+		p.over = 0
+		return used
+	}
+	p.over++
+	if p.over%collectEvery != 1 {
+		return used
+	}
+	collect()
+	return measure()
+}
+
+// Watch checks memory and disk until ctx ends. It calls changed with each new Reason.
+func (m *Monitor) Watch(ctx context.Context, changed func(reason string)) {
+	tick := pulse.New(alarmInterval)
+	defer tick.Stop()
+	for {
+		memory, disk := m.usedMemory.Load(), m.freeDisk.Load()
+		if m.check() {
+			m.logChange()
+			changed(m.Reason())
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.freeDisk.Load()) && m.hasRoom() {
+			tick.Next(idleInterval)
+		} else {
+			tick.Next(alarmInterval)
+		}
+	}
+}
+
+func (m *Monitor) hasRoom() bool {
+	return (m.MemoryLimit <= 0 || m.MemoryLimit-m.usedMemory.Load() > idleHeadroom) && m.freeDisk.Load()-m.DiskFreeLimit > idleHeadroom
+}
+
+func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
+
+// check measures memory and disk, and reports whether an alarm was raised or cleared.
+func (m *Monitor) check() (changed bool) {
+	used := m.garbage.used(m.MemoryLimit, memoryInUse, runtime.GC)
+	m.usedMemory.Store(used)
+	memory := m.MemoryLimit > 0 && used > m.MemoryLimit
+	disk := m.disk.Load()
+	if free, err := machine.FreeDisk(m.Data); err == nil {
+		m.freeDisk.Store(free)
+		m.Log.KeepReserve(free)
+		disk = free < m.DiskFreeLimit
+	}
+	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
+		m.freedAt = time.Now()
+		m.FreeSpace()
+	}
+	hadMemory, hadDisk := m.memory.Swap(memory), m.disk.Swap(disk)
+	return hadMemory != memory || hadDisk != disk
+}
+
+func (m *Monitor) logChange() {
+	if reason := m.Reason(); reason == "" {
+		m.Logger.Info("alarm cleared: publishers go on")
+	} else {
+		m.Logger.Warn("alarm: publishers are blocked", "reason", reason, "memory", m.usedMemory.Load(), "disk free", m.freeDisk.Load())
+	}
+}
+
+// Resources returns the current use, limits and alarms of memory and disk.
+func (m *Monitor) Resources() Resources {
+	return Resources{
+		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.MemoryLimit, MemoryAlarm: m.memory.Load(),
+		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.DiskFreeLimit, DiskAlarm: m.disk.Load(), Alarm: m.Reason(),
+	}
+}
+
+// Reason is the text of connection.blocked, as RabbitMQ words it, or "".
+func (m *Monitor) Reason() string {
+	switch memory, disk := m.memory.Load(), m.disk.Load(); {
+	case memory && disk:
+		return "low on memory & disk"
+	case memory:
+		return "low on memory"
+	case disk:
+		return "low on disk"
+	}
+	return ""
+}
+
+// memoryInUse returns the bytes that the runtime has mapped, less its free and released heap.
+func memoryInUse() int64 {
+	sample := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+	}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64()) - int64(sample[1].Value.Uint64()) - int64(sample[2].Value.Uint64())
+}

@@ -1,0 +1,100 @@
+package definitions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/lifecycle"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+const (
+	// formatTimeout is how long a start waits for all brokers to support the format that the
+	// definitions need. formatInterval is the polling interval.
+	formatTimeout  = 3 * time.Second
+	formatInterval = 10 * time.Millisecond
+	// laterInterval is the retry interval for definitions that could not be applied yet.
+	laterInterval = 5 * time.Second
+)
+
+// ErrFile is returned when a definitions file can't be read or applied.
+var ErrFile = errors.New("definitions")
+
+// StartupConfig describes the file that a broker applies when it starts.
+type StartupConfig struct {
+	Path string
+	File *File
+	// Hash and NewUser are Options.Hash and Options.New.
+	Hash, NewUser string
+}
+
+// Load applies a file, unless the cluster has already applied it. If some broker's release is too
+// old for the file, Load returns and the file is applied later.
+func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig) error {
+	level := uint64(1)
+	for _, p := range f.File.Policies {
+		level = max(level, p.Is.FormatLevel())
+	}
+	life.SetNotReady("definitions are being applied")
+	for waited := time.Duration(0); s.Metadata.FormatLevel() < level; waited += formatInterval {
+		if waited >= formatTimeout {
+			s.Logger.Warn("definitions wait until all brokers of the cluster have started with a release that supports them", "file", f.Path)
+			life.Spawn(func() { s.applyLater(life, level, f) })
+			return nil
+		}
+		if err := base.Sleep(ctx, formatInterval); err != nil {
+			return err
+		}
+	}
+	return s.apply(ctx, f)
+}
+
+// apply applies a file. If its hash matches the file applied last, only the transient
+// objects are applied, since a restart removes them.
+func (s *Store) apply(ctx context.Context, f StartupConfig) error {
+	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
+	if err := s.Metadata.Learn(ctx); err != nil {
+		return err
+	}
+	s.Metadata.View(func(t *topology.State) {
+		if t.Definitions() != o.Hash {
+			return
+		}
+		o.Hash = ""
+		d = d.Transient(func(vhost string) bool {
+			_, there := t.Vhost(vhost)
+			return there
+		})
+	})
+	done, err := s.Import(ctx, d, o)
+	if errors.Is(err, httpapi.ErrInvalid) || errors.Is(err, httpapi.ErrRefused) {
+		return fmt.Errorf("%w: %s: %s", ErrFile, f.Path, httpapi.Reason(err))
+	}
+	if err == nil && (o.Hash != "" || done.Made > 0) {
+		s.Logger.Info("definitions applied", "file", f.Path, "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))
+	}
+	return err
+}
+
+// applyLater applies definitions once all brokers support the given format level.
+func (s *Store) applyLater(life *lifecycle.State, level uint64, f StartupConfig) {
+	for base.Sleep(life.Context(), laterInterval) == nil {
+		if s.Metadata.FormatLevel() < level {
+			continue
+		}
+		ctx, cancel := life.CallContext(life.Context())
+		err := s.apply(ctx, f)
+		cancel()
+		if err == nil {
+			return
+		}
+		s.Logger.Error("definitions were not applied", "err", err)
+		if errors.Is(err, ErrFile) {
+			return
+		}
+	}
+}

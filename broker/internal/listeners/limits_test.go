@@ -1,0 +1,34 @@
+package listeners
+
+import "testing"
+
+func TestFilesAreShared(t *testing.T) {
+	const gib = 1 << 30
+	for _, test := range []struct {
+		files         uint64
+		peers         int
+		memory        int64
+		wanted        int
+		want          Limits
+		tooManyWanted bool
+	}{
+		{files: 1 << 20, memory: 10 * gib, want: Limits{655360, 656384, 272}},
+		{files: 1<<64 - 1, memory: gib, want: Limits{65536, 66560, 272}},
+		{files: 20_000, memory: gib, want: Limits{18512, 19536, 272}},
+		{files: 20_000, memory: 1, want: Limits{1024, 2048, 272}},
+		{files: 20_000, memory: gib, wanted: 10, want: Limits{10, 1034, 272}},
+		{files: 1024, memory: gib, want: Limits{676, 728, 104}},
+		{files: 1024, peers: 4, memory: gib, want: Limits{572, 616, 88}},
+		{files: 120, memory: gib, want: Limits{49, 53, 7}},
+		{files: 120, memory: gib, wanted: 50, tooManyWanted: true},
+		{files: 20_000, memory: gib, wanted: 20_000, tooManyWanted: true},
+	} {
+		got, err := shareFiles(test.files, test.peers, test.memory, test.wanted)
+		if (err != nil) != test.tooManyWanted || err == nil && got != test.want {
+			t.Errorf("case %+v: shareFiles returned %+v, %v", test, got, err)
+		}
+		if own := uint64(got.AMQP + got.HTTP); own >= test.files {
+			t.Errorf("%+v: nothing is left for the log", test)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package listeners
+
+import (
+	"cmp"
+	"net"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+// fakeListener is a fake listener with a fixed address.
+type fakeListener struct {
+	net.Listener
+	address net.TCPAddr
+}
+
+func (l fakeListener) Addr() net.Addr { return &l.address }
+
+func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
+	type flags struct{ AMQP, AMQPS, AdvertiseAMQP, AdvertiseAMQPS, Backbone string }
+	for _, c := range []struct {
+		what   string
+		config flags
+		want   string
+	}{
+		{"as it listens", flags{AMQP: "10.0.0.1:1"}, "amqp://10.0.0.1:5"},
+		{"by the name that it listens at", flags{AMQP: "queue.example:1", AMQPS: "[::1]:0"}, "amqp://queue.example:5 amqps://[::1]:6"},
+		{"everywhere, as its backbone", flags{AMQP: "0.0.0.0:1", AMQPS: ":2"}, "amqp://b1.example:5 amqps://b1.example:6"},
+		{"everywhere", flags{AMQP: "[::]:1", Backbone: "0.0.0.0:6222"}, ""},
+		{"as it is told", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example"}, "amqp://outside.example:5 amqps://outside.example:6"},
+		{"another port", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example:99"}, "amqp://outside.example:99 amqps://outside.example:6"},
+		{"both", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "::1", AdvertiseAMQPS: "[::2]:9"}, "amqp://[::1]:5 amqps://[::2]:9"},
+		{"TLS alone", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
+		{"none", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
+	} {
+		s := Set{config: Config{
+			Addresses:     map[Kind]string{AMQP: c.config.AMQP, AMQPS: c.config.AMQPS},
+			AdvertiseAMQP: c.config.AdvertiseAMQP, AdvertiseAMQPS: c.config.AdvertiseAMQPS,
+		}}
+		s.bound.Put(AMQP, fakeListener{address: net.TCPAddr{Port: 5}})
+		if c.config.AMQPS != "" {
+			s.bound.Put(AMQPS, fakeListener{address: net.TCPAddr{Port: 6}})
+		}
+		urls := s.Advertised(cmp.Or(c.config.Backbone, "b1.example:6222"))
+		if got := strings.Join(urls, " "); got != c.want {
+			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+		}
+		for _, u := range urls {
+			if _, err := url.Parse(u); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}

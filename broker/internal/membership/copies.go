@@ -1,0 +1,100 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+)
+
+// Copies stores and runs this broker's copies of queue groups.
+type Copies interface {
+	// Open restores a group from the log and adds it to Config.Groups. Run starts its loop.
+	Open(entry.GroupID) error
+	Run(*raftgroup.Loop)
+	// Forget removes a group from the log and records its last position: see
+	// replicate.Config.Promised.
+	Forget(g entry.GroupID, reached entry.Position) error
+}
+
+// AlignCopies opens the copies of queue groups that are newly placed on this broker, and closes
+// the copies that no longer are. The error names the copies that could not be closed. If a copy
+// can't be opened, the broker fails.
+func (m *Member) AlignCopies(ctx context.Context) error {
+	select {
+	case m.aligning <- struct{}{}:
+		defer func() { <-m.aligning }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var errs []error
+	for id := range m.Layout.QueueGroups() {
+		has, wanted := m.Groups.Get(id) != nil, m.Layout.HasCopy(m.name, id)
+		switch {
+		case wanted && !has:
+			if err := m.openCopy(id); err != nil {
+				m.Life.Fail(err)
+				return err
+			}
+			m.Logger.Info("this broker gets a copy of a queue group", "group", id, "brokers", m.Layout.BrokersOf(id))
+		case has && !wanted:
+			if err := m.closeCopy(ctx, id); err != nil {
+				errs = append(errs, fmt.Errorf("group %d: %w", id, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (m *Member) openCopy(id entry.GroupID) error {
+	err := m.Copies.Open(id)
+	if err == nil {
+		m.Copies.Run(m.Groups.Get(id).Loop())
+	}
+	return err
+}
+
+// closeCopy drops this broker's copy of a group after another broker has taken it over. This discards acked
+// entries, so the group must no longer count on the copy. closeCopy therefore stops acking first,
+// and then asks the leader to confirm that this broker is not a member. Otherwise it reopens the
+// copy.
+func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
+	if err := m.persistMembers(); err != nil { // Otherwise the next start would reopen the copy.
+		return err
+	}
+	if err := m.checkRemoved(ctx, id); err != nil {
+		return err
+	}
+	g := m.Groups.Get(id)
+	m.Groups.Delete(id) // Bodies are read from other brokers from now on.
+	g.Loop().Stop()
+	g.Checkpoints().Wait()
+	g.Node().Ring().Release()
+	m.Cluster.RemoveGroup(id)
+	m.Servers.Delete(id)
+	err := m.checkRemoved(ctx, id)
+	if err == nil {
+		err = m.Copies.Forget(id, g.Node().Status().Last)
+	}
+	if err != nil { // The caller retries.
+		if again := m.openCopy(id); again != nil {
+			m.Life.Fail(again)
+		}
+		return err
+	}
+	m.Logger.Info("this broker has given up its copy of a queue group, which is elsewhere now", "group", id, "brokers", m.Layout.BrokersOf(id))
+	return nil
+}
+
+// errStillMember keeps a copy open.
+var errStillMember = errors.New("the group still counts on this broker's copy")
+
+func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {
+	member, err := m.Gateways.Get(id).HasMember(ctx, m.Layout.ID())
+	if member {
+		err = errStillMember
+	}
+	return err
+}

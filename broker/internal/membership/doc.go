@@ -1,0 +1,11 @@
+// Package membership runs one broker's life in its cluster, from joining to removal. Package
+// cluster decides what the members should be, and package metadata replicates them. This package
+// requests changes and carries out their local effects.
+//
+//	link.go         connecting, announcing the address, opening a standalone broker to others
+//	join.go         the join request, and the answer to it
+//	member.go       following changes of the members
+//	copies.go       opening and dropping this broker's copies of queue groups
+//	lost_queues.go  deleting the in-memory queues of an unreachable broker
+//	removal.go      learning that this broker was removed
+package membership

@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/admin"
+	"github.com/mirrormq/mirrormq/broker/internal/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/management"
+	"github.com/mirrormq/mirrormq/broker/internal/messages"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/localaccess"
+	"github.com/mirrormq/mirrormq/internal/machine"
+	"github.com/mirrormq/mirrormq/internal/slots"
+	"github.com/mirrormq/mirrormq/internal/sockets"
+	"github.com/mirrormq/mirrormq/log"
+)
+
+// newManagement returns the source of the HTTP API's data.
+func (b *Broker) newManagement(set *listeners.Set, limits listeners.Limits, store *log.Log, monitor *alarms.Monitor, started time.Time) *management.Source {
+	return management.New(management.Config{
+		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
+		Life: b.life, Listeners: set, Alarms: monitor, Store: store, MaxConnections: limits.Connections,
+	})
+}
+
+// startHTTP starts the HTTP server. It also writes an access file that lets any reader of the data
+// directory manage the broker.
+func (b *Broker) startHTTP(set *listeners.Set, limits listeners.Limits, source *management.Source, registry *metrics.Registry) *admin.Server {
+	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
+	if err := access.Write(b.config.Data); err != nil {
+		b.logger.Warn("rabbitmqctl can't log in", "err", err)
+	}
+	server := admin.New(admin.Config{
+		Source: source, Authenticator: source, Metrics: registry, Version: BuildVersion,
+		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove,
+	})
+	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Even without listeners it answers other brokers.
+	for _, l := range set.Of(listeners.Prometheus) {
+		server.StartOpen(l, metrics.RabbitMQHandler(source, BuildVersion))
+	}
+	return server
+}
+
+// stopHTTP deletes the access file before another program can take the port. REQUIRES: the data
+// directory is still locked.
+func (b *Broker) stopHTTP(ctx context.Context) error {
+	if err := localaccess.Remove(b.config.Data); err != nil {
+		b.logger.Warn("the file for rabbitmqctl can't be deleted", "err", err)
+	}
+	return b.http.Close(ctx)
+}
+
+// components returns the parts that the HTTP API uses once the log is applied.
+func (b *Broker) components() management.Components {
+	return management.Components{
+		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata,
+		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(),
+		Backups: backups.New(backups.Config{
+			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
+			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm, CallContext: b.life.CallContext,
+		}),
+		Messages: messages.New(messages.Config{
+			Runtime: b.runtime(), AckQuorum: b.config.AckQuorum, Layout: b.layout, Groups: &b.groups, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, Alarm: b.anyAlarm,
+		}),
+	}
+}
+
+func (b *Broker) newDefinitions() *definitions.Store {
+	return definitions.New(definitions.Config{Metadata: b.metadata, Copies: b.layout.PresentCopies, Logger: b.logger})
+}
+
+// anyAlarm describes an active alarm of any broker in the cluster, or returns "" if there is none.
+func (b *Broker) anyAlarm() string {
+	if reason := b.alarms.Reason(); reason != "" {
+		return b.config.Name + " is " + reason
+	}
+	for _, p := range b.cluster.Peers() {
+		if p.Alarm != "" {
+			return p.Name + " is " + p.Alarm
+		}
+	}
+	return ""
+}
+
+// amqpConfig returns the configuration of the AMQP server.
+func (b *Broker) amqpConfig(limits listeners.Limits) amqpserver.Config {
+	largest := b.config.largestMessage(machine.Memory())
+	return amqpserver.Config{
+		Name: b.config.Name, Version: BuildVersion, Copies: b.layout.PresentCopies(), AckQuorum: b.config.AckQuorum,
+		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
+		MaxConnections: limits.Connections, Sockets: sockets.New(limits.AMQP),
+		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax),
+		Heartbeat: b.config.Heartbeat, Logger: b.logger, Pause: b.pause, Cluster: b.cluster,
+		Group: func(id entry.GroupID) amqpserver.Group {
+			if w := b.gateways.Get(id); w != nil {
+				return w
+			}
+			return nil
+		},
+		Bodies: func(ctx context.Context, slot *slots.Slot) amqpserver.Bodies {
+			return b.bodies.Reader(ctx, slot)
+		},
+		Unique: b.layout.UniqueID, CallContext: b.life.CallContext,
+	}
+}

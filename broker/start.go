@@ -1,0 +1,137 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/alarms"
+	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/listeners"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/watchdog"
+	"github.com/mirrormq/mirrormq/internal/pause"
+)
+
+// Start opens the data directory, applies its log, and serves. It returns when clients can connect.
+// An error says what is wrong and where, and leaves nothing running.
+func Start(ctx context.Context, c Config) (*Broker, error) {
+	c, err := c.complete()
+	if err != nil {
+		return nil, err
+	}
+	warnOfMessageSize(c)
+	b := newBroker(ctx, c)
+	if err := b.start(ctx); err != nil {
+		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
+		defer cancel()
+		return nil, errors.Join(err, b.Stop(stopping))
+	}
+	return b, nil
+}
+
+// start creates and starts the broker's parts.
+func (b *Broker) start(ctx context.Context) (err error) {
+	c, started, registry := &b.config, time.Now(), metrics.NewRegistry()
+	configuredCluster := c.Cluster
+	if c.Cluster, err = c.peers(b.logger); err != nil { // The data directory may know other members.
+		return err
+	}
+	limits, err := c.socketLimits()
+	if err != nil {
+		return err
+	}
+	if b.certificates, err = c.openCertificates(b.joinedHosts); err != nil {
+		return err
+	}
+	for _, source := range b.certificates.all() {
+		b.life.Run(source.Follow)
+	}
+	if b.listeners, err = listeners.Open(c.listeners(), b.certificates.clients); err != nil {
+		return err
+	}
+	if b.log, err = c.openLog(registry); err != nil {
+		return err
+	}
+	b.watchdog = watchdog.New(b.log, c.logDirectory(), b.life.Spawn)
+	b.alarms = alarms.New(alarms.Config{
+		Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log, FreeSpace: b.checkpointNow, Logger: b.logger,
+	})
+	b.management = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
+	b.http = b.startHTTP(b.listeners, limits, b.management, registry)
+
+	b.link = b.newLink(b.certificates.cluster)
+	if b.layout, err = b.openLayout(ctx, b.link, b.log); err != nil {
+		return err
+	}
+	b.pause = pause.New(time.Now)
+	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.link, b.pause, configuredCluster)); err != nil {
+		return err
+	}
+	b.bodies = b.cluster.Bodies()
+	if err := b.openGroups(b.layout, b.log); err != nil {
+		return err
+	}
+	if err := b.run(ctx, b.member); err != nil {
+		return err
+	}
+	if err := b.serve(b.listeners, limits); err != nil {
+		return err
+	}
+	b.logger.Info("broker is ready", "name", c.Name, "data", c.Data,
+		b.listeners.Attr(listeners.AMQP), b.listeners.Attr(listeners.AMQPS), b.listeners.Attr(listeners.HTTP), b.listeners.Attr(listeners.HTTPS),
+		"took", time.Since(started).Round(time.Millisecond))
+	return nil
+}
+
+// run connects to the other brokers, runs the groups and their workers, and waits until the broker
+// has caught up.
+func (b *Broker) run(ctx context.Context, member *membership.Member) error {
+	if err := member.Connect(ctx); err != nil {
+		return err
+	}
+	b.life.Spawn(b.cluster.Run)
+	b.life.Run(func(ctx context.Context) { b.alarms.Watch(ctx, b.cluster.SetAlarm) })
+	b.running = true
+	for l := range b.loops {
+		go l.Run()
+	}
+	b.life.Spawn(b.tickGateways)
+	b.life.Spawn(member.Follow)
+	b.life.Run(b.deadLetters.Run)
+	b.life.Run(b.relocator.Run)
+	b.management.Open(b.components())
+	if err := b.awaitReady(ctx); err != nil {
+		if failed := b.life.Failure(); failed != nil && errors.Is(err, context.Canceled) {
+			return failed // The failure cancelled the wait.
+		}
+		return errors.Join(err, b.life.Failure())
+	}
+	member.AnnounceAddress(ctx)
+	return nil
+}
+
+// serve accepts AMQP connections and marks the broker as ready.
+func (b *Broker) serve(set *listeners.Set, limits listeners.Limits) error {
+	if err := set.ResumeAMQP(); err != nil {
+		return err
+	}
+	b.server = amqpserver.New(b.metadata, b.amqpConfig(limits))
+	for _, l := range set.Of(listeners.AMQP, listeners.AMQPS) {
+		b.life.Spawn(func() {
+			if err := b.server.Serve(l); err != nil {
+				b.logger.Error("listener ended", "address", l.Addr(), "err", err)
+			}
+		})
+	}
+	b.management.Serve(b.server)
+	b.life.Spawn(b.watchLog)
+	b.life.Spawn(b.metadata.Sweep)
+	b.life.Spawn(b.metadata.Spread)
+	b.life.Spawn(func() { b.member.AddGroups(b.config.Groups) })
+	b.life.SetReady()
+	events{b}.catchUp()
+	return b.life.Failure()
+}

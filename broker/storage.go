@@ -1,0 +1,156 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
+	"github.com/mirrormq/mirrormq/broker/internal/metrics"
+	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// openLog opens the broker's log. It creates the data directory if it is absent.
+func (c Config) openLog(registry *metrics.Registry) (*log.Log, error) {
+	if err := os.MkdirAll(c.Data, 0o700); err != nil {
+		return nil, fmt.Errorf("data directory: %w", err)
+	}
+	return log.Open(c.logDirectory(), log.Options{
+		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger, Observe: registry.ObserveFsync,
+	})
+}
+
+// openLayout reads the cluster's members from the data directory. A new broker with Config.Join
+// first joins its cluster.
+func (b *Broker) openLayout(ctx context.Context, link *membership.Link, store *log.Log) (*cluster.Layout, error) {
+	if b.config.mustJoin() {
+		b.life.SetNotReady("the cluster has yet to let this broker in")
+		if err := link.Join(ctx, b.config.Join, store.Incarnation()); err != nil {
+			return nil, err
+		}
+		b.config.Cluster = link.Config().Peers
+	}
+	lastGroup := -1
+	if logged := store.Groups(); len(logged) > 0 {
+		lastGroup = int(logged[len(logged)-1])
+	}
+	layout, err := cluster.OpenLayout(b.config.Data, b.config.layout(), store.Incarnation(), lastGroup, b.logger)
+	if err != nil {
+		return nil, err
+	}
+	return layout, b.config.validateCopies(layout.Copies())
+}
+
+// openGroups restores all groups from the log, and creates the member that manages them. Nothing
+// runs yet.
+func (b *Broker) openGroups(layout *cluster.Layout, store *log.Log) error {
+	promises, err := cluster.OpenPromises(b.config.Data)
+	if err != nil {
+		return err
+	}
+	copies := diskCopies{b, store, stores{raftgroup.Storage{Log: store}, store, promises}}
+	b.openGateways(layout.Members())
+	if err := copies.openTopology(); err != nil {
+		return err
+	}
+	b.member = b.newMember(b.metadata, copies, cluster.NewMembersKeeper(b.config.Data, layout).Keep)
+	if m := b.metadata.Members(); m != nil { // After a crash the members in the data directory may be stale.
+		events{b}.OnMembers(m)
+	}
+	logged := store.Groups()
+	for id := range layout.QueueGroups() {
+		if layout.HasCopy(b.config.Name, id) || slices.Contains(logged, id) { // A leftover copy is opened now and dropped later.
+			if err := copies.Open(id); err != nil {
+				return err
+			}
+		}
+	}
+	volatile := layout.VolatileGroup(b.config.Name)
+	b.openMemoryGroup(volatile, b.loopConfig(volatile, "volatile"))
+	return nil
+}
+
+// diskCopies implements membership.Copies with the broker's log.
+type diskCopies struct {
+	broker *Broker
+	log    *log.Log
+	stores
+}
+
+func (d diskCopies) openTopology() error {
+	state, from, err := raftgroup.Restore(d.log, entry.Topology, topology.New, topology.Restore)
+	if err != nil {
+		return err
+	}
+	b := d.broker
+	b.makeTopology(b.loopConfig(entry.Topology, "topology"), state)
+	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, d.stores, from)
+	if err != nil {
+		return err
+	}
+	b.metadata.Join(node, checkpoints, d.log)
+	return nil
+}
+
+func (d diskCopies) Open(id entry.GroupID) error {
+	state, from, err := raftgroup.Restore(d.log, id, queue.NewMachine, queue.Restore)
+	if err != nil {
+		return err
+	}
+	b := d.broker
+	l := b.newGroupLoop(id, b.loopConfig(id, fmt.Sprintf("queues-%d", id)))
+	node, checkpoints, err := b.openRaft(l, id, d.stores, from)
+	if err != nil {
+		return err
+	}
+	b.addGroup(queuegroup.Config{
+		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints,
+		Bodies: queuegroup.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
+	})
+	return nil
+}
+
+func (diskCopies) Run(l *raftgroup.Loop) { go l.Run() }
+
+func (d diskCopies) Forget(id entry.GroupID, reached entry.Position) error {
+	if err := d.promises.Keep(id, reached); err != nil {
+		return err
+	}
+	return d.log.Forget(id)
+}
+
+const (
+	// recentBytes is the size of a group's cache of recent entries. It is large enough that consumers
+	// that keep up never read the disk. With little memory the size is 1/recentShare of
+	// Config.MemoryLimit. All groups together cache at most recentGroups times that size.
+	recentBytes  = 20 << 20
+	recentShare  = 16
+	recentGroups = 3
+	// recentTime is the minimum age at which cached entries expire. An idle group's cache is empty
+	// after twice that time.
+	recentTime = 2 * time.Second
+)
+
+// recentBudget returns the cache budget of a broker with the given memory limit.
+func recentBudget(memoryLimit int64) *replicate.Budget {
+	each := min(recentBytes, memoryLimit/recentShare)
+	return replicate.NewBudget(recentGroups*each, each)
+}
+
+// expireRecent expires a node's cached entries every recentTime, until the cache is empty.
+func expireRecent(l *raftgroup.Loop, node *replicate.Node) {
+	l.CallLater(recentTime, func() {
+		if node.ForgetRecent() {
+			expireRecent(l, node)
+		}
+	})
+}

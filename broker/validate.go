@@ -1,0 +1,189 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/address"
+	"github.com/mirrormq/mirrormq/broker/internal/amqpserver"
+	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/membership"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/topology"
+)
+
+// Validate returns all problems in c, joined into one error. Start validates too; call Validate
+// first to distinguish an invalid configuration from a failure to start.
+func (c Config) Validate() error {
+	_, err := c.complete()
+	return err
+}
+
+// complete fills in the defaults and the settings stored in the data directory, and validates the
+// result.
+func (c Config) complete() (Config, error) {
+	c, err := c.withDefaults().withOpened()
+	if err != nil {
+		return c, err
+	}
+	return c, c.validate()
+}
+
+// validate is Validate for a configuration with its defaults filled in.
+func (c Config) validate() error {
+	var errs []error
+	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	if !membership.ValidName(c.Name) {
+		refuse("name %q: use letters, digits, '-', '_', '.' and '@', at most 64", c.Name)
+	}
+	if c.Data == "" {
+		refuse("data directory: none given")
+	}
+	c.validateAddresses(refuse)
+	c.validateTLS(refuse)
+	if _, known := fsyncPolicies[c.Fsync]; !known {
+		refuse("fsync %q: always, interval or never", c.Fsync)
+	}
+	errs = append(errs, validFirstUser(c.AdminUser, c.AdminPassword))
+	if c.LoadDefinitions != "" {
+		_, err := c.readDefinitions()
+		errs = append(errs, err)
+	}
+	if c.FsyncInterval < time.Millisecond || c.FsyncInterval > time.Minute {
+		refuse("fsync interval %v: from 1ms to 1m", c.FsyncInterval)
+	}
+	if c.CommitDelay < 0 || c.CommitDelay > time.Second {
+		refuse("commit delay %v: from 0 to 1s", c.CommitDelay)
+	}
+	if err := validAckQuorum(c.AckQuorum); err != nil {
+		errs = append(errs, err)
+	} else if n, _ := strconv.Atoi(c.AckQuorum); n > max(len(c.Cluster), 1) && len(c.Join) == 0 {
+		refuse("ack quorum %d: above the %d brokers of the cluster", n, max(len(c.Cluster), 1))
+	}
+	if _, in := c.Cluster[c.Name]; len(c.Cluster) > 0 && !in {
+		refuse("cluster: this broker, %q, is not in it", c.Name)
+	}
+	if !c.clustered() && (c.Backbone != "" || c.NATS != "") {
+		refuse("a backbone address or NATS URL is given, but no cluster")
+	}
+	c.validateJoin(refuse)
+	if c.Groups < 0 || c.Groups > cluster.MaxGroups {
+		refuse("groups %d: from 1 to %d", c.Groups, cluster.MaxGroups)
+	}
+	switch brokers := len(c.Cluster); {
+	case len(c.Join) > 0: // The cluster determines the number of copies.
+	case brokers == 0 && c.Copies > 1:
+		refuse("copies %d: a broker alone has one", c.Copies)
+	case c.Copies < 0 || c.Copies > max(brokers, 1):
+		refuse("copies %d: from 1 to the %d brokers of the cluster", c.Copies, brokers)
+	}
+	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
+		refuse("max message size %d: from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
+	}
+	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
+		refuse("memory and disk limits: not below 0")
+	}
+	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
+		refuse("heartbeat %v: from 0 to 65535s", c.Heartbeat)
+	}
+	if c.FrameMax < amqpserver.MinFrameMax || c.FrameMax > 1<<30 {
+		refuse("frame max %d: from %d to %d", c.FrameMax, amqpserver.MinFrameMax, 1<<30)
+	}
+	if c.MaxConnections < 0 {
+		refuse("max connections %d: at least 1", c.MaxConnections)
+	}
+	if c.ChannelMax < 1 || c.ChannelMax > 65535 {
+		refuse("channel max %d: from 1 to 65535", c.ChannelMax)
+	}
+	return errors.Join(errs...)
+}
+
+func (c Config) validateJoin(refuse func(format string, args ...any)) {
+	if len(c.Join) == 0 {
+		return
+	}
+	if len(c.Cluster) > 0 {
+		refuse("cluster and join: give one, to make a cluster or to join one that runs")
+	}
+	for _, at := range append([]string{c.Backbone}, c.Join...) {
+		if _, _, err := net.SplitHostPort(at); err != nil {
+			refuse("join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", at)
+		}
+	}
+}
+
+func (c Config) validateTLS(refuse func(format string, args ...any)) {
+	switch {
+	case c.AMQPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
+		refuse("amqps needs a certificate and a key")
+	case c.HTTPS != "" && (c.TLSCert == "" || c.TLSKey == ""):
+		refuse("https needs a certificate and a key")
+	case c.AMQPS == "" && c.TLSClientCA != "":
+		refuse("a client CA is given, but no amqps address")
+	case c.AMQPS == "" && c.HTTPS == "" && (c.TLSCert != "" || c.TLSKey != ""):
+		refuse("a certificate or key is given, but no amqps or https address")
+	}
+	switch {
+	case !c.clusterTLS():
+	case !c.clustered():
+		refuse("cluster tls: certificate files are given, but no cluster")
+	case c.NATS == "" && (c.ClusterTLSCert == "" || c.ClusterTLSKey == "" || c.ClusterTLSCA == ""):
+		refuse("cluster tls: needs a certificate, its key and the CA that signs all brokers' certificates")
+	case (c.ClusterTLSCert == "") != (c.ClusterTLSKey == ""):
+		refuse("cluster tls: a certificate needs its key, and a key its certificate")
+	}
+}
+
+func (c Config) validateAddresses(refuse func(format string, args ...any)) {
+	for kind, at := range base.InKeyOrder(c.listeners().Addresses) {
+		if err := address.CheckListening(at); err != nil {
+			refuse("%s address %q: %w", kind, at, err)
+		}
+	}
+	for flag, at := range base.InKeyOrder(map[string]string{"advertise-amqp": c.AdvertiseAMQP, "advertise-amqps": c.AdvertiseAMQPS}) {
+		if err := address.CheckAdvertised(at); err != nil {
+			refuse("%s %q: %w", flag, at, err)
+		}
+	}
+}
+
+// validAckQuorum checks an ack quorum's spelling, not whether a group is large
+// enough for it.
+func validAckQuorum(quorum string) error {
+	switch quorum {
+	case "leader", "majority", "all":
+		return nil
+	}
+	if n, err := strconv.Atoi(quorum); err != nil || n < 1 {
+		return fmt.Errorf("ack quorum %q: leader, majority, all, or a number from 1", quorum)
+	}
+	return nil
+}
+
+// validateCopies checks that the cluster has enough copies for the ack quorum.
+func (c Config) validateCopies(copies int) error {
+	if n, _ := strconv.Atoi(c.AckQuorum); n > copies {
+		return fmt.Errorf("ack quorum %d: above the %d copies of each queue", n, copies)
+	}
+	return nil
+}
+
+// validFirstUser checks the name and password of the first administrator.
+func validFirstUser(name, password string) error {
+	switch {
+	case name == "" && password == "":
+		return nil
+	case name == "":
+		return errors.New("admin user: a password is given, but no name")
+	case password == "":
+		return fmt.Errorf("admin user %q: no password", name)
+	case name == topology.Guest:
+		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
+	case len(name) > 255:
+		return errors.New("admin user: a name of more than 255 bytes")
+	}
+	return nil
+}
