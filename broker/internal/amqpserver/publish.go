@@ -221,7 +221,7 @@ func (c *connection) appendProducer(ops []byte, o *queueargs.PublishOptions) []b
 	}
 	user := c.user
 	if c.server.metadata.FormatLevel() < 1 {
-		user = "" // Brokers of release 0.1.0 don't know producers with a user.
+		user = "" // Format level 0 has no producers with a user.
 	}
 	return o.AppendProducerSequence(ops, c.vhost, user)
 }

@@ -83,7 +83,7 @@ type Part struct {
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 }
 
-// Browse returns messages of a queue. limit limits their number, and bytes the length of each body.
+// Browse returns up to limit messages of a queue. bytes bounds the length of each body.
 func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection, limit, bytes int) (list []Message, part Part, err error) {
 	if q.Exclusive {
 		return nil, part, errExclusive
