@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -43,8 +44,8 @@ type confirms struct {
 	base  uint64
 	// unsent holds the tags marked since the last appendFrames.
 	unsent []tagRange
-	// most is a decaying maximum of the number of unconfirmed publishes.
-	most float64
+	// pace estimates whether the publisher waits for its confirms.
+	pace raftgroup.PublisherPace
 }
 
 // tagRange is a run of publishes with consecutive tags and the same result.
@@ -66,17 +67,9 @@ func (c *confirms) markConfirmed(first, last uint64, nack bool) {
 	c.unsent = append(c.unsent, tagRange{first, last, nack})
 }
 
-// goesOn estimates whether the publisher keeps sending without waiting for a confirm. published is
-// its number of publishes so far. A waiting publisher has filled its window, so goesOn returns true
-// if clearly fewer publishes are unconfirmed than the recent maximum.
-func (c *confirms) goesOn(published uint64) bool {
-	unconfirmed := float64(published - c.total)
-	c.most = max(unconfirmed, c.most*(1-1./32))
-	return unconfirmed <= 0.75*c.most
-}
-
-// goOn reports whether all publishers in a submission keep sending without waiting for a confirm.
-func (o *outbox) goOn(publishes []confirmRange) bool {
+// arePipelining reports whether all publishers in a submission keep sending without waiting for a
+// confirm.
+func (o *outbox) arePipelining(publishes []confirmRange) bool {
 	if len(publishes) == 0 {
 		return false
 	}
@@ -84,7 +77,7 @@ func (o *outbox) goOn(publishes []confirmRange) bool {
 	defer o.mu.Unlock()
 	all := true
 	for _, r := range publishes {
-		all = r.to.goesOn(r.to.published.Load()) && all
+		all = r.to.pace.IsPipelining(r.to.published.Load()-r.to.total) && all
 	}
 	return all
 }

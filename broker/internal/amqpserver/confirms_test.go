@@ -206,31 +206,3 @@ func TestRefusedPublishesAreSplitFromTheirRange(t *testing.T) {
 		}
 	}
 }
-
-func TestWhoGoesOnWithoutConfirms(t *testing.T) {
-	for name, c := range map[string]struct {
-		waiting []uint64 // unconfirmed publishes at each publish; the pattern repeats
-		atLeast int      // bounds on how often goesOn is true in 100 publishes
-		atMost  int
-	}{
-		"waits for each confirm":           {waiting: []uint64{1}},
-		"keeps its window full":            {waiting: []uint64{10}},
-		"fills its window at once":         {waiting: []uint64{500, 420, 500, 470}},
-		"publishes when something happens": {waiting: []uint64{1, 2, 2, 1, 4, 3, 1, 2}, atLeast: 50, atMost: 90},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var to confirms
-			on := 0
-			for i := range uint64(100) {
-				last := 1000 + i
-				to.total = last - c.waiting[i%uint64(len(c.waiting))]
-				if to.goesOn(last) {
-					on++
-				}
-			}
-			if on < c.atLeast || on > c.atMost {
-				t.Errorf("goesOn was true for %d of 100 publishes, want %d to %d", on, c.atLeast, c.atMost)
-			}
-		})
-	}
-}

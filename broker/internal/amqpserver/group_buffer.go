@@ -136,6 +136,6 @@ func (b *groupBuffer) flush() {
 	b.submit(&submission{confirms: confirms, Submission: gateway.Submission{
 		Ops: ops, Quorum: quorum, Settlements: settlements,
 		NoTimeout: len(settlements) > 0 || len(confirms) == 0, WantsConfirm: len(confirms) > 0,
-		MayLinger: mayLinger, MayWait: b.conn.outbox.goOn(confirms),
+		MayLinger: mayLinger, MayWait: b.conn.outbox.arePipelining(confirms),
 	}}, &b.conn.slot, &b.conn.tally)
 }

@@ -80,7 +80,7 @@ type Loop struct {
 	flush      bool          // propose pending without lingering
 	lingerEnd  time.Time     // linger deadline, unless flush is set
 	proposedAt time.Time     // when the last entry was proposed
-	pace       pace
+	pace       entryPace
 	spareBatch []byte
 	applyEntry func(term, index uint64, payload []byte) error // apply, allocated once
 	internal   uint64                                         // sequence number of the last internal submission
@@ -286,7 +286,7 @@ func (l *Loop) followLeadership() {
 	l.busy()
 	if l.term != 0 {
 		l.term, l.barrier, l.reads.waiting, l.quiescence.unproved = 0, nil, nil, 0
-		l.pace = pace{} // Entries in flight are applied in a later term, if at all.
+		l.pace = entryPace{} // Entries in flight are applied in a later term, if at all.
 		l.refuseProposed(ErrNotLeader)
 		l.refusePending(ErrNotLeader)
 		l.machine.Follow()

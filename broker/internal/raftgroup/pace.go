@@ -2,10 +2,18 @@ package raftgroup
 
 import "time"
 
+// A publish may linger to share an entry with later ones, if that doesn't hold up its publisher:
+//
+//  1. The client's connection asks its PublisherPace whether the publisher keeps sending without
+//     waiting for confirms. If so, it sets Submission.MayWait.
+//  2. The leader asks its entryPace how long such a submission may linger (Loop.setLinger).
+//
+// Fewer entries mean less work for all brokers. At 2,000 messages/s this saves 22 % of the CPU time,
+// and the median confirm takes 23 % less time: see "Lingering publishes" in docs/benchmarks.md.
+// Config.CommitDelay needs no estimate, but also delays the publishers that wait.
+
 const (
-	// publishLinger is how long after the last entry a publish may linger, if its publisher uses
-	// confirms but doesn't wait for them. Fewer entries mean less work for all brokers, so under load
-	// the confirms arrive sooner.
+	// publishLinger is how long after the last entry a publish may linger.
 	publishLinger = time.Millisecond
 	// If entries are slow, as on a busy machine, the linger grows to lingerEntries times an entry's
 	// latency, up to maxPublishLinger. It grows only if entries average at least sharedBy
@@ -15,10 +23,26 @@ const (
 	sharedBy         = 2
 	// paceWeight is roughly the number of entries that the moving averages cover.
 	paceWeight = 16
+	// A publisher's peak of unconfirmed publishes shrinks by the factor peakDecay with each
+	// submission. Its window counts as full above fullWindow times that peak.
+	peakDecay  = 1 - 1./32
+	fullWindow = 0.75
 )
 
-// pace keeps moving averages of the latency and size of recent entries.
-type pace struct {
+// PublisherPace estimates whether a publisher waits for its confirms. It is not safe for concurrent
+// use.
+type PublisherPace struct{ peak float64 }
+
+// IsPipelining records the publisher's number of unconfirmed publishes at a submission, and reports
+// whether it will probably keep sending. A publisher that waits has filled its window, so that
+// number is near its recent peak.
+func (p *PublisherPace) IsPipelining(unconfirmed uint64) bool {
+	p.peak = max(float64(unconfirmed), p.peak*peakDecay)
+	return float64(unconfirmed) <= fullWindow*p.peak
+}
+
+// entryPace keeps moving averages of the latency and size of recent entries.
+type entryPace struct {
 	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
 	took        time.Duration // from proposal to apply, capped at maxPublishLinger
@@ -26,14 +50,14 @@ type pace struct {
 	submissions float64       // per entry
 }
 
-func (p *pace) proposed(index uint64, submissions int, now time.Time) {
+func (p *entryPace) proposed(index uint64, submissions int, now time.Time) {
 	if p.index == 0 {
 		p.index, p.since = index, now
 	}
 	p.submissions += (float64(submissions) - p.submissions) / paceWeight
 }
 
-func (p *pace) applied(index uint64, now time.Time) {
+func (p *entryPace) applied(index uint64, now time.Time) {
 	if p.index == 0 || index < p.index {
 		return
 	}
@@ -44,7 +68,7 @@ func (p *pace) applied(index uint64, now time.Time) {
 }
 
 // linger returns how long after the last entry a publish may linger.
-func (p *pace) linger() time.Duration {
+func (p *entryPace) linger() time.Duration {
 	if p.submissions < sharedBy {
 		return publishLinger
 	}

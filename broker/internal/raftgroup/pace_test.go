@@ -17,7 +17,7 @@ func TestPublishesLingerAsEntriesTake(t *testing.T) {
 		{"the disk hangs", 4, time.Minute, 5 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var p pace
+			var p entryPace
 			now := time.Unix(1, 0)
 			for index := uint64(1); index < 500; index += 2 {
 				p.proposed(index, c.submissions, now)
@@ -27,6 +27,32 @@ func TestPublishesLingerAsEntriesTake(t *testing.T) {
 			}
 			if got := p.linger().Round(10 * time.Microsecond); got != c.want {
 				t.Errorf("linger %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+func TestAPublisherWithAFullWindowIsNotPipelining(t *testing.T) {
+	for name, c := range map[string]struct {
+		waiting []uint64 // unconfirmed publishes at each publish; the pattern repeats
+		atLeast int      // bounds on how often IsPipelining is true in 100 publishes
+		atMost  int
+	}{
+		"waits for each confirm":           {waiting: []uint64{1}},
+		"keeps its window full":            {waiting: []uint64{10}},
+		"fills its window at once":         {waiting: []uint64{500, 420, 500, 470}},
+		"publishes when something happens": {waiting: []uint64{1, 2, 2, 1, 4, 3, 1, 2}, atLeast: 50, atMost: 90},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var p PublisherPace
+			on := 0
+			for i := range 100 {
+				if p.IsPipelining(c.waiting[i%len(c.waiting)]) {
+					on++
+				}
+			}
+			if on < c.atLeast || on > c.atMost {
+				t.Errorf("IsPipelining was true for %d of 100 publishes, want %d to %d", on, c.atLeast, c.atMost)
 			}
 		})
 	}
