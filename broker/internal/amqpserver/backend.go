@@ -24,9 +24,9 @@ type Metadata interface {
 	// Version changes with every change of the topology: a route that was
 	// computed under the same version is still right.
 	Version() uint64
-	// Moves changes with every step of a queue's relocation. It changes before Version
+	// Relocations changes with every step of a queue's relocation. It changes before Version
 	// does.
-	Moves() uint64
+	Relocations() uint64
 	// FormatLevel returns the level of the formats that may be written: see topology.FormatLevel.
 	FormatLevel() uint64
 	// Change proposes ops (topology.Append…) and returns their results when

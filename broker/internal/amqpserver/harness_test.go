@@ -21,7 +21,7 @@ type fakeBackend struct {
 }
 
 func (b *fakeBackend) Authenticate(context.Context, string, string, net.Addr) error { return nil }
-func (b *fakeBackend) Moves() uint64                                                { return 0 }
+func (b *fakeBackend) Relocations() uint64                                          { return 0 }
 func (b *fakeBackend) View(f func(*topology.State))                                 { f(b.topology) }
 func (b *fakeBackend) Version() uint64                                              { return 1 }
 func (b *fakeBackend) FormatLevel() uint64                                          { return topology.FormatLevel }

@@ -32,7 +32,7 @@ const relocationRecheck = 50 * time.Millisecond
 
 // relocations is a connection's state for queues that are relocated.
 type relocations struct {
-	// adopted is a value of Metadata.Moves. All publishes routed before that value are submitted.
+	// adopted is a value of Metadata.Relocations. All publishes routed before that value are submitted.
 	adopted atomic.Uint64
 	// idle is set while no publish is buffered. The next publish is routed only after idle is
 	// cleared. committing counts the transactions being submitted.
@@ -47,7 +47,7 @@ func (r *relocations) whileIdle(f func()) {
 	r.idle.Store(false)
 }
 
-// isSettled reports whether all publishes routed before Metadata.Moves reached count are submitted.
+// isSettled reports whether all publishes routed before Metadata.Relocations reached count are submitted.
 func (r *relocations) isSettled(count uint64) bool {
 	return (r.idle.Load() || r.adopted.Load() >= count) && r.committing.Load() == 0
 }
@@ -68,7 +68,7 @@ func (s idleSlot) End() {
 	s.c.slot.End()
 }
 
-// SettleRelocations waits until all connections have submitted the publishes routed before Metadata.Moves
+// SettleRelocations waits until all connections have submitted the publishes routed before Metadata.Relocations
 // reached count, or until ctx ends. It also makes consumers follow the relocated queues.
 func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.MovedQueue) {
 	s.follow(queues)
@@ -255,20 +255,20 @@ func (s *consumer) retarget(err error) bool {
 
 // adoptRelocations submits the publishes that were routed before the latest relocation.
 func (c *connection) adoptRelocations() {
-	if count := c.server.metadata.Moves(); count != c.relocations.adopted.Load() {
+	if count := c.server.metadata.Relocations(); count != c.relocations.adopted.Load() {
 		c.flush()
 		c.relocations.adopted.Store(count)
 	}
 }
 
-// awaitRelocation holds back a publish to a relocating queue until Metadata.Moves differs from since, for at
+// awaitRelocation holds back a publish to a relocating queue until Metadata.Relocations differs from since, for at
 // most relocationRecheck. It returns false if the connection must not wait.
 func (c *connection) awaitRelocation(since uint64) bool {
 	c.flush()
 	waits := true
 	c.wait(&c.slot, func() {
 		c.relocations.whileIdle(func() {
-			for begun := time.Now(); waits && c.server.metadata.Moves() == since && time.Since(begun) < relocationRecheck; {
+			for begun := time.Now(); waits && c.server.metadata.Relocations() == since && time.Since(begun) < relocationRecheck; {
 				time.Sleep(relocationPoll)
 				waits = !c.outbox.isClosing()
 			}
@@ -287,9 +287,9 @@ func (o *outbox) isClosing() bool {
 // followRoute returns the current route of a fully received message. Its queues may have changed group
 // while it was arriving.
 func (c *connection) followRoute(r *route) *route {
-	for r.relocations != c.server.metadata.Moves() {
+	for r.relocations != c.server.metadata.Relocations() {
 		next := *r
-		next.relocations, next.relocating, next.targets = c.server.metadata.Moves(), false, nil
+		next.relocations, next.relocating, next.targets = c.server.metadata.Relocations(), false, nil
 		same := true
 		for i := range r.targets {
 			for _, id := range r.targets[i].queues {
@@ -316,8 +316,8 @@ func (c *connection) followRoute(r *route) *route {
 
 // followQueues redirects a transaction's publishes to the current groups of their queues.
 func (tx *transaction) followQueues(c *connection) {
-	for tx.relocations != c.server.metadata.Moves() && len(tx.parts) > 0 {
-		tx.relocations = c.server.metadata.Moves()
+	for tx.relocations != c.server.metadata.Relocations() && len(tx.parts) > 0 {
+		tx.relocations = c.server.metadata.Relocations()
 		parts, held := tx.parts, false
 		tx.parts = nil
 		for _, relocated := range []bool{true, false} { // Publishes made before a relocation come first.

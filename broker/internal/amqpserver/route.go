@@ -20,7 +20,7 @@ const fewRoutes, routeBytes = 64, 400
 // version of the topology. Owned by the reader.
 type route struct {
 	exchange, key []byte
-	relocations   uint64 // Metadata.Moves before the route was computed or last checked
+	relocations   uint64 // Metadata.Relocations before the route was computed or last checked
 	relocating    bool   // one of the queues is about to be relocated: see relocation.go
 	targets       []target
 	// byHeaders says that the route depends on each message's headers. targets is unused
@@ -144,7 +144,7 @@ func (rc *routeCache) ofMessage(c *connection, r *route, more []string, properti
 // headers, it returns a route with byHeaders set.
 func (rc *routeCache) make(c *connection, exchange, key []byte, headers func() amqp.Table, more ...string) (*route, error) {
 	name := topology.StripName(string(exchange))
-	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Moves()}
+	r := &route{exchange: []byte(name), key: append([]byte(nil), key...), relocations: c.server.metadata.Relocations()}
 	if headers == nil {
 		headers = func() amqp.Table {
 			r.byHeaders = true

@@ -29,7 +29,7 @@ type transaction struct {
 	settled     []txSettlement
 	returns     []byte // encoded basic.return of mandatory publishes without a queue
 	bytes       int    // memory that the publishes will need in their groups; counted as held
-	relocations uint64 // Metadata.Moves before the first publish
+	relocations uint64 // Metadata.Relocations before the first publish
 }
 
 // txPart holds a transaction's ops for one group.

@@ -50,7 +50,7 @@ type enqueuer struct {
 	context     context.Context
 	pending     map[entry.GroupID]*gateway.Submission
 	slots       chan struct{} // semaphore: one element per submission in flight
-	relocations uint64        // value of Metadata.Moves when targets was last updated
+	relocations uint64        // value of Metadata.Relocations when targets was last updated
 
 	mu  sync.Mutex
 	err error // of the first submission that failed
@@ -90,7 +90,7 @@ func (j *restoration) enqueue(ctx context.Context, r *backup.Reader) error {
 
 // follow updates the targets if queues have changed groups.
 func (e *enqueuer) follow() error {
-	relocations := e.Metadata.Moves()
+	relocations := e.Metadata.Relocations()
 	if relocations == e.relocations {
 		return nil
 	}

@@ -53,8 +53,8 @@ type relocations struct {
 	held map[entry.QueueID]time.Time
 }
 
-// Moves returns a counter that changes with every step of a queue's relocation to another group.
-func (m *Store) Moves() uint64 { return m.replica.relocations.count.Load() }
+// Relocations returns a counter that changes with every step of a queue's relocation to another group.
+func (m *Store) Relocations() uint64 { return m.replica.relocations.count.Load() }
 
 // relocated is called with the queues whose groups an entry has changed.
 func (r *replica) relocated(index uint64, queues []topology.MovedQueue) {

@@ -46,7 +46,7 @@ type Observer interface {
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once no local client has an
-	// unsubmitted publish for their old groups. relocations is the value of Store.Moves after the change.
+	// unsubmitted publish for their old groups. relocations is the value of Store.Relocations after the change.
 	OnRelocated(relocations uint64, queues []topology.MovedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
