@@ -26,6 +26,13 @@ func (b *fakeBackend) View(f func(*topology.State))                             
 func (b *fakeBackend) Version() uint64                                              { return 1 }
 func (b *fakeBackend) FormatLevel() uint64                                          { return topology.FormatLevel }
 
+// standalone is a Cluster without other brokers.
+type standalone struct{}
+
+func (standalone) ClientAddresses(net.Addr) []any             { return nil }
+func (standalone) UseElsewhere(topology.LimitOf) topology.Use { return topology.Use{} }
+func (standalone) AnnounceSoon()                              {}
+
 // withQueue returns a topology with one durable queue, in group 1.
 func withQueue(t testing.TB, name string) *topology.State {
 	t.Helper()
@@ -46,7 +53,7 @@ func withQueue(t testing.TB, name string) *topology.State {
 func newTestServer(state *topology.State, g Group) *Server {
 	return New(&fakeBackend{topology: state}, Config{
 		Name: "test", Version: "0", Copies: 1, MaxMessageSize: 16 << 20, ChannelMax: 2047, FrameMax: 131072,
-		Heartbeat: time.Minute, Slots: 1, Logger: slog.New(slog.DiscardHandler),
+		Heartbeat: time.Minute, Slots: 1, Cluster: standalone{}, Logger: slog.New(slog.DiscardHandler),
 		Group:  func(entry.GroupID) Group { return g },
 		Bodies: func(context.Context, *slots.Slot) Bodies { return namedBodies{} },
 		Unique: func(n uint64) uint64 { return n },
