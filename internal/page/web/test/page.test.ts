@@ -125,7 +125,7 @@ test("dead letters go back to where they came from", options, async () => {
   await dialog.getByRole("button", { name: "Retry" }).click();
   await dialog.getByText("1 message moved. That was all.").waitFor();
   assert.deepEqual([await count("jobs"), await count("dead")], [1, 2]);
-  await dialog.getByLabel("Which").selectOption("all");
+  await dialog.getByLabel("Messages to move").selectOption("all");
   await dialog.getByRole("button", { name: "Retry" }).click();
   await dialog.getByText("2 messages moved. That was all.").waitFor();
   assert.deepEqual([await count("jobs"), await count("dead")], [3, 0]);
