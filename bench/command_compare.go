@@ -84,7 +84,7 @@ func compareAction(c *cli.Context) error {
 		When: time.Now(), Commit: c.String("commit"), Command: withoutSecrets(os.Args, peers), Machine: report.ThisMachine(), Versions: map[string]string{},
 	}
 	for _, peer := range peers {
-		if err := peer.speaks(scenarios[0].Driver); err != nil {
+		if err := peer.checkDriver(scenarios[0].Driver); err != nil {
 			return err
 		}
 		version, err := peer.version(c.Context)

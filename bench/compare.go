@@ -76,7 +76,7 @@ func Compare(ctx context.Context, peers []Peer, dir string, scenario Named, roun
 	for round := range rounds {
 		for _, i := range turns(len(peers), round) {
 			peer := peers[i]
-			if !peer.plays(scenario.Scenario) {
+			if !peer.supports(scenario.Scenario) {
 				continue
 			}
 			err := peer.use(ctx, dir, scenario.Brokers, func(target Target) error {

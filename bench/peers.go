@@ -25,9 +25,9 @@ type Peer struct {
 	running *Target
 	// driver returns the driver for a cluster of that size. It is nil if any AMQP driver works.
 	driver func(brokers int) driver.Driver
-	// alone marks a broker that forms no clusters and stores nothing. One instance stands in for a
+	// isNull marks a broker that forms no clusters and stores nothing. One instance stands in for a
 	// cluster of any size.
-	alone bool
+	isNull bool
 	// leader returns the index of a queue's leader. The queue was declared at the first broker.
 	leader func(ctx context.Context, c *launch.Cluster, queue string) (int, error)
 	// counters is nil if the broker exposes none.
@@ -54,7 +54,7 @@ func PeerOf(name, binary string) (Peer, error) {
 			leader:  jetStreamLeader,
 		}, nil
 	case "null":
-		return Peer{Program: launch.Null{Binary: binary}, alone: true}, nil
+		return Peer{Program: launch.Null{Binary: binary}, isNull: true}, nil
 	default:
 		return Peer{}, fmt.Errorf("bench: unknown broker %q: say %s", name, strings.Join(PeerNames, ", "))
 	}
@@ -81,10 +81,10 @@ func (p Peer) version(ctx context.Context) (string, error) {
 	return launch.Version(ctx, p.Program), nil
 }
 
-// plays reports whether the peer can run the scenario. The null broker supports neither backlog nor
+// supports reports whether the peer can run the scenario. The null broker supports neither backlog nor
 // failover, and brokers that were already running must not be killed.
-func (p Peer) plays(s Scenario) bool {
-	return !(p.alone && s.Backlog) && !((p.alone || p.running != nil) && s.KillAfter > 0)
+func (p Peer) supports(s Scenario) bool {
+	return !(p.isNull && s.Backlog) && !((p.isNull || p.running != nil) && s.KillAfter > 0)
 }
 
 // use calls do with the peer's brokers. It starts them first, unless they are already running.
@@ -92,7 +92,7 @@ func (p Peer) use(ctx context.Context, dir string, brokers int, do func(Target) 
 	if p.running != nil {
 		return do(*p.running)
 	}
-	if p.alone {
+	if p.isNull {
 		brokers = 1
 	}
 	return WithCluster(ctx, p.Program, dir, brokers, func(c *launch.Cluster) error { return do(p.target(c)) })

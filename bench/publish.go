@@ -118,10 +118,10 @@ func (p *publisher) pause(ctx context.Context, stop <-chan struct{}, wait time.D
 	if err := p.out.Flush(); err != nil {
 		return fmt.Errorf("bench: publish: %w", err)
 	}
-	if wait <= p.run.accurate {
+	if wait <= p.run.alarmTail {
 		return p.alarm.sleep(wait)
 	}
-	timer := time.NewTimer(wait - p.run.accurate)
+	timer := time.NewTimer(wait - p.run.alarmTail)
 	defer timer.Stop()
 	select {
 	case <-timer.C:

@@ -12,10 +12,10 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// quiet measures idle brokers: first without clients, then with the scenario's connections and
+// measureIdle measures idle brokers: first without clients, then with the scenario's connections and
 // queues. The clients only keep their connections alive, which amqp091-go does with a heartbeat
 // every 10 s.
-func (r *run) quiet(ctx context.Context, target Target) (report.Report, error) {
+func (r *run) measureIdle(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{
 		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1,
 		Connections: r.Connections, Queues: r.Queues,
@@ -61,7 +61,7 @@ func closeClients(clients []driver.Admin) error {
 
 // watchIdle lets the brokers settle for the time of a warm-up, and then measures.
 func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error) {
-	if err := r.pass(ctx, r.WarmUp, 0); err != nil {
+	if err := r.wait(ctx, r.WarmUp, 0); err != nil {
 		return report.Idle{}, err
 	}
 	start := now()
@@ -69,7 +69,7 @@ func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error)
 	if err != nil {
 		return report.Idle{}, err
 	}
-	if err := r.pass(ctx, r.Duration, 0); err != nil {
+	if err := r.wait(ctx, r.Duration, 0); err != nil {
 		return report.Idle{}, err
 	}
 	after, err := procstat.Of(target.PIDs...)
@@ -82,7 +82,7 @@ func (r *run) rest(ctx context.Context, target Target, result *report.Report) er
 	if r.Rest <= 0 || len(target.PIDs) == 0 {
 		return nil
 	}
-	if err := r.pass(ctx, r.Rest, 0); err != nil {
+	if err := r.wait(ctx, r.Rest, 0); err != nil {
 		return err
 	}
 	usage, err := procstat.Of(target.PIDs...)

@@ -67,9 +67,9 @@ type run struct {
 	id    uint64
 	phase atomic.Int32
 
-	// accurate is the final part of a pause between messages. It uses alarm, which is precise but
+	// alarmTail is the final part of a pause between messages. It uses alarm, which is precise but
 	// can't be interrupted.
-	accurate time.Duration
+	alarmTail time.Duration
 
 	confirmLatency, deliveryLatency latencies
 	confirmGap, deliveryGap         gap
@@ -120,7 +120,7 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 		return report.Report{}, err
 	}
 	if r.Connections > 0 {
-		return r.quiet(ctx, target)
+		return r.measureIdle(ctx, target)
 	}
 	var result report.Report
 	err = r.withQueues(ctx, target, func() error {
@@ -134,7 +134,7 @@ func newRun(scenario Scenario) (*run, error) {
 	if err := scenario.validate(); err != nil {
 		return nil, err
 	}
-	return &run{Scenario: scenario, id: rand.Uint64(), accurate: 3 * time.Millisecond}, nil
+	return &run{Scenario: scenario, id: rand.Uint64(), alarmTail: 3 * time.Millisecond}, nil
 }
 
 // withQueues declares the run's queues at the first broker and calls do. It deletes the queues at
@@ -282,7 +282,7 @@ func (r *run) limit(id uint32) uint64 {
 func (r *run) phases(ctx context.Context, target Target, result *report.Report, publish func()) error {
 	if r.WarmUp > 0 {
 		publish()
-		if err := r.pass(ctx, r.WarmUp, 0); err != nil {
+		if err := r.wait(ctx, r.WarmUp, 0); err != nil {
 			return err
 		}
 	}
@@ -295,7 +295,7 @@ func (r *run) phases(ctx context.Context, target Target, result *report.Report, 
 	if r.WarmUp <= 0 {
 		publish()
 	}
-	err = r.pass(ctx, r.Duration, before.confirmed+uint64(r.Count))
+	err = r.wait(ctx, r.Duration, before.confirmed+uint64(r.Count))
 	finishKill()
 	stopSampling()
 	if err != nil {
@@ -320,7 +320,7 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	r.phase.Store(measuring)
 	stopSampling := r.sample(before, result)
 	publish()
-	err = r.pass(ctx, 0, uint64(r.Count))
+	err = r.wait(ctx, 0, uint64(r.Count))
 	stopSampling()
 	if err != nil {
 		return err
@@ -347,10 +347,10 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	return nil
 }
 
-// pass waits until duration has passed or the number of confirms reaches confirmed. Zero disables
-// either bound; with neither, pass returns at once. With a count it also waits until the consumers
+// wait waits until duration has passed or the number of confirms reaches confirmed. Zero disables
+// either bound; with neither, wait returns at once. With a count it also waits until the consumers
 // have received that many messages.
-func (r *run) pass(ctx context.Context, duration time.Duration, confirmed uint64) error {
+func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64) error {
 	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
 		return nil
 	}

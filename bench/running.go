@@ -102,14 +102,14 @@ func (t Target) check() error {
 	return nil
 }
 
-// greetingPatience bounds how long a broker may take to accept a connection.
-const greetingPatience = 10 * time.Second
+// greetingTimeout bounds how long a broker may take to accept a connection.
+const greetingTimeout = 10 * time.Second
 
 // greet connects to each broker once, so that a wrong address fails before any measurement. It
 // returns the product and version that the last broker reports.
 func (t Target) greet() (version string, err error) {
 	for i, one := range t.URLs {
-		conn, err := amqp.DialConfig(one, amqp.Config{Dial: amqp.DefaultDial(greetingPatience)})
+		conn, err := amqp.DialConfig(one, amqp.Config{Dial: amqp.DefaultDial(greetingTimeout)})
 		if err != nil {
 			return "", fmt.Errorf("bench: running broker %s: URL %d: %w", t.Name, i+1, err)
 		}
@@ -123,8 +123,8 @@ func (t Target) greet() (version string, err error) {
 	return version, nil
 }
 
-// speaks returns an error if the driver can't connect to a running peer's URLs.
-func (p Peer) speaks(by driver.Driver) error {
+// checkDriver returns an error if the driver can't connect to a running peer's URLs.
+func (p Peer) checkDriver(by driver.Driver) error {
 	if _, lean := by.(driver.Lean); !lean || p.running == nil {
 		return nil
 	}

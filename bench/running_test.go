@@ -107,10 +107,10 @@ func TestOfACommandLineNoPasswordIsKept(t *testing.T) {
 func TestTheLeanDriverIsRefusedWhereThereIsTLS(t *testing.T) {
 	for url, fine := range map[string]bool{"amqp://a": true, "amqps://a": false} {
 		peer := Peer{running: &Target{Name: "r", URLs: []string{url}}}
-		if err := peer.speaks(driver.Lean{}); (err == nil) != fine {
+		if err := peer.checkDriver(driver.Lean{}); (err == nil) != fine {
 			t.Errorf("%s with the lean driver: error %v, want accepted = %t", url, err, fine)
 		}
-		if err := peer.speaks(driver.AMQP091{}); err != nil {
+		if err := peer.checkDriver(driver.AMQP091{}); err != nil {
 			t.Errorf("%s with amqp091-go: error %v, want nil", url, err)
 		}
 	}

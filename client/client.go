@@ -60,7 +60,7 @@ func Dial(ctx context.Context, urls string, config Config) (*Client, error) {
 func (c *Client) openLink(ctx context.Context, role Role) (*link, error) {
 	l := &link{
 		role: role, config: &c.config, logger: c.config.Logger, endpoints: c.endpoints, counts: &c.counts,
-		tell: c.watchers.tell,
+		notify: c.watchers.notify,
 		prepare: func(ctx context.Context, s *session) error {
 			return restore(ctx, s, c.declared.all(role), c.config.DialTimeout, c.config.Logger)
 		},
@@ -150,9 +150,9 @@ func (c *Client) shutdown(ctx context.Context) error {
 	for _, p := range producers {
 		p.stopped.Wait() // Their connection is gone.
 	}
-	c.watchers.tell(Status{Role: Consuming, State: Closed})
+	c.watchers.notify(Status{Role: Consuming, State: Closed})
 	if publishing != nil {
-		c.watchers.tell(Status{Role: Publishing, State: Closed})
+		c.watchers.notify(Status{Role: Publishing, State: Closed})
 	}
 	c.watchers.close()
 	return err

@@ -57,9 +57,9 @@ func (p *promise) done() <-chan struct{} {
 	return *p.channel.Load()
 }
 
-// keep marks the promise as kept; call it once. A goroutine that finds the promise kept also sees
+// resolve marks the promise as kept; call it once. A goroutine that finds the promise kept also sees
 // all earlier writes.
-func (p *promise) keep() {
+func (p *promise) resolve() {
 	if c := p.channel.Swap(keptChannel); c != nil {
 		close(*c)
 	}

@@ -98,12 +98,12 @@ func (d *declared) of(queue string) []Declaration {
 const lockedFor = 3 * time.Second
 
 // restore repeats declarations on a new connection. It logs and skips a declaration that the broker
-// refuses; a later use of that object gets the error. patience is the timeout for each reply.
-func restore(ctx context.Context, s *session, list []Declaration, patience time.Duration, logger *slog.Logger) error {
+// refuses; a later use of that object gets the error. timeout applies to each reply.
+func restore(ctx context.Context, s *session, list []Declaration, timeout time.Duration, logger *slog.Logger) error {
 	pauses := backoff{least: 5 * time.Millisecond, most: 100 * time.Millisecond}
 	from, begun := 0, time.Now()
 	for from < len(list) {
-		n, err := declareAll(ctx, s, list[from:], patience)
+		n, err := declareAll(ctx, s, list[from:], timeout)
 		if err == nil {
 			return nil
 		}
@@ -128,12 +128,12 @@ func restore(ctx context.Context, s *session, list []Declaration, patience time.
 // The broker may have lost its majority.
 var errNoAnswer = errors.New("client: no answer to a declaration in time")
 
-// declareAll makes declarations until one fails or gets no reply within patience. It returns how
+// declareAll makes declarations until one fails or gets no reply within timeout. It returns how
 // many succeeded.
-func declareAll(ctx context.Context, s *session, list []Declaration, patience time.Duration) (int, error) {
+func declareAll(ctx context.Context, s *session, list []Declaration, timeout time.Duration) (int, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(patience, func() { cancel(errNoAnswer) })
+	late := time.AfterFunc(timeout, func() { cancel(errNoAnswer) })
 	defer late.Stop()
 	var made atomic.Int64 // Atomic, since the counting goroutine may outlive this call.
 	err := onChannel(ctx, s, func(ch *amqp.Channel) error {
@@ -142,7 +142,7 @@ func declareAll(ctx context.Context, s *session, list []Declaration, patience ti
 				return err
 			}
 			made.Add(1)
-			late.Reset(patience)
+			late.Reset(timeout)
 		}
 		return nil
 	})
@@ -175,11 +175,11 @@ func (c *Client) call(ctx context.Context, fn func(*amqp.Channel) error) error {
 		if err == nil || isRefusal(err) || ctx.Err() != nil {
 			return err
 		}
-		patience := time.NewTimer(closeTimeout)
+		timeout := time.NewTimer(closeTimeout)
 		select {
 		case <-s.done:
-			patience.Stop()
-		case <-patience.C:
+			timeout.Stop()
+		case <-timeout.C:
 			return err // The connection is healthy, so a retry would not help.
 		}
 	}

@@ -177,8 +177,8 @@ func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 	return nil
 }
 
-// missed forces all rooms to be redeclared if a publish failed because its room is gone.
-func (c *Client) missed(r *pending, err error) {
+// invalidateRooms forces all rooms to be redeclared if a publish failed because its room is gone.
+func (c *Client) invalidateRooms(r *pending, err error) {
 	if replyCode(err) == amqp.NotFound && strings.HasPrefix(r.message.Exchange, roomPrefix) {
 		c.rooms.Clear()
 	}

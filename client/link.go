@@ -22,7 +22,7 @@ type link struct {
 	endpoints *endpoints
 	// prepare makes a new connection ready for use by repeating the client's declarations.
 	prepare func(context.Context, *session) error
-	tell    func(Status)
+	notify  func(Status)
 	counts  *counters
 
 	stop    context.CancelFunc
@@ -92,8 +92,8 @@ func (l *link) set(s *session) {
 	l.mu.changed = make(chan struct{})
 }
 
-// steady is how long a connection must last to reset the reconnect backoff.
-const steady = 5 * time.Second
+// stableAfter is how long a connection must last to reset the reconnect backoff.
+const stableAfter = 5 * time.Second
 
 // run watches the current connection and replaces it until ctx ends.
 func (l *link) run(ctx context.Context, s *session) {
@@ -111,8 +111,8 @@ func (l *link) run(ctx context.Context, s *session) {
 		l.set(nil)
 		l.counts.reconnects.Add(1)
 		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", s.err)
-		l.tell(Status{l.role, Connecting, s.from.address, s.err})
-		if time.Since(begun) > steady {
+		l.notify(Status{l.role, Connecting, s.from.address, s.err})
+		if time.Since(begun) > stableAfter {
 			shortLived = 0
 			pauses.reset()
 		} else if shortLived++; shortLived > 1 {
@@ -152,7 +152,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 		}
 		pause := pauses.pause()
 		l.logger.Warn("no broker takes the connection", "role", l.role, "pause", pause, "reason", err)
-		l.tell(Status{l.role, Connecting, lost, err})
+		l.notify(Status{l.role, Connecting, lost, err})
 		if err := sleep(ctx, pause); err != nil {
 			return nil, err
 		}
@@ -188,7 +188,7 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 		} else {
 			l.logger.Info("the broker takes messages again", "role", l.role, "broker", to.address)
 		}
-		l.tell(Status{l.role, state, to.address, reason})
+		l.notify(Status{l.role, state, to.address, reason})
 	})
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (l *link) attempt(ctx context.Context, to endpoint) (*session, error) {
 		return nil, fmt.Errorf("client: prepare the connection to %s: %w", to.address, err)
 	}
 	l.logger.Info("connected", "role", l.role, "broker", to.address)
-	l.tell(Status{l.role, Connected, to.address, nil})
+	l.notify(Status{l.role, Connected, to.address, nil})
 	return s, nil
 }
 

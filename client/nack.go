@@ -37,17 +37,17 @@ func (p *Producer) nacked(r *pending, now time.Time) {
 		p.mu.waiting.insert(r)
 		signal(p.wake)
 	default:
-		r.resting = now.Add(p.client.config.MinBackoff << (r.nacks - 1))
-		p.mu.resting.insert(r)
+		r.retryAt = now.Add(p.client.config.MinBackoff << (r.nacks - 1))
+		p.mu.backingOff.insert(r)
 	}
 }
 
-// rouse schedules a retry of the nacked messages whose backoff has expired. REQUIRES: mu held.
-func (p *Producer) rouse(now time.Time) {
-	for range p.mu.resting.len {
-		r := p.mu.resting.pop()
-		if now.Before(r.resting) {
-			p.mu.resting.push(r)
+// retryDue schedules a retry of the nacked messages whose backoff has expired. REQUIRES: mu held.
+func (p *Producer) retryDue(now time.Time) {
+	for range p.mu.backingOff.len {
+		r := p.mu.backingOff.pop()
+		if now.Before(r.retryAt) {
+			p.mu.backingOff.push(r)
 			continue
 		}
 		r.again = now

@@ -26,10 +26,10 @@ type pending struct {
 	returned     *UnroutableError // set if the broker returned the message
 	gone         bool             // only the publisher still refers to the record
 	generation   *generation
-	// nacks counts prompt nacks. resting is the earliest time for the next retry after a nack, and
+	// nacks counts prompt nacks. retryAt is the earliest time for the next retry after a nack, and
 	// again is the time of the last such retry.
 	nacks          int
-	resting, again time.Time
+	retryAt, again time.Time
 }
 
 // settled reports whether the broker has confirmed or nacked the message, or the connection is

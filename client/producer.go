@@ -75,9 +75,9 @@ type Producer struct {
 	records sync.Pool // of *pending, for Publish
 	blocks  sync.Pool // of *block, for PublishAsync
 
-	wake   chan struct{} // wakes send
-	sent   chan struct{} // wakes settle
-	parted chan struct{} // unbuffered: a send completes once settle is done with the closed channel
+	wake     chan struct{} // wakes send
+	sent     chan struct{} // wakes settle
+	detached chan struct{} // unbuffered: a send completes once settle is done with the closed channel
 
 	running  context.Context // ends with the producer
 	cancel   context.CancelFunc
@@ -88,12 +88,12 @@ type Producer struct {
 	mu struct {
 		sync.Mutex
 		sequence int64
-		// waiting, resting and flight are ordered by sequence. A message that leaves flight out of
+		// waiting, backingOff and flight are ordered by sequence. A message that leaves flight out of
 		// order leaves a nil slot.
-		waiting deque
-		resting deque // nacked, to be sent again a little later
-		flight  deque // sent
-		live    int   // messages that have not ended
+		waiting    deque
+		backingOff deque // nacked, to be sent again a little later
+		flight     deque // sent
+		live       int   // messages that have not ended
 		// generation counts the messages accepted since the last Flush. flushed holds earlier
 		// generations with messages that have not ended.
 		generation *generation
@@ -103,11 +103,11 @@ type Producer struct {
 		// close the channel.
 		probing int
 		closed  bool
-		// strays holds returns that arrived before their message was added to flight.
-		strays []amqp.Return
-		// told holds observer callbacks to run after unlocking. settled is scratch space for sweep.
-		told    []func()
-		settled []int
+		// earlyReturns holds returns that arrived before their message was added to flight.
+		earlyReturns []amqp.Return
+		// callbacks holds observer callbacks to run after unlocking. settled is scratch space for sweep.
+		callbacks []func()
+		settled   []int
 	}
 }
 
@@ -125,7 +125,7 @@ func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Produ
 	p := &Producer{
 		client: c, link: l, config: config, name: config.Name + "-" + rand.Text(),
 		window: newWindow(config.Window, config.WindowBytes),
-		wake:   make(chan struct{}, 1), sent: make(chan struct{}, 1), parted: make(chan struct{}), stopping: make(chan struct{}),
+		wake:   make(chan struct{}, 1), sent: make(chan struct{}, 1), detached: make(chan struct{}), stopping: make(chan struct{}),
 	}
 	p.mu.generation = &generation{}
 	p.records.New = func() any { return &pending{done: make(chan struct{}, 1)} }
@@ -198,7 +198,7 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 		record := p.newRecord(&messages[i])
 		if err := p.accept(ctx, record); err != nil {
 			record.err = err
-			record.promise.keep()
+			record.promise.resolve()
 		}
 		records = append(records, record)
 	}
@@ -247,7 +247,7 @@ func (p *Producer) giveUp() {
 	p.mu.Lock()
 	defer p.unlock()
 	p.mu.closed, p.mu.channel = true, nil
-	for _, all := range []*deque{&p.mu.waiting, &p.mu.resting, &p.mu.flight} {
+	for _, all := range []*deque{&p.mu.waiting, &p.mu.backingOff, &p.mu.flight} {
 		for all.len > 0 {
 			if r := all.pop(); r != nil {
 				p.finish(r, notConfirmed(r, ErrClosed))
@@ -263,7 +263,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 		return err
 	}
 	if ctx.Err() != nil {
-		return p.whyNot(context.Cause(ctx))
+		return p.notSent(context.Cause(ctx))
 	}
 	record.since = time.Now()
 	var err error
@@ -277,7 +277,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	if err == nil {
 		err = p.window.enter(ctx, p.stopping, m.size(), p.config.Timeout)
 		if err != nil && !errors.Is(err, ErrClosed) {
-			err = p.whyNot(err)
+			err = p.notSent(err)
 		}
 	}
 	if err == nil {
@@ -307,8 +307,8 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	return nil
 }
 
-// whyNot wraps err in ErrNotSent, and adds the broker's reason if it blocks publishers.
-func (p *Producer) whyNot(err error) error {
+// notSent wraps err in ErrNotSent, and adds the broker's reason if it blocks publishers.
+func (p *Producer) notSent(err error) error {
 	p.mu.Lock()
 	channel := p.mu.channel
 	p.mu.Unlock()
@@ -333,7 +333,7 @@ func (p *Producer) abandon(record *pending, cause error) {
 		cause = fmt.Errorf("the broker blocks publishers: %s: %w", ch.session.blockedFor(), cause)
 	}
 	p.end(record, notConfirmed(record, cause))
-	if p.mu.waiting.remove(record) || p.mu.resting.remove(record) {
+	if p.mu.waiting.remove(record) || p.mu.backingOff.remove(record) {
 		p.window.leave(record.message.size())
 	}
 }
@@ -353,7 +353,7 @@ func notConfirmed(r *pending, cause error) error {
 func (p *Producer) end(r *pending, err error) {
 	r.ended, r.err = true, err
 	if err != nil {
-		p.client.missed(r, err)
+		p.client.invalidateRooms(r, err)
 	}
 	p.mu.live--
 	p.leave(r.generation)
@@ -362,17 +362,17 @@ func (p *Producer) end(r *pending, err error) {
 		return
 	}
 	if r.observed != nil {
-		p.mu.told = append(p.mu.told, func() { r.observed(err) })
+		p.mu.callbacks = append(p.mu.callbacks, func() { r.observed(err) })
 	}
-	r.promise.keep()
+	r.promise.resolve()
 }
 
 // unlock releases mu and calls the observers of the messages that ended while it was held.
 func (p *Producer) unlock() {
-	told := p.mu.told
-	p.mu.told = nil
+	callbacks := p.mu.callbacks
+	p.mu.callbacks = nil
 	p.mu.Unlock()
-	for _, tell := range told {
+	for _, tell := range callbacks {
 		tell()
 	}
 }

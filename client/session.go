@@ -31,9 +31,9 @@ type session struct {
 	}
 }
 
-// openSession connects to a broker. It calls tell whenever the broker blocks or unblocks
+// openSession connects to a broker. It calls notify whenever the broker blocks or unblocks
 // publishers. The session's goroutine ends with the connection.
-func openSession(ctx context.Context, c *Config, to endpoint, role Role, tell func(State, error)) (*session, error) {
+func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify func(State, error)) (*session, error) {
 	conn, pipe, err := dial(ctx, c, to, role)
 	if err != nil {
 		return nil, &ConnectError{to.address, to.user, to.vhost, err}
@@ -43,7 +43,7 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, tell fu
 	close(s.mu.free)
 	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
-	go s.watch(closed, blocked, tell)
+	go s.watch(closed, blocked, notify)
 	return s, nil
 }
 
@@ -83,7 +83,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 }
 
 // watch tracks the connection's state until it closes.
-func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking, tell func(State, error)) {
+func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking, notify func(State, error)) {
 	defer close(s.done)
 	s.err = errLost
 	for {
@@ -95,9 +95,9 @@ func (s *session) watch(closed <-chan *amqp.Error, blocked <-chan amqp.Blocking,
 			}
 			s.block(b)
 			if b.Active {
-				tell(Blocked, errors.New(b.Reason))
+				notify(Blocked, errors.New(b.Reason))
 			} else {
-				tell(Connected, nil)
+				notify(Connected, nil)
 			}
 		case err := <-closed: // nil after a clean close
 			if err != nil {

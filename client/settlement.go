@@ -64,7 +64,7 @@ func (s *settlements) close() {
 	s.mu.closed = true
 	s.mu.Unlock()
 	signal(s.wake)
-	patiently(func() { <-s.done })
+	withCloseTimeout(func() { <-s.done })
 }
 
 func (s *settlements) run() {

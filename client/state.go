@@ -79,9 +79,9 @@ func (w *watchers) watch() <-chan Status {
 	return c
 }
 
-// tell sends a change to all watchers. If a channel is full, tell drops its oldest change, since
+// notify sends a change to all watchers. If a channel is full, it drops its oldest change, since
 // the current state matters most.
-func (w *watchers) tell(s Status) {
+func (w *watchers) notify(s Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.list {

@@ -57,7 +57,7 @@ func (s *subscription) delivery(d *amqp.Delivery) *Delivery {
 // cancel cancels the consumer. Deliveries in flight still arrive, and then the deliveries channel
 // is closed. Received deliveries can still be settled.
 func (s *subscription) cancel() {
-	patiently(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails harmlessly if the channel is gone.
+	withCloseTimeout(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails harmlessly if the channel is gone.
 }
 
 // empty reports whether the queue has no ready messages.
@@ -70,12 +70,12 @@ func (s *subscription) empty() (bool, error) {
 // deliveries.
 func (s *subscription) close() {
 	s.settlements.close()
-	patiently(func() { _ = s.channel.Close() }) // It may be closed already.
+	withCloseTimeout(func() { _ = s.channel.Close() }) // It may be closed already.
 }
 
-// patiently runs fn and waits at most closeTimeout for it. If the broker hangs, fn returns when the
+// withCloseTimeout runs fn and waits at most closeTimeout for it. If the broker hangs, fn returns when the
 // connection closes.
-func patiently(fn func()) {
+func withCloseTimeout(fn func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_, _ = within(ctx, func() (struct{}, error) {

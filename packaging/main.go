@@ -34,7 +34,7 @@ func main() {
 	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to make them for; deb, rpm and image are for Linux alone")
 	flag.StringVar(&r.root, "source", "..", "`directory` of the source")
 	flag.StringVar(&r.setVersion, "version", "", "the `version`, if the source is not in a repository")
-	flag.StringVar(&r.ready, "binary", "", "package this program at `path` for this machine's platform, instead of building one")
+	flag.StringVar(&r.prebuilt, "binary", "", "package this program at `path` for this machine's platform, instead of building one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()

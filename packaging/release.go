@@ -19,7 +19,7 @@ type release struct {
 	root       string // directory of the source
 	work       string // temporary directory
 	setVersion string
-	ready      string // path of a prebuilt program to package, if any
+	prebuilt   string // path of a prebuilt program to package, if any
 
 	version  string // such as 0.2.0
 	revision string // the commit, or "" if unknown
@@ -68,11 +68,11 @@ func (r *release) build(ctx context.Context, platforms []string) (err error) {
 
 func (r *release) compile(ctx context.Context, system, processor string) (program, error) {
 	p := program{system: system, processor: processor, path: filepath.Join(r.work, system+"-"+processor, "mirrormq")}
-	if r.ready != "" {
+	if r.prebuilt != "" {
 		if system != runtime.GOOS || processor != runtime.GOARCH {
 			return p, fmt.Errorf("-binary is for this machine's platform, not for %s/%s", system, processor)
 		}
-		p.path = r.ready
+		p.path = r.prebuilt
 	} else if _, err := os.Stat(p.path); err != nil {
 		flags := "-s -w"
 		if r.setVersion != "" {

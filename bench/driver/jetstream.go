@@ -25,9 +25,9 @@ type JetStream struct {
 }
 
 const (
-	// jetStreamPatience is the timeout of each call. It also bounds the wait for a new cluster to
+	// jetStreamTimeout is the timeout of each call. It also bounds the wait for a new cluster to
 	// accept streams.
-	jetStreamPatience = 20 * time.Second
+	jetStreamTimeout = 20 * time.Second
 	// jetStreamAckWait is how long a publish waits for its ack before it is sent
 	// again. By default nats.go waits forever.
 	jetStreamAckWait = 2 * time.Second
@@ -63,7 +63,7 @@ func dialJetStream(url string) (*natsConn, error) {
 	}
 	c.js, err = jetstream.New(c.conn,
 		jetstream.WithPublishAsyncMaxPending(jetStreamPending), jetstream.WithPublishAsyncTimeout(jetStreamAckWait),
-		jetstream.WithDefaultTimeout(jetStreamPatience))
+		jetstream.WithDefaultTimeout(jetStreamTimeout))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: jetstream: %w", err), c.Close())
 	}
@@ -114,7 +114,7 @@ func (t Topology) streams() map[string][]string {
 // Declare creates the streams and their consumers. It retries, because a cluster that has just
 // started may refuse at first.
 func (a *jetStreamAdmin) Declare(t Topology) error {
-	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience+time.Duration(len(t.Queues))*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout+time.Duration(len(t.Queues))*time.Second)
 	defer cancel()
 	for stream, consumers := range t.streams() {
 		config := jetstream.StreamConfig{
@@ -165,7 +165,7 @@ func retried(ctx context.Context, do func() error) error {
 
 // Delete removes the streams, and their consumers with them.
 func (a *jetStreamAdmin) Delete(t Topology) error {
-	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience+time.Duration(len(t.Queues))*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout+time.Duration(len(t.Queues))*time.Second)
 	defer cancel()
 	for stream := range t.streams() {
 		if err := a.js.DeleteStream(ctx, stream); err != nil {
@@ -217,7 +217,7 @@ const notExpected = 10060
 // stream later than the server that created it. The probe message names the wrong expected stream,
 // so it is never stored.
 func (c *natsConn) awaitStream(stream string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
 	err := retried(ctx, func() error {
 		_, err := c.js.Publish(ctx, stream, nil, jetstream.WithExpectStream(stream+"-other"))
@@ -252,7 +252,7 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 		case <-future.Ok():
 			return true, true
 		case <-future.Err():
-			return p.again(future.Msg()), true
+			return p.republish(future.Msg()), true
 		case <-p.stop:
 		}
 	case <-p.stop:
@@ -260,10 +260,10 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	return false, false
 }
 
-// again republishes an unacked message, as a NATS client must when a leader dies. The message may
+// republish republishes an unacked message, as a NATS client must when a leader dies. The message may
 // then arrive twice or out of order. again reports whether it was acked.
-func (p *jetStreamPublisher) again(m *nats.Msg) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience)
+func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
 	return retried(ctx, func() error {
 		once, cancel := context.WithTimeout(ctx, jetStreamAckWait)
@@ -311,7 +311,7 @@ func (j JetStream) OpenConsumer(url string, from Route, prefetch int, deliver fu
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), jetStreamPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()
 	durable, err := c.js.Consumer(ctx, from.stream(), from.Queue)
 	if err != nil {

@@ -26,8 +26,8 @@ const (
 	leanChannel = 1
 	// leanBuffer is the number of buffered bytes that triggers a write.
 	leanBuffer = 32 << 10
-	// leanPatience bounds the handshake, each call and the close.
-	leanPatience = 10 * time.Second
+	// leanTimeout bounds the handshake, each call and the close.
+	leanTimeout = 10 * time.Second
 )
 
 // leanConn is a connection with a channel. Its reading goroutine starts with
@@ -54,12 +54,12 @@ func dialLean(url string) (*leanConn, error) {
 	if uri.Scheme != "amqp" {
 		return nil, fmt.Errorf("driver: the lean driver speaks amqp only, not %s", uri.Scheme)
 	}
-	conn, err := net.DialTimeout("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), leanPatience)
+	conn, err := net.DialTimeout("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), leanTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("driver: connect: %w", err)
 	}
 	c := &leanConn{conn: conn, reader: amqp.NewReader(conn, 128<<10), failed: make(chan error, 1)}
-	err = errors.Join(conn.SetDeadline(time.Now().Add(leanPatience)), c.handshake(uri), conn.SetDeadline(time.Time{}))
+	err = errors.Join(conn.SetDeadline(time.Now().Add(leanTimeout)), c.handshake(uri), conn.SetDeadline(time.Time{}))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("driver: connect: %w", err), conn.Close())
 	}
@@ -214,7 +214,7 @@ func (c *leanConn) Close() error {
 	// If the broker is gone the flush fails, but Failed has already reported that.
 	_ = c.flush()
 	c.mu.Unlock()
-	_ = c.conn.SetReadDeadline(time.Now().Add(leanPatience))
+	_ = c.conn.SetReadDeadline(time.Now().Add(leanTimeout))
 	c.reading.Wait()
 	return c.conn.Close()
 }

@@ -30,18 +30,18 @@ type Figure struct {
 // Figures lists the rows of a comparison.
 var Figures = []Figure{
 	{"msgs/s", "rate", sentRate, "%.0f"},
-	{"confirmed/s", "confirmed_rate", func(r Report) float64 { return whileBoth(r, r.Confirmed) }, "%.0f"},
-	{"consumed/s", "consumed_rate", func(r Report) float64 { return whileBoth(r, r.Consumed) }, "%.0f"},
-	{"fill msgs/s", "fill_rate", func(r Report) float64 { return some(r.FillRate()) }, "%.0f"},
-	{"broker CPU µs/msg", "cpu_us", func(r Report) float64 { return some(microseconds(r.CPUPerMessage())) }, "%.1f"},
-	{"broker CPU, cores", "cores", func(r Report) float64 { return some(r.BrokerCPU.Seconds() / r.Measured.Seconds()) }, "%.2f"},
-	{"confirm p50 ms", "confirm_p50_ms", func(r Report) float64 { return some(microseconds(r.Confirm.P50) / 1000) }, "%.2f"},
-	{"confirm p99 ms", "confirm_p99_ms", func(r Report) float64 { return some(microseconds(r.Confirm.P99) / 1000) }, "%.2f"},
-	{"confirm max ms", "confirm_max_ms", func(r Report) float64 { return some(microseconds(r.Confirm.Max) / 1000) }, "%.2f"},
-	{"end to end p50 ms", "end_p50_ms", func(r Report) float64 { return some(microseconds(r.EndToEnd.P50) / 1000) }, "%.2f"},
-	{"end to end p99 ms", "end_p99_ms", func(r Report) float64 { return some(microseconds(r.EndToEnd.P99) / 1000) }, "%.2f"},
-	{"no confirm for ms", "confirm_gap_ms", func(r Report) float64 { return some(microseconds(r.ConfirmGap) / 1000) }, "%.0f"},
-	{"no delivery for ms", "delivery_gap_ms", func(r Report) float64 { return some(microseconds(r.DeliveryGap) / 1000) }, "%.0f"},
+	{"confirmed/s", "confirmed_rate", func(r Report) float64 { return concurrentRate(r, r.Confirmed) }, "%.0f"},
+	{"consumed/s", "consumed_rate", func(r Report) float64 { return concurrentRate(r, r.Consumed) }, "%.0f"},
+	{"fill msgs/s", "fill_rate", func(r Report) float64 { return positiveOrUnknown(r.FillRate()) }, "%.0f"},
+	{"broker CPU µs/msg", "cpu_us", func(r Report) float64 { return positiveOrUnknown(microseconds(r.CPUPerMessage())) }, "%.1f"},
+	{"broker CPU, cores", "cores", func(r Report) float64 { return positiveOrUnknown(r.BrokerCPU.Seconds() / r.Measured.Seconds()) }, "%.2f"},
+	{"confirm p50 ms", "confirm_p50_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.Confirm.P50) / 1000) }, "%.2f"},
+	{"confirm p99 ms", "confirm_p99_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.Confirm.P99) / 1000) }, "%.2f"},
+	{"confirm max ms", "confirm_max_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.Confirm.Max) / 1000) }, "%.2f"},
+	{"end to end p50 ms", "end_p50_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.EndToEnd.P50) / 1000) }, "%.2f"},
+	{"end to end p99 ms", "end_p99_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.EndToEnd.P99) / 1000) }, "%.2f"},
+	{"no confirm for ms", "confirm_gap_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.ConfirmGap) / 1000) }, "%.0f"},
+	{"no delivery for ms", "delivery_gap_ms", func(r Report) float64 { return positiveOrUnknown(microseconds(r.DeliveryGap) / 1000) }, "%.0f"},
 	{"% of a core, no client", "idle_cpu_percent", func(r Report) float64 { return r.Alone.Percent() }, "%.2f"},
 	{"% of a core, idle clients", "connected_cpu_percent", func(r Report) float64 { return r.Connected.Percent() }, "%.2f"},
 	{"memory MiB, no client", "idle_mib", func(r Report) float64 { return r.Alone.MiB() }, "%.0f"},
@@ -51,7 +51,7 @@ var Figures = []Figure{
 	{"allocations/msg", "allocations", Report.AllocationsPerMessage, "%.2f"},
 	{"written bytes/msg", "written_bytes", Report.WrittenPerMessage, "%.0f"},
 	{"fsyncs/msg", "fsyncs", Report.FsyncsPerMessage, "%.4f"},
-	{"client CPU µs/msg", "load_cpu_us", func(r Report) float64 { return some(microseconds(perMessage(r.LoadCPU, r.through()))) }, "%.1f"},
+	{"client CPU µs/msg", "load_cpu_us", func(r Report) float64 { return positiveOrUnknown(microseconds(perMessage(r.LoadCPU, r.through()))) }, "%.1f"},
 }
 
 // sentRate returns Rate, or -1 for an idle scenario.
@@ -62,17 +62,17 @@ func sentRate(r Report) float64 {
 	return r.Rate()
 }
 
-// whileBoth converts a message count to a rate. It returns -1 unless publishing and consuming ran
+// concurrentRate converts a message count to a rate. It returns -1 unless publishing and consuming ran
 // at the same time.
-func whileBoth(r Report, messages uint64) float64 {
+func concurrentRate(r Report, messages uint64) float64 {
 	if r.Drained > 0 || r.Measured <= 0 {
 		return -1
 	}
-	return some(float64(messages) / r.Measured.Seconds())
+	return positiveOrUnknown(float64(messages) / r.Measured.Seconds())
 }
 
-// some maps 0 to -1 (unknown). It is for values that are always positive when measured.
-func some(value float64) float64 {
+// positiveOrUnknown maps 0 to -1 (unknown). It is for values that are always positive when measured.
+func positiveOrUnknown(value float64) float64 {
 	if value > 0 {
 		return value
 	}

@@ -26,7 +26,7 @@ func (i Idle) Percent() float64 {
 // MiB returns the memory in MiB, or a negative number if unknown.
 func (i Idle) MiB() float64 { return mebibytes(i.RSS) }
 
-func mebibytes(bytes int64) float64 { return some(float64(bytes) / (1 << 20)) }
+func mebibytes(bytes int64) float64 { return positiveOrUnknown(float64(bytes) / (1 << 20)) }
 
 func (i Idle) String() string {
 	if i.Measured <= 0 {

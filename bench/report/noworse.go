@@ -111,7 +111,7 @@ func (c Comparison) NoWorse(w io.Writer, before int) error {
 			verdict = fmt.Sprintf("NO, by %.3f", by)
 			missed = append(missed, fmt.Sprintf("%s is %.3f times as much, must be %s: missed by %.3f", figure.Name, ratio, b, by))
 		}
-		fmt.Fprintf(table, "  %s\t%s\t%s\t%s\n", figure.Name, known("%.3f", some(ratio)), b, verdict)
+		fmt.Fprintf(table, "  %s\t%s\t%s\t%s\n", figure.Name, known("%.3f", positiveOrUnknown(ratio)), b, verdict)
 	}
 	if err := table.Flush(); err != nil || len(missed) == 0 {
 		return err

@@ -73,12 +73,12 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(t, second.KeyFile, oldKey)
-		<-time.After(lookEvery + time.Second)
+		<-time.After(pollInterval + time.Second)
 		shows(first, "half written")
 		if text := log.take(); text != "" {
 			t.Errorf("want no log output while the files are being written, got %s", text)
 		}
-		<-time.After(10 * lookEvery)
+		<-time.After(10 * pollInterval)
 		if text := log.take(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "is not the key of the certificate") {
 			t.Errorf("want one log line about the wrong key, got %s", text)
 		}
@@ -88,7 +88,7 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 		shows(first, "broken")
 
 		write(t, second.KeyFile, newKey)
-		<-time.After(lookEvery + time.Second)
+		<-time.After(pollInterval + time.Second)
 		shows(second, "renewed")
 		if text := log.take(); !strings.Contains(text, "new certificate files are in use") {
 			t.Errorf("the log is %q, want a line about the new files", text)
@@ -96,7 +96,7 @@ func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
 		if err := os.Remove(second.KeyFile); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(3 * lookEvery)
+		<-time.After(3 * pollInterval)
 		shows(second, "without the key's file")
 		cancel()
 		<-done

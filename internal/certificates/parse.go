@@ -30,14 +30,14 @@ type pair struct {
 // maxFile is the maximum size of a file in bytes. A system's whole CA bundle takes 250 KB.
 const maxFile = 4 << 20
 
-// Life is the validity period of a file's certificates.
-type Life struct {
+// Validity is the validity period of a file's certificates.
+type Validity struct {
 	File       string
 	Start, End time.Time
 }
 
-// wrong wraps err with the purpose of the files.
-func (c Config) wrong(err error) error { return fmt.Errorf("tls for %s: %w", c.Use, err) }
+// wrap wraps err with the purpose of the files.
+func (c Config) wrap(err error) error { return fmt.Errorf("tls for %s: %w", c.Use, err) }
 
 func read(f Files) (contents, error) {
 	var text contents
@@ -135,17 +135,17 @@ func (p *pair) leaf() *x509.Certificate {
 	return p.certificate.Leaf
 }
 
-// lives returns the validity periods of the certificate and of the authority that expires last. The
+// validities returns the validity periods of the certificate and of the authority that expires last. The
 // CA file may also hold outdated authorities.
-func (p *pair) lives(f Files) []Life {
-	var list []Life
+func (p *pair) validities(f Files) []Validity {
+	var list []Validity
 	if leaf := p.leaf(); leaf != nil {
-		list = append(list, Life{f.Cert, leaf.NotBefore, leaf.NotAfter})
+		list = append(list, Validity{f.Cert, leaf.NotBefore, leaf.NotAfter})
 	}
-	var longest Life
+	var longest Validity
 	for _, root := range p.roots {
 		if root.NotAfter.After(longest.End) {
-			longest = Life{f.CA, root.NotBefore, root.NotAfter}
+			longest = Validity{f.CA, root.NotBefore, root.NotAfter}
 		}
 	}
 	if longest.File != "" {

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// lookEvery is how often the files are polled. Mounted secrets change by swapping symlinks, which
+	// pollInterval is how often the files are polled. Mounted secrets change by swapping symlinks, which
 	// not all systems report as an event. Reading a few kilobytes is cheap.
-	lookEvery = 5 * time.Second
+	pollInterval = 5 * time.Second
 	// warnBefore is how long before a certificate's expiry the warnings begin. They begin no earlier
 	// than the last quarter of its lifetime, because routine renewal comes before that.
 	warnBefore = 14 * 24 * time.Hour
@@ -68,11 +68,11 @@ type Source struct {
 func Open(c Config) (*Source, error) {
 	text, err := read(c.Files)
 	if err != nil {
-		return nil, c.wrong(err)
+		return nil, c.wrap(err)
 	}
 	p, err := c.parse(text)
 	if err != nil {
-		return nil, c.wrong(err)
+		return nil, c.wrap(err)
 	}
 	s := &Source{config: c}
 	s.current.Store(p)
@@ -81,16 +81,16 @@ func Open(c Config) (*Source, error) {
 }
 
 // Lives returns the validity periods of the current certificate and authority.
-func (s *Source) Lives() []Life { return s.current.Load().lives(s.config.Files) }
+func (s *Source) Lives() []Validity { return s.current.Load().validities(s.config.Files) }
 
 // Follow polls for changed files until ctx ends.
 func (s *Source) Follow(ctx context.Context) {
-	look := time.NewTicker(lookEvery)
+	look := time.NewTicker(pollInterval)
 	defer look.Stop()
 	for {
 		select {
 		case <-look.C:
-			s.look()
+			s.poll()
 			s.warn(time.Now())
 		case <-ctx.Done():
 			return
@@ -102,16 +102,16 @@ func (s *Source) Follow(ctx context.Context) {
 func (s *Source) Reload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, err := s.take()
+	_, err := s.load()
 	return err
 }
 
-// look loads changed files. It logs invalid files once, and only if two polls in a row see the same
+// poll loads changed files. It logs invalid files once, and only if two polls in a row see the same
 // contents, because a write may be in progress.
-func (s *Source) look() {
+func (s *Source) poll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	text, err := s.take()
+	text, err := s.load()
 	if err == nil {
 		s.mu.refused, s.mu.told = contents{}, false
 		return
@@ -126,19 +126,19 @@ func (s *Source) look() {
 	}
 }
 
-// take reads the files and uses them if they have changed.
+// load reads the files and uses them if they have changed.
 // REQUIRES: mu held.
-func (s *Source) take() (contents, error) {
+func (s *Source) load() (contents, error) {
 	text, err := read(s.config.Files)
 	if err != nil {
-		return contents{cert: err.Error()}, s.config.wrong(err)
+		return contents{cert: err.Error()}, s.config.wrap(err)
 	}
 	if text == s.current.Load().text {
 		return text, nil
 	}
 	p, err := s.config.parse(text)
 	if err != nil {
-		return text, s.config.wrong(err)
+		return text, s.config.wrap(err)
 	}
 	s.current.Store(p)
 	s.mu.warned = time.Time{}

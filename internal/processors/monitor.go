@@ -29,6 +29,6 @@ func CalmMonitor() {
 		settings += ","
 	}
 	if os.Setenv("GODEBUG", settings+monitor) == nil { // Without the setting, the program would re-execute forever.
-		again()
+		reexec()
 	}
 }

@@ -25,19 +25,19 @@ import (
 const (
 	// period is the interval at which the load is sampled.
 	period = 50 * time.Millisecond
-	// Load is measured as a fraction of one processor. At much or above, the program needs all
-	// processors. Below little, one is enough.
-	much, little = 0.75, 0.6
-	// calm is the number of consecutive periods of low load before switching to one processor.
-	calm = 10
+	// Load is measured as a fraction of one processor. At highLoad or above, the program needs all
+	// processors. Below lowLoad, one is enough.
+	highLoad, lowLoad = 0.75, 0.6
+	// quietPeriods is the number of consecutive periods of low load before switching to one processor.
+	quietPeriods = 10
 	// While the load is below idle, it is sampled only every idlePeriod.
 	idle       = 0.05
 	idlePeriod = 5 * period
 )
 
-// kept holds the full number of processors while Follow limits Go to one, and 0 otherwise. Its
+// fullCount holds the full number of processors while Follow limits Go to one, and 0 otherwise. Its
 // mutex is held while GOMAXPROCS changes.
-var kept struct {
+var fullCount struct {
 	sync.Mutex
 	processors int
 }
@@ -45,24 +45,24 @@ var kept struct {
 // Count returns how many processors Go uses under load. Size per-processor resources by Count,
 // because GOMAXPROCS may temporarily be 1.
 func Count() int {
-	kept.Lock()
-	defer kept.Unlock()
-	if kept.processors > 0 {
-		return kept.processors
+	fullCount.Lock()
+	defer fullCount.Unlock()
+	if fullCount.processors > 0 {
+		return fullCount.processors
 	}
 	return runtime.GOMAXPROCS(0)
 }
 
 // use switches Go to one processor or to all.
 func use(one bool) {
-	kept.Lock()
-	defer kept.Unlock()
+	fullCount.Lock()
+	defer fullCount.Unlock()
 	if one {
-		kept.processors = runtime.GOMAXPROCS(1)
+		fullCount.processors = runtime.GOMAXPROCS(1)
 		return
 	}
 	runtime.SetDefaultGOMAXPROCS()
-	kept.processors = 0
+	fullCount.processors = 0
 }
 
 // Follow limits Go to one processor while the load is low, and restores the default otherwise,
@@ -88,7 +88,7 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 		now := time.Now()
 		total, _ := cpuTime()
 		was, elapsed := g.one, now.Sub(looked)
-		if g.look(total-used, elapsed, starved.Look(now, elapsed-next)); g.one != was {
+		if g.observe(total-used, elapsed, starved.Look(now, elapsed-next)); g.one != was {
 			use(g.one)
 			logger.Debug("processors follow the load", "processors", runtime.GOMAXPROCS(0))
 		}
@@ -104,19 +104,19 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 // governor decides whether to use one processor. The zero value starts with all processors.
 type governor struct {
 	one   bool
-	calms int // consecutive samples with low load
+	quiet int // consecutive samples with low load
 }
 
-// look processes one sample: the CPU time used and the wall time elapsed since the previous sample.
-func (g *governor) look(used, elapsed time.Duration, starved bool) {
+// observe processes one sample: the CPU time used and the wall time elapsed since the previous sample.
+func (g *governor) observe(used, elapsed time.Duration, starved bool) {
 	load := float64(used) / float64(max(elapsed, 1))
 	switch {
-	case starved, g.one && load >= much:
-		g.one, g.calms = false, 0
-	case load >= little:
-		g.calms = 0
+	case starved, g.one && load >= highLoad:
+		g.one, g.quiet = false, 0
+	case load >= lowLoad:
+		g.quiet = 0
 	default:
-		if g.calms++; g.calms >= calm {
+		if g.quiet++; g.quiet >= quietPeriods {
 			g.one = true
 		}
 	}

@@ -26,7 +26,7 @@ func TestTheGovernor(t *testing.T) {
 			var g governor
 			for _, s := range steps {
 				for range s.n {
-					g.look(time.Duration(s.load*float64(period)), period, false)
+					g.observe(time.Duration(s.load*float64(period)), period, false)
 				}
 				if g.one != s.one {
 					t.Fatalf("after %+v: one processor is %v, want %v", s, g.one, s.one)
@@ -52,7 +52,7 @@ func TestFollow(t *testing.T) {
 			defer close(done)
 			Follow(ctx, slog.New(slog.DiscardHandler))
 		}()
-		<-time.After((calm + 2) * period)
+		<-time.After((quietPeriods + 2) * period)
 		synctest.Wait()
 		if got := runtime.GOMAXPROCS(0); got != 1 {
 			t.Errorf("the idle program uses %d processors, want 1", got)

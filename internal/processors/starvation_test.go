@@ -57,8 +57,8 @@ func TestTheRunQueueDelayTellsStarvedFromIdle(t *testing.T) {
 
 func TestAStarvedProcessKeepsAllProcessors(t *testing.T) {
 	g := governor{one: true}
-	for look := range 3 * calm {
-		if g.look(period/50, period, true); g.one {
+	for look := range 3 * quietPeriods {
+		if g.observe(period/50, period, true); g.one {
 			t.Fatalf("one processor after look %d, want all", look)
 		}
 	}

@@ -17,17 +17,17 @@ func New(interval time.Duration) Timer {
 // Next resets the timer to fire at the next multiple of interval.
 func (t Timer) Next(interval time.Duration) { t.Reset(until(time.Now(), interval)) }
 
-// Within shortens wait so that it ends at a multiple of moment, which lets nearby deadlines share a
+// Within shortens wait so that it ends at a multiple of granularity, which lets nearby deadlines share a
 // wake-up. It never returns less than half of wait.
 func Within(wait time.Duration) time.Duration { return within(time.Now(), wait) }
 
 func within(now time.Time, wait time.Duration) time.Duration {
-	return wait - min(time.Duration(now.Add(wait).UnixNano()%int64(moment)), wait/2)
+	return wait - min(time.Duration(now.Add(wait).UnixNano()%int64(granularity)), wait/2)
 }
 
-// moment is the granularity of Within. It is short enough that even thousands of connections cause
+// granularity is the step of Within. It is short enough that even thousands of connections cause
 // no noticeable burst of work.
-const moment = 250 * time.Millisecond
+const granularity = 250 * time.Millisecond
 
 // until returns the time from now to the next multiple of interval. It skips a multiple that is
 // almost due, assuming that the timer has just fired for it.

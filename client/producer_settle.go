@@ -44,7 +44,7 @@ func (p *Producer) settle() {
 				exhausted = at.channel
 			}
 		case <-p.sent:
-		case <-p.parted:
+		case <-p.detached:
 		case <-tick.C:
 			ticking = false
 			p.sweep(at.sequence == late)
@@ -169,7 +169,7 @@ func (p *Producer) note(r amqp.Return) {
 }
 
 // noteReturn marks the returned message, or the oldest if several have the same id. If send has not
-// added the message to flight yet, the return is saved in strays. REQUIRES: mu held.
+// added the message to flight yet, the return is saved in earlyReturns. REQUIRES: mu held.
 func (p *Producer) noteReturn(back *amqp.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {
@@ -177,15 +177,15 @@ func (p *Producer) noteReturn(back *amqp.Return) {
 			return
 		}
 	}
-	p.mu.strays = append(p.mu.strays, *back)
+	p.mu.earlyReturns = append(p.mu.earlyReturns, *back)
 }
 
-// claim checks strays for the return of a message that was just added to flight. REQUIRES: mu held.
+// claim checks earlyReturns for the return of a message that was just added to flight. REQUIRES: mu held.
 func (p *Producer) claim(r *pending) {
-	for i := range p.mu.strays {
-		if p.isReturned(r, &p.mu.strays[i]) {
-			r.returned = newUnroutableError(&p.mu.strays[i])
-			p.mu.strays = slices.Delete(p.mu.strays, i, i+1)
+	for i := range p.mu.earlyReturns {
+		if p.isReturned(r, &p.mu.earlyReturns[i]) {
+			r.returned = newUnroutableError(&p.mu.earlyReturns[i])
+			p.mu.earlyReturns = slices.Delete(p.mu.earlyReturns, i, i+1)
 			return
 		}
 	}
@@ -214,12 +214,12 @@ func (p *Producer) expire() {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.unlock()
-	p.rouse(now)
+	p.retryDue(now)
 	if p.config.Timeout < 0 {
 		return
 	}
 	due := now.Add(-p.config.Timeout)
-	for _, unsent := range []*deque{&p.mu.waiting, &p.mu.resting} {
+	for _, unsent := range []*deque{&p.mu.waiting, &p.mu.backingOff} {
 		for range unsent.len {
 			if r := unsent.pop(); r.since.Before(due) {
 				p.finish(r, notConfirmed(r, ErrTimeout))

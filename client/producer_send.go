@@ -24,7 +24,7 @@ func (p *Producer) send() {
 		p.mu.Unlock()
 		signal(p.sent)
 		if !p.feed(ch, encoder) {
-			patiently(func() { _ = ch.Close() }) // No further result can arrive.
+			withCloseTimeout(func() { _ = ch.Close() }) // No further result can arrive.
 			break
 		}
 		p.recover(ch)
@@ -102,7 +102,7 @@ func (p *Producer) take() *pending {
 // isFarAhead reports whether a sequence is too far ahead of a message that may need a retry.
 // REQUIRES: mu held.
 func (p *Producer) isFarAhead(sequence int64) bool {
-	for _, sent := range []*deque{&p.mu.flight, &p.mu.resting} {
+	for _, sent := range []*deque{&p.mu.flight, &p.mu.backingOff} {
 		// Ended messages are not retried. Scan past them only if the span looks too large.
 		if sent.len > 0 && sequence-sent.at(0).sequence >= maxSpan {
 			if oldest := sent.oldest(); oldest > 0 && sequence-oldest >= maxSpan {
@@ -149,11 +149,11 @@ func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 // another producer may be the cause, so no message fails.
 func (p *Producer) recover(ch *channel) {
 	why := awaitClosed(ch)
-	p.part()
+	p.detachChannel()
 	p.mu.Lock()
 	defer p.unlock()
 	p.noteReturns(ch)
-	p.mu.strays = nil
+	p.mu.earlyReturns = nil
 	var again []*pending
 	suspects := 0
 	for p.mu.flight.len > 0 {
@@ -184,14 +184,14 @@ func (p *Producer) recover(ch *channel) {
 	signal(p.sent)
 }
 
-// part takes the channel out of use. When part returns, settle has processed everything that it
+// detachChannel takes the channel out of use. When it returns, settle has processed everything that it
 // received from the channel, such as a return, and receives nothing more from it.
-func (p *Producer) part() {
+func (p *Producer) detachChannel() {
 	p.mu.Lock()
 	p.mu.channel = nil
 	p.mu.Unlock()
 	select {
-	case p.parted <- struct{}{}:
+	case p.detached <- struct{}{}:
 	case <-p.running.Done():
 	}
 }

@@ -2,4 +2,4 @@
 
 package processors
 
-func again() {}
+func reexec() {}
