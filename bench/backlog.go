@@ -163,11 +163,18 @@ func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, rep
 	}
 	r.consumers = []*consumer{c}
 	start := now()
-	if err := r.awaitFirst(ctx); err != nil {
-		return errors.Join(err, c.in.Close())
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() { cancel(c.watch(ctx, nil)) })
+	first, stopWaiting := context.WithTimeout(ctx, r.Drain)
+	defer stopWaiting()
+	if err := until(first, func() bool { return c.received.Load() > 0 }); err != nil {
+		return errors.Join(fmt.Errorf("bench: no message after the restart: %w", err), c.in.Close())
 	}
 	report.FirstMessage = report.Serving + time.Duration(now()-since)
-	err = errors.Join(r.watchedCatchUp(ctx, c), c.in.Close())
+	err = errors.Join(r.catchUp(ctx), c.in.Close())
 	report.Draining = time.Duration(now() - start)
 	if err != nil {
 		return err
@@ -176,40 +183,5 @@ func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, rep
 	r.verify(&verified)
 	report.Problems = append(report.Problems, verified.Problems...)
 	report.Drained, err = procstat.Of(broker.PID())
-	return err
-}
-
-// awaitFirst waits for the first delivery, at most as long as Drain.
-func (r *run) awaitFirst(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.Drain)
-	defer cancel()
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for r.sum(nil, receivedOf) == 0 {
-		select {
-		case <-poll.C:
-		case err := <-r.consumers[0].in.Failed():
-			return err
-		case <-ctx.Done():
-			return fmt.Errorf("bench: no message after the restart: %w", ctx.Err())
-		}
-	}
-	return nil
-}
-
-// watchedCatchUp is like catchUp, but returns early if the consumer fails.
-func (r *run) watchedCatchUp(ctx context.Context, c *consumer) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var watching sync.WaitGroup
-	done := make(chan struct{})
-	watching.Go(func() {
-		if err := c.watch(ctx, done); err != nil {
-			cancel(err)
-		}
-	})
-	err := r.catchUp(ctx)
-	close(done)
-	watching.Wait()
 	return err
 }

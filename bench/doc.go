@@ -3,7 +3,7 @@
 // through NATS for JetStream, and starts them as processes (package launch). So the same scenario
 // runs unchanged against MirrorMQ, RabbitMQ and JetStream.
 //
-// Run runs a Scenario, with messages or without (quiet.go). Compare runs a scenario on several
+// Run runs a Scenario, with messages or without (idle.go). Compare runs a scenario on several
 // brokers in turn; it starts them or uses running ones (running.go). Scenarios lists the named
 // scenarios. Idle, Backlog and Pinned measure memory, restart time and disk use. Command is the
 // command line for all of these.
@@ -27,7 +27,7 @@
 // docs/benchmarks.md has figures for users. These findings, on two cores, explain them:
 //
 //   - With amqp091-go the client is the bottleneck: a broker that stores nothing is only a quarter
-//     faster than ours. The lean driver costs a tenth as much as amqp091-go.
+//     faster than ours. The lean driver costs far less than amqp091-go.
 //   - At full load about 100 messages share each fsync. The remaining overhead is copying, by the
 //     NATS server between brokers (3 to 4 %) and by raft (1 %), and the wait for one batch's fsync
 //     before the next batch is built.

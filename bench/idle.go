@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
+	"github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // IdleReport holds the results of Idle.
@@ -41,81 +45,116 @@ func FilesFor(connections int) error { return raiseFileLimit(uint64(connections)
 // for settle, and reports the broker's memory. Each connection costs this
 // process a few goroutines and buffers of amqp091-go.
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
-	report := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
+	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
 	if len(target.PIDs) == 0 {
-		return report, errors.New("bench: idle measures a process: say which (--pid)")
+		return result, errors.New("bench: idle measures a process: say which (--pid)")
 	}
 	if connections < 1 || channels < 0 {
-		return report, fmt.Errorf("bench: %d connections of %d channels make no sense", connections, channels)
+		return result, fmt.Errorf("bench: %d connections of %d channels make no sense", connections, channels)
 	}
 	var err error
-	if report.Before, err = procstat.Of(target.PIDs...); err != nil {
-		return report, err
+	if result.Before, err = procstat.Of(target.PIDs...); err != nil {
+		return result, err
 	}
 	start := now()
-	open, err := openIdle(ctx, target.URLs[0], connections, channels)
-	defer closeIdle(open)
+	conns, err := open(connections, func(int) (*amqp.Connection, error) { return openIdle(ctx, target.URLs[0], channels) })
+	defer func() { _ = closeClients(conns) }() // the measurement is over
 	if err != nil {
-		return report, fmt.Errorf("bench: %d of %d connections: %w", len(open), connections, err)
+		return result, fmt.Errorf("bench: %d of %d connections: %w", len(conns), connections, err)
 	}
-	report.Opening = time.Duration(now() - start)
-	timer := time.NewTimer(settle)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-		return report, ctx.Err()
+	result.Opening = time.Duration(now() - start)
+	if err := base.Sleep(ctx, settle); err != nil {
+		return result, err
 	}
-	for _, conn := range open {
-		if conn.IsClosed() {
-			return report, errors.New("bench: the broker closed an idle connection")
+	if slices.ContainsFunc(conns, (*amqp.Connection).IsClosed) {
+		return result, errors.New("bench: the broker closed an idle connection")
+	}
+	result.After, err = procstat.Of(target.PIDs...)
+	return result, err
+}
+
+// openIdle opens a connection and its channels. It returns the connection even if a channel fails.
+func openIdle(ctx context.Context, url string, channels int) (*amqp.Connection, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	conn, err := amqp.Dial(url)
+	for i := 0; i < channels && err == nil; i++ {
+		_, err = conn.Channel()
+	}
+	return conn, err
+}
+
+// measureIdle measures idle brokers: first without clients, then with the scenario's connections and
+// queues. The clients only keep their connections alive, which amqp091-go does with a heartbeat
+// every 10 s.
+func (r *run) measureIdle(ctx context.Context, target Target) (report.Report, error) {
+	result := report.Report{
+		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1,
+		Connections: r.Connections, Queues: r.Queues,
+	}
+	if len(target.PIDs) == 0 {
+		return result, nil // no process to measure
+	}
+	var err error
+	if result.Alone, err = r.watchIdle(ctx, target); err != nil {
+		return result, err
+	}
+	err = r.withQueues(ctx, target, func() (err error) {
+		clients, err := open(r.Connections, func(i int) (driver.Admin, error) { return r.Driver.OpenAdmin(target.URLs[i%len(target.URLs)]) })
+		defer func() { err = errors.Join(err, closeClients(clients)) }()
+		if err != nil {
+			return err
 		}
-	}
-	report.After, err = procstat.Of(target.PIDs...)
-	return report, err
+		result.Connected, err = r.watchIdle(ctx, target)
+		return err
+	})
+	return result, err
 }
 
-// dialers is how many connections are opened or closed at the same time.
-const dialers = 16
-
-func openIdle(ctx context.Context, url string, connections, channels int) ([]*amqp.Connection, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var mu sync.Mutex
-	var open []*amqp.Connection
-	var dialing sync.WaitGroup
-	for worker := range dialers {
-		dialing.Go(func() {
-			for i := worker; i < connections && ctx.Err() == nil; i += dialers {
-				conn, err := amqp.Dial(url)
-				if err != nil {
-					cancel(err)
-					return
-				}
-				mu.Lock()
-				open = append(open, conn)
-				mu.Unlock()
-				for range channels {
-					if _, err := conn.Channel(); err != nil {
-						cancel(err)
-						return
-					}
-				}
-			}
-		})
+// closeClients closes the clients that were opened. It fails if the broker has already closed one,
+// because the measurement then covered too few connections.
+func closeClients[C io.Closer](clients []C) error {
+	var lost atomic.Int64
+	err := each(len(clients), func(i int) error {
+		if clients[i].Close() != nil {
+			lost.Add(1)
+		}
+		return nil
+	})
+	if n := lost.Load(); n > 0 {
+		return fmt.Errorf("bench: %d of %d idle connections were lost", n, len(clients))
 	}
-	dialing.Wait()
-	return open, context.Cause(ctx)
+	return err
 }
 
-func closeIdle(open []*amqp.Connection) {
-	var closing sync.WaitGroup
-	for worker := range dialers {
-		closing.Go(func() {
-			for i := worker; i < len(open); i += dialers {
-				_ = open[i].Close() // the measurement is over
-			}
-		})
+// watchIdle lets the brokers settle for the time of a warm-up, and then measures.
+func (r *run) watchIdle(ctx context.Context, target Target) (report.Idle, error) {
+	if err := r.wait(ctx, r.WarmUp, 0); err != nil {
+		return report.Idle{}, err
 	}
-	closing.Wait()
+	start := now()
+	before, err := procstat.Of(target.PIDs...)
+	if err != nil {
+		return report.Idle{}, err
+	}
+	if err := r.wait(ctx, r.Duration, 0); err != nil {
+		return report.Idle{}, err
+	}
+	after, err := procstat.Of(target.PIDs...)
+	return report.Idle{Measured: time.Duration(now() - start), CPU: after.CPU - before.CPU, RSS: after.RSS}, err
+}
+
+// rest waits for Scenario.Rest, if set, and then measures the brokers' memory.
+// REQUIRES: all workers are closed.
+func (r *run) rest(ctx context.Context, target Target, result *report.Report) error {
+	if r.Rest <= 0 || len(target.PIDs) == 0 {
+		return nil
+	}
+	if err := r.wait(ctx, r.Rest, 0); err != nil {
+		return err
+	}
+	usage, err := procstat.Of(target.PIDs...)
+	result.RestedRSS = usage.RSS
+	return err
 }

@@ -1,9 +1,10 @@
 package bench
 
 import (
-	"errors"
+	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
@@ -12,46 +13,36 @@ import (
 // queues and their clients one by one would take minutes.
 const openers = 16
 
-// each calls f for 0 to n-1, with at most openers calls at a time, and joins the errors.
+// each calls f for 0 to n-1, with at most openers calls at a time, and returns the first error.
 // After a failure no more calls begin.
 func each(n int, f func(i int) error) error {
-	var mu sync.Mutex
-	var failures []error
-	next := 0
-	take := func() (int, bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		if next == n || failures != nil {
-			return 0, false
-		}
-		next++
-		return next - 1, true
-	}
+	var next atomic.Int64
+	failed, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
 	var workers sync.WaitGroup
 	for range min(n, openers) {
 		workers.Go(func() {
-			for i, more := take(); more; i, more = take() {
-				if err := f(i); err != nil {
-					mu.Lock()
-					failures = append(failures, err)
-					mu.Unlock()
+			for i := int(next.Add(1)); i <= n && failed.Err() == nil; i = int(next.Add(1)) {
+				if err := f(i - 1); err != nil {
+					fail(err)
 				}
 			}
 		})
 	}
 	workers.Wait()
-	return errors.Join(failures...)
+	return context.Cause(failed)
 }
 
 // open creates n workers and returns them in id order. After an error it still returns the workers
 // that were created.
-func open[W any](n int, worker func(id int) (*W, error)) ([]*W, error) {
-	all := make([]*W, n)
+func open[W comparable](n int, worker func(id int) (W, error)) ([]W, error) {
+	var none W
+	all := make([]W, n)
 	err := each(n, func(id int) (err error) {
 		all[id], err = worker(id)
 		return err
 	})
-	return slices.DeleteFunc(all, func(w *W) bool { return w == nil }), err
+	return slices.DeleteFunc(all, func(w W) bool { return w == none }), err
 }
 
 // shares splits t into parts that can be declared concurrently. A topology with an exchange is not

@@ -116,7 +116,7 @@ func (p Peer) target(cluster *launch.Cluster) Target {
 
 // mirrorLeader gets a queue's leader from the management API.
 func mirrorLeader(ctx context.Context, c *launch.Cluster, queue string) (int, error) {
-	var answer struct{ Leader, Node string }
+	var answer struct{ Leader string }
 	body, err := get(ctx, c.Brokers[0].HTTPURL()+"/api/queues/%2F/"+url.PathEscape(queue))
 	if err != nil {
 		return 0, err
@@ -233,10 +233,7 @@ func peersOf(ctx context.Context, list, binary string) (peers []Peer, missing []
 	if err != nil {
 		return nil, nil, err
 	}
-	ours, err := PeerOf("mirrormq", binary)
-	if err != nil {
-		return nil, nil, err
-	}
+	ours := mirrorMQ(launch.MirrorMQ{Binary: binary})
 	peers = []Peer{ours}
 	for _, items := range named {
 		peer, err := peerNamed(ctx, items, binary, peers)

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	benchreport "github.com/mirrormq/mirrormq/bench/report"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // PinnedReport holds the results of Pinned.
@@ -48,22 +51,25 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 	}
 	report := PinnedReport{Bytes: int64(r.Count) * int64(size)}
 	err = r.withQueues(ctx, target, func() error {
-		holder, err := openHolder(target.URLs[0])
+		conn, ch, err := driver.Dial(target.URLs[0])
 		if err != nil {
 			return err
 		}
-		defer holder.close()
-		held, err := holder.hold(r.queueName(0))
+		defer conn.Close() // an error no longer affects the result
+		held, err := hold(ch, r.queueName(0))
 		if err != nil {
 			return err
 		}
 		if err := r.pastPinned(ctx, target, dataDir, &report); err != nil {
 			return err
 		}
-		if err := settled(ctx, dataDir, settle, &report); err != nil {
+		if err := base.Sleep(ctx, settle); err != nil {
 			return err
 		}
-		return holder.stillHeld(r.queueName(0), held)
+		if report.Settled, err = directorySize(dataDir); err != nil {
+			return err
+		}
+		return stillHeld(ch, r.queueName(0), held)
 	})
 	return report, errors.Join(err, fault(report.Run))
 }
@@ -101,49 +107,15 @@ func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, rep
 	}
 }
 
-func settled(ctx context.Context, dataDir string, settle time.Duration, report *PinnedReport) error {
-	timer := time.NewTimer(settle)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	var err error
-	report.Settled, err = directorySize(dataDir)
-	return err
-}
-
 // pinnedBody is the body of the held message.
 const pinnedBody = "the old message that a consumer holds"
 
-// holder is a connection that holds a message.
-type holder struct {
-	conn *amqp.Connection
-	ch   *amqp.Channel
-}
-
-func openHolder(url string) (*holder, error) {
-	conn, err := amqp.Dial(url)
-	if err != nil {
-		return nil, fmt.Errorf("bench: connect: %w", err)
-	}
-	ch, err := conn.Channel()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("bench: open channel: %w", err), conn.Close())
-	}
-	return &holder{conn: conn, ch: ch}, nil
-}
-
-// close closes the connection. An error no longer affects the result.
-func (h *holder) close() { _ = h.conn.Close() }
-
 // hold publishes a message and takes it without acking.
-func (h *holder) hold(queue string) (amqp.Delivery, error) {
-	if err := h.ch.Confirm(false); err != nil {
+func hold(ch *amqp.Channel, queue string) (amqp.Delivery, error) {
+	if err := ch.Confirm(false); err != nil {
 		return amqp.Delivery{}, fmt.Errorf("bench: confirm.select: %w", err)
 	}
-	confirm, err := h.ch.PublishWithDeferredConfirm("", queue, false, false,
+	confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false,
 		amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(pinnedBody)})
 	if err != nil {
 		return amqp.Delivery{}, fmt.Errorf("bench: publish: %w", err)
@@ -151,19 +123,19 @@ func (h *holder) hold(queue string) (amqp.Delivery, error) {
 	if !confirm.Wait() {
 		return amqp.Delivery{}, errors.New("bench: the message to hold was nacked")
 	}
-	held, ok, err := h.ch.Get(queue, false)
-	if err != nil || !ok {
-		return held, fmt.Errorf("bench: get the message to hold (found: %t): %w", ok, err)
+	held, ok, err := ch.Get(queue, false)
+	if !ok {
+		return held, fmt.Errorf("bench: get the message to hold: %w", cmp.Or(err, errors.New("the queue is empty")))
 	}
 	return held, nil
 }
 
 // stillHeld requeues the held message and checks that it is redelivered.
-func (h *holder) stillHeld(queue string, held amqp.Delivery) error {
+func stillHeld(ch *amqp.Channel, queue string, held amqp.Delivery) error {
 	if err := held.Nack(false, true); err != nil {
 		return fmt.Errorf("bench: requeue the held message: %w", err)
 	}
-	again, ok, err := h.ch.Get(queue, true)
+	again, ok, err := ch.Get(queue, true)
 	if err != nil {
 		return fmt.Errorf("bench: get the held message: %w", err)
 	}

@@ -301,13 +301,7 @@ func (r *run) phases(ctx context.Context, target Target, result *report.Report, 
 	if err != nil {
 		return err
 	}
-	after, err := r.snapshot(ctx, target)
-	r.phase.Store(draining)
-	if err != nil {
-		return err
-	}
-	after.since(before, result)
-	return nil
+	return r.endMeasuring(ctx, target, before, result)
 }
 
 // fillAndDrain replaces phases in a backlog scenario. The drain time counts from when the consumers
@@ -338,13 +332,7 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	if err != nil {
 		return err
 	}
-	after, err := r.snapshot(ctx, target)
-	r.phase.Store(draining)
-	if err != nil {
-		return err
-	}
-	after.since(before, result)
-	return nil
+	return r.endMeasuring(ctx, target, before, result)
 }
 
 // wait waits until duration has passed or the number of confirms reaches confirmed. Zero disables
@@ -370,7 +358,7 @@ func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64
 		case <-timeout:
 			return nil
 		case <-poll.C:
-			if r.sum(confirmedOf, nil) >= confirmed && r.caughtUp(confirmed) {
+			if sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed) {
 				return nil
 			}
 		case <-ctx.Done():
@@ -384,17 +372,9 @@ func sentOf(p *publisher) uint64      { return p.sent.Load() }
 func receivedOf(c *consumer) uint64   { return c.received.Load() }
 
 // sum adds up a counter over the publishers or the consumers.
-func (r *run) sum(ofPublisher func(*publisher) uint64, ofConsumer func(*consumer) uint64) uint64 {
-	var total uint64
-	for _, p := range r.publishers {
-		if ofPublisher != nil {
-			total += ofPublisher(p)
-		}
-	}
-	for _, c := range r.consumers {
-		if ofConsumer != nil {
-			total += ofConsumer(c)
-		}
+func sum[W any](workers []W, counter func(W) uint64) (total uint64) {
+	for _, w := range workers {
+		total += counter(w)
 	}
 	return total
 }
@@ -406,15 +386,20 @@ func (r *run) caughtUp(messages uint64) bool {
 		messages *= uint64(r.Queues)
 	}
 	r.deliveryGap.last.CompareAndSwap(0, now())
-	return len(r.consumers) == 0 || r.sum(nil, receivedOf) >= messages ||
+	return len(r.consumers) == 0 || sum(r.consumers, receivedOf) >= messages ||
 		time.Duration(now()-r.deliveryGap.last.Load()) > r.Drain
 }
 
 // catchUp waits until the consumers have received all sent messages, or deliveries have stopped.
 func (r *run) catchUp(ctx context.Context) error {
+	return until(ctx, func() bool { return r.caughtUp(sum(r.publishers, sentOf)) })
+}
+
+// until polls done every millisecond. It returns the cause of ctx if ctx ends first.
+func until(ctx context.Context, done func() bool) error {
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
-	for !r.caughtUp(r.sum(sentOf, nil)) {
+	for !done() {
 		select {
 		case <-poll.C:
 		case <-ctx.Done():

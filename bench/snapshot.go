@@ -19,7 +19,7 @@ type snapshot struct {
 }
 
 func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
-	s := snapshot{at: now(), confirmed: r.sum(confirmedOf, nil), consumed: r.sum(nil, receivedOf), counters: Counters{-1, -1}}
+	s := snapshot{at: now(), confirmed: sum(r.publishers, confirmedOf), consumed: sum(r.consumers, receivedOf), counters: Counters{-1, -1}}
 	var err error
 	if target.Counters != nil {
 		if s.counters, err = target.Counters(ctx); err != nil {
@@ -37,8 +37,13 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 	return s, nil
 }
 
-// since stores the differences between before and s in result.
-func (s snapshot) since(before snapshot, result *report.Report) {
+// endMeasuring ends the measurement, and stores in result how the counters have grown since before.
+func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, result *report.Report) error {
+	s, err := r.snapshot(ctx, target)
+	r.phase.Store(draining)
+	if err != nil {
+		return err
+	}
 	result.Measured = time.Duration(s.at - before.at)
 	result.Confirmed = s.confirmed - before.confirmed
 	result.Consumed = s.consumed - before.consumed
@@ -50,6 +55,7 @@ func (s snapshot) since(before snapshot, result *report.Report) {
 	}
 	result.Fsyncs = grown(before.counters.Fsyncs, s.counters.Fsyncs)
 	result.Allocations = grown(before.counters.Allocations, s.counters.Allocations)
+	return nil
 }
 
 // grown returns a counter's increase, or -1 if it is unknown.
@@ -71,14 +77,14 @@ func (r *run) sample(start snapshot, result *report.Report) (stop func()) {
 	sampling.Go(func() {
 		tick := time.NewTicker(sampleEvery)
 		defer tick.Stop()
-		last := snapshot{at: now(), confirmed: r.sum(confirmedOf, nil), consumed: r.sum(nil, receivedOf)}
+		last := snapshot{at: now(), confirmed: sum(r.publishers, confirmedOf), consumed: sum(r.consumers, receivedOf)}
 		for {
 			select {
 			case <-tick.C:
 			case <-done:
 				return
 			}
-			next := snapshot{at: now(), confirmed: r.sum(confirmedOf, nil), consumed: r.sum(nil, receivedOf)}
+			next := snapshot{at: now(), confirmed: sum(r.publishers, confirmedOf), consumed: sum(r.consumers, receivedOf)}
 			seconds := time.Duration(next.at - last.at).Seconds()
 			result.Course = append(result.Course, report.Moment{
 				At:        time.Duration(next.at - start.at),

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"errors"
 	"fmt"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -16,13 +15,9 @@ type amqpAdmin struct {
 
 // openAMQPAdmin implements OpenAdmin for both AMQP drivers.
 func openAMQPAdmin(url string) (Admin, error) {
-	conn, err := amqp.Dial(url)
+	conn, ch, err := Dial(url)
 	if err != nil {
-		return nil, fmt.Errorf("driver: connect: %w", err)
-	}
-	ch, err := conn.Channel()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: open channel: %w", err), conn.Close())
+		return nil, err
 	}
 	return &amqpAdmin{conn: conn, ch: ch}, nil
 }

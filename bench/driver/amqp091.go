@@ -22,14 +22,23 @@ type channel struct {
 	watch  sync.WaitGroup
 }
 
-func openChannel(url string) (*channel, error) {
+// Dial opens a connection with one channel, using amqp091-go.
+func Dial(url string) (*amqp.Connection, *amqp.Channel, error) {
 	conn, err := amqp.Dial(url)
 	if err != nil {
-		return nil, fmt.Errorf("driver: connect: %w", err)
+		return nil, nil, fmt.Errorf("driver: connect: %w", err)
 	}
 	ch, err := conn.Channel()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("driver: open channel: %w", err), conn.Close())
+		return nil, nil, errors.Join(fmt.Errorf("driver: open channel: %w", err), conn.Close())
+	}
+	return conn, ch, nil
+}
+
+func openChannel(url string) (*channel, error) {
+	conn, ch, err := Dial(url)
+	if err != nil {
+		return nil, err
 	}
 	c := &channel{conn: conn, ch: ch, failed: make(chan error, 1), closed: make(chan struct{})}
 	lost := ch.NotifyClose(make(chan *amqp.Error, 1))

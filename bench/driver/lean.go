@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Lean is a Driver that uses a fifth of AMQP091's CPU time and sends the same methods. It uses our
+// Lean is a Driver that uses a fraction of AMQP091's CPU time and sends the same methods. It uses our
 // own codec and reuses its buffers. It batches publishes until the window is full, and acks until
 // the socket has no further delivery. On a small machine the load generator would otherwise take
 // the cores from the broker that it measures.
