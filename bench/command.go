@@ -117,7 +117,7 @@ func idleCommand(binary string) *cli.Command {
 			&cli.DurationFlag{Name: "settle", Value: 5 * time.Second, Usage: "time to wait before measuring"},
 		),
 		Action: func(c *cli.Context) error {
-			if c.String("url") != "" && c.Int("pid") == 0 {
+			if c.String("url") != "" && !c.IsSet("pid") {
 				return errors.New("bench: idle looks at the broker's memory: give --pid with --url")
 			}
 			if err := FilesFor(c.Int("connections")); err != nil {

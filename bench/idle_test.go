@@ -2,6 +2,7 @@ package bench
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/report"
@@ -138,5 +141,16 @@ func TestOnlyIdleScenariosGetIdleConnections(t *testing.T) {
 	}
 	if _, err := scenarios(t, "--scenario", "idle", "--connections", "0"); err == nil {
 		t.Error("--connections 0 was accepted, want an error")
+	}
+}
+
+func TestIdleMeasuresARunningBroker(t *testing.T) {
+	needProc(t)
+	null, _ := startNull(t)
+	var out strings.Builder
+	app := &cli.App{Commands: Command("./no-such-program").Subcommands, Writer: &out}
+	line := fmt.Sprintf("bench idle --connections 20 --channels 2 --settle 0 --url %s --pid %d", null.URLs[0], os.Getpid())
+	if err := app.RunContext(t.Context(), strings.Fields(line)); err != nil || !strings.Contains(out.String(), "20 idle connections of 2 channels") {
+		t.Errorf("got %q and error %v, want a report of 20 connections", out.String(), err)
 	}
 }
