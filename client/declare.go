@@ -216,20 +216,17 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 // rely on them.
 func (c *Client) warnOf(item Declaration) {
 	q, is := item.(Queue)
-	if !is {
+	if !is || q.Copies <= 0 {
 		return
 	}
-	s := c.consuming.now()
-	if s == nil || s.conn.Properties["broker"] != "MirrorMQ" {
-		return
-	}
-	if fields := q.withoutEffect(); len(fields) > 0 {
-		c.config.Logger.Warn("the broker does not act on these fields yet", "queue", q.Name, "fields", fields)
+	if s := c.consuming.now(); s != nil && s.conn.Properties["broker"] == "MirrorMQ" {
+		c.config.Logger.Warn("the broker does not act on these fields yet", "queue", q.Name, "fields", []string{"Copies"})
 	}
 }
 
 // Delete deletes queues (with their messages), exchanges and bindings, and stops declaring them
-// after reconnects. A missing item is not an error. A Queue or an Exchange needs only its Name.
+// after reconnects, even if it fails. A missing item is not an error. A Queue or an Exchange needs
+// only its Name.
 func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		id := item.id()
@@ -242,7 +239,7 @@ func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 		}
 	}
 	for _, item := range items {
-		c.declared.forget(item)
+		c.declared.forget(item) // First, or a consumer would redeclare its queue as soon as it is deleted.
 	}
 	for len(items) > 0 {
 		err := c.call(ctx, func(ch *amqp.Channel) error {

@@ -144,21 +144,6 @@ func (q Queue) arguments() amqp.Table {
 	return table
 }
 
-// withoutEffect returns the fields that are set but that MirrorMQ ignores.
-func (q Queue) withoutEffect() (fields []string) {
-	for _, field := range []struct {
-		name string
-		set  bool
-	}{
-		{"Copies", q.Copies > 0},
-	} {
-		if field.set {
-			fields = append(fields, field.name)
-		}
-	}
-	return fields
-}
-
 func (q Queue) declare(ch *amqp.Channel) error {
 	_, err := ch.QueueDeclare(q.Name, !q.Transient, q.AutoDelete, q.Exclusive, false, q.arguments())
 	return err
