@@ -27,18 +27,22 @@ Examples:
    mirrormq user add root --tags administrator
    mirrormq user add shop --password-stdin < /run/secrets/shop`,
 		Flags:  api.Flags(passwordFlag(), &cli.StringFlag{Name: "tags", Usage: "comma-separated `TAGS`"}),
-		Action: nameAction("a user's name", userAdd),
+		Action: nameAction("a user's name", new(passwordSetter).addUser),
 	}
 }
 
-func userAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
+// passwordSetter keeps a new password while the command tries several brokers, because standard
+// input can be read only once.
+type passwordSetter struct{ password string }
+
+func (p *passwordSetter) addUser(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
 	switch there, err := a.Has(ctx, api.UserPath(name)); {
 	case err != nil:
 		return err
 	case there:
 		return exit.Errorf(exit.Refused, "to change it: mirrormq user password, or user tags", "there is a user %q already", name)
 	}
-	if err := putPassword(ctx, a, c, name, splitTags(c.String("tags"))); err != nil {
+	if err := p.put(ctx, a, c, name, splitTags(c.String("tags"))); err != nil {
 		return err
 	}
 	ui.WarnOfBlanks(c, name)
@@ -46,12 +50,13 @@ func userAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) er
 		"user %q is there; let it use a vhost with: mirrormq user permit %s", name, ui.ShellWord(name))
 }
 
-// putPassword prompts for a password, and sets it together with the user's tags. --timeout starts
+// put prompts for a password, and sets it together with the user's tags. --timeout starts
 // only after the password has been entered.
-func putPassword(ctx context.Context, a *api.Client, c *cli.Context, name string, tags []string) error {
-	password, err := newPassword(c, name)
-	if err != nil {
-		return err
+func (p *passwordSetter) put(ctx context.Context, a *api.Client, c *cli.Context, name string, tags []string) (err error) {
+	if p.password == "" {
+		if p.password, err = newPassword(c, name); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Duration("timeout"))
 	defer cancel()
@@ -59,7 +64,7 @@ func putPassword(ctx context.Context, a *api.Client, c *cli.Context, name string
 	return a.Do(ctx, http.MethodPut, api.UserPath(name), struct {
 		Password string   `json:"password"`
 		Tags     []string `json:"tags"`
-	}{password, tags}, nil)
+	}{p.password, tags}, nil)
 }
 
 // splitTags parses a comma-separated list. It never returns nil, which JSON would print as null.
@@ -74,6 +79,7 @@ func splitTags(list string) []string {
 }
 
 func userPasswordCommand() *cli.Command {
+	var p passwordSetter
 	return &cli.Command{
 		Name: "password", Usage: "change a user's password", ArgsUsage: "NAME",
 		Description: `The new password applies from the next login. Open connections stay open.
@@ -87,7 +93,7 @@ Examples:
 			if err := a.Get(ctx, api.UserPath(name), &u); err != nil {
 				return noSuchUser(name, err)
 			}
-			if err := putPassword(ctx, a, c, name, u.Tags); err != nil {
+			if err := p.put(ctx, a, c, name, u.Tags); err != nil {
 				return err
 			}
 			return ui.Report(c, userResult{name, u.Tags}, "user %q has another password", name)

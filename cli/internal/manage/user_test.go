@@ -4,6 +4,9 @@ import (
 	"crypto/sha512"
 	"encoding/base64"
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -121,5 +124,21 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 		if got != c.want || len(left) > 0 {
 			t.Errorf("%q: got %q, with %q unread; want %q and all input read", c.typed, got, left, c.want)
 		}
+	}
+}
+
+func TestAPasswordIsKeptForTheNextBroker(t *testing.T) {
+	_, healthy := clitest.StartBroker(t)
+	for verb, status := range map[string]int{"add": http.StatusNotFound, "password": http.StatusOK} {
+		dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPut {
+				panic(http.ErrAbortHandler)
+			}
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, "{}")
+		}))
+		defer dying.Close()
+		name := map[string]string{"add": "shop", "password": "guest"}[verb]
+		clitest.Run(t, "guest\n", "user", verb, name, "--password-stdin", "--api", dying.URL+","+healthy).Want(t, exit.OK)
 	}
 }
