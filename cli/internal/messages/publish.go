@@ -51,7 +51,7 @@ Examples:
 			&cli.UintFlag{Name: "priority", Usage: "`N` from 0 to 255"},
 			&cli.BoolFlag{Name: "persistent", Value: true, Usage: "keep messages on disk (--persistent=false: mark them transient)"},
 			&cli.BoolFlag{Name: "mandatory", Value: true, Usage: "fail if no queue takes a message (--mandatory=false: drop it)"},
-			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "wait for the broker's confirms (--confirm=false: fire and forget)"},
+			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "count the broker's confirms, and fail on a nack (--confirm=false: do neither)"},
 			&cli.IntFlag{Name: "window", Value: 200, Usage: "allow `N` unconfirmed messages at a time, up to 4000"},
 			&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "give up after `TIME` without a confirm; 0 waits forever"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "no progress, no summary"},
