@@ -1,3 +1,5 @@
+//go:build !nobench
+
 package command
 
 import (
