@@ -116,6 +116,7 @@ func TestEveryOtherRoundGoesBackwards(t *testing.T) {
 // The program is compared with itself so briefly that either verdict is possible. The returned
 // error must match the printed verdict.
 func TestCompareTwoBuildsAndJudge(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	app := &cli.App{Name: "bench", Commands: Command(program(t)).Subcommands, Writer: &out}
 	err := app.RunContext(t.Context(), []string{
@@ -123,7 +124,7 @@ func TestCompareTwoBuildsAndJudge(t *testing.T) {
 		"--driver", "lean", "--warm-up", "0", "--duration", "0", "--count", "5000",
 	})
 	if err != nil && !errors.Is(err, report.ErrWorse) {
-		t.Fatal(err)
+		t.Fatal(marked(err))
 	}
 	text := out.String()
 	if missed := strings.Contains(text, "NO, by") || strings.Contains(text, "NOT MEASURED"); missed != (err != nil) {

@@ -57,7 +57,7 @@ func compare(t *testing.T, arguments ...string) report.Document {
 	arguments = append([]string{"bench", "compare", "--dir", brokers, "--rounds", "1", "--warm-up", "0", "--duration", "0",
 		"--json", name("json"), "--html", name("html"), "--history", name("history")}, arguments...)
 	if err := app.RunContext(t.Context(), arguments); err != nil {
-		t.Fatal(err)
+		t.Fatal(marked(err))
 	}
 	if left, err := os.ReadDir(brokers); err != nil || len(left) > 0 {
 		t.Errorf("the directory holds %v (error %v), want it empty", left, err)
@@ -78,6 +78,14 @@ func compare(t *testing.T, arguments ...string) report.Document {
 	return d
 }
 
+// marked flags an error that reports lost, doubled or reordered messages.
+func marked(err error) error {
+	if errors.Is(err, ErrVerification) {
+		return fmt.Errorf("BROKEN PROMISE: %w", err)
+	}
+	return err
+}
+
 // expect checks that each broker handled the given number of messages in each scenario.
 func expect(t *testing.T, d report.Document, brokers []string, messages uint64) {
 	t.Helper()
@@ -95,6 +103,7 @@ func expect(t *testing.T, d report.Document, brokers []string, messages uint64) 
 }
 
 func TestCompareOurBrokerWithTheNullBrokerAndJetStream(t *testing.T) {
+	t.Parallel()
 	d := compare(t, "--against", "null,jetstream", "--scenario", "one-broker,fan-out", "--brokers", "1", "--count", "400", "--driver", "lean")
 	expect(t, d, []string{"mirrormq", "null", "jetstream"}, 400)
 	if len(d.Comparisons) != 2 || d.Comparisons[0].Reports[0][0].Fsyncs <= 0 {
@@ -103,6 +112,7 @@ func TestCompareOurBrokerWithTheNullBrokerAndJetStream(t *testing.T) {
 }
 
 func TestCompareClusters(t *testing.T) {
+	t.Parallel()
 	d := compare(t, "--against", "jetstream-sync", "--scenario", "cluster", "--count", "200")
 	expect(t, d, []string{"mirrormq", "jetstream-sync"}, 200)
 	if d.Comparisons[0].Reports[1][0].Brokers != 3 {
@@ -111,6 +121,7 @@ func TestCompareClusters(t *testing.T) {
 }
 
 func TestCompareABacklog(t *testing.T) {
+	t.Parallel()
 	d := compare(t, "--against", "null", "--scenario", "backlog", "--count", "300")
 	expect(t, d, []string{"mirrormq"}, 300)
 	if ours := d.Comparisons[0].Reports[0][0]; ours.FillRate() <= 0 || ours.Drained <= 0 {
@@ -124,17 +135,19 @@ func TestCompareABacklog(t *testing.T) {
 // The test uses one consumer. With several, a message in flight from the killed leader to one
 // consumer may reach another consumer out of order.
 func TestCompareAFailover(t *testing.T) {
+	t.Parallel()
 	d := compare(t, "--against", "null", "--scenario", "failover", "--consumers", "1", "--duration", "1s", "--kill-after", "300ms")
 	ours := d.Comparisons[0].Reports[0][0]
 	if ours.KilledAt == 0 || ours.ConfirmGap <= 0 || ours.DeliveryGap <= 0 || ours.Brokers != 2 {
 		t.Errorf("the report is %+v, want a kill time, both gaps and 2 brokers", ours)
 	}
 	if len(ours.Problems) > 0 {
-		t.Errorf("verification found %q, want no problems", ours.Problems)
+		t.Errorf("want no problems, got: %v", marked(fault(ours)))
 	}
 }
 
 func TestCompareWithRabbitMQ(t *testing.T) {
+	t.Parallel()
 	if os.Getenv("CI") == "" {
 		t.Skip("takes half a minute: set CI to run it")
 	}
@@ -147,6 +160,7 @@ func TestCompareWithRabbitMQ(t *testing.T) {
 
 // However a measurement ends, its brokers end with it.
 func TestBrokersEndWithWhatTheyWereStartedFor(t *testing.T) {
+	t.Parallel()
 	ends := map[string]func(cancel context.CancelFunc) error{
 		"well":  func(context.CancelFunc) error { return nil },
 		"wrong": func(context.CancelFunc) error { return errors.New("something went wrong") },

@@ -51,7 +51,7 @@ func TestBothDriversCarryARunThrough(t *testing.T) {
 				change(&s)
 				result, err := Run(t.Context(), target, s)
 				if err != nil || result.Total != uint64(s.Count) || result.Consumed != uint64(s.Count*max(result.Copies, 1)) {
-					t.Errorf("Run returned %+v, %v, want all messages sent and consumed", result, err)
+					t.Errorf("Run returned %+v, %v, want all messages sent and consumed", result, marked(err))
 				}
 			})
 		}

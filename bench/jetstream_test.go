@@ -47,6 +47,7 @@ func startJetStream(t *testing.T) (url string) {
 	}
 }
 
+// The test runs alone: if JetStream stalls for two seconds, the driver resends and doubles messages.
 func TestJetStreamCarriesARunThrough(t *testing.T) {
 	url := startJetStream(t)
 	cases := map[string]func(*Scenario){

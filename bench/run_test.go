@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/urfave/cli/v2"
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
 func TestMain(m *testing.M) {
+	cli.HelpFlag = nil // Each command writes to this global, and tests run commands side by side.
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
 		_ = os.RemoveAll(built.dir) // "" when no test needed it
 		os.Exit(status)

@@ -118,6 +118,7 @@ func TestTheLeanDriverIsRefusedWhereThereIsTLS(t *testing.T) {
 
 // Without a PID, a broker's CPU time and memory are unknown, not 0.
 func TestCompareWithABrokerThatRuns(t *testing.T) {
+	t.Parallel()
 	null, _ := startNull(t)
 	against := "theirs=" + strings.Replace(null.URLs[0], "guest:guest", "u:secret", 1)
 	d := compare(t, "--against", against, "--scenario", "one-broker", "--count", "200")

@@ -2,12 +2,25 @@ package client_test
 
 import (
 	"context"
+	"os"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 )
+
+// buildDir holds the program that build has made, if any. TestMain removes it.
+var buildDir string
+
+// build returns the path of mirrormq, which is built once for all tests.
+var build = sync.OnceValues(func() (_ string, err error) {
+	if buildDir, err = os.MkdirTemp("", "mirrormq-client-test-"); err != nil {
+		return "", err
+	}
+	return testcluster.Build(context.Background(), "..", buildDir)
+})
 
 // startCluster starts three brokers with extra command-line arguments.
 func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
@@ -16,7 +29,7 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 		t.Skip("skipped with -short or -rabbitmq")
 	}
 	dir := t.TempDir()
-	binary, err := testcluster.Build(t.Context(), "..", dir)
+	binary, err := build()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,6 +46,7 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 // A message is nacked because the cluster has no majority, and is republished. When the majority is
 // back, the queue holds the message exactly once.
 func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
+	parallel(t)
 	cluster := startCluster(t, "--publish-timeout", "1500ms")
 	c := dial(t, cluster.Brokers[0].URL(), logged(t))
 	declare(t, c, client.Queue{Name: "q"})
@@ -61,13 +75,14 @@ func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
 		t.Error(err)
 	}
 	if got := bodies(take(t, c, "q")); got != "[x]" {
-		t.Errorf("the queue holds %s, want [x]", got)
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want [x]", got)
 	}
 }
 
 // A client that is given one of three brokers learns of the others, and survives the loss of each
 // in turn.
 func TestAClientOfOneBrokerGoesOnWithTheClustersOthers(t *testing.T) {
+	parallel(t)
 	cluster := startCluster(t)
 	config := logged(t)
 	config.DialTimeout = time.Second
@@ -92,7 +107,7 @@ func TestAClientOfOneBrokerGoesOnWithTheClustersOthers(t *testing.T) {
 		}
 	}
 	if got := len(take(t, c, "q")); got < 1+len(cluster.Brokers) {
-		t.Errorf("the queue holds %d messages, want at least %d", got, 1+len(cluster.Brokers))
+		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want at least %d", got, 1+len(cluster.Brokers))
 	}
 	if problems := cluster.Problems(); len(problems) > 0 {
 		t.Errorf("the cluster reports problems: %v", problems)

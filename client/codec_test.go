@@ -8,6 +8,7 @@ import (
 )
 
 func TestTypedMessages(t *testing.T) {
+	parallel(t)
 	type order struct {
 		ID     int
 		Amount float64

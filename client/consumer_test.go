@@ -28,6 +28,7 @@ func consume(t testing.TB, c *client.Client, queue string, config client.Consume
 }
 
 func TestHandledDeliveriesAreAcknowledged(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3")
 	got := make(chan string, 3)
@@ -37,18 +38,19 @@ func TestHandledDeliveriesAreAcknowledged(t *testing.T) {
 	})
 	for _, want := range []string{"1", "2", "3"} {
 		if body := await(t, got, "a delivery"); body != want {
-			t.Errorf("got %s, want %s", body, want)
+			t.Errorf("BROKEN PROMISE: got %s, want %s", body, want)
 		}
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("the queue holds %s, want nothing", bodies(left))
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want nothing", bodies(left))
 	}
 }
 
 func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "dead"},
 		client.Queue{Name: "work", DeadLetter: &client.DeadLetter{RoutingKey: "dead"}})
@@ -114,7 +116,7 @@ func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
 		t.Errorf("dead letters: %v, want fails, panics and rejected", dead)
 	}
 	if left := take(t, c, "work"); len(left) != 0 {
-		t.Errorf("the queue holds %s, want nothing", bodies(left))
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want nothing", bodies(left))
 	}
 	if s := c.Stats(); s.Retried != 6 || s.Rejected != 3 {
 		t.Errorf("stats %+v, want 6 retried and 3 rejected", s)
@@ -122,6 +124,7 @@ func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
 }
 
 func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "x")
 	again := make(chan struct{})
@@ -138,13 +141,14 @@ func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
 		t.Error(err)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("the queue holds %s, want nothing", bodies(left))
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want nothing", bodies(left))
 	}
 }
 
 // A stopping consumer waits for its handlers without cancelling their contexts, and requeues the
 // deliveries that no handler has started.
 func TestADrainLeavesNothingHalfHandled(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3", "4", "5")
 	begun, finish := make(chan struct{}, 2), make(chan struct{})
@@ -171,7 +175,7 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 	}
 	left := take(t, c, "q")
 	if got := bodies(left); got != "[3 4 5]" {
-		t.Errorf("the queue holds %s, want [3 4 5]", got)
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want [3 4 5]", got)
 	}
 }
 
@@ -179,6 +183,7 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 // handler's context ends after Drain. A handler that ignores this is abandoned, and its message is
 // requeued.
 func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "heeds", "deaf", "other")
 	begun, release := make(chan string, 3), make(chan struct{})
@@ -212,11 +217,12 @@ func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
 	}
 	close(release)
 	if got := bodies(take(t, c, "q")); got != "[heeds deaf]" {
-		t.Errorf("the queue holds %s, want [heeds deaf]", got)
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want [heeds deaf]", got)
 	}
 }
 
 func TestALoopOverDeliveries(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3", "4", "5", "6")
 	var got []string
@@ -244,11 +250,12 @@ func TestALoopOverDeliveries(t *testing.T) {
 		}
 	}
 	if left := bodies(take(t, c, "q")); left != "[4 6]" || fmt.Sprint(got) != "[1 2 3 4 5]" {
-		t.Errorf("received %v and left %s, want [1 2 3 4 5] and [4 6]", got, left)
+		t.Errorf("BROKEN PROMISE: received %v and left %s, want [1 2 3 4 5] and [4 6]", got, left)
 	}
 }
 
 func TestALoopEndsWithItsContext(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1")
 	ctx, cancel := context.WithCancel(deadline(t))
@@ -263,11 +270,12 @@ func TestALoopEndsWithItsContext(t *testing.T) {
 		cancel()
 	}
 	if left := take(t, c, "q"); len(left) != 1 || !left[0].Redelivered {
-		t.Errorf("the queue holds %+v, want one redelivered message", left)
+		t.Errorf("BROKEN PROMISE: the queue holds %+v, want one redelivered message", left)
 	}
 }
 
 func TestWhatCantBeConsumedIsAnError(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	code := func(err error) int {
 		var refused *client.BrokerError
@@ -310,6 +318,7 @@ func TestWhatCantBeConsumedIsAnError(t *testing.T) {
 }
 
 func TestConcurrentHandlersAckOutOfOrder(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	var sent []string
 	for i := range 500 {
@@ -327,22 +336,23 @@ func TestConcurrentHandlersAckOutOfOrder(t *testing.T) {
 		}
 		return nil
 	})
-	await(t, all, "the last delivery")
+	awaitConfirmed(t, all)
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
 	slices.Sort(sent)
 	slices.Sort(got)
 	if !slices.Equal(got, sent) {
-		t.Errorf("handled %v, want %v", got, sent)
+		t.Errorf("BROKEN PROMISE: handled %v, want %v", got, sent)
 	}
 	if left := take(t, c, "q"); len(left) != 0 {
-		t.Errorf("the queue holds %s, want nothing", bodies(left))
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want nothing", bodies(left))
 	}
 }
 
 // The first of two consumers gets all messages. The second takes over when the first leaves.
 func TestASingleActiveConsumer(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "single", SingleActive: true})
 	got := make(chan string, 10)
@@ -356,7 +366,7 @@ func TestASingleActiveConsumer(t *testing.T) {
 		t.Helper()
 		for _, want := range want {
 			if came := await(t, got, "a delivery"); came != want {
-				t.Errorf("got %s, want %s", came, want)
+				t.Errorf("BROKEN PROMISE: got %s, want %s", came, want)
 			}
 		}
 	}

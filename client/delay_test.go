@@ -12,6 +12,7 @@ import (
 
 // Delayed messages arrive when their delay expires, shortest first, as if published at that time.
 func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Exchange{Name: "later", Kind: "topic"}, client.Binding{Exchange: "later", Queue: "q", RoutingKey: "a.*"})
 	t.Cleanup(func() {
@@ -22,8 +23,8 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 	p := producer(t, c, client.ProducerConfig{})
 	begun := time.Now()
 	for _, m := range []client.Message{
-		{Exchange: "later", RoutingKey: "a.slow", Delay: 700 * time.Millisecond},
-		{RoutingKey: "q", Delay: 300 * time.Millisecond},
+		{Exchange: "later", RoutingKey: "a.slow", Delay: 4 * time.Second},
+		{RoutingKey: "q", Delay: 2 * time.Second},
 		{Exchange: "later", RoutingKey: "a.fast", Delay: 50 * time.Millisecond, Priority: 3, MessageID: "mine"},
 		{Exchange: "later", RoutingKey: "nobody's", Delay: time.Microsecond},
 	} {
@@ -34,7 +35,7 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 	wants := []struct {
 		exchange, key string
 		after         time.Duration
-	}{{"later", "a.fast", 50 * time.Millisecond}, {"", "q", 300 * time.Millisecond}, {"later", "a.slow", 700 * time.Millisecond}}
+	}{{"later", "a.fast", 50 * time.Millisecond}, {"", "q", 2 * time.Second}, {"later", "a.slow", 4 * time.Second}}
 	for d, err := range c.Deliveries(deadline(t), "q", client.ConsumerConfig{}) {
 		if err != nil {
 			t.Fatal(err)
@@ -59,6 +60,7 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 }
 
 func TestADelayThatCannotBe(t *testing.T) {
+	parallel(t)
 	p := producer(t, setup(t), client.ProducerConfig{})
 	if err := p.Publish(deadline(t), client.Message{RoutingKey: "q", Delay: time.Second, TTL: time.Second}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("Delay with a TTL: %v, want ErrInvalid", err)
@@ -71,6 +73,7 @@ func TestADelayThatCannotBe(t *testing.T) {
 
 // If a waiting room is deleted, one publish fails and later ones succeed.
 func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
 	// Route to no queue: another test may be using the broker when the last delay expires.
@@ -92,6 +95,7 @@ func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
 
 // A dead letter that is delayed back to its original queue is not dropped as a cycle.
 func TestADeadLetterCanBeDelayed(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
 	death := client.Headers{"queue": "q", "reason": "expired", "exchange": "", "count": int64(1), "routing-keys": []any{"q"}}
@@ -115,6 +119,7 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 
 // Declaring a waiting room respects the timeout, the context and Close.
 func TestADelayEndsWithItsTime(t *testing.T) {
+	parallel(t)
 	f := startFake(t, confirmAll)
 	f.ignored = amqp.IDQueueDeclare
 	c := dial(t, f.url(), quick())

@@ -11,6 +11,7 @@ import (
 // A full queue's refusal is distinguishable from a broker failure: the error says that the message
 // is not in the queue.
 func TestAFullQueueRefusesAMessage(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	q := client.Queue{Name: "full", Type: client.QuorumQueue, MaxLength: 1, Overflow: client.RejectPublish}
 	if *onRabbitMQ {
@@ -37,7 +38,7 @@ func TestAFullQueueRefusesAMessage(t *testing.T) {
 	})
 	for _, want := range []string{"first", "second"} {
 		if body := await(t, got, "a message"); body != want {
-			t.Errorf("got %q, want %q", body, want)
+			t.Errorf("BROKEN PROMISE: got %q, want %q", body, want)
 		}
 		if want == "first" {
 			if err := publish("second"); err != nil { // A message that a consumer holds does not count.

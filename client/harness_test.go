@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 type program struct{ tests *testing.M }
 
 func (p program) Run() int {
+	defer func() { _ = os.RemoveAll(buildDir) }()
 	if !*onRabbitMQ {
 		return p.tests.Run()
 	}
@@ -61,6 +62,13 @@ func startRabbitMQ() (stop func(), err error) {
 		broker.Kill()
 		_ = os.RemoveAll(dir) // A leftover temporary directory is harmless.
 	}, nil
+}
+
+// parallel lets a test run beside others, unless they share one RabbitMQ.
+func parallel(t *testing.T) {
+	if !*onRabbitMQ {
+		t.Parallel()
+	}
 }
 
 // start returns the URL of a broker that has nothing declared.
@@ -211,5 +219,15 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	case <-time.After(patience):
 		t.Fatalf("timed out waiting for %s", what)
 		panic("unreachable after Fatalf")
+	}
+}
+
+// awaitConfirmed waits until all is closed, which means that every confirmed message has arrived.
+func awaitConfirmed(t testing.TB, all <-chan struct{}) {
+	t.Helper()
+	select {
+	case <-all:
+	case <-time.After(settleTime):
+		t.Fatal("BROKEN PROMISE: confirmed messages did not arrive")
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 // A service must be able to distinguish a closed client from its own cancellation of a consumer.
 func TestAClosedClientEndsItsConsumers(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2")
 	begun, release := make(chan struct{}, 2), make(chan struct{})
@@ -74,10 +75,11 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 
 // The client skips a broker that does not answer a declaration.
 func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
+	parallel(t)
 	a, mute, b := startFake(t, confirmAll), startFake(t, confirmAll), startFake(t, confirmAll)
 	mute.ignored = amqp.IDQueueDeclare
 	config := logged(t)
-	config.DialTimeout = 100 * time.Millisecond
+	config.DialTimeout = 2 * time.Second
 	c := dial(t, a.url()+","+mute.url()+","+b.url(), config)
 	declare(t, c, client.Queue{Name: "q"})
 	states := c.Watch()
@@ -92,11 +94,12 @@ func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
 
 // The client backs off from a broker that accepts connections and then drops them.
 func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
+	parallel(t)
 	f := startFake(t, func(ch *fakeChannel, _ published) { ch.drop() })
 	config := logged(t)
 	config.MinBackoff, config.MaxBackoff = time.Hour, time.Hour
 	c := dial(t, f.url(), config)
-	p := producer(t, c, client.ProducerConfig{Timeout: 200 * time.Millisecond})
+	p := producer(t, c, client.ProducerConfig{Timeout: 2 * time.Second})
 	if err := p.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) {
 		t.Errorf("Publish = %v, want ErrTimeout", err)
 	}
@@ -108,6 +111,7 @@ func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
 // If a connection breaks while a channel is being opened, the producer retries on the next
 // connection without a backoff.
 func TestAConnectionThatEndsWithNoChannelYet(t *testing.T) {
+	parallel(t)
 	for _, method := range []amqp.MethodID{amqp.IDChannelOpen, amqp.IDConfirmSelect} {
 		f := startFake(t, confirmAll)
 		config := logged(t)
@@ -122,6 +126,7 @@ func TestAConnectionThatEndsWithNoChannelYet(t *testing.T) {
 
 // A broker that dies during a login has not refused the password, so the client tries another.
 func TestABrokerThatDiesAtTheLogin(t *testing.T) {
+	parallel(t)
 	for _, method := range []amqp.MethodID{amqp.IDConnectionStartOk, amqp.IDConnectionOpen} {
 		dying := startFake(t, confirmAll)
 		dying.ends.Store(uint32(method))
@@ -131,6 +136,7 @@ func TestABrokerThatDiesAtTheLogin(t *testing.T) {
 
 // The broker accepts the arguments for all Queue fields, for both queue types, and on a redeclare.
 func TestQueuesWithOptionsAreDeclared(t *testing.T) {
+	parallel(t)
 	var log strings.Builder
 	config := quick()
 	config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -159,6 +165,7 @@ func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 
 // Delete continues with the other items if one is missing.
 func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	err := c.Delete(deadline(t),
 		client.Binding{Exchange: "never there", Queue: "q"}, client.Binding{Exchange: "amq.topic", Queue: "nor this"},
@@ -173,6 +180,7 @@ func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
 }
 
 func TestPurgingDropsWhatWaits(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "one", "two", "three")
 	for _, want := range []int{3, 0} {

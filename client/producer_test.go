@@ -14,6 +14,7 @@ import (
 )
 
 func TestAMessageArrivesAsItWasPublished(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{Name: "shop"})
 	sent := client.Message{
@@ -27,7 +28,7 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 	}
 	all := take(t, c, "q")
 	if len(all) != 1 {
-		t.Fatalf("the queue holds %d messages, want 1", len(all))
+		t.Fatalf("BROKEN PROMISE: the queue holds %d messages, want 1", len(all))
 	}
 	got := all[0]
 	if got.Queue != "q" || got.Redelivered || got.Attempt != 1 {
@@ -47,6 +48,7 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 }
 
 func TestPublishTellsWhatBecameOfAMessage(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
 	ctx := deadline(t)
@@ -92,6 +94,7 @@ func TestPublishTellsWhatBecameOfAMessage(t *testing.T) {
 
 // A message that makes the broker close the channel does not affect other publishes.
 func TestARefusedMessageFailsAlone(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
 	var confirmations []client.Confirmation
@@ -117,16 +120,17 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 	// The queue holds each other message once, although most were sent several times.
 	got := once(take(t, c, "q"))
 	if len(got) != n-n/50 {
-		t.Errorf("the queue holds %d messages, want %d", len(got), n-n/50)
+		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want %d", len(got), n-n/50)
 	}
 	for i, d := range got {
 		if want := i + (i+24)/49; string(d.Body) != fmt.Sprint(want) {
-			t.Fatalf("got %s, want %d", d.Body, want)
+			t.Fatalf("BROKEN PROMISE: got %s, want %d", d.Body, want)
 		}
 	}
 }
 
 func TestManyGoroutinesPublish(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{Window: 16})
 	var all sync.WaitGroup
@@ -141,7 +145,7 @@ func TestManyGoroutinesPublish(t *testing.T) {
 	}
 	all.Wait()
 	if got := len(take(t, c, "q")); got != 400 {
-		t.Errorf("the queue holds %d messages, want 400", got)
+		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want 400", got)
 	}
 	if s := c.Stats(); s.Published != 400 || s.Confirmed != 400 || s.Delivered != 400 || s.Acked != 400 {
 		t.Errorf("stats %+v, want 400 published, confirmed, delivered and acked", s)
@@ -149,6 +153,7 @@ func TestManyGoroutinesPublish(t *testing.T) {
 }
 
 func TestABatchTellsOfEachMessage(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
 	batch := []client.Message{{RoutingKey: "q", Body: []byte("1")}, {RoutingKey: "nowhere"}, {RoutingKey: "q", Body: []byte("2")}}
@@ -165,11 +170,12 @@ func TestABatchTellsOfEachMessage(t *testing.T) {
 		t.Error(err)
 	}
 	if got := bodies(take(t, c, "q")); got != "[1 2 1 2]" {
-		t.Errorf("the queue holds %s, want [1 2 1 2]", got)
+		t.Errorf("BROKEN PROMISE: the queue holds %s, want [1 2 1 2]", got)
 	}
 }
 
 func TestNacksAndConfirmsOutOfTurn(t *testing.T) {
+	parallel(t)
 	var mu sync.Mutex
 	var held []func()
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -214,6 +220,7 @@ func TestNacksAndConfirmsOutOfTurn(t *testing.T) {
 
 // Each return is matched to its message before the confirm, even among many.
 func TestManyUnroutableMessages(t *testing.T) {
+	parallel(t)
 	for _, config := range []client.ProducerConfig{{}, {NotIdempotent: true}} {
 		f := startFake(t, func(ch *fakeChannel, p published) {
 			if p.key == "nowhere" {
@@ -246,6 +253,7 @@ func TestManyUnroutableMessages(t *testing.T) {
 // After a reconnect, the producer first republishes all unconfirmed messages, in order and with the
 // same ids and sequences.
 func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
+	parallel(t)
 	const n = 100
 	var mu sync.Mutex
 	var first, second []published
@@ -283,10 +291,10 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 	for i, again := range second {
 		want := int64(n-len(second)) + int64(i) + 1
 		if again.sequence != want || again.body != fmt.Sprint(want) || again.producer != p.Name() || again.id != fmt.Sprintf("%s-%d", p.Name(), want) {
-			t.Fatalf("publish %d on the second connection is %+v, want sequence %d", i, again, want)
+			t.Fatalf("BROKEN PROMISE: publish %d on the second connection is %+v, want sequence %d", i, again, want)
 		}
 		if i := int(want) - 1; i < len(first) && first[i].id != again.id {
-			t.Fatalf("the id of sequence %d changed from %q to %q", want, first[i].id, again.id)
+			t.Fatalf("BROKEN PROMISE: the id of sequence %d changed from %q to %q", want, first[i].id, again.id)
 		}
 	}
 	if len(second) < n-5 {
@@ -298,14 +306,15 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 }
 
 func TestTimeAndContextEndWaiting(t *testing.T) {
+	parallel(t)
 	silent := startFake(t, func(*fakeChannel, published) {})
 	c := dial(t, silent.url(), logged(t))
-	p := producer(t, c, client.ProducerConfig{Timeout: 50 * time.Millisecond, Window: 2})
+	p := producer(t, c, client.ProducerConfig{Timeout: 2 * time.Second, Window: 2})
 	err := p.Publish(deadline(t), client.Message{})
 	if !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrUnconfirmed) {
 		t.Errorf("Publish = %v, want ErrTimeout and ErrUnconfirmed", err)
 	}
-	ctx, cancel := context.WithTimeoutCause(deadline(t), 10*time.Millisecond, errors.New("had enough"))
+	ctx, cancel := context.WithTimeoutCause(deadline(t), time.Second, errors.New("had enough"))
 	defer cancel()
 	if err := p.Publish(ctx, client.Message{}); !errors.Is(err, client.ErrUnconfirmed) || !strings.Contains(err.Error(), "had enough") {
 		t.Errorf("Publish = %v, want ErrUnconfirmed with the context's cause", err)
@@ -316,7 +325,7 @@ func TestTimeAndContextEndWaiting(t *testing.T) {
 	}
 	silent.stop()
 	// Both were lost with the connection and are not republished, so the window has room.
-	q := producer(t, c, client.ProducerConfig{Timeout: 50 * time.Millisecond})
+	q := producer(t, c, client.ProducerConfig{Timeout: time.Second})
 	if err := q.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrNotSent) {
 		t.Errorf("Publish = %v, want ErrTimeout and ErrNotSent", err)
 	}
@@ -326,6 +335,7 @@ func TestTimeAndContextEndWaiting(t *testing.T) {
 }
 
 func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
+	parallel(t)
 	server := mirrormqtest.Start(t, mirrormqtest.Full())
 	c := dial(t, server.URL(), logged(t))
 	declare(t, c, client.Queue{Name: "q"})
@@ -341,7 +351,7 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 			break
 		}
 	}
-	ctx, cancel := context.WithTimeout(deadline(t), 20*time.Millisecond)
+	ctx, cancel := context.WithTimeout(deadline(t), time.Second)
 	defer cancel()
 	err = p.Publish(ctx, client.Message{RoutingKey: "q"})
 	if !errors.Is(err, client.ErrNotSent) || !strings.Contains(err.Error(), "blocks publishers") || !errors.Is(err, context.DeadlineExceeded) {
@@ -362,6 +372,7 @@ func TestABlockedBrokerPushesBackOnPublishers(t *testing.T) {
 }
 
 func TestAClosedClientEndsItsProducers(t *testing.T) {
+	parallel(t)
 	silent := startFake(t, func(*fakeChannel, published) {})
 	c, err := client.Dial(deadline(t), silent.url(), logged(t))
 	if err != nil {
@@ -372,7 +383,7 @@ func TestAClosedClientEndsItsProducers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(deadline(t), 20*time.Millisecond)
+	ctx, cancel := context.WithTimeout(deadline(t), time.Second)
 	defer cancel()
 	if err := c.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Close = %v, want context.DeadlineExceeded", err)
@@ -390,6 +401,7 @@ func TestAClosedClientEndsItsProducers(t *testing.T) {
 
 // A message with a higher priority overtakes waiting messages, and arrives with its priority.
 func TestMessagesOfAHigherPriorityComeFirst(t *testing.T) {
+	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "urgent", MaxPriority: 5})
 	p := producer(t, c, client.ProducerConfig{})
@@ -401,6 +413,6 @@ func TestMessagesOfAHigherPriorityComeFirst(t *testing.T) {
 	}
 	got := take(t, c, "urgent")
 	if bodies(got) != "[5-2 9-5 3-1 3-3 0-0 0-4]" || got[1].Priority != 9 {
-		t.Errorf("got %s, the second with priority %d; want [5-2 9-5 3-1 3-3 0-0 0-4] and 9", bodies(got), got[1].Priority)
+		t.Errorf("BROKEN PROMISE: got %s, the second with priority %d; want [5-2 9-5 3-1 3-3 0-0 0-4] and 9", bodies(got), got[1].Priority)
 	}
 }

@@ -15,6 +15,7 @@ import (
 // Connections break while messages flow, and confirms and acks get lost. No caller sees an error,
 // and every message is handled.
 func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
+	parallel(t)
 	cutter, url := newProxy(t, start(t))
 	c := dial(t, url, quick())
 	declare(t, c, client.Queue{Name: "q"}, client.Queue{Name: "kept"})
@@ -43,10 +44,10 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 			cutter.mute(2 * time.Millisecond)
 		}
 	}
-	await(t, all, "the last message")
 	if err := p.Flush(deadline(t)); err != nil {
-		t.Error(err)
+		t.Fatal(err)
 	}
+	awaitConfirmed(t, all)
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
@@ -60,15 +61,16 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	kept := once(take(t, c, "kept"))
 	for i, d := range kept {
 		if string(d.Body) != fmt.Sprint(i) {
-			t.Fatalf("got %s, want %d", d.Body, i)
+			t.Fatalf("BROKEN PROMISE: got %s, want %d", d.Body, i)
 		}
 	}
 	if len(kept) != n {
-		t.Errorf("the queue holds %d messages, want %d", len(kept), n)
+		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want %d", len(kept), n)
 	}
 }
 
 func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
+	parallel(t)
 	cutter, url := newProxy(t, start(t))
 	c := dial(t, url, logged(t))
 	exclusive := client.Queue{Name: client.UniqueName("mine-"), Exclusive: true, Transient: true}
@@ -91,7 +93,7 @@ func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
 			t.Error(err)
 		}
 		if body := await(t, got, "a message"); body != fmt.Sprint(i) {
-			t.Errorf("got %s, want %d", body, i)
+			t.Errorf("BROKEN PROMISE: got %s, want %d", body, i)
 		}
 		cutter.cut()
 		// Wait for the reconnect: a message sent earlier would be deleted with the old queue.
@@ -111,6 +113,7 @@ func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
 }
 
 func TestAClientGoesOnWithAnotherBroker(t *testing.T) {
+	parallel(t)
 	a, b := startFake(t, confirmAll), startFake(t, confirmAll)
 	c := dial(t, "amqp://127.0.0.1:1,"+a.url()+", "+b.url(), logged(t))
 	states := c.Watch()
@@ -139,6 +142,7 @@ func confirmAll(ch *fakeChannel, p published) { ch.ack(p.tag) }
 
 // A broker advertises the other brokers of its cluster, so the client needs only one URL.
 func TestAClientLearnsOfOtherBrokers(t *testing.T) {
+	parallel(t)
 	a, b := startFake(t, confirmAll), startFake(t, confirmAll)
 	a.properties["cluster_nodes"] = []any{"amqp://" + a.listener.Addr().String(), "amqp://" + b.listener.Addr().String()}
 	c := dial(t, a.url(), logged(t))
@@ -150,6 +154,7 @@ func TestAClientLearnsOfOtherBrokers(t *testing.T) {
 }
 
 func TestDialSaysWhatIsWrong(t *testing.T) {
+	parallel(t)
 	url := start(t)
 	for _, test := range []struct {
 		urls string

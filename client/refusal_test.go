@@ -40,7 +40,7 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 	}
 	for _, p := range list {
 		if p.sequence != list[0].sequence || p.id != list[0].id {
-			t.Errorf("%s arrived as %+v and as %+v, want the same sequence and id", body, list[0], p)
+			t.Errorf("BROKEN PROMISE: %s arrived as %+v and as %+v, want the same sequence and id", body, list[0], p)
 		}
 	}
 }
@@ -48,6 +48,7 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 // A broker that times out waiting for its copies nacks a message that it may have stored. A retry
 // is safe only with the original sequence.
 func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
+	parallel(t)
 	var came attempts
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		n := came.note(p)
@@ -93,6 +94,7 @@ func TestANackedMessageIsPublishedAgainWithItsSequence(t *testing.T) {
 
 // A message that is nacked until it times out may or may not be in its queue.
 func TestANackedMessageRunsOutOfTime(t *testing.T) {
+	parallel(t)
 	nacked := make(chan struct{}, 10)
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		ch.nack(p.tag)
@@ -141,6 +143,7 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 // AMQP does not say which message made the broker close a channel. An abandoned message is as
 // likely the cause as any other.
 func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
+	parallel(t)
 	var came attempts
 	first, bad := make(chan func(), 1), make(chan struct{}, 1)
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -170,6 +173,7 @@ func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 
 // Any user of a connection may have caused its close, so no message fails because of it.
 func TestAClosedConnectionConvictsNobody(t *testing.T) {
+	parallel(t)
 	var came attempts
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		if came.note(p) == 1 {
@@ -188,6 +192,7 @@ func TestAClosedConnectionConvictsNobody(t *testing.T) {
 // Input that would make the library or the broker close the connection is refused before it is
 // sent. Other publishes are not affected.
 func TestWhatCantBeSentIsRefusedAlone(t *testing.T) {
+	parallel(t)
 	f := startFake(t, confirmAll)
 	config := logged(t)
 	config.Observer = meddler{}
@@ -243,6 +248,7 @@ func (meddler) Process(ctx context.Context, _ *client.Delivery) (context.Context
 // A return just before the channel closes is not lost, no matter which of the producer's goroutines
 // sees it first.
 func TestAReturnBeforeTheChannelsEnd(t *testing.T) {
+	parallel(t)
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		ch.giveBack(p)
 		ch.ack(p.tag)

@@ -40,29 +40,24 @@ type victims interface {
 // Three brokers are killed in turn while producers and consumers run. Every confirmed message is
 // consumed, and every duplicate has the redelivered flag.
 func TestARollingKillOfThreeBrokers(t *testing.T) {
-	if testing.Short() || *onRabbitMQ {
-		t.Skip("skipped with -short or -rabbitmq")
-	}
-	dir := t.TempDir()
-	binary, err := testcluster.Build(t.Context(), "..", dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cluster, err := testcluster.Start(deadline(t), testcluster.Config{Binary: binary, Dir: dir, Brokers: 3})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cluster.Close)
+	parallel(t)
+	cluster := startCluster(t)
 	r := roll(t, threeBrokers{cluster})
-	for _, problem := range append(cluster.Problems(), r.doubled...) {
+	for _, doubled := range r.doubled {
+		t.Errorf("BROKEN PROMISE: %s", doubled)
+	}
+	for _, problem := range cluster.Problems() {
 		t.Errorf("problem during the run: %v", problem)
 	}
 }
 
 // The same test against one RabbitMQ, which makes no promise about duplicates.
 func TestARollingKillOfRabbitMQ(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short")
+	parallel(t)
+	wanted := *onRabbitMQ
+	flag.Visit(func(f *flag.Flag) { wanted = wanted || f.Name == "rolling" })
+	if testing.Short() || !wanted {
+		t.Skip("runs with -rabbitmq or -rolling, because RabbitMQ takes long to start")
 	}
 	if err := launch.Installed(launch.RabbitMQ{}); err != nil {
 		t.Skip(err)
@@ -284,7 +279,7 @@ func (r *rolled) awaitAll(t *testing.T) {
 		select {
 		case <-r.arrived:
 		case <-patience:
-			t.Fatalf("%d messages were confirmed and are not consumed: %v", len(missing), missing[:min(10, len(missing))])
+			t.Fatalf("BROKEN PROMISE: %d messages were confirmed and are not consumed: %v", len(missing), missing[:min(10, len(missing))])
 		}
 	}
 }

@@ -11,10 +11,11 @@ import (
 
 // The producer's Timeout also bounds the wait for a full window.
 func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
+	parallel(t)
 	f := startFake(t, func(*fakeChannel, published) {})
 	c := dial(t, f.url(), logged(t))
 	for _, config := range []client.ProducerConfig{{Window: 1}, {WindowBytes: 1}} {
-		config.Timeout = 50 * time.Millisecond
+		config.Timeout = time.Second
 		p := producer(t, c, config)
 		if _, err := p.PublishAsync(deadline(t), client.Message{Body: []byte("first")}); err != nil {
 			t.Fatal(err)
@@ -28,6 +29,7 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 
 // An abandoned message that is never confirmed does not block much later messages.
 func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
+	parallel(t)
 	stuck := make(chan struct{}, 1)
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		if p.body == "stuck" {
@@ -52,6 +54,7 @@ func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
 
 // Flush waits only for earlier messages, so it returns although other goroutines keep publishing.
 func TestFlushEndsThoughOthersPublishOn(t *testing.T) {
+	parallel(t)
 	// Something is always unconfirmed.
 	f := startFake(t, func(ch *fakeChannel, p published) { ch.ack(p.tag - 1) })
 	p := producer(t, dial(t, f.url(), quick()), client.ProducerConfig{Window: 10})

@@ -4,6 +4,7 @@ package clitest
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -13,7 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/urfave/cli/v2"
 	"go.uber.org/goleak"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
 // Result holds the exit code and output of a command.
@@ -55,6 +59,16 @@ func (r Result) WantOut(t *testing.T, stdout string) {
 	}
 }
 
+// WantMessages fails the test if a command has succeeded but printed other messages, which means
+// that one was lost, doubled or reordered.
+func (r Result) WantMessages(t *testing.T, bodies string) Result {
+	t.Helper()
+	if r.Code == exit.OK && r.Stdout != bodies {
+		t.Fatalf("BROKEN PROMISE: got the messages %q, want %q", r.Stdout, bodies)
+	}
+	return r
+}
+
 // Watched is an io.Writer whose text other goroutines can wait for.
 type Watched struct {
 	mu   sync.Mutex
@@ -86,15 +100,20 @@ func (w *Watched) WaitFor(t *testing.T, part string) string {
 // WaitForCount waits until part occurs count times in the output, and returns all output.
 func (w *Watched) WaitForCount(t *testing.T, part string, count int) string {
 	t.Helper()
-	late := time.AfterFunc(30*time.Second, func() { w.more.Broadcast() })
-	defer late.Stop()
-	deadline := time.Now().Add(29 * time.Second)
+	text := w.Await(part, count)
+	if strings.Count(text, part) < count {
+		t.Fatalf("timed out waiting for %q; output so far: %s", part, text)
+	}
+	return text
+}
+
+// Await is like WaitForCount, but gives up after a minute without failing the test.
+func (w *Watched) Await(part string, count int) string {
+	deadline := time.Now().Add(time.Minute)
+	defer time.AfterFunc(time.Minute, func() { _, _ = w.Write(nil) }).Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for strings.Count(w.text.String(), part) < count {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %q; output so far: %s", part, w.text.String())
-		}
+	for strings.Count(w.text.String(), part) < count && time.Now().Before(deadline) {
 		w.more.Wait()
 	}
 	return w.text.String()
@@ -180,6 +199,19 @@ func Main(m *testing.M, main func(version string) int, program Program) {
 			_ = os.Unsetenv(name)
 		}
 	}
+	// By default, each child process with the race detector would wait a second before it exits.
+	_ = os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	cli.HelpFlag = sharedFlag{cli.HelpFlag.(*cli.BoolFlag)}
 	Execute = program
 	goleak.VerifyTestMain(m)
+}
+
+// sharedFlag lets commands that run side by side use one global flag. BoolFlag.Apply would write
+// to it.
+type sharedFlag struct{ *cli.BoolFlag }
+
+// Apply implements cli.Flag.
+func (f sharedFlag) Apply(set *flag.FlagSet) error {
+	own := *f.BoolFlag
+	return own.Apply(set)
 }

@@ -17,6 +17,7 @@ const nodesAnswer = `[{"name":"b1","running":true,"uptime":65000,"mem_used":1048
 "groups":[{"id":0,"role":"leader","leader":"b1","term":2,"commit":10,"applied":9,"last":11}]}]`
 
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": nodesAnswer})
 	clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK).WantOut(t, `MirrorMQ 1.2.3
 Messages     1,234 ready, 5 unacknowledged
@@ -40,6 +41,7 @@ GROUP  ROLE    LEADER  TERM  COMMIT  APPLIED  LAST
 }
 
 func TestQueues(t *testing.T) {
+	t.Parallel()
 	const q = `{"vhost":"/","name":"a/b","type":"quorum","state":"running","messages_ready":1000,"messages_unacknowledged":2,"message_bytes":2048,` +
 		`"consumer_details":[{"channel_details":[]}],"consumers":1}` // RabbitMQ sends [] for a channel that is closing.
 	url := clitest.FakeAPI(t, map[string]string{
@@ -57,6 +59,7 @@ func TestQueues(t *testing.T) {
 }
 
 func TestTheAPICanSayNo(t *testing.T) {
+	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/queues": "<html>"})
 	clitest.Run(t, "", "queues", "--api", strings.Replace(url, "http://", "http://guest:x@", 1)).Want(t, exit.Refused, `refused the login of user "guest"`)
 	clitest.Run(t, "", "queues", "--api", url).Want(t, exit.Failure, "sent no JSON")
@@ -65,6 +68,7 @@ func TestTheAPICanSayNo(t *testing.T) {
 }
 
 func TestAbsentRatesAreNotShownAsNumbers(t *testing.T) {
+	t.Parallel()
 	const stats = `{"name":"q","message_stats":{"publish_details":{},"deliver_get_details":{"rate":7}}}`
 	api := clitest.FakeAPI(t, map[string]string{"/api/overview": stats, "/api/nodes": "[]", "/api/queues": "[" + stats + "]"})
 	for name, want := range map[string]string{"status": "Rates unknown", "queues": " - 7 "} {
@@ -76,6 +80,7 @@ func TestAbsentRatesAreNotShownAsNumbers(t *testing.T) {
 }
 
 func TestClientsOfAllBrokersAreListed(t *testing.T) {
+	t.Parallel()
 	at := func(name string) string {
 		return clitest.FakeAPI(t, map[string]string{"/api/consumers": `[{"consumer_tag":"c","queue":{"name":"q","vhost":"/"},"prefetch_count":9,"ack_required":true,"active":true,` +
 			`"channel_details":{"name":"` + name + ` (1)","node":"` + name + `","user":"guest"}}]`})

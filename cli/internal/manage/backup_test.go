@@ -15,6 +15,7 @@ import (
 )
 
 func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
+	t.Parallel()
 	from, api := clitest.StartBroker(t)
 	c := clitest.Shell{URL: from}
 	c.Run(t, "1\n2\n3\n", "publish", "--declare", "a").Want(t, exit.OK)
@@ -48,8 +49,8 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	if !strings.Contains(r.Stdout, `"messages": 4`) {
 		t.Errorf("the result is %s, want 4 messages", r.Stdout)
 	}
-	clitest.Shell{URL: to}.Run(t, "", "consume", "a", "--count", "6").Want(t, exit.OK).WantOut(t, "1\n2\n3\n1\n2\n3\n")
-	clitest.Shell{URL: to}.Run(t, "", "get", "b").Want(t, exit.OK).WantOut(t, "4\n")
+	clitest.Shell{URL: to}.Run(t, "", "consume", "a", "--count", "6").WantMessages(t, "1\n2\n3\n1\n2\n3\n").Want(t, exit.OK)
+	clitest.Shell{URL: to}.Run(t, "", "get", "b").WantMessages(t, "4\n").Want(t, exit.OK)
 
 	saved, err := os.ReadFile(file)
 	if err != nil {
@@ -68,6 +69,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 
 // An interrupted backup creates no file, and leaves an existing file unchanged.
 func TestABackupThatBreaksOffLeavesNoFile(t *testing.T) {
+	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "saved")

@@ -63,6 +63,7 @@ func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 }
 
 func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	b4 := func(state string, change ...func(*httpapi.Broker)) httpapi.Broker {
 		b := httpapi.Broker{Name: "b4", Number: 4, State: state, Running: true}
 		for _, f := range change {
@@ -94,7 +95,7 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 	}{
 		{"drain b4", []httpapi.Cluster{viewOf(0, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(0, b4("draining")), viewOf(0, b4("draining", mayStop))}, exit.OK, "b4 may be stopped: it leads nothing, and has no copy", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{viewOf(0, b4("draining", keeps))}, exit.OK, "It keeps its copies of 3 queue groups", `drain {"broker":"b4"}`},
-		{"drain b4 --timeout 700ms", []httpapi.Cluster{viewOf(2, b4("draining", busy))}, exit.Timeout, "the brokers go on: b4 leads 1 group and has 2 queue groups to give away; group 2 moves from b4 to b1, 2 moves left", `drain {"broker":"b4"}`},
+		{"drain b4 --timeout 2s", []httpapi.Cluster{viewOf(2, b4("draining", busy))}, exit.Timeout, "the brokers go on: b4 leads 1 group and has 2 queue groups to give away; group 2 moves from b4 to b1, 2 moves left", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{viewOf(0), viewOf(2, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(2, b4("active", busy))}, exit.Refused, "b4 is active again", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{pair}, exit.Refused, "group 2 has two copies", `drain {"broker":"b4"}`},
 		{"drain b4 --undo", []httpapi.Cluster{viewOf(2, b4("active", busy))}, exit.OK, "b4 gets its share again", `undrain {"broker":"b4"}`},
@@ -122,15 +123,19 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 		{"drain", nil, exit.Usage, "needs a broker's name", ""},
 		{"remove b4 b3", nil, exit.Usage, "unexpected argument", ""},
 	} {
-		f := &changingCluster{views: c.views}
-		clitest.Run(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).Want(t, c.code, c.says)
-		if got := strings.Join(f.orders, ", "); got != c.orders {
-			t.Errorf("%s: requested %s, want %s", c.line, got, c.orders)
-		}
+		t.Run(c.line, func(t *testing.T) {
+			t.Parallel()
+			f := &changingCluster{views: c.views}
+			clitest.Run(t, "", append(strings.Fields(c.line), "--api", f.serve(t))...).Want(t, c.code, c.says)
+			if got := strings.Join(f.orders, ", "); got != c.orders {
+				t.Errorf("requested %s, want %s", got, c.orders)
+			}
+		})
 	}
 }
 
 func TestARefusedChangeOfTheClusterSaysWhy(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		line   string
 		answer int
@@ -152,6 +157,7 @@ func TestARefusedChangeOfTheClusterSaysWhy(t *testing.T) {
 }
 
 func TestChangesOfTheClusterAsJSON(t *testing.T) {
+	t.Parallel()
 	b4 := httpapi.Broker{Name: "b4", Number: 4, State: "draining", MayStop: true}
 	url := (&changingCluster{views: []httpapi.Cluster{viewOf(0, b4)}}).serve(t)
 	r := clitest.Run(t, "", "drain", "b4", "--json", "--api", url).Want(t, exit.OK)
@@ -164,6 +170,7 @@ func TestChangesOfTheClusterAsJSON(t *testing.T) {
 }
 
 func TestTheBrokersGoOnWhenTheCommandIsInterrupted(t *testing.T) {
+	t.Parallel()
 	f := &changingCluster{views: []httpapi.Cluster{viewOf(2, httpapi.Broker{Name: "b4", Number: 4, State: "draining", Leaves: true, Copies: 2})}}
 	asked := make(chan struct{})
 	var once sync.Once

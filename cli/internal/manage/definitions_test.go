@@ -11,6 +11,7 @@ import (
 )
 
 func TestDefinitionsGoFromOneBrokerToAnother(t *testing.T) {
+	t.Parallel()
 	amqpURL, from := clitest.StartBroker(t)
 	clitest.Shell{URL: amqpURL}.Run(t, "", "queue", "declare", "orders").Want(t, exit.OK)
 	clitest.Run(t, "", "vhost", "add", "shop", "--api", from).Want(t, exit.OK)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestDeadLettersAreRetried(t *testing.T) {
+	t.Parallel()
 	amqpURL, api := clitest.StartBroker(t)
 	s := clitest.Shell{URL: amqpURL}
 	s.Run(t, "", "queue", "declare", "dead").Want(t, exit.OK)

@@ -77,6 +77,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 }
 
 func TestStatusAddsTheCluster(t *testing.T) {
+	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": strings.Replace(nodesAnswer, "}]}]", `}]},{"name":"b3","running":false}]`, 1), "/api/cluster": clusterAnswer})
 	r := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK) // b3 is down, but b1's status still succeeds.
 	for _, want := range []string{"Broker b1  running", "b2 lacks 1,200", "2 seen", "12 ms"} {
@@ -93,6 +94,7 @@ func TestStatusAddsTheCluster(t *testing.T) {
 }
 
 func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
+	t.Parallel()
 	for counted, want := range map[string]string{"b1": "without the clients of b2: no answer", "b1 b2": ""} { // b3 is down.
 		overview, err := json.Marshal(httpapi.Overview{Node: "b1", Brokers: strings.Fields(counted)})
 		if err != nil {
@@ -107,6 +109,7 @@ func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
 }
 
 func TestStatusIsWatchedUntilInterrupted(t *testing.T) {
+	t.Parallel()
 	answers := map[string]string{"/api/overview": overviewAnswer, "/api/nodes": nodesAnswer, "/api/cluster": clusterAnswer}
 	var asked int
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -141,6 +144,7 @@ func TestHowLongAgo(t *testing.T) {
 }
 
 func TestTransferSaysWhatTheBrokerSays(t *testing.T) {
+	t.Parallel()
 	code, answer := 0, ""
 	var sent string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

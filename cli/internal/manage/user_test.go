@@ -16,6 +16,7 @@ import (
 
 // Changing a user's tags keeps the password, whichever of RabbitMQ's algorithms hashed it.
 func TestTagsLeaveThePassword(t *testing.T) {
+	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	sum := sha512.Sum512([]byte("saltsecret"))
 	hash := base64.StdEncoding.EncodeToString(append([]byte("salt"), sum[:]...))
@@ -29,6 +30,7 @@ func TestTagsLeaveThePassword(t *testing.T) {
 
 // A tour of users and vhosts against a broker.
 func TestUsersAndVhosts(t *testing.T) {
+	t.Parallel()
 	amqpURL, api := clitest.StartBroker(t)
 	run := func(stdin, line string) clitest.Result {
 		t.Helper()
@@ -86,6 +88,7 @@ func TestUsersAndVhosts(t *testing.T) {
 }
 
 func TestWhereAPasswordComesFrom(t *testing.T) {
+	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	add := []string{"user", "add", "u", "--api", api}
 	clitest.Run(t, "secret", add...).Want(t, exit.Usage, "no terminal to ask for the password on", "hint: give it with --password-stdin")
@@ -128,6 +131,7 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 }
 
 func TestAPasswordIsKeptForTheNextBroker(t *testing.T) {
+	t.Parallel()
 	_, healthy := clitest.StartBroker(t)
 	for verb, status := range map[string]int{"add": http.StatusNotFound, "password": http.StatusOK} {
 		dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -49,6 +49,7 @@ func TestStatusSaysWhyAChangeWaitsAndHowToGetOut(t *testing.T) {
 
 // As in release 0.2.0, the API reports that both drained brokers may be stopped.
 func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
+	t.Parallel()
 	f := &changingCluster{views: []httpapi.Cluster{threeBrokers("draining")}}
 	p := clitest.Start(t, "drain", "b2", "--api", f.serve(t))
 	p.Stderr.WaitFor(t, "b2 can't be stopped while b3 is drained, since no majority would be left: when b3 is up, mirrormq drain b3 --undo")
@@ -59,6 +60,7 @@ func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 }
 
 func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
+	t.Parallel()
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
 			t.Errorf("the silent broker got %s %s, want no order that it could carry out later", r.Method, r.URL)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
@@ -28,6 +29,7 @@ func amqpBroker(t *testing.T) string {
 }
 
 func TestPublishAndConsume(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "one").Want(t, exit.OK, "1 message published, 1 confirmed")
@@ -40,39 +42,43 @@ func TestPublishAndConsume(t *testing.T) {
 	c.Run(t, "", "publish", q, "--count", "2", "--", "--five").Want(t, exit.OK)
 
 	all := "one\ntwo\nthree\nfour\n\n--five\n--five\n"
-	c.Run(t, "", "consume", q, "--requeue").Want(t, exit.OK, "6 messages put back").WantOut(t, all)
-	c.Run(t, "", "consume", q, "--count", "2", "--prefetch", "1").Want(t, exit.OK, "2 messages acknowledged").WantOut(t, "one\ntwo\n")
-	c.Run(t, "", "consume", q).Want(t, exit.OK, "4 messages acknowledged").WantOut(t, all[len("one\ntwo\n"):])
-	c.Run(t, "", "consume", q).Want(t, exit.OK, "0 messages acknowledged").WantOut(t, "")
+	c.Run(t, "", "consume", q, "--requeue").WantMessages(t, all).Want(t, exit.OK, "6 messages put back")
+	c.Run(t, "", "consume", q, "--count", "2", "--prefetch", "1").WantMessages(t, "one\ntwo\n").Want(t, exit.OK, "2 messages acknowledged")
+	c.Run(t, "", "consume", q).WantMessages(t, all[len("one\ntwo\n"):]).Want(t, exit.OK, "4 messages acknowledged")
+	c.Run(t, "", "consume", q).WantMessages(t, "").Want(t, exit.OK, "0 messages acknowledged")
 }
 
 func TestPublishManyInTheWindowAndConsumeInOrder(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	const n = 5000
 	c.Run(t, "", "publish", q, "--count", fmt.Sprint(n), "--size", "64", "--window", "100").Want(t, exit.OK, "5,000 messages published, 5,000 confirmed")
-	r := c.Run(t, "", "consume", q, "--prefetch", "50").Want(t, exit.OK, "5,000 messages acknowledged")
+	r := c.Run(t, "", "consume", q, "--prefetch", "50").Want(t, exit.OK)
 	lines := strings.Split(strings.TrimSuffix(r.Stdout, "\n"), "\n")
 	if len(lines) != n {
-		t.Fatalf("consume printed %d lines, want %d", len(lines), n)
+		t.Fatalf("BROKEN PROMISE: consume printed %d lines, want %d", len(lines), n)
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, fmt.Sprintf("%010d", i+1)) {
-			t.Fatalf("line %d is %s, want message number %d", i, line, i+1)
+			t.Fatalf("BROKEN PROMISE: line %d is %s, want message number %d", i, line, i+1)
 		}
 	}
+	r.Want(t, exit.OK, "5,000 messages acknowledged")
 }
 
 func TestLargeBody(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "--size", "5MiB").Want(t, exit.OK)
 	if r := c.Run(t, "", "consume", q, "-o", "raw").Want(t, exit.OK); len(r.Stdout) != 5<<20 {
-		t.Fatalf("consume printed %d bytes, want 5 MiB", len(r.Stdout))
+		t.Fatalf("BROKEN PROMISE: consume printed %d bytes, want 5 MiB", len(r.Stdout))
 	}
 }
 
 func TestPropertiesArriveAsGiven(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "{}", "--content-type", "application/json", "--header", "a=x,y", "--header", "n:=5",
@@ -104,6 +110,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 }
 
 func TestWhoPublishesOnIntoNothingIsTold(t *testing.T) {
+	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	r, w := io.Pipe()
 	said, done := clitest.NewWatched(), make(chan int)
@@ -111,7 +118,7 @@ func TestWhoPublishesOnIntoNothingIsTold(t *testing.T) {
 		done <- clitest.Execute(t.Context(), []string{"mirrormq", "publish", "nosuch", "--url", url}, r, io.Discard, said)
 	}()
 	go func() {
-		for { // Until the reader is closed.
+		for range time.Tick(10 * time.Millisecond) { // Until the reader is closed.
 			if _, err := io.WriteString(w, "x\n"); err != nil {
 				return
 			}
@@ -125,6 +132,7 @@ func TestWhoPublishesOnIntoNothingIsTold(t *testing.T) {
 }
 
 func TestUnroutableMessagesAreAnError(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	name := clitest.UniqueName(t)
 	c.Run(t, "", "publish", name, "x").Want(t, exit.Undelivered, "0 confirmed, 1 returned", "came back unroutable (312 NO_ROUTE)", "mirrormq queue declare "+name)
@@ -135,6 +143,7 @@ func TestUnroutableMessagesAreAnError(t *testing.T) {
 }
 
 func TestMessagesThatCantBeSentAreWrongUsage(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	for _, flags := range [][]string{{"--expiration", "-5s"}, {"--type", strings.Repeat("x", 256)}, {"--timeout", "-1s"}} {
@@ -144,14 +153,16 @@ func TestMessagesThatCantBeSentAreWrongUsage(t *testing.T) {
 }
 
 func TestNoAckTakesNoMoreThanItWasToldTo(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "1\n2\n3\n", "publish", q).Want(t, exit.OK)
-	c.Run(t, "", "consume", q, "--no-ack", "--count", "1").Want(t, exit.OK).WantOut(t, "1\n")
-	c.Run(t, "", "consume", q, "--no-ack").Want(t, exit.OK, "2 messages received").WantOut(t, "2\n3\n")
+	c.Run(t, "", "consume", q, "--no-ack", "--count", "1").WantMessages(t, "1\n").Want(t, exit.OK)
+	c.Run(t, "", "consume", q, "--no-ack").WantMessages(t, "2\n3\n").Want(t, exit.OK, "2 messages received")
 }
 
 func TestTopologyCommands(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q, e, e2 := c.Queue(t), clitest.UniqueName(t)+"-e", clitest.UniqueName(t)+"-e2"
 	c.Run(t, "", "declare", "exchange", e, "--type", "topic").Want(t, exit.OK)
@@ -170,7 +181,7 @@ func TestTopologyCommands(t *testing.T) {
 	c.Run(t, "", "bind", e2, q, "--arg", "x-match=all", "--arg", "n:=5").Want(t, exit.OK)
 	c.Run(t, "", "publish", "--exchange", e, "--header", "n:=5", "by header").Want(t, exit.OK)
 	c.Run(t, "", "publish", "--exchange", e, "--header", "n:=6", "x").Want(t, exit.Undelivered)
-	c.Run(t, "", "consume", q, "--requeue").Want(t, exit.OK).WantOut(t, "by topic\nby header\n")
+	c.Run(t, "", "consume", q, "--requeue").WantMessages(t, "by topic\nby header\n").Want(t, exit.OK)
 
 	c.Run(t, "", "delete", "queue", q, "--if-empty").Want(t, exit.Refused, "not empty")
 	c.Run(t, "", "delete", "exchange", e, "--if-unused").Want(t, exit.Refused, "in use")
@@ -190,6 +201,7 @@ func TestTopologyCommands(t *testing.T) {
 }
 
 func TestFollowAcknowledgesWhatItPrintedWhenInterrupted(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	p := clitest.Start(t, "consume", q, "--follow", "--url", c.URL)
@@ -205,6 +217,7 @@ func TestFollowAcknowledgesWhatItPrintedWhenInterrupted(t *testing.T) {
 }
 
 func TestAnInterruptedPublisherSaysWhatIsConfirmed(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	p := clitest.Start(t, "publish", q, "--url", c.URL)
@@ -212,7 +225,7 @@ func TestAnInterruptedPublisherSaysWhatIsConfirmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	// A line is published as it comes, not when the input ends.
-	c.Run(t, "", "consume", q, "--count", "2", "--timeout", "30s").Want(t, exit.OK).WantOut(t, "a\nb\n")
+	c.Run(t, "", "consume", q, "--count", "2", "--timeout", "30s").WantMessages(t, "a\nb\n").Want(t, exit.OK)
 	if code := p.Signal(t, os.Interrupt); code != exit.Interrupted {
 		t.Fatalf("exit code %d, want 130", code)
 	}
@@ -220,6 +233,7 @@ func TestAnInterruptedPublisherSaysWhatIsConfirmed(t *testing.T) {
 }
 
 func TestAClosedPipeEndsAConsumer(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "--count", "2000", "--size", "1KiB").Want(t, exit.OK)
@@ -240,15 +254,17 @@ type brokenPipe struct{}
 func (brokenPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
 func TestWaitingHasAnEnd(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "x").Want(t, exit.OK)
-	c.Run(t, "", "consume", q, "--count", "2", "--timeout", "300ms").Want(t, exit.Timeout, "no message for 300ms; 1 message received").WantOut(t, "x\n")
+	c.Run(t, "", "consume", q, "--count", "2", "--timeout", "2s").Want(t, exit.Timeout, "no message for 2s; 1 message received").WantOut(t, "x\n")
 	c.Run(t, "", "get", q).Want(t, exit.Empty) // The printed messages were acknowledged despite the timeout.
 	c.Run(t, "", "consume", q+"-missing").Want(t, exit.NotFound, "no queue '"+q+"-missing'")
 }
 
 func TestTheBrokerSaysNo(t *testing.T) {
+	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	wrong := strings.Replace(c.URL, "guest:guest@", "guest:wrong@", 1)
 	clitest.Run(t, "", "get", "q", "--url", wrong).Want(t, exit.Refused, `refused the login of user "guest"`, "hint: check user and password")

@@ -105,6 +105,7 @@ func TestBodies(t *testing.T) {
 }
 
 func TestDoubtfulBodiesAreTold(t *testing.T) {
+	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	for stdin, want := range map[string]string{
 		"a\nZo\xeb\nZo\xeb\n": "message 2 is not UTF-8 text, and was published as it is",

@@ -15,6 +15,7 @@ import (
 )
 
 func TestProgressIsForWhoWaitsForTheCommand(t *testing.T) {
+	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	publish := `"$0" publish --declare q x --count 10 --rate 10 --url ` + url
 	for script, want := range map[string]bool{
@@ -24,10 +25,13 @@ func TestProgressIsForWhoWaitsForTheCommand(t *testing.T) {
 		"TERM=dumb " + publish:           false,
 		publish + " 2>&1 | cat":          false,
 	} {
-		text := onTerminal(t, script)
-		if drawn := strings.Contains(text, "0%"); drawn != want || !strings.Contains(text, "10 messages published") {
-			t.Errorf("%s: progress %t, want %t: %q", script, drawn, want, text)
-		}
+		t.Run(script, func(t *testing.T) {
+			t.Parallel()
+			text := onTerminal(t, script)
+			if drawn := strings.Contains(text, "0%"); drawn != want || !strings.Contains(text, "10 messages published") {
+				t.Errorf("progress %t, want %t: %q", drawn, want, text)
+			}
+		})
 	}
 }
 

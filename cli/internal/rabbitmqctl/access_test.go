@@ -13,6 +13,7 @@ import (
 )
 
 func TestAStoppedBrokerLeavesNoAccess(t *testing.T) {
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	clitest.ServeAt(t, data).End(t)
 	if _, err := localaccess.Read(data); !errors.Is(err, fs.ErrNotExist) {

@@ -125,6 +125,7 @@ func TestSystemdLeavesAloneWhatDoesNotMendItself(t *testing.T) {
 }
 
 func TestCheckTellsAllThatIsWrong(t *testing.T) {
+	t.Parallel()
 	path := writeConfig(t, "max-mesage-size: 1MiB\nheartbeat: 5\nlog-level: bogus\nstop-timeout: 0s\nname: b1\n")
 	clitest.Run(t, "", "serve", "--check", "--config", path).
 		Want(t, exit.Usage, path+":1: unknown key", path+":2: heartbeat", path+":3: --log-level", path+":4: --stop-timeout")
@@ -146,6 +147,7 @@ func TestWhatVariablesSayWrongIsTheirs(t *testing.T) {
 }
 
 func TestCheckSaysUntilWhenCertificatesAreValid(t *testing.T) {
+	t.Parallel()
 	a := testcert.NewAuthority(t)
 	for _, c := range []struct {
 		end  time.Time

@@ -38,11 +38,16 @@ func clusterAt(t *testing.T, more ...string) *localBrokers {
 	return clusterIn(t, t.TempDir(), more...)
 }
 
+// clusters limits how many clusters run at once, so that their brokers are not starved of CPU.
+var clusters = make(chan struct{}, 3)
+
 func clusterIn(t *testing.T, data string, more ...string) *localBrokers {
 	t.Helper()
 	if os.Getenv(clitest.URLVariable) != "" {
 		t.Skip("another broker is tested")
 	}
+	clusters <- struct{}{}
+	t.Cleanup(func() { <-clusters })
 	args := append([]string{
 		"cluster", "--data", data, "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0",
 	}, more...)
@@ -98,13 +103,14 @@ func (l *localBrokers) kill(t *testing.T, name string) {
 }
 
 func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t)
 	clitest.Run(t, "a\nb\n", "publish", "--declare", "q", "--url", l.urls()).Want(t, exit.OK, "2 messages published, 2 confirmed")
 	leader := l.leaderOf(t, "q")
 	rest := l.others(leader)
 	first, second := rest[0], rest[1]
 	clitest.Run(t, "", "leader", "nosuch", "--api", l.apis()).Want(t, exit.NotFound, `there is no queue "nosuch"`)
-	clitest.Run(t, "", "leader", "q", "--pid", "--timeout", "300ms", "--api", l.http[first]).Want(t, exit.NotFound, "led by "+leader+", which is not listed in --api")
+	clitest.Run(t, "", "leader", "q", "--pid", "--timeout", "2s", "--api", l.http[first]).Want(t, exit.NotFound, "led by "+leader+", which is not listed in --api")
 	counted := regexp.MustCompile(`/ +q +classic +running +2 +0 `)
 	for name, api := range l.http {
 		if r := clitest.Run(t, "", "queues", "--api", api).Want(t, exit.OK); !counted.MatchString(r.Stdout) {
@@ -116,7 +122,7 @@ func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
 	l.Stderr.WaitFor(t, "start it again with: mirrormq serve --name "+leader)
 	clitest.Run(t, "c\n", "publish", "q", "--url", l.amqp[first]).Want(t, exit.OK, "1 confirmed")
 	// The dead broker's address is skipped.
-	clitest.Run(t, "", "consume", "q", "--url", l.amqp[leader]+","+l.amqp[second]).Want(t, exit.OK).WantOut(t, "a\nb\nc\n")
+	clitest.Run(t, "", "consume", "q", "--url", l.amqp[leader]+","+l.amqp[second]).WantMessages(t, "a\nb\nc\n").Want(t, exit.OK)
 	r := clitest.Run(t, "", "status", "--api", l.http[second]).Want(t, exit.OK)
 	for _, want := range []string{leader + `\s+DOWN`, `queues +` + first + `|` + second, "0 unclean"} {
 		if !regexp.MustCompile(want).MatchString(r.Stdout) {
@@ -140,6 +146,7 @@ func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
 }
 
 func TestTransferByAnyBroker(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t)
 	for _, to := range []string{"b2", "b3"} { // One of them may already lead the group.
 		clitest.Run(t, "", "transfer", "1", to, "--api", l.http["b1"]).Want(t, exit.OK, to+" leads group 1")
@@ -164,6 +171,7 @@ func TestTransferByAnyBroker(t *testing.T) {
 }
 
 func TestABrokerThatDiedIsStartedAgain(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t, "--restart", "--", "--log-level", "info")
 	l.kill(t, "b2")
 	l.Stderr.WaitFor(t, "b2 runs again, pid ")
@@ -175,6 +183,7 @@ func TestABrokerThatDiedIsStartedAgain(t *testing.T) {
 }
 
 func TestABrokerThatComesBackIsCountedAndStopped(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t)
 	l.kill(t, "b2")
 	advice := regexp.MustCompile(`start it again with: mirrormq (.*)`).FindStringSubmatch(l.Stderr.WaitFor(t, "start it again with: "))
@@ -200,8 +209,16 @@ func TestABrokerThatComesBackIsCountedAndStopped(t *testing.T) {
 	}
 }
 
-func TestAClusterEndsWithItsLastBroker(t *testing.T) {
+func TestAClusterStartsQuietlyAndEndsWithItsLastBroker(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t)
+	text := l.Stderr.WaitFor(t, "")
+	before, _, _ := strings.Cut(text, "\n3 brokers are ready")
+	for line := range strings.Lines(before) {
+		if !strings.Contains(line, "level=WARN") { // A stalled machine may cause warnings.
+			t.Errorf("want only warnings before the welcome, got: %s", line)
+		}
+	}
 	for name := range l.pids {
 		l.kill(t, name)
 	}
@@ -209,6 +226,7 @@ func TestAClusterEndsWithItsLastBroker(t *testing.T) {
 }
 
 func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
+	t.Parallel()
 	p := clitest.Start(t, "cluster", "--restart", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--", "--groups", "x")
 	p.Stderr.WaitFor(t, "b1 did not start: exit status 2")
 }
@@ -216,8 +234,10 @@ func TestABrokerWithWrongFlagsIsNotStartedAgain(t *testing.T) {
 // A removed broker is not restarted, whether it was running or dead at its removal. The other
 // brokers are restarted.
 func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
+	t.Parallel()
 	for _, dead := range []bool{false, true} {
 		t.Run(fmt.Sprint("dead: ", dead), func(t *testing.T) {
+			t.Parallel()
 			data := t.TempDir()
 			l := clusterIn(t, data)
 			if dead {
@@ -245,6 +265,7 @@ func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
 }
 
 func TestBrokersDoNotOutliveTheirParent(t *testing.T) {
+	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux ends children with their parent")
 	}
@@ -271,6 +292,7 @@ func TestBrokersDoNotOutliveTheirParent(t *testing.T) {
 }
 
 func TestAClusterLooksWhetherItsPortsAreFree(t *testing.T) {
+	t.Parallel()
 	held, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -302,6 +324,7 @@ func TestAClusterLooksWhetherItsPortsAreFree(t *testing.T) {
 }
 
 func TestAClusterSaysWhyItDoesNotStart(t *testing.T) {
+	t.Parallel()
 	p := clitest.Start(t, "cluster", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--", "--groups", "x")
 	<-p.Ended
 	text := p.Stderr.WaitFor(t, "b1 did not start: exit status 2")
@@ -313,17 +336,8 @@ func TestAClusterSaysWhyItDoesNotStart(t *testing.T) {
 	}
 }
 
-func TestAClusterSaysOnlyWhatIsWrongBeforeItsWelcome(t *testing.T) {
-	text := clusterAt(t).Stderr.WaitFor(t, "")
-	before, _, _ := strings.Cut(text, "\n3 brokers are ready")
-	for line := range strings.Lines(before) {
-		if !strings.Contains(line, "level=WARN") { // A stalled machine may cause warnings.
-			t.Errorf("want only warnings before the welcome, got: %s", line)
-		}
-	}
-}
-
 func TestDataOfOthersIsTold(t *testing.T) {
+	t.Parallel()
 	data := t.TempDir()
 	for _, dir := range []string{"b1", "b2"} {
 		if err := os.MkdirAll(filepath.Join(data, dir, "log", "wal"), 0o700); err != nil {
@@ -342,6 +356,7 @@ func TestDataOfOthersIsTold(t *testing.T) {
 }
 
 func TestClusterFlags(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, "", "cluster", "--brokers", "0").Want(t, exit.Usage, "--brokers 0: from 1 to 9")
 	clitest.Run(t, "", "cluster", "--amqp-port", "65535").Want(t, exit.Usage, "--amqp-port 65535")
 	clitest.Run(t, "", "cluster", "--data", "").Want(t, exit.Usage, "--data is empty")

@@ -14,28 +14,39 @@ import (
 // The test kills the broker that leads the queue while publish and consume are connected to it.
 // Both commands continue, and no message is lost or printed twice.
 func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
+	t.Parallel()
 	l := clusterAt(t)
 	clitest.Run(t, "", "declare", "queue", "q", "--url", l.urls()).Want(t, exit.OK)
 	leader := l.leaderOf(t, "q")
 	urls := l.urls(leader)
-	publisher := clitest.Start(t, "publish", "q", "--url", urls, "--count", "3000", "--size", "32", "--rate", "1500", "--window", "50")
 	consumer := clitest.Start(t, "consume", "q", "--url", urls, "--follow")
+	publisher := clitest.Start(t, "publish", "q", "--url", urls, "--rate", "1500", "--window", "50")
+	feed := func(first, last int) {
+		for i := first; i <= last; i++ {
+			fmt.Fprintf(publisher.Stdin, "%010d\n", i)
+		}
+	}
+	feed(1, 2500) // The rest follows the kill, so that the publisher can't end before it.
 	consumer.Stdout.WaitFor(t, fmt.Sprintf("%010d", 600))
 	l.kill(t, leader)
+	feed(2501, 3000)
+	publisher.Stdin.Close()
 	publisher.Stderr.WaitFor(t, "lost the connection to ")
 	publisher.Stderr.WaitFor(t, "connected to ")
 	publisher.Stderr.WaitFor(t, "3,000 messages published, 3,000 confirmed")
 	consumer.Stderr.WaitFor(t, "connected to ")
-	for i := 1; i <= 3000; i++ {
-		consumer.Stdout.WaitFor(t, fmt.Sprintf("%010d", i))
-	}
+	consumer.Stdout.Await("\n", 3000) // The check below reports missing messages.
 	if code := consumer.Signal(t, os.Interrupt); code != exit.OK {
 		t.Errorf("exit code %d, want 0: %s", code, consumer.Stderr.WaitFor(t, ""))
 	}
-	lines := strings.Fields(strings.ReplaceAll(consumer.Stdout.WaitFor(t, ""), " ", "_"))
-	slices.Sort(lines)
-	if distinct := len(slices.Compact(slices.Clone(lines))); len(lines) != 3000 || distinct != 3000 {
-		t.Errorf("%d messages were printed, %d distinct; want 3000 of each", len(lines), distinct)
+	lines := slices.Sorted(strings.Lines(consumer.Stdout.WaitFor(t, "")))
+	if len(lines) != 3000 {
+		t.Errorf("BROKEN PROMISE: %d messages were printed, want 3000", len(lines))
+	}
+	for i, line := range lines {
+		if !strings.HasPrefix(line, fmt.Sprintf("%010d", i+1)) {
+			t.Fatalf("BROKEN PROMISE: got %q, want message %d exactly once", line, i+1)
+		}
 	}
 	if code := l.Signal(t, os.Interrupt); code != exit.OK {
 		t.Errorf("exit code %d, want 0", code)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestServeRepeatsNoPasswordOfAURI(t *testing.T) {
+	t.Parallel()
 	definitions := func(component, name, value string) string {
 		path := filepath.Join(t.TempDir(), "definitions.json")
 		text := `{"parameters":[{"vhost":"/","component":"` + component + `","name":"` + name + `","value":` + value + `}]}`

@@ -38,7 +38,7 @@ func TestServeKeepsMessagesOverACleanStop(t *testing.T) {
 		t.Errorf("log inspect printed %s, want an entry", r.Stdout)
 	}
 	s = clitest.ServeAt(t, data)
-	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).Want(t, exit.OK).WantOut(t, "a\nb\n")
+	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).WantMessages(t, "a\nb\n").Want(t, exit.OK)
 	s.End(t)
 }
 
@@ -60,6 +60,7 @@ func TestServeSaysWhyItDoesNotStart(t *testing.T) {
 }
 
 func TestProfiler(t *testing.T) {
+	t.Parallel()
 	s := clitest.ServeAt(t, t.TempDir(), "--pprof", "127.0.0.1:0")
 	m := regexp.MustCompile(`address=(http://\S+/debug/pprof/)`).FindStringSubmatch(s.Stderr.WaitFor(t, "profiler is on"))
 	if m == nil {

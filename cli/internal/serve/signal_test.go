@@ -53,6 +53,7 @@ func save(t *testing.T, path string, lines ...string) {
 }
 
 func TestAHangupReadsTheConfigurationAgain(t *testing.T) {
+	t.Parallel()
 	config, log := filepath.Join(t.TempDir(), "mirrormq.yaml"), clitest.NewWatched()
 	a := testcert.NewAuthority(t)
 	c := a.Issue("server")
@@ -83,6 +84,7 @@ func TestAHangupReadsTheConfigurationAgain(t *testing.T) {
 }
 
 func TestABrokerOutlivesTheReaderOfItsLog(t *testing.T) {
+	t.Parallel()
 	config := filepath.Join(t.TempDir(), "mirrormq.yaml")
 	save(t, config, "log-level: debug")
 	reader, writer, err := os.Pipe()

@@ -99,6 +99,7 @@ func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 }
 
 func TestCtrlCOfABrokerThatWaitsForOthersIsAnInterruption(t *testing.T) {
+	t.Parallel()
 	p := serveWithoutMajority(t)
 	p.Stderr.WaitFor(t, "clients are refused until most brokers can be reached")
 	if code := p.Signal(t, os.Interrupt); code != exit.Interrupted {

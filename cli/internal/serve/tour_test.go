@@ -14,6 +14,7 @@ import (
 // flow. The tour kills the queue's leader, which also serves the publisher and the consumer. Every
 // message must arrive exactly once.
 func TestTheTour(t *testing.T) {
+	t.Parallel()
 	t.Run("typed at once", func(t *testing.T) { tour(t, "") })
 	t.Run("typed while messages flow", func(t *testing.T) {
 		tour(t, `until [ "$(wc -l < got)" -ge 500 ]; do sleep 0.1; done; kill`)
@@ -23,6 +24,7 @@ func TestTheTour(t *testing.T) {
 // tour runs the README's commands that follow `make run`, with fewer messages. A non-empty kill
 // replaces the word "kill" at the start of a line.
 func tour(t *testing.T, kill string) {
+	t.Parallel()
 	dir := t.TempDir()
 	self, err := os.Executable()
 	if err != nil {
@@ -44,7 +46,10 @@ func tour(t *testing.T, kill string) {
 	if err != nil {
 		t.Fatalf("the tour failed: %v: %s\n%s", err, out, said.WaitFor(t, ""))
 	}
-	for _, want := range []string{"first message\n", "\n3000\n", "DOWN", "0 unclean"} {
+	if !strings.Contains(string(out), "first message\n") || !strings.Contains(string(out), "\n3000\n") {
+		t.Errorf("BROKEN PROMISE: want the first message and 3000 distinct others, got:\n%s\n%s", out, said.WaitFor(t, ""))
+	}
+	for _, want := range []string{"DOWN", "0 unclean"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %q in:\n%s\n%s", want, out, said.WaitFor(t, ""))
 		}

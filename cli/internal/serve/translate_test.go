@@ -11,6 +11,7 @@ import (
 )
 
 func TestARabbitmqConfIsTranslated(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	const conf = "# old\r\nlisteners.tcp.default = 5672\r\nvm_memory_high_watermark.relative = 0.5\r\nheartbeat = 30\r\ndefault_user = app\r\ndefault_pass = '#1: x'\r\ncollect_statistics_interval = 5000\r\n"
 	yaml := clitest.Run(t, conf, "translate", "-").Want(t, exit.OK).Stdout
@@ -29,6 +30,7 @@ func TestARabbitmqConfIsTranslated(t *testing.T) {
 }
 
 func TestAWeakerTranslationMustBeConfirmed(t *testing.T) {
+	t.Parallel()
 	const conf, warning = "loopback_users.admin = true\n", "line 1, loopback_users.admin: LESS SECURE"
 	clitest.Run(t, conf, "translate", "-").Want(t, exit.Usage, warning, "--allow-weaker").WantOut(t, "")
 	if yaml := clitest.Run(t, conf, "translate", "-", "--allow-weaker").Want(t, exit.OK, warning).Stdout; !strings.Contains(yaml, warning) {
