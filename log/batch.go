@@ -1,68 +1,50 @@
 package log
 
-import (
-	"reflect"
-	"unsafe"
+import "encoding/binary"
 
-	"github.com/tidwall/wal"
-)
-
-// batch is a wal.Batch whose records are encoded in place. The library copies its input, so a
-// record encoded elsewhere would be copied twice. That took a sixteenth of a broker's time in a
-// cluster of three. The library has no option to avoid the copy, so batch writes directly to its
-// fields. If their layout is not the one we know, batch falls back to copying.
+// batch encodes the records of one group commit, and assigns their places. A segment ends with the
+// record that brings it to the segment size.
 type batch struct {
-	wal.Batch
-	scratch []byte // holds a record for the library to copy
+	limit int64  // segment size in bytes
+	bytes []byte // the records with their length prefixes, as they are written
+	rolls []roll // the segments that this batch begins
+
+	// The place of the next record. It carries over to the next batch.
+	segment  uint32 // segment.id
+	first    uint64 // segment.first
+	offset   int64
+	sequence uint64
 }
 
-// batchFields is the layout of wal.Batch in tidwall/wal v1.2.1.
-type batchFields struct {
-	entries []batchEntry
-	datas   []byte
+// roll is the point in a batch where a new segment begins.
+type roll struct {
+	at    int    // offset in batch.bytes
+	first uint64 // segment.first
 }
 
-type batchEntry struct {
-	index uint64
-	size  int
-}
+// add encodes a record, sets its size and offset, and returns the id of its segment. It makes the
+// only copy of the payload before the kernel's.
+func (b *batch) add(r *record, payload []byte) (segment uint32) {
+	r.size = headerSize + int64(len(payload))
+	r.offset = b.offset + int64(prefixLen(r.size))
+	b.bytes = binary.AppendUvarint(b.bytes, uint64(r.size))
+	start := len(b.bytes)
+	b.bytes = append(appendHeader(b.bytes, *r), payload...)
+	seal(b.bytes[start:], b.first, r.offset)
 
-var batchFieldsMatch = sameFields(reflect.TypeFor[wal.Batch](), reflect.TypeFor[batchFields]())
-
-// sameFields reports whether two types have the same memory layout, field by field.
-func sameFields(a, b reflect.Type) bool {
-	if a.Kind() != b.Kind() || a.Size() != b.Size() {
-		return false
+	segment = b.segment
+	b.sequence++
+	if b.offset = r.offset + r.size; b.offset >= b.limit {
+		b.segment, b.first, b.offset = b.segment+1, b.sequence, 0
+		b.rolls = append(b.rolls, roll{len(b.bytes), b.first})
 	}
-	switch a.Kind() {
-	case reflect.Slice:
-		return sameFields(a.Elem(), b.Elem())
-	case reflect.Struct:
-		if a.NumField() != b.NumField() {
-			return false
-		}
-		for k := range a.NumField() {
-			f, g := a.Field(k), b.Field(k)
-			if f.Name != g.Name || f.Offset != g.Offset || !sameFields(f.Type, g.Type) {
-				return false
-			}
-		}
-	}
-	return true
+	return segment
 }
 
-// add appends a record and its payload, checksummed for r.offset in the segment that begins at
-// sequence first. O(bytes).
-func (b *batch) add(sequence uint64, r record, payload []byte, first uint64) {
-	if !batchFieldsMatch {
-		b.scratch = append(appendHeader(b.scratch[:0], r), payload...)
-		seal(b.scratch, first, r.offset)
-		b.Write(sequence, b.scratch)
-		return
+// reset empties the batch. It frees a buffer that a large body has grown.
+func (b *batch) reset() {
+	if len(b.bytes) > keepBytes {
+		b.bytes = nil
 	}
-	fields := (*batchFields)(unsafe.Pointer(&b.Batch))
-	begins := len(fields.datas)
-	fields.datas = append(appendHeader(fields.datas, r), payload...)
-	seal(fields.datas[begins:], first, r.offset)
-	fields.entries = append(fields.entries, batchEntry{sequence, len(fields.datas) - begins})
+	b.bytes, b.rolls = b.bytes[:0], b.rolls[:0]
 }

@@ -2,7 +2,7 @@ package log
 
 import "time"
 
-// The writer reuses its buffers for every batch, and under load they grow to about 12 MiB. It
+// The writer reuses its buffers for every batch, and under load they grow to several MiB. It
 // releases them to the system once it has written less than calmBytes within calmTime.
 const (
 	calmTime  = 2 * time.Second
@@ -41,6 +41,5 @@ func (c *calm) look() bool {
 
 // giveBack releases the writer's buffers. REQUIRES: nothing is staged.
 func (w *writer) giveBack() {
-	w.wal.giveBack()
-	w.batch, w.staged, w.commitOnly = batch{}, nil, nil
+	w.batch.bytes, w.staged, w.commitOnly = nil, nil, nil
 }

@@ -3,25 +3,24 @@ package log
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
+	"path/filepath"
 	"time"
 )
 
 // writeAndSync is the second half of a group commit: it writes the batch, publishes it
 // to readers, and syncs. It returns how long the fsync took.
 func (w *writer) writeAndSync() (time.Duration, error) {
-	rolled := len(w.cursor.rolls) > 0
+	rolled := len(w.batch.rolls) > 0
 	if len(w.staged) > 0 {
 		if err := w.write(); err != nil {
-			return 0, err
+			return 0, fmt.Errorf("log: write: %w", err)
 		}
 	}
 	if rolled {
-		// The library never syncs the directory. Without this sync, a power failure could lose a new
-		// segment's name, and with it all its records. The sync must finish before the compactor can
-		// save the previous segment's side index: Open takes a side index without a later segment as
-		// proof that segments are missing.
+		// Without this sync, a power failure could lose a new segment's name, and with it all its
+		// records. The sync must finish before the compactor can save the previous segment's side index:
+		// Open takes a side index without a later segment as proof that segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -33,79 +32,71 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	}
 	if rolled {
 		w.log.compactor.trigger()
-		if w.dropped >= reopenSegments && w.cursor.size == 0 {
-			return took, w.reopen()
-		}
 	}
 	return took, nil
 }
 
+// write writes the batch, with one system call for each segment. It seals a full segment before it
+// creates the next one, so that only the newest segment can have a torn tail.
 func (w *writer) write() error {
-	if len(w.cursor.rolls) > 0 {
-		if err := w.truncateTail(w.cursor.sealed); err != nil {
+	from := 0
+	for _, next := range w.batch.rolls {
+		if err := w.writeTail(w.batch.bytes[from:next.at]); err != nil {
 			return err
 		}
-	}
-	if err := w.wal.WriteBatch(&w.batch.Batch); err != nil {
-		return fmt.Errorf("log: write: %w", err)
-	}
-	w.synced = false
-	if len(w.cursor.rolls) > 0 {
-		if err := w.wal.ClearCache(); err != nil {
-			return fmt.Errorf("log: write: %w", err)
-		}
-		if err := w.openTail(true); err != nil {
+		if err := w.sealTail(); err != nil {
 			return err
 		}
-		// The library syncs a segment before it begins the next one.
-		w.synced = w.cursor.size == 0
-		w.syncedRecordDue = false
+		path := filepath.Join(w.log.mu.dir, segmentName(next.first))
+		if err := w.reuseSpare(path); err != nil {
+			return err
+		}
+		if err := w.openTail(path, 0); err != nil {
+			return err
+		}
+		from = next.at
 	}
-	end, err := w.end()
-	if err != nil {
-		return fmt.Errorf("log: write: %w", err)
+	if from == len(w.batch.bytes) {
+		return nil
 	}
-	if end != w.cursor.size {
-		return fmt.Errorf("log: write: the records of %s end at %d, not at %d", w.tail.Name(), end, w.cursor.size)
+	if err := w.writeTail(w.batch.bytes[from:]); err != nil {
+		return err
 	}
 	return w.preallocate()
 }
 
-// end returns the offset at which the library writes next in the newest segment.
-func (w *writer) end() (int64, error) {
-	if library := w.wal.tailFile(); library != nil {
-		return (*library).Seek(0, io.SeekCurrent)
-	}
-	info, err := w.tail.Stat()
+// openTail opens or creates the newest segment, whose records end at offset written.
+func (w *writer) openTail(path string, written int64) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, filePerms)
 	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
-}
-
-// openTail opens the writer's own descriptor of the newest segment. If the segment has just begun,
-// openTail first tries to move it into a spare file.
-func (w *writer) openTail(begun bool) error {
-	if w.tail != nil {
-		_ = w.tail.Close() // its bytes are synced
-		w.tail = nil
-	}
-	path := newSegment(w.log.mu.dir, w.cursor.id, w.cursor.first).path
-	if begun {
-		if err := w.moveToSpare(path); err != nil {
-			return fmt.Errorf("log: write: %w", err)
-		}
-	}
-	f, err := openFile(path, os.O_RDWR)
-	if err != nil {
-		return fmt.Errorf("log: write: %w", err)
+		return err
 	}
 	info, err := f.Stat()
 	if err != nil {
-		return errors.Join(fmt.Errorf("log: write: %w", err), f.Close())
+		return errors.Join(err, f.Close())
 	}
-	w.tail, w.allocated = f, info.Size()
+	w.tail, w.written, w.allocated = f, written, info.Size()
 	return nil
+}
+
+// writeTail appends records to the newest segment.
+func (w *writer) writeTail(records []byte) error {
+	n, err := w.log.files.writer(w.tail).WriteAt(records, w.written)
+	w.written += int64(n)
+	w.synced = false
+	return err
+}
+
+// sealTail cuts the preallocated bytes off the newest segment, syncs it and closes it.
+func (w *writer) sealTail() error {
+	if err := w.trimTail(); err != nil {
+		return err
+	}
+	if err := w.log.files.syncAll(w.tail); err != nil {
+		return err
+	}
+	w.synced, w.syncedRecordDue = true, false
+	return w.tail.Close()
 }
 
 // publish makes the written records visible to readers.
@@ -113,17 +104,17 @@ func (w *writer) publish() {
 	mu := &w.log.mu
 	mu.Lock()
 	defer mu.Unlock()
-	rolls := w.cursor.rolls
-	roll := func() {
+	rolls := w.batch.rolls
+	begin := func() {
 		mu.unsaved = append(mu.unsaved, w.side)
-		w.side = sideIndex{first: rolls[0]}
-		mu.addSegment(rolls[0])
+		w.side = sideIndex{first: rolls[0].first}
+		mu.addSegment(rolls[0].first)
 		rolls = rolls[1:]
 	}
 	for k := range w.staged {
 		s := &w.staged[k]
 		for mu.tail().id < s.segment {
-			roll()
+			begin()
 		}
 		w.side.add(s.record)
 		moved := s.old.segment != 0
@@ -137,7 +128,7 @@ func (w *writer) publish() {
 		}
 	}
 	for len(rolls) > 0 {
-		roll()
+		begin()
 	}
 	for _, g := range w.commitOnly {
 		g.hard.Commit = g.writeHard.Commit
@@ -171,56 +162,27 @@ func (w *writer) sync(began time.Time) (time.Duration, error) {
 	return w.lastSync.Sub(began), nil
 }
 
-// reset prepares the next batch. It frees buffers that a large body has grown.
+// reset prepares the next batch.
 func (w *writer) reset() {
-	w.batch.Clear()
-	w.calm.wrote(w.bytes)
-	if w.bytes > keepBytes {
-		w.batch = batch{}
-	}
-	w.bytes = 0
+	w.calm.wrote(len(w.batch.bytes))
+	w.batch.reset()
 	w.staged = w.staged[:0]
 	w.commitOnly = w.commitOnly[:0]
-	w.cursor.rolls = w.cursor.rolls[:0]
 	w.mustSync = false
-}
-
-// reopen closes and reopens the library, so that it forgets dropped segments. Call it only while
-// the newest segment is empty: otherwise the library would load that segment.
-func (w *writer) reopen() error {
-	if err := w.truncateTail(0); err != nil {
-		return err
-	}
-	if err := w.wal.Close(); err != nil {
-		return fmt.Errorf("log: reopen: %w", err)
-	}
-	again, err := w.log.files.openWAL(w.log.mu.dir, w.log.options.SegmentBytes)
-	if err != nil {
-		return fmt.Errorf("log: reopen: %w", err)
-	}
-	w.wal, w.dropped = again, 0
-	return nil
 }
 
 // finish writes the deferred commit indexes, and a synced record after the last batch. That record
 // lets Open distinguish damage to the batch from a torn tail.
 func (w *writer) finish() {
-	if w.log.failure.get() == nil {
-		w.mustSync = true
-		err := w.writeFinalBatch()
-		if err == nil {
-			err = w.truncateTail(w.cursor.size)
-		}
-		if err != nil {
-			w.log.fail(err)
-		}
-		w.reset()
+	defer func() { _ = w.tail.Close() }() // It is still open only if the log has failed.
+	if w.log.failure.get() != nil {
+		return
 	}
-	if err := w.wal.Close(); err != nil {
+	w.mustSync = true
+	if err := w.writeFinalBatch(); err != nil {
+		w.log.fail(err)
+	} else if err := w.sealTail(); err != nil {
 		w.log.fail(fmt.Errorf("log: close: %w", err))
-	}
-	if w.tail != nil {
-		_ = w.tail.Close() // its bytes are synced, or the log has failed
 	}
 }
 

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-
-	"github.com/tidwall/wal"
 )
 
 // disk simulates a disk behind Linux' page cache. The cache is a real directory, which every
@@ -41,7 +39,6 @@ type disk struct {
 		cached map[string]*inode // by path, relative to dir
 		named  map[string]*inode // likewise, but only the durable names
 		names  []naming          // not synced yet
-		hidden map[string]bool   // segments that the simulated write has not reached yet
 		room   room
 		random *rand.Rand // if set, triggers background writeback at random
 		killed bool       // the process is dead, so steps have no effect
@@ -135,11 +132,6 @@ func (d *disk) hook(before func(step, path string) error) {
 func (d *disk) step(name, path string, do func(failed error) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.stepLocked(name, path, do)
-}
-
-// stepLocked implements step. REQUIRES: mu held.
-func (d *disk) stepLocked(name, path string, do func(failed error) error) error {
 	if d.mu.killed {
 		return errKilled
 	}
@@ -176,7 +168,7 @@ func (d *disk) look(dir string) {
 	names, _ := os.ReadDir(dir) // A missing directory has no files.
 	for _, n := range names {
 		path := d.relative(filepath.Join(dir, n.Name()))
-		if !n.IsDir() && d.mu.cached[path] == nil && !d.mu.hidden[path] {
+		if !n.IsDir() && d.mu.cached[path] == nil {
 			f := newInode(nil)
 			d.mu.cached[path] = f
 			d.mu.names = append(d.mu.names, naming{to: path, file: f})
@@ -266,6 +258,10 @@ func (d *disk) writeSomething(r *rand.Rand) {
 
 func (d *disk) sync(file *os.File) error {
 	return d.step("sync", file.Name(), func(failed error) error { return d.write(file.Name(), failed) })
+}
+
+func (d *disk) syncAll(file *os.File) error {
+	return d.step("seal", file.Name(), func(failed error) error { return d.write(file.Name(), failed) })
 }
 
 // write flushes a file for a sync. REQUIRES: mu held.
@@ -366,8 +362,13 @@ func (w *cachedWriter) Write(b []byte) (int, error) {
 	return n, errors.Join(failed, err)
 }
 
+// WriteAt is the step "write" for the records of a segment, and "store" for anything else.
 func (w *cachedWriter) WriteAt(b []byte, at int64) (n int, err error) {
-	err = w.disk.step("store", w.file.Name(), func(error) error {
+	step := "store"
+	if strings.Contains(w.file.Name(), filepath.Join(segmentsName, "0")) && !bytes.HasPrefix(zeros[:], b) {
+		step = "write"
+	}
+	err = w.disk.step(step, w.file.Name(), func(error) error {
 		fits := w.disk.fits(w.disk.mu.cached[w.disk.relative(w.file.Name())], at, len(b))
 		if n, err = w.file.WriteAt(b[:fits], at); err == nil && fits < len(b) {
 			err = &fs.PathError{Op: "write", Path: w.file.Name(), Err: syscall.ENOSPC}
@@ -388,90 +389,6 @@ func (d *disk) fits(f *inode, at int64, n int) int {
 		}
 	}
 	return n
-}
-
-func (d *disk) openWAL(dir string, segmentBytes int) (appender, error) {
-	a, err := d.osFiles.openWAL(dir, segmentBytes)
-	return &diskAppender{a, d, dir}, err
-}
-
-// diskAppender routes the library's writes through the disk. A write is the step "write", and the
-// library's fsync of a full segment is the step "seal". If a step fails, the files look as if the
-// library had stopped there.
-type diskAppender struct {
-	appender
-	disk *disk
-	dir  string
-}
-
-func (a *diskAppender) WriteBatch(batch *wal.Batch) error {
-	at, err := (*a.tailFile()).Seek(0, io.SeekCurrent)
-	if err != nil {
-		return err
-	}
-	firsts, err := listSegments(a.dir)
-	if err != nil {
-		return err
-	}
-	tail := filepath.Join(a.dir, segmentName(firsts[len(firsts)-1]))
-	return a.disk.step("write", tail, func(error) error {
-		was, err := os.ReadFile(tail)
-		if err == nil {
-			err = a.appender.WriteBatch(batch)
-		}
-		if err != nil {
-			return err
-		}
-		begun, err := a.begunAfter(tail)
-		if err == nil {
-			err = a.cutOff(tail, was, at)
-		}
-		for sealed := tail; err == nil && len(begun) > 0; {
-			err = a.disk.stepLocked("seal", sealed, func(failed error) error { return a.disk.write(sealed, failed) })
-			if err == nil {
-				sealed, begun = begun[0], begun[1:]
-				delete(a.disk.mu.hidden, a.disk.relative(sealed))
-				a.disk.look(a.dir)
-			}
-		}
-		for _, path := range begun {
-			err = errors.Join(err, os.Remove(path))
-		}
-		a.disk.mu.hidden = nil
-		return err
-	})
-}
-
-// begunAfter hides the segments that a write has begun after the one at path, and returns their
-// paths. REQUIRES: disk.mu held.
-func (a *diskAppender) begunAfter(path string) (begun []string, err error) {
-	firsts, err := listSegments(a.dir)
-	a.disk.mu.hidden = map[string]bool{}
-	for _, first := range firsts {
-		if name := segmentName(first); name > filepath.Base(path) {
-			begun = append(begun, filepath.Join(a.dir, name))
-			a.disk.mu.hidden[a.disk.relative(begun[len(begun)-1])] = true
-		}
-	}
-	return begun, err
-}
-
-// cutOff undoes the part of a write that did not fit on the disk. REQUIRES: disk.mu held.
-func (a *diskAppender) cutOff(path string, was []byte, at int64) error {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	end := len(b)
-	for end > int(at) && end <= len(was) && b[end-1] == was[end-1] {
-		end--
-	}
-	fits := a.disk.fits(a.disk.mu.cached[a.disk.relative(path)], at, end-int(at))
-	if fits == end-int(at) {
-		return nil
-	}
-	whole := append(slices.Clone(b[:int(at)+fits]), was[min(len(was), int(at)+fits):]...)
-	return errors.Join(&fs.PathError{Op: "write", Path: path, Err: syscall.ENOSPC}, os.WriteFile(path, whole, filePerms))
 }
 
 // evict drops the clean pages from the cache and reloads them from the disk.
@@ -507,7 +424,7 @@ func (d *disk) kill(t testing.TB, to string) {
 		b, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
-		} else if err != nil || d.mu.hidden[d.relative(path)] {
+		} else if err != nil {
 			return err
 		}
 		return put(to, d.relative(path), b)
@@ -591,8 +508,9 @@ func (f *inode) tear(b []byte, random *rand.Rand) []byte {
 // fastFiles is osFiles without the cost of fsync, for tests of much data.
 type fastFiles struct{ osFiles }
 
-func (fastFiles) sync(*os.File) error  { return nil }
-func (fastFiles) syncDir(string) error { return nil }
+func (fastFiles) sync(*os.File) error    { return nil }
+func (fastFiles) syncAll(*os.File) error { return nil }
+func (fastFiles) syncDir(string) error   { return nil }
 
 func openOn(t testing.TB, d *disk, o Options) *Log {
 	t.Helper()

@@ -1,6 +1,6 @@
 // Package log is the broker's write-ahead log. All groups share it, so that one fsync commits the
-// pending appends of all of them. It owns the data directory: the segments (written by tidwall/wal,
-// read by this package), their side indexes, the checkpoints, the incarnation and the lock.
+// pending appends of all of them. It owns the data directory: the segments (in the format of
+// tidwall/wal), their side indexes, the checkpoints, the incarnation and the lock.
 //
 // Package raftgroup appends and reads entries for package replicate, and makes
 // checkpoints. Package bodies reads message bodies. Package snapshot copies live entries
@@ -128,10 +128,12 @@
 //
 // After a crash between any two steps the log opens with the same entries.
 //
-// # Why tidwall/wal is wrapped
+// # The role of tidwall/wal
 //
-// Each known weakness of the library has a test here: it has no checksums, reads zeros as records,
-// fails to open a torn tail, panics on concurrent reads, and never syncs the directory. It also
-// keeps the newest segment in memory. We supply that buffer (tailbuffer.go) and release its memory
-// when the write rate is low (calm.go).
+// The library defines the format of DIR/wal, and its public API reads every record of a closed log.
+// Open checks the recovered segments with it, and continues at the sequence that it reports.
+//
+// This package writes and reads the records itself (batch.go, commit.go, read.go). The library's
+// writer can't preallocate, copies each record twice and keeps the newest segment in memory. Its
+// reader loads whole segments and is not safe for concurrent use.
 package log

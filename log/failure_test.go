@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/tidwall/wal"
 )
 
 var errInjected = errors.New("injected")
@@ -36,8 +34,7 @@ func wantStopped(t *testing.T, l *Log, want error) {
 	}
 }
 
-// After a failed Write, tidwall/wal's memory and file disagree and later
-// writes succeed over the hole.
+// A write that succeeded after a failed one would leave a hole.
 func TestAFailedWriteIsFinal(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
@@ -79,27 +76,6 @@ func TestAFailedFsyncIsFinalAndNeverRetried(t *testing.T) {
 	}
 }
 
-// shortAppender writes in a way that our cursor does not expect.
-type shortAppender struct{ appender }
-
-func (a shortAppender) WriteBatch(b *wal.Batch) error {
-	b.Write(1<<60, []byte("x"))
-	b.Clear()
-	return nil
-}
-
-func TestALibraryThatWritesElsewhereStopsTheLog(t *testing.T) {
-	l := mustOpen(t, t.TempDir(), Options{})
-	fill(t, l, 1, 1, 1, 1, 9)
-	if err := l.writer.do(&task{run: func() error { l.writer.wal = shortAppender{l.writer.wal}; return nil }}); err != nil {
-		t.Fatal(err)
-	}
-	if err := await(l, Append{Group: 1, Entries: entries(1, 1, 2, 1, 9)}); err == nil || !strings.Contains(err.Error(), "records of") {
-		t.Fatal(err)
-	}
-	_ = l.Close()
-}
-
 func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 	for name, list := range map[string][]Entry{
 		"past the end":     entries(1, 1, 5, 1, 9),
@@ -128,7 +104,6 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 	}
 }
 
-// tidwall/wal's Sync holds the lock that its readers need.
 func TestReadsDoNotWaitForAnFsync(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)

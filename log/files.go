@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/tidwall/wal"
-
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
@@ -21,8 +19,8 @@ const (
 // files abstracts every operation that makes data durable or removes it, so that tests can simulate
 // a crash between any two of them.
 type files interface {
-	openWAL(dir string, segmentBytes int) (appender, error)
-	sync(f *os.File) error
+	sync(f *os.File) error    // fdatasync
+	syncAll(f *os.File) error // fsync, for a file that has shrunk
 	syncDir(dir string) error
 	rename(from, to string) error
 	remove(path string) error
@@ -38,41 +36,12 @@ type fileWriter interface {
 	io.WriterAt
 }
 
-// appender is the part of *wal.Log that the log uses. It leaves out three methods: Read panics when
-// two goroutines call it, since it changes the cache under a read lock; Truncate rewrites a segment
-// under the lock; Sync makes other calls wait for the lock.
-type appender interface {
-	WriteBatch(b *wal.Batch) error
-	ClearCache() error
-	Close() error
-	// tailFile returns the library's field for the newest segment's file, or nil if we don't know
-	// that field. The file is positioned at the end of the records. See preallocate.go.
-	tailFile() **os.File
-	// giveBack releases the memory that holds the written records.
-	giveBack()
-}
-
 // osFiles implements files with the operating system.
 type osFiles struct{}
 
-func (osFiles) openWAL(dir string, segmentBytes int) (appender, error) {
-	l, err := wal.Open(dir, &wal.Options{
-		NoSync:           true, // the writer syncs its own descriptor
-		SegmentSize:      segmentBytes,
-		LogFormat:        wal.Binary,
-		SegmentCacheSize: 1, // the minimum; ClearCache empties it after each new segment
-		NoCopy:           true,
-		AllowEmpty:       true, // a segment without records is no error
-		DirPerms:         dirPerms,
-		FilePerms:        filePerms,
-	})
-	if err != nil {
-		return nil, err
-	}
-	return bufferTail(l, segmentBytes), nil
-}
-
 func (osFiles) sync(f *os.File) error { return syncData(f) }
+
+func (osFiles) syncAll(f *os.File) error { return f.Sync() }
 
 func (osFiles) syncDir(dir string) error { return base.SyncDirectory(dir) }
 

@@ -7,9 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
-	"strings"
 	"sync"
 	"testing"
 
@@ -213,7 +211,6 @@ func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
 	}
 }
 
-// tidwall/wal's Read panics when two goroutines call it at once.
 func TestManyReadWhileOthersAppendAndCompact(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: 4 * small, Fsync: Never})
 	const n = 3000
@@ -316,8 +313,6 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 	t.Logf("heap in use: %d MiB", m.HeapInuse>>20)
 }
 
-// The library keeps each sealed segment in its cache, and each dropped one in
-// its list.
 func TestMemoryDoesNotGrowWithWhatIsWritten(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 4 * small, SlackBytes: 1 << 18, Fsync: Never})
 	heap := func() uint64 {
@@ -344,55 +339,6 @@ func TestMemoryDoesNotGrowWithWhatIsWritten(t *testing.T) {
 	write(600)
 	if after := heap(); after > before+1<<20 {
 		t.Fatalf("the heap has %d bytes and had %d, want at most 1 MiB of growth", after, before)
-	}
-}
-
-func TestTheLibraryIsOpenedAnewWithoutHarm(t *testing.T) {
-	dir := t.TempDir()
-	l := mustOpen(t, dir, Options{})
-	for i := uint64(1); i <= 40; i++ {
-		l.Append(Append{Group: 1, Entries: entries(1, 1, i, 1, 500)})
-		// Pretend that many segments were dropped. The writer reopens the library at the next roll that
-		// leaves the newest segment empty.
-		if err := l.writer.do(&task{run: func() error { l.writer.dropped = reopenSegments; return nil }}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	reopened := 0
-	for i := uint64(41); i <= 140; i++ {
-		mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, i, 1, 500)})
-		if err := l.writer.do(&task{run: func() error {
-			if l.writer.dropped == 0 {
-				reopened++
-				l.writer.dropped = reopenSegments
-			}
-			return nil
-		}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if reopened == 0 {
-		t.Fatal("the library was never reopened")
-	}
-	mustClose(t, l)
-	l = mustOpen(t, dir, Options{})
-	for i := uint64(1); i <= 140; i++ {
-		wantEntry(t, l, 1, 1, i, 500)
-	}
-}
-
-// TruncateFront and TruncateBack rewrite a segment under the library's lock, and don't know about
-// files that we have unlinked. Sync holds the lock, and Read misuses it.
-func TestTheLibraryIsUsedForWritingOnly(t *testing.T) {
-	paths, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	banned := regexp.MustCompile(`wal\.(TruncateFront|TruncateBack|Read|Sync|Write)\(`)
-	for _, path := range paths {
-		if b := mustRead(t, path); !strings.HasSuffix(path, "_test.go") && banned.Match(b) {
-			t.Errorf("%s uses the banned call %s", path, banned.Find(b))
-		}
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+
+	"github.com/tidwall/wal"
 )
 
 // The data directory's parts.
@@ -67,27 +69,29 @@ func (l *Log) initIncarnation() (err error) {
 	return err
 }
 
-// start opens the library on the files that recovery has left, and starts the
-// goroutines.
+// start starts the writer and the compactor on the files that recovery has left.
 func (l *Log) start(r *recovery) error {
 	var err error
 	if l.spares, err = newSpares(l.files, r.catalog.dir, l.options.SegmentBytes); err != nil {
 		return err
 	}
-	library, err := l.files.openWAL(r.catalog.dir, l.options.SegmentBytes)
+	tail := r.catalog.tail()
+	sequence, err := nextSequence(r.catalog.dir)
 	if err != nil {
 		return err
 	}
-	l.mu.catalog, l.mu.repaired = r.catalog, r.repaired
-	tail := r.catalog.tail()
-	w := &writer{log: l, wal: library, tasks: make(chan *task), done: make(chan struct{}), side: r.side}
-	w.cursor = cursor{limit: int64(l.options.SegmentBytes), first: tail.first, id: tail.id, size: tail.size, next: tail.first + tail.count}
-	w.synced, w.syncedRecordDue = true, r.syncedRecordDue
-	if err := w.openTail(false); err != nil {
-		return errors.Join(err, w.wal.Close())
+	if sequence != tail.first+tail.count {
+		return &DamagedError{File: tail.path, Reason: fmt.Sprintf("tidwall/wal continues at record %d, not at %d", sequence, tail.first+tail.count)}
 	}
 	if err := l.files.syncDir(r.catalog.dir); err != nil {
-		return errors.Join(err, w.tail.Close(), w.wal.Close())
+		return err
+	}
+	l.mu.catalog, l.mu.repaired = r.catalog, r.repaired
+	w := &writer{log: l, tasks: make(chan *task), done: make(chan struct{}), side: r.side}
+	w.batch = batch{limit: r.limit, segment: tail.id, first: tail.first, offset: tail.size, sequence: sequence}
+	w.synced, w.syncedRecordDue = true, r.syncedRecordDue
+	if err := w.openTail(tail.path, tail.size); err != nil {
+		return err
 	}
 	for _, g := range r.catalog.groups {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard
@@ -98,6 +102,19 @@ func (l *Log) start(r *recovery) error {
 	go w.run()
 	go l.compactor.run()
 	return nil
+}
+
+// nextSequence opens the segments with tidwall/wal, and returns the sequence of the next record. So
+// the log only appends to files that the library accepts. It reads the newest segment.
+//
+// REQUIRES: the newest segment has no torn tail.
+func nextSequence(dir string) (uint64, error) {
+	segments, err := wal.Open(dir, &wal.Options{AllowEmpty: true})
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", dir, err)
+	}
+	last, err := segments.LastIndex()
+	return last + 1, errors.Join(err, segments.Close())
 }
 
 // listSegments returns the sequences that name the segment files of a directory, in

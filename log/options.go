@@ -60,8 +60,7 @@ const (
 // Options are a log's settings. The zero value asks for the defaults.
 type Options struct {
 	// SegmentBytes is the size at which a segment ends and the next one begins. A
-	// segment grows beyond it with its last record. It costs memory: tidwall/wal keeps
-	// the newest segment in memory. Default 8 MiB.
+	// segment grows beyond it with its last record. Default 8 MiB.
 	SegmentBytes int
 	// Fsync decides when appends become durable. Default Always.
 	Fsync Policy

@@ -1,13 +1,5 @@
 package log
 
-import (
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
-	"os"
-)
-
 // Preallocation. An fsync after a write that grew the file also waits for the file system's
 // journal, which all writers on the disk share. That takes up to twice as long. So records
 // overwrite bytes that the file already has:
@@ -32,63 +24,38 @@ const (
 
 var zeros [zeroPage]byte
 
-// moveToSpare moves the newest segment, which has just begun, to a spare file.
-func (w *writer) moveToSpare(path string) error {
-	library := w.wal.tailFile()
-	if library == nil {
-		return nil
-	}
+// reuseSpare renames a spare file, if there is one, to the path of a new segment.
+func (w *writer) reuseSpare(path string) error {
 	spare := w.log.spares.take()
 	if spare == "" {
 		return nil
 	}
-	f, err := openFile(spare, os.O_RDWR)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	if _, err := io.Copy(w.log.files.writer(f), io.NewSectionReader(*library, 0, w.cursor.size)); err != nil {
-		return errors.Join(err, f.Close())
-	}
-	fresh := *library
-	*library = f // positioned at the end of the copy
-	// Windows can't replace a file that the library has open.
-	if err := fresh.Close(); err != nil {
-		return err
-	}
-	return w.log.files.rename(spare, path)
+	return ignoreMissing(w.log.files.rename(spare, path)) // An operator may have removed it.
 }
 
 // preallocate writes zeros after a small batch that has made the newest segment grow.
 func (w *writer) preallocate() error {
-	grown := w.cursor.size > w.allocated
-	w.allocated = max(w.allocated, w.cursor.size)
-	n := min(preallocateBytes, w.cursor.limit-w.cursor.size)
-	if !grown || n <= 0 || w.bytes > maxPreallocateBatch || w.log.options.Fsync != Always || w.wal.tailFile() == nil {
+	grown := w.written > w.allocated
+	w.allocated = max(w.allocated, w.written)
+	if !grown || len(w.batch.bytes) > maxPreallocateBatch || w.log.options.Fsync != Always {
 		return nil
 	}
 	out := w.log.files.writer(w.tail)
-	for end := w.cursor.size + n; w.allocated < end; {
-		page := min(end, w.allocated/zeroPage*zeroPage+zeroPage) - w.allocated
-		if _, err := out.WriteAt(zeros[:page], w.allocated); err != nil {
-			// The disk may have no space for the zeros but still enough for records.
-			w.allocated += page
-			return w.truncateTail(w.cursor.size)
+	for end := min(w.written+preallocateBytes, w.batch.limit); w.allocated < end; {
+		at := w.allocated
+		w.allocated = min(end, at/zeroPage*zeroPage+zeroPage)
+		if _, err := out.WriteAt(zeros[:w.allocated-at], at); err != nil {
+			return w.trimTail() // The disk may have no space for the zeros but still enough for records.
 		}
-		w.allocated += page
 	}
 	return nil
 }
 
-// truncateTail cuts the newest segment's file off at size, if it is longer.
-func (w *writer) truncateTail(size int64) error {
-	if w.allocated <= size {
+// trimTail cuts the newest segment's file off after its records.
+func (w *writer) trimTail() error {
+	if w.allocated <= w.written {
 		return nil
 	}
-	if err := w.log.files.truncate(w.tail.Name(), size); err != nil {
-		return fmt.Errorf("log: write: %w", err)
-	}
-	w.allocated = size
-	return nil
+	w.allocated = w.written
+	return w.log.files.truncate(w.tail.Name(), w.written)
 }

@@ -313,7 +313,7 @@ func TestTheNewestSegmentMayBeEmptyOrFull(t *testing.T) {
 	if len(paths) != 2 {
 		t.Fatalf("%d segments, want 2", len(paths))
 	}
-	// A crash before the library has begun the next segment.
+	// A crash before the writer has begun the next segment.
 	full := t.TempDir()
 	copyTree(t, dir, full)
 	for _, name := range []string{segmentsName, indexesName} {

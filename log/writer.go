@@ -17,27 +17,22 @@ const (
 	nearBoundBatchBytes = 512 << 10
 	// keepBytes is the largest batch whose buffer is kept for the next one.
 	keepBytes = 8 << 20
-	// reopenSegments is the number of dropped segments after which tidwall/wal is reopened. The
-	// library does not know that they were dropped, and keeps memory for each.
-	reopenSegments = 1024
 )
 
 // writer is the goroutine that writes segments. Only it uses the fields, unless noted.
 type writer struct {
 	log       *Log
-	wal       appender
-	tail      *os.File // our descriptor of the newest segment, used for fsync
+	tail      *os.File // the newest segment
+	written   int64    // bytes of records in that file
 	allocated int64    // size of that file: its records and preallocated bytes
 	tasks     chan *task
 	done      chan struct{}
 
 	checkpointing sync.Mutex // held by Log.Checkpoint, not used by the writer
 
-	cursor       cursor
 	side         sideIndex // of the newest segment
 	batch        batch
 	staged       []staged
-	bytes        int      // in batch
 	dirtyCommits []*group // groups with commitDirty set
 	commitOnly   []*group // groups whose hard state changed only its commit in this batch
 
@@ -45,7 +40,6 @@ type writer struct {
 	syncedRecordDue bool // the newest segment was synced, and no synced record says so yet
 	mustSync        bool // the batch has something that must be synced at once
 	lastSync        time.Time
-	dropped         int // segments dropped since the library was opened
 	calm            calm
 }
 
@@ -194,7 +188,7 @@ func (w *writer) stall() *task {
 	return nil
 }
 
-// commit is one group commit: one WriteBatch and at most one fsync, after which all
+// commit is one group commit: one write and at most one fsync, after which all
 // appends are done. An error stops the log for good.
 func (w *writer) commit(items []item, t *task) {
 	err := w.log.failure.get()
@@ -213,12 +207,13 @@ func (w *writer) commit(items []item, t *task) {
 	}
 	if err == nil {
 		w.log.counters.appends.Add(uint64(len(items)))
-		if w.bytes > 0 {
+		written := len(w.batch.bytes)
+		if written > 0 {
 			w.log.counters.commits.Add(1)
-			w.log.counters.written.Add(uint64(w.bytes))
+			w.log.counters.written.Add(uint64(written))
 		}
-		if w.bytes > 0 || took > 0 {
-			w.log.options.Observe(took, w.bytes)
+		if written > 0 || took > 0 {
+			w.log.options.Observe(took, written)
 		}
 	}
 	w.reset()
@@ -349,17 +344,10 @@ func (w *writer) stageTask(t *task) {
 			w.stageHard(g)
 		}
 		w.add(record{kind: kindFront, index: t.front.first}, nil, place{})
-		w.dropped += int(t.front.id - w.oldest())
 	}
 	// A moved entry must be durable before its old segment is dropped, and earlier
 	// appends before a checkpoint takes effect.
 	w.mustSync = true
-}
-
-func (w *writer) oldest() uint32 {
-	w.log.mu.RLock()
-	defer w.log.mu.RUnlock()
-	return w.log.mu.segments[0].id
 }
 
 func (w *writer) moveAs(id entry.GroupID, i uint64, from place) kind {
@@ -387,11 +375,6 @@ func (w *writer) add(r record, payload []byte, old place) {
 		w.syncedRecordDue = false
 		w.add(record{kind: kindSynced}, nil, place{})
 	}
-	r.size = headerSize + int64(len(payload))
-	sequence := w.cursor.next
-	segment, first, offset := w.cursor.place(r.size)
-	r.offset = offset
-	w.batch.add(sequence, r, payload, first)
-	w.bytes += int(framed(r.size))
+	segment := w.batch.add(&r, payload)
 	w.staged = append(w.staged, staged{r, segment, old})
 }
