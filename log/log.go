@@ -11,21 +11,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Entry is one raft entry. The log does not interpret Kind and Payload. Kind is raft's
-// entry type, from 0 (normal) to 15.
-type Entry struct {
-	Term, Index uint64
-	Kind        uint8
-	Payload     []byte
-}
+// Entry is one raft entry. The log does not interpret Kind and Payload.
+type Entry = entry.Entry
 
 // HardState is a group's durable raft state. Term and Vote are durable when the append
 // that carries them is done. Commit is advisory: it is written with the next append
 // that is synced, or by Close, so that after a crash an older one may be found.
-type HardState struct {
-	Term, Vote uint64
-	Commit     uint64
-}
+type HardState = entry.HardState
 
 // Append is a request to the writer: entries of one group, its hard state, or both. The
 // entries are consecutive. The first may have an index that the group has already; all

@@ -130,17 +130,10 @@ type Log interface {
 }
 
 // Entry is one raft entry as the log keeps it.
-type Entry struct {
-	Term, Index uint64
-	// Kind is 0 for a normal entry. Other values are raft's entry types; the log stores
-	// them as they are.
-	Kind uint8
-	// Payload is the proposed data; empty for a new leader's first entry.
-	Payload []byte
-}
+type Entry = entry.Entry
 
 // HardState is the raft state that must survive a restart. Commit is advisory: it may lag.
-type HardState struct{ Term, Vote, Commit uint64 }
+type HardState = entry.HardState
 
 // Transport carries messages to the other members of the group.
 type Transport interface {

@@ -82,7 +82,7 @@ func (m *member) complete() {
 
 // checkpoint raises the floor to an applied entry.
 func (m *member) checkpoint(index uint64) {
-	m.log.checkpoint(m.applied[index-1].position(), m.applied, m.node.Members())
+	m.log.checkpoint(positionOf(m.applied[index-1]), m.applied, m.node.Members())
 }
 
 // install installs a received checkpoint, as an owner would.
@@ -122,4 +122,4 @@ func (m *member) flush() error {
 
 func (m *member) position() entry.Position { return m.node.Status().Applied }
 
-func (e Entry) position() entry.Position { return entry.Position{Term: e.Term, Index: e.Index} }
+func positionOf(e Entry) entry.Position { return entry.Position{Term: e.Term, Index: e.Index} }

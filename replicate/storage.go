@@ -137,17 +137,8 @@ func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 
 // fromLog converts an entry in one allocation.
 func fromLog(e Entry) *raftpb.Entry {
-	boxed := &struct {
-		entry       raftpb.Entry
-		term, index uint64
-		kind        raftpb.EntryType
-	}{term: e.Term, index: e.Index, kind: raftpb.EntryType(e.Kind)}
-	boxed.entry.Term, boxed.entry.Index = &boxed.term, &boxed.index
-	if e.Kind != 0 {
-		boxed.entry.Type = &boxed.kind
-	}
-	boxed.entry.Data = e.Payload
-	return &boxed.entry
+	box := &entryBox{term: e.Term, index: e.Index, kind: raftpb.EntryType(e.Kind)}
+	return box.entry(e.Payload)
 }
 
 func toLog(e *raftpb.Entry) Entry {

@@ -74,6 +74,19 @@ func (p Position) Compare(q Position) int {
 // String prints term/index.
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Term, p.Index) }
 
+// Entry is one raft entry, as replicate and log exchange it.
+type Entry struct {
+	Term, Index uint64
+	// Kind is raft's entry type, from 0 (normal) to 15.
+	Kind uint8
+	// Payload is the proposed data. It is empty in a new leader's first entry.
+	Payload []byte
+}
+
+// HardState is the raft state that must survive a restart. Commit is advisory: after a crash, an
+// older value may be found.
+type HardState struct{ Term, Vote, Commit uint64 }
+
 // Ref locates a message's Content: Size bytes at Offset in the payload of its group's entry Index.
 type Ref struct {
 	Index  uint64

@@ -5,24 +5,13 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // Storage adapts the broker's log for raft.
 type Storage struct{ Log *log.Log }
 
-func (s Storage) Append(group entry.GroupID, entries []replicate.Entry, state *replicate.HardState, done func(error)) {
-	a := log.Append{Group: group, Done: done}
-	if len(entries) > 0 {
-		a.Entries = make([]log.Entry, len(entries))
-		for i, e := range entries {
-			a.Entries[i] = log.Entry{Term: e.Term, Index: e.Index, Kind: e.Kind, Payload: e.Payload}
-		}
-	}
-	if state != nil {
-		a.HardState = &log.HardState{Term: state.Term, Vote: state.Vote, Commit: state.Commit}
-	}
-	s.Log.Append(a)
+func (s Storage) Append(group entry.GroupID, entries []entry.Entry, state *entry.HardState, done func(error)) {
+	s.Log.Append(log.Append{Group: group, Entries: entries, HardState: state, Done: done})
 }
 
 func (s Storage) Bounds(group entry.GroupID) (floor, last entry.Position) {
@@ -39,17 +28,16 @@ func (s Storage) Term(group entry.GroupID, index uint64) (uint64, error) {
 // errEnough stops a range read that has reached maxBytes.
 var errEnough = errors.New("enough")
 
-func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]replicate.Entry, error) {
-	var entries []replicate.Entry
+func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]entry.Entry, error) {
+	var entries []entry.Entry
 	var size uint64
-	err := s.Log.ReadRange(group, lo, hi-1, func(e log.Entry) error {
+	err := s.Log.ReadRange(group, lo, hi-1, func(e entry.Entry) error {
 		size += uint64(len(e.Payload))
 		if len(entries) > 0 && size > maxBytes {
 			return errEnough
 		}
-		entries = append(entries, replicate.Entry{
-			Term: e.Term, Index: e.Index, Kind: e.Kind, Payload: append([]byte(nil), e.Payload...),
-		})
+		e.Payload = append([]byte(nil), e.Payload...)
+		entries = append(entries, e)
 		return nil
 	})
 	if err != nil && !errors.Is(err, errEnough) {
@@ -58,7 +46,6 @@ func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]replicate
 	return entries, nil
 }
 
-func (s Storage) HardState(group entry.GroupID) (replicate.HardState, bool) {
-	state, ok := s.Log.HardState(group)
-	return replicate.HardState{Term: state.Term, Vote: state.Vote, Commit: state.Commit}, ok
+func (s Storage) HardState(group entry.GroupID) (entry.HardState, bool) {
+	return s.Log.HardState(group)
 }
