@@ -84,9 +84,6 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return nil
 	}
 	switch op.Kind {
-	case EndSession:
-		delete(m.sessions, op.Session)
-		return nil
 	case AddRecipient:
 		m.recipients[op.Session] = struct{}{}
 		return nil
@@ -143,9 +140,6 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		fx.Purged = append(fx.Purged, Purged{q.id, op.UpTo, except})
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: Purge, N: uint64(before - q.messages.live)})
 		m.touch(q, fx)
-	case MarkDelivered:
-		l := q.levelOf(uint64(op.UpTo))
-		l.HighWater, l.RedeliverTo = max(l.HighWater, op.UpTo), max(l.RedeliverTo, op.UpTo)
 	case Reserve:
 		l := q.levelOf(uint64(op.UpTo))
 		l.HighWater = max(l.HighWater, op.UpTo)

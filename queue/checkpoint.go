@@ -12,8 +12,9 @@ import (
 const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version: see Snapshot.version, and doc.go for the older ones.
-	checkpointVersion = 9
-	checkpointEnd     = "END\n"
+	checkpointVersion       = 9
+	oldestCheckpointVersion = 6
+	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
 	checkpointBuffer = 64 << 10
 	// maxMessageSize is the largest encoded size of a message in a checkpoint, in bytes.
@@ -148,7 +149,7 @@ func (s *Snapshot) version() byte {
 	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return p.hasUser }):
 		return 7
 	}
-	return 6
+	return oldestCheckpointVersion
 }
 
 func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {

@@ -17,16 +17,14 @@ const batchHeadSize = 1 + 8
 // Kind is the type of an op.
 type Kind uint8
 
-// The kinds of op. Their values are in the log: never change one.
+// The kinds of op. Their values are in the log: never change one. No release wrote 7 or 8.
 const (
-	Enqueue       Kind = 1 // put one message in one or more queues
-	Settle        Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
-	Return        Kind = 3 // requeue messages: delivery count + 1
-	Create        Kind = 4 // create a queue
-	Delete        Kind = 5 // remove a queue and its messages
-	Purge         Kind = 6 // remove all messages up to an id, with exceptions
-	MarkDelivered Kind = 7 // written by older versions: Reserve and MarkRedelivered in one
-	EndSession    Kind = 8 // forget a session's sequence
+	Enqueue Kind = 1 // put one message in one or more queues
+	Settle  Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
+	Return  Kind = 3 // requeue messages: delivery count + 1
+	Create  Kind = 4 // create a queue
+	Delete  Kind = 5 // remove a queue and its messages
+	Purge   Kind = 6 // remove all messages up to an id, with exceptions
 	// EnqueueExpiring is an Enqueue of a message with an expiration of its own.
 	EnqueueExpiring Kind = 9
 	// ProducerSequence precedes an enqueue: it carries the producer and its sequence.
@@ -75,7 +73,7 @@ const (
 // String returns the op's name as `mirrormq log inspect` prints it. Users know these names: they
 // stay when a constant is renamed.
 func (k Kind) String() string {
-	names := [...]string{"invalid", "enqueue", "settle", "return", "create", "delete", "purge", "mark", "end-session", "enqueue-expiring", "once",
+	names := [...]string{"invalid", "enqueue", "settle", "return", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring", "once",
 		"reserve", "attend", "leave", "doubt", "away", "prioritized", "condemn", "delete-empty", "once-by", "restored",
 		"adopt", "moved", "arrived", "abandon", "configure", "die", "dead-letter", "depart"}
 	if int(k) < len(names) {

@@ -23,9 +23,9 @@ type Op struct {
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
 	Ranges   []entry.Range   // Settle, Return, Drop, Die; Purge: ids to keep; DeleteEmpty: ids that are not ready
-	UpTo     entry.MessageID // Purge, MarkDelivered, Reserve
+	UpTo     entry.MessageID // Purge, Reserve
 	IfEmpty  bool            // Delete
-	Session  entry.SessionID // EndSession, AddRecipient, RemoveRecipient
+	Session  entry.SessionID // AddRecipient, RemoveRecipient
 	Lifetime time.Duration   // EnqueueExpiring
 	Messages int64           // ReportUnacked: by how much the unacked count has changed
 	Bytes    int64           // ReportUnacked: the same in bytes of bodies
@@ -182,11 +182,11 @@ func (b *Batch) NextOp(op *Op) bool {
 	case Purge:
 		op.UpTo = entry.MessageID(b.uvarint())
 		op.Ranges = b.rangeList()
-	case MarkDelivered, Reserve:
+	case Reserve:
 		op.UpTo = entry.MessageID(b.uvarint())
 	case ReportUnacked:
 		b.reportUnackedFields(op)
-	case EndSession, AddRecipient, RemoveRecipient:
+	case AddRecipient, RemoveRecipient:
 		op.Queue, op.Session = 0, entry.SessionID(id)
 	case MarkRedelivered, Arrived:
 	default:

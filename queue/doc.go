@@ -115,8 +115,6 @@
 //	create           4 | queue(8) | settings size(v) | settings
 //	delete           5 | queue(8) | if-empty(1)
 //	purge            6 | queue(8) | up to(v) | ranges (spared)
-//	mark             7 | queue(8) | up to(v), of versions before reserve  [MarkDelivered]
-//	end-session      8 | session(8)
 //	enqueue-expiring 9 | expiration in ms(v) | as enqueue from queues on
 //	once            10 | producer | sequence(v) | an op 1, 9 or 16  [ProducerSequence]
 //	reserve         11 | queue(8) | up to(v)
@@ -252,13 +250,8 @@
 // queue with priorities a message may lie in an earlier entry than the one before it:
 // there the difference of their indexes is (z).
 //
-// Older versions are read too:
+// No release wrote versions 1 to 5. These older versions are read too:
 //
-//	1  without expirations and entry times
-//	2  without producers
-//	3  without recipients and redeliver to
-//	4  without refusals and what follows a queue's expirations
-//	5  without priorities
 //	6  without users of producers: written while there are none
 //	7  without arrivals: written while no queue has come from another group
 //	8  without departed, deaths and received: written while no queue has any

@@ -40,13 +40,13 @@ func sampleOps() []byte {
 	ops = AppendSettle(ops, 1, some)
 	ops = AppendReturn(ops, 2, some)
 	ops = AppendDrop(ops, 2, some[1:])
-	ops = appendMarkDelivered(ops, 2, 4)
+	ops = AppendMarkRedelivered(AppendReserve(ops, 2, 4), 2)
 	ops = AppendAddRecipient(AppendReserve(ops, 3, 900), 7)
 	ops = AppendRemoveRecipient(AppendMarkRedelivered(AppendAddRecipient(ops, 8), 0), 7)
 	ops = AppendPurge(ops, 2, 3, some[:1])
 	ops = AppendReportUnacked(AppendDelete(ops, 1, true), 3, 2, -1, 1)
 	ops = AppendDeleteEmpty(AppendDeleteEmpty(AppendCreate(ops, 5, Settings{}), 3, some), 5, some)
-	return appendEndSession(ops, 9)
+	return ops
 }
 
 // appendSampleMove appends ops that move queue 6 here from a group where a producer published to

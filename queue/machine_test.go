@@ -25,8 +25,6 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 		LimitsLength: true, MaxLength: 1000, LimitsBytes: true, MaxBytes: 1 << 40, Overflow: RejectPublishDLX, UnusedFor: time.Minute, MaxPriority: 200, SingleActive: true})
 	ops = AppendDelete(ops, 7, true)
 	ops = AppendPurge(ops, 8, 300, ranges)
-	ops = appendMarkDelivered(ops, 9, 1<<33)
-	ops = appendEndSession(ops, 10)
 	ops = append(AppendEnqueueExpiring(ops, 1500*time.Microsecond, []entry.QueueID{3}, 1), '!')
 	ops = AppendEnqueueExpiring(ops, -time.Second, nil, 0)
 	ops = AppendEnqueueExpiring(ops, 1<<63-1, nil, 0)
@@ -63,7 +61,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 				got = append(got, fmt.Sprint(op.Kind, op.Queue, s, err))
 			case ReportUnacked:
 				got = append(got, fmt.Sprint(op.Kind, op.Queue, op.Messages, op.Bytes, op.Capacity))
-			case EndSession, AddRecipient, RemoveRecipient:
+			case AddRecipient, RemoveRecipient:
 				got = append(got, fmt.Sprint(op.Kind, op.Session))
 			default:
 				got = append(got, fmt.Sprint(op.Kind, op.Queue))
@@ -77,7 +75,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 		"at -5 session 11 seq 1000", "enqueue 2 3 9223372036854775808hello",
 		"settle 4", "[{7 9} {1 1099511627776}]", "return 5", "[]",
 		"create 6 {/ orders majority true 3s true 20 true true 1000 1099511627776 2 1m0s 200 true []} <nil>", "delete 7", "purge 8", "[{7 9} {1 1099511627776}]",
-		"mark 9", "end-session10", "enqueue-expiring 1ms 1!", "enqueue-expiring 0s 0", "enqueue-expiring " + maxTTL.String() + " 0",
+		"enqueue-expiring 1ms 1!", "enqueue-expiring 0s 0", "enqueue-expiring " + maxTTL.String() + " 0",
 		"priority 9", "enqueue-expiring 1s 0",
 		`300 of p-1 in "/" for ""`, "priority 255", "enqueue 2 3 4?", `9223372036854775807 of p in "" for "shop"`, "enqueue-expiring 1s 0",
 		"reserve 13", "doubt 14", "attend 15", "leave 16", "away 17 -3 1099511627776 9", "delete-empty 18", "[{7 9} {1 1099511627776}]", "at -5 session 12 seq 0",
@@ -115,7 +113,7 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 		{"settings with a field cut", op(Create, 2, 2, 4), "settings: size of field 2"},
 		{"delete cut", op(Delete), "delete"},
 		{"delete empty without ranges", op(DeleteEmpty), "varint"},
-		{"mark cut", op(MarkDelivered, 0x80), "varint"},
+		{"kind that no release wrote", op(7, 1), "kind of op"},
 		{"reserve cut", op(Reserve, 0x80), "varint"},
 		{"session cut", sub(byte(AddRecipient), 1), "integer"},
 		{"priority cut", sub(byte(Prioritized)), "priority"},
@@ -229,74 +227,14 @@ func TestSnapshotStaysWhileTheMachineGoesOn(t *testing.T) {
 	}
 }
 
-// Each older checkpoint version lacks one more feature: priorities, length limits, recipients,
-// producers and finally times.
-func TestCheckpointsOfEarlierVersionsAreRead(t *testing.T) {
-	m := NewMachine()
-	var fx Effects
-	ops := appendMarkDelivered(AppendCreate(nil, 1, Settings{Name: "q"}), 1, 2)
-	must(m.Apply(1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx))
-	fill(m, 1, 3, 2)
-	m.entryTimes.clear() // Old versions kept times only for queues with a TTL.
+func TestCheckpointsOfUnknownVersionsAreRefused(t *testing.T) {
 	var b bytes.Buffer
-	must(m.Checkpoint(&b))
-	for version, without := range map[byte]int{1: 3, 2: 1, 3: 0, 4: 0} {
-		old := withoutLimits(t, b.Bytes())
-		if version < 4 {
-			old = withoutRecipients(t, old)
-		}
-		end := len(old) - len(checkpointEnd)
-		if !bytes.Equal(old[end-3:], []byte("\x00\x00\x00"+checkpointEnd)) {
-			t.Fatalf("a checkpoint without times and producers ends in %q, want three zeros and the end marker", old[end-3:])
-		}
-		old = append(old[:end-without:end-without], checkpointEnd...)
-		old[len(checkpointMagic)] = version
-		again, err := Restore(bytes.NewReader(old))
-		if err != nil {
-			t.Fatalf("restoring version %d: %v", version, err)
-		}
-		if info, _ := again.Queue(1); info.Messages != 3 || len(again.producers.byKey) != 0 || info.HighWater != 2 || info.RedeliverTo != 2 {
-			t.Errorf("version %d: the queue is %+v, want 3 messages, both marks at 2 and no producers", version, info)
+	must(NewMachine().Checkpoint(&b))
+	for version := range byte(checkpointVersion + 2) {
+		b.Bytes()[len(checkpointMagic)] = version
+		_, err := Restore(bytes.NewReader(b.Bytes()))
+		if known := version >= 6 && version <= checkpointVersion; known == errors.Is(err, ErrMalformed) {
+			t.Errorf("version %d: Restore returned %v, want ErrMalformed only for versions that no release wrote", version, err)
 		}
 	}
-}
-
-// A broker that doesn't know priorities keeps the setting, but numbers messages without
-// ranks: such a queue stays without priorities.
-func TestAQueueFromBeforePrioritiesHasNone(t *testing.T) {
-	m := NewMachine()
-	m.newQueue(1, Settings{Extra: (&Settings{MaxPriority: 3}).append(nil)})
-	var b bytes.Buffer
-	must(m.Checkpoint(&b))
-	b.Bytes()[len(checkpointMagic)] = 5
-	again, err := Restore(&b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if info, _ := restored(t, again).Queue(1); info.Settings.MaxPriority != 0 || info.Lower != nil {
-		t.Errorf("the restored queue is %+v, want no priorities", info)
-	}
-}
-
-// withoutLimits strips the fields that version 5 added. The checkpoint must have one queue, and no
-// times or producers.
-func withoutLimits(t *testing.T, checkpoint []byte) []byte {
-	end := len(checkpoint) - len(checkpointEnd)
-	if !bytes.Equal(checkpoint[end-7:end], make([]byte, 7)) {
-		t.Fatalf("not the expected checkpoint: %x", checkpoint)
-	}
-	return slices.Delete(slices.Clone(checkpoint), end-6, end-2)
-}
-
-// withoutRecipients strips the fields that version 4 added. The checkpoint must have only queue 1,
-// and no sessions.
-func withoutRecipients(t *testing.T, checkpoint []byte) []byte {
-	recipients := len(checkpointMagic) + 1 + 1 + 8 + 1
-	old := slices.Delete(slices.Clone(checkpoint), recipients, recipients+1)
-	head := []byte{3, 2, 2, 3} // last id, high-water mark, redeliver to, messages
-	at := bytes.Index(old, head)
-	if checkpoint[recipients] != 0 || at < 0 || bytes.LastIndex(old, head) != at {
-		t.Fatalf("not the expected checkpoint: %x", checkpoint)
-	}
-	return slices.Delete(old, at+2, at+3)
 }

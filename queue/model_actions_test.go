@@ -38,7 +38,7 @@ func TestMachineDoesWhatItsModelDoes(t *testing.T) {
 func (w *model) drawOp(t *rapid.T) modelOp {
 	kinds := []Kind{
 		Enqueue, Enqueue, Enqueue, Enqueue, EnqueueExpiring, EnqueueExpiring, Enqueue, Enqueue, Enqueue, Settle, Settle, Settle, Settle, Settle,
-		Return, Return, Return, Drop, Create, Create, Purge, Delete, DeleteEmpty, DeleteEmpty, MarkDelivered, EndSession, Reserve, Reserve, MarkRedelivered, AddRecipient, RemoveRecipient,
+		Return, Return, Return, Drop, Create, Create, Purge, Delete, DeleteEmpty, DeleteEmpty, Reserve, Reserve, MarkRedelivered, AddRecipient, RemoveRecipient,
 		ReportUnacked, ReportUnacked, Configure,
 	}
 	o := modelOp{kind: kinds[die(t, len(kinds))], queue: entry.QueueID(1 + die(t, 4))}
@@ -72,7 +72,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 		o.ranges = ranges()
 	case Purge:
 		o.upto, o.ranges = id(), ranges()
-	case MarkDelivered, Reserve:
+	case Reserve:
 		o.upto = id()
 	case ReportUnacked:
 		o.messages, o.bytes = int64(die(t, 9)-3), int64(die(t, 400)-100)
@@ -98,7 +98,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 			o.settings.Expires, o.settings.MessageTTL = true, lifetimes[die(t, len(lifetimes))]
 		}
 		drawLimits(t, &o.settings)
-	case EndSession, AddRecipient, RemoveRecipient:
+	case AddRecipient, RemoveRecipient:
 		o.queue, o.session = 0, entry.SessionID(1+die(t, 3))
 	}
 	return o

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -112,8 +111,6 @@ func (o modelOp) append(dst []byte) []byte {
 		return AppendDrop(dst, o.queue, o.ranges)
 	case Purge:
 		return AppendPurge(dst, o.queue, o.upto, o.ranges)
-	case MarkDelivered:
-		return appendMarkDelivered(dst, o.queue, o.upto)
 	case Reserve:
 		return AppendReserve(dst, o.queue, o.upto)
 	case MarkRedelivered:
@@ -124,18 +121,8 @@ func (o modelOp) append(dst []byte) []byte {
 		return AppendAddRecipient(dst, o.session)
 	case RemoveRecipient:
 		return AppendRemoveRecipient(dst, o.session)
-	case EndSession:
-		return appendEndSession(dst, o.session)
 	}
 	panic(o.kind)
-}
-
-// appendMarkDelivered appends a MarkDelivered, as earlier versions did.
-func appendMarkDelivered(dst []byte, q entry.QueueID, upto entry.MessageID) []byte {
-	at := len(dst)
-	dst = AppendReserve(dst, q, upto)
-	dst[at] = byte(MarkDelivered)
-	return dst
 }
 
 func (o modelOp) enqueues() bool { return o.kind == Enqueue || o.kind == EnqueueExpiring }
@@ -263,13 +250,6 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 				w.put(id, o, ref, fx)
 			}
 		}
-	case o.kind == EndSession:
-		delete(w.sessions, o.session)
-		for key := range w.refused {
-			if strings.HasPrefix(key, fmt.Sprint(o.session, " ")) {
-				delete(w.refused, key)
-			}
-		}
 	case o.kind == ReportUnacked && q != nil:
 		q.unacked, q.capacity = q.unacked.plus(o.messages, o.bytes), o.capacity
 		fx.Unacked = append(fx.Unacked, UnackedChange{o.queue, o.messages, o.bytes})
@@ -339,9 +319,6 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 		say(OK, n-len(q.messages))
 		fx.Purged = append(fx.Purged, Purged{o.queue, o.upto, sortedRanges(o.ranges)})
 		touch(o.queue)
-	case o.kind == MarkDelivered:
-		l := q.level(o.upto)
-		l.HighWater, l.RedeliverTo = max(l.HighWater, o.upto), max(l.RedeliverTo, o.upto)
 	case o.kind == Reserve:
 		l := q.level(o.upto)
 		l.HighWater = max(l.HighWater, o.upto)
@@ -504,10 +481,4 @@ func restored(t interface {
 		t.Fatalf("a checkpoint of the restored machine differs: %v", err)
 	}
 	return again
-}
-
-// appendEndSession appends an EndSession. The machine forgets the session's last sequence, so the
-// session must not resubmit anything.
-func appendEndSession(dst []byte, session entry.SessionID) []byte {
-	return appendOp(dst, EndSession, entry.QueueID(session))
 }

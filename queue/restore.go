@@ -31,7 +31,7 @@ func (m *Machine) restore(in *blockReader) {
 		return
 	}
 	version := in.uvarint()
-	if version < 1 || version > checkpointVersion {
+	if version < oldestCheckpointVersion || version > checkpointVersion {
 		in.fail("version")
 		return
 	}
@@ -44,18 +44,14 @@ func (m *Machine) restore(in *blockReader) {
 	for range in.uvarint() {
 		id := in.uint64()
 		one := &session{seq: in.uvarint(), seen: int64(in.uint64())}
-		if version > 4 {
-			one.refused.restore(in, one.seq)
-		}
+		one.refused.restore(in, one.seq)
 		if in.err != nil || id <= previous {
 			in.fail("session")
 			return
 		}
 		m.sessions[entry.SessionID(id)], previous = one, id
 	}
-	if version > 3 {
-		m.restoreRecipients(in)
-	}
+	m.restoreRecipients(in)
 	any := false
 	for range in.uvarint() {
 		id := in.uint64()
@@ -64,13 +60,9 @@ func (m *Machine) restore(in *blockReader) {
 			return
 		}
 		q := m.restoreQueue(in, entry.QueueID(id), version)
-		if version > 1 && in.err == nil {
-			m.restoreExpirations(in, q)
-		}
-		if version > 4 && in.err == nil {
-			m.restoreBodySizes(in, q)
-		}
-		if version > 8 && in.err == nil {
+		m.restoreExpirations(in, q)
+		m.restoreBodySizes(in, q)
+		if version > 8 {
 			q.departed = in.uvarint() == 1
 			m.restoreDeaths(in, q)
 			q.received.restore(in)
@@ -78,12 +70,8 @@ func (m *Machine) restore(in *blockReader) {
 		}
 		any, previous = true, id
 	}
-	if version > 1 {
-		readTable(in, &m.entryTimes, m.Live, in.time)
-	}
-	if version > 2 {
-		m.restoreProducers(in, version)
-	}
+	readTable(in, &m.entryTimes, m.Live, in.time)
+	m.restoreProducers(in, version)
 	if string(in.take(len(checkpointEnd))) != checkpointEnd {
 		in.fail("end")
 	}
@@ -103,9 +91,6 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 		return q
 	}
 	q.settings = settings
-	if version < 6 {
-		q.settings.MaxPriority = 0 // These versions numbered messages without ranks.
-	}
 	q.addLowerLevels()
 	if version > 7 {
 		if came := in.take(1); came != nil && came[0] == 1 {
@@ -115,7 +100,7 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 			return q
 		}
 	}
-	q.restoreLevels(in, version)
+	q.restoreLevels(in)
 
 	count := in.uvarint()
 	var message, index uint64 // of the previous message
@@ -143,9 +128,6 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 			m.retain(index, run)
 			run = 0
 		}
-		if version < 5 {
-			f[4] = min(f[4], maxDeliveries-1) // These versions had no droppedCount.
-		}
 		message, index, run, q.dropped = next, at, run+1, q.dropped || f[4] == droppedCount
 		q.messages.put(message, record{place: index<<16 | f[4], offset: uint32(f[2]), size: uint32(f[3])})
 		q.bytes += f[3]
@@ -156,17 +138,13 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	return q
 }
 
-func (q *queueState) restoreLevels(in *blockReader, version uint64) {
+func (q *queueState) restoreLevels(in *blockReader) {
 	most := uint64(maxMessage)
 	if q.lower != nil {
 		most = 1<<rankShift - 1
 	}
 	q.eachLevel(func(l *Level, base uint64) {
-		last, mark := in.uvarint(), in.uvarint()
-		redeliverTo := mark // Older versions had one mark for both.
-		if version > 3 {
-			redeliverTo = in.uvarint()
-		}
+		last, mark, redeliverTo := in.uvarint(), in.uvarint(), in.uvarint()
 		if last > most {
 			in.fail("last id")
 			last = 0

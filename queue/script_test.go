@@ -192,8 +192,6 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 		s.propose(a, AppendRemoveRecipient(nil, entry.SessionID(a.number("of"))))
 	case "mark-redelivered":
 		s.propose(a, AppendMarkRedelivered(nil, a.queue()))
-	case "end-session":
-		s.propose(a, appendEndSession(nil, entry.SessionID(a.number("of"))))
 	case "commit":
 		s.commit(int(a.number("first")))
 	case "lead":

@@ -20,8 +20,6 @@ func named(names ...string) bool {
 
 type putVhost struct{ vhost Vhost }
 
-func (putVhost) code() opCode { return opPutVhost }
-
 func (o putVhost) apply(s *State, _ *Effects) OpResult {
 	if !named(o.vhost.Name) {
 		return OpResult{Code: Invalid, Name: o.vhost.Name}
@@ -36,8 +34,6 @@ func (o putVhost) apply(s *State, _ *Effects) OpResult {
 }
 
 type deleteVhost struct{ name string }
-
-func (deleteVhost) code() opCode { return opDeleteVhost }
 
 func (o deleteVhost) apply(s *State, fx *Effects) OpResult {
 	h := s.vhosts[o.name]
@@ -64,8 +60,6 @@ func (o deleteVhost) apply(s *State, fx *Effects) OpResult {
 
 type declareExchange struct{ exchange Exchange }
 
-func (declareExchange) code() opCode { return opDeclareExchange }
-
 func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	e := o.exchange
 	h := s.vhosts[e.Vhost]
@@ -91,8 +85,6 @@ type deleteExchange struct {
 	ifUnused    bool
 }
 
-func (deleteExchange) code() opCode { return opDeleteExchange }
-
 func (o deleteExchange) apply(s *State, fx *Effects) OpResult {
 	h := s.vhosts[o.vhost]
 	if h == nil {
@@ -112,8 +104,6 @@ func (o deleteExchange) apply(s *State, fx *Effects) OpResult {
 }
 
 type declareQueue struct{ queue *Queue }
-
-func (declareQueue) code() opCode { return opDeclareQueue }
 
 func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	q := o.queue
@@ -157,8 +147,6 @@ type deleteQueue struct {
 	id          entry.QueueID
 }
 
-func (deleteQueue) code() opCode { return opDeleteQueue }
-
 func (o deleteQueue) apply(s *State, fx *Effects) OpResult {
 	h := s.vhosts[o.vhost]
 	if h == nil {
@@ -173,8 +161,6 @@ func (o deleteQueue) apply(s *State, fx *Effects) OpResult {
 }
 
 type bind struct{ binding Binding }
-
-func (bind) code() opCode { return opBind }
 
 func (o bind) apply(s *State, _ *Effects) OpResult {
 	h := s.vhosts[o.binding.Vhost]
@@ -195,8 +181,6 @@ func (o bind) apply(s *State, _ *Effects) OpResult {
 }
 
 type unbind struct{ binding Binding }
-
-func (unbind) code() opCode { return opUnbind }
 
 // apply returns Missing if there is nothing to unbind. As in RabbitMQ, that includes a missing
 // source or destination.
@@ -225,8 +209,6 @@ type deleteVolatile struct {
 	boot   uint64
 }
 
-func (deleteVolatile) code() opCode { return opDeleteVolatile }
-
 func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
 	return s.removeAll(func(yield func(*Queue) bool) {
 		for _, q := range s.queues {
@@ -239,8 +221,6 @@ func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
 
 type deleteOwned struct{ owner string }
 
-func (deleteOwned) code() opCode { return opDeleteOwned }
-
 func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
 	if len(s.owned[o.owner]) == 0 {
 		return OpResult{Code: Missing, Name: o.owner}
@@ -248,21 +228,7 @@ func (o deleteOwned) apply(s *State, fx *Effects) OpResult {
 	return s.removeAll(maps.Values(s.owned[o.owner]), fx)
 }
 
-type endSession struct{ session entry.SessionID }
-
-func (endSession) code() opCode { return opEndSession }
-
-func (o endSession) apply(s *State, _ *Effects) OpResult {
-	if _, heard := s.sessions[o.session]; !heard {
-		return OpResult{Code: Missing}
-	}
-	delete(s.sessions, o.session)
-	return OpResult{}
-}
-
 type deleteTransient struct{}
-
-func (deleteTransient) code() opCode { return opDeleteTransient }
 
 func (deleteTransient) apply(s *State, fx *Effects) OpResult {
 	result := OpResult{Code: Missing}

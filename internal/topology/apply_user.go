@@ -8,13 +8,6 @@ const maxPattern = 4096
 
 type putUser struct{ user User }
 
-func (o putUser) code() opCode {
-	if o.user.Hashing != SHA256 {
-		return opPutHashedUser
-	}
-	return opPutUser
-}
-
 func (o putUser) apply(s *State, _ *Effects) OpResult {
 	if !named(o.user.Name) || !o.user.Hashing.IsHash(o.user.PasswordHash) {
 		return OpResult{Code: Invalid, Name: o.user.Name}
@@ -53,8 +46,6 @@ func (s *State) lastAdministrator(name string) bool {
 
 type putFirstUser struct{ user User }
 
-func (putFirstUser) code() opCode { return opPutFirstUser }
-
 func (o putFirstUser) apply(s *State, fx *Effects) OpResult {
 	for name := range s.users {
 		if name != Guest {
@@ -76,8 +67,6 @@ func (o putFirstUser) apply(s *State, fx *Effects) OpResult {
 
 type deleteUser struct{ name string }
 
-func (deleteUser) code() opCode { return opDeleteUser }
-
 func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 	if s.users[o.name] == nil {
 		return OpResult{Code: Missing, Name: o.name}
@@ -92,8 +81,6 @@ func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 }
 
 type putPermission struct{ permission Permission }
-
-func (putPermission) code() opCode { return opPutPermission }
 
 func (o putPermission) apply(s *State, _ *Effects) OpResult {
 	p := o.permission
@@ -114,8 +101,6 @@ func (o putPermission) apply(s *State, _ *Effects) OpResult {
 }
 
 type deletePermission struct{ user, vhost string }
-
-func (deletePermission) code() opCode { return opDeletePermission }
 
 func (o deletePermission) apply(s *State, _ *Effects) OpResult {
 	u := s.users[o.user]

@@ -6,8 +6,6 @@ func (s *State) Definitions() string { return s.definitions }
 
 type noteDefinitions struct{ hash string }
 
-func (noteDefinitions) code() opCode { return opNoteDefinitions }
-
 func (o noteDefinitions) apply(s *State, _ *Effects) OpResult {
 	s.definitions = o.hash
 	return OpResult{}

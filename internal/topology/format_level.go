@@ -47,8 +47,6 @@ func parseFormatLevel(r *reader) op {
 	return raiseFormatLevel{level}
 }
 
-func (raiseFormatLevel) code() opCode { return opRaiseFormatLevel }
-
 func (o raiseFormatLevel) apply(s *State, _ *Effects) OpResult {
 	if o.level <= s.formatLevel {
 		return OpResult{Code: Exists}

@@ -44,7 +44,7 @@ func sampleEnd(t testing.TB) []byte {
 	b = AppendDeletePermission(AppendDeletePolicy(b, "v", "p", false), "u", "v")
 	b = AppendDeleteUser(b, "u")
 	b = AppendDeleteVhost(b, "v")
-	return AppendEndSession(b, 1)
+	return b
 }
 
 func FuzzApply(f *testing.F) {

@@ -38,8 +38,6 @@ type moveQueue struct {
 	from, to Home
 }
 
-func (moveQueue) code() opCode { return opMoveQueue }
-
 // apply returns Missing if the queue is gone, or if its Home is no longer o.from.
 func (o moveQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.queues[o.id]

@@ -48,8 +48,6 @@ type putLimit struct {
 	remove bool
 }
 
-func (putLimit) code() opCode { return opPutLimit }
-
 func (o putLimit) apply(s *State, fx *Effects) OpResult {
 	limits := s.limitsOf(o.of)
 	switch {

@@ -8,8 +8,6 @@ import (
 // putMembers replaces all members. Checkpoints use it too.
 type putMembers struct{ members *Members }
 
-func (putMembers) code() opCode { return opPutMembers }
-
 // apply returns Exists if the change is based on an outdated version.
 func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	switch {

@@ -511,9 +511,6 @@ func (w *twins) batch(t *rapid.T) {
 		var ops []byte
 		for range rapid.IntRange(1, 6).Draw(t, "ops") {
 			s := drawStep(t, w.model)
-			if rapid.IntRange(0, 29).Draw(t, "end session") == 29 {
-				s = step{AppendEndSession(nil, session), func(m *model) Code { return m.endSession(session) }}
-			}
 			ops = append(ops, s.ops...)
 			if !e.duplicate {
 				e.codes = append(e.codes, s.apply(w.model))
@@ -546,14 +543,6 @@ func (w *twins) batch(t *rapid.T) {
 	for _, q := range fx.QueuesDeleted {
 		w.deleted[q.ID]++
 	}
-}
-
-func (m *model) endSession(session entry.SessionID) Code {
-	if _, heard := m.sessions[session]; !heard {
-		return Missing
-	}
-	delete(m.sessions, session)
-	return OK
 }
 
 // text prints the effects without pointers.

@@ -7,7 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// opCode is an op's first byte. The numbers are in logs: never change one.
+// opCode is an op's first byte. The numbers are in logs: never change one. No release wrote
+// the missing numbers.
 type opCode byte
 
 const (
@@ -26,7 +27,6 @@ const (
 	opUnbind             opCode = 12
 	opDeleteVolatile     opCode = 13
 	opDeleteOwned        opCode = 14
-	opEndSession         opCode = 15
 	opDeleteTransient    opCode = 16
 	opSession            opCode = 17 // only in checkpoints: a session and its last sequence
 	opPutFirstUser       opCode = 18
@@ -48,7 +48,6 @@ const (
 
 // op is one change, decoded.
 type op interface {
-	code() opCode
 	apply(s *State, fx *Effects) OpResult
 }
 
@@ -94,8 +93,6 @@ func parseOp(code opCode, r *reader) op {
 		return deleteVolatile{r.string("broker"), r.uvarint("boot")}
 	case opDeleteOwned:
 		return deleteOwned{r.string("owner")}
-	case opEndSession:
-		return endSession{entry.SessionID(r.uvarint("session"))}
 	case opDeleteTransient:
 		return deleteTransient{}
 	case opRaiseFormatLevel, opRequireFormatLevel:
@@ -268,11 +265,6 @@ func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
 // AppendDeleteOwned deletes the exclusive queues of a connection that is gone.
 func AppendDeleteOwned(dst []byte, owner string) []byte {
 	return appendBytes(append(dst, byte(opDeleteOwned)), owner)
-}
-
-// AppendEndSession forgets a session that will submit no more.
-func AppendEndSession(dst []byte, session entry.SessionID) []byte {
-	return binary.AppendUvarint(append(dst, byte(opEndSession)), uint64(session))
 }
 
 // AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when

@@ -35,8 +35,6 @@ type parameterKey struct{ component, name string }
 
 type putParameter struct{ parameter Parameter }
 
-func (putParameter) code() opCode { return opPutParameter }
-
 func (o putParameter) apply(s *State, _ *Effects) OpResult {
 	p := &o.parameter
 	in := &s.parameters

@@ -233,8 +233,6 @@ func (h *vhost) followPolicies(changed *policyIndex, fx *Effects) {
 
 type putPolicy struct{ policy Policy }
 
-func (putPolicy) code() opCode { return opPutPolicy }
-
 func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 	h := s.vhosts[o.policy.Vhost]
 	if h == nil {
@@ -254,8 +252,6 @@ type deletePolicy struct {
 	vhost string
 	key   policyKey
 }
-
-func (deletePolicy) code() opCode { return opDeletePolicy }
 
 func (o deletePolicy) apply(s *State, _ *Effects) OpResult {
 	if h := s.vhosts[o.vhost]; h != nil {

@@ -19,8 +19,6 @@ func (s *State) HasTransient() bool {
 
 type forgetTransient struct{ restarts uint64 }
 
-func (forgetTransient) code() opCode { return opForgetTransient }
-
 func (o forgetTransient) apply(s *State, fx *Effects) OpResult {
 	if o.restarts < s.restarts {
 		return OpResult{Code: Exists}

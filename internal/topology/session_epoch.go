@@ -23,8 +23,6 @@ type raiseSessionEpoch struct {
 	epoch uint64
 }
 
-func (raiseSessionEpoch) code() opCode { return opRaiseSessionEpoch }
-
 func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 	u := s.users[o.user]
 	if u == nil || o.epoch <= u.sessionEpoch { // The sessions have ended already.

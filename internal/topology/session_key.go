@@ -6,8 +6,6 @@ func (s *State) SessionKey() string { return s.sessionKey }
 
 type keepSessionKey struct{ key string }
 
-func (keepSessionKey) code() opCode { return opKeepSessionKey }
-
 func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 	if s.sessionKey != "" {
 		return OpResult{Code: Exists}

@@ -142,7 +142,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	for _, q := range fx.QueuesDeleted[queues:] {
 		s.forget(q)
 	}
-	if r.Code == OK && o.code() != opEndSession || len(fx.QueuesDeleted) > queues ||
+	if r.Code == OK || len(fx.QueuesDeleted) > queues ||
 		len(fx.ExchangesDeleted) > exchanges || len(fx.QueuesAdded) > added || s.access != access {
 		fx.Changed = true
 	}

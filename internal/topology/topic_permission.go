@@ -40,8 +40,6 @@ type putTopicPermission struct {
 	remove, all bool
 }
 
-func (putTopicPermission) code() opCode { return opPutTopicPermission }
-
 func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
 	p := o.permission
 	u := s.users[p.User]
