@@ -3,12 +3,12 @@ package elect
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // BeatInterval is how often a broker sends the datagram of Beater.Make.
@@ -136,20 +136,13 @@ func (b *Beater) Make(now, oldest time.Time, dst []byte) ([]byte, bool) {
 		dst = binary.AppendUvarint(dst, l.beat.Term)
 		dst = appendPosition(dst, l.beat.Position)
 		if kind == kindQuiescentBeats {
-			dst = append(dst, quiescentByte(l.beat.Quiescent))
+			dst = varint.AppendFlags(dst, l.beat.Quiescent)
 		}
 	}
 	if len(dst) == head {
 		return dst[:empty], false
 	}
 	return dst, true
-}
-
-func quiescentByte(quiescent bool) byte {
-	if quiescent {
-		return 1
-	}
-	return 0
 }
 
 // hangs reports whether the write that started at oldest has waited longer than hang.
@@ -161,23 +154,19 @@ func hangs(now, oldest time.Time, hang time.Duration) bool {
 //
 // Errors: ErrMessage; fn was called with the beats before the malformed one.
 func ParseBeats(b []byte, fn func(Beat)) error {
-	kind := byte(kindBeats)
-	if len(b) > 1 && b[1] == kindQuiescentBeats {
-		kind = kindQuiescentBeats
+	r := varint.NewReader(b)
+	if !IsBeats(b) {
+		r.Fail("version or kind")
 	}
-	r, err := newReader(b, kind)
-	if err != nil {
-		return err
-	}
-	for len(r.rest) > 0 {
-		beat := Beat{Group: r.group(), Term: r.uvarint(), Position: r.position()}
+	_, kind := r.Byte(), r.Byte()
+	for r.Len() > 0 {
+		beat := Beat{Group: parseGroup(&r), Term: r.Uvarint(), Position: parsePosition(&r)}
 		if kind == kindQuiescentBeats {
-			beat.Quiescent = r.byte(1) == 1
+			r.Flags(&beat.Quiescent)
 		}
-		if r.bad {
-			return fmt.Errorf("%w: %d bytes before its end", ErrMessage, len(r.rest))
+		if !r.Failed() {
+			fn(beat)
 		}
-		fn(beat)
 	}
-	return nil
+	return r.Err(ErrMessage)
 }

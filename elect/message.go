@@ -3,10 +3,11 @@ package elect
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
+	"math"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // MessageKind is the type of a Message.
@@ -60,12 +61,6 @@ const (
 	// kindQuiescentBeats marks beats that have an extra byte each. Release 0.1.0 can't read them.
 	kindQuiescentBeats = 'q'
 
-	flagFenced      = 1 << 0
-	flagNeedsFences = 1 << 1
-	flagUnfit       = 1 << 2
-	flagCampaigning = 1 << 3
-	flagsAll        = flagFenced | flagNeedsFences | flagUnfit | flagCampaigning
-
 	maxName   = 255
 	maxVoters = 64
 )
@@ -85,8 +80,8 @@ func AppendMessage(dst []byte, m Message) []byte {
 	dst = binary.AppendUvarint(dst, m.Term)
 	dst = binary.AppendUvarint(dst, m.Round)
 	dst = appendPosition(dst, m.Last)
-	dst = append(dst, flags(m.Fenced, m.NeedsFences, m.Unfit, m.Campaigning), byte(m.Reason))
-	dst = appendString(dst, m.Name)
+	dst = append(varint.AppendFlags(dst, m.Fenced, m.NeedsFences, m.Unfit, m.Campaigning), byte(m.Reason))
+	dst = varint.AppendBytes(dst, m.Name)
 	if m.Kind == Elected {
 		dst = appendPromotion(dst, *m.Promotion)
 	}
@@ -94,46 +89,21 @@ func AppendMessage(dst []byte, m Message) []byte {
 }
 
 func appendPromotion(dst []byte, p Promotion) []byte {
-	dst = appendString(dst, p.From)
-	dst = appendString(dst, p.To)
-	clean := byte(0)
-	if p.Clean {
-		clean = 1
-	}
-	dst = append(dst, clean)
+	dst = varint.AppendBytes(dst, p.From)
+	dst = varint.AppendBytes(dst, p.To)
+	dst = varint.AppendFlags(dst, p.Clean)
 	dst = binary.AppendUvarint(dst, uint64(max(p.Leaderless, 0)/time.Microsecond))
 	dst = binary.AppendUvarint(dst, uint64(len(p.Positions)))
 	for _, s := range p.Positions {
-		dst = appendString(dst, s.Broker)
+		dst = varint.AppendBytes(dst, s.Broker)
 		dst = appendPosition(dst, s.Position)
-		dst = append(dst, flags(s.Fenced, false, s.Unfit, false))
+		dst = varint.AppendFlags(dst, s.Fenced, false, s.Unfit, false)
 	}
 	return dst
 }
 
 func appendPosition(dst []byte, p entry.Position) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, p.Term), p.Index)
-}
-
-func appendString(dst []byte, s string) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
-}
-
-func flags(fenced, needsFences, unfit, campaigning bool) byte {
-	var b byte
-	if fenced {
-		b |= flagFenced
-	}
-	if needsFences {
-		b |= flagNeedsFences
-	}
-	if unfit {
-		b |= flagUnfit
-	}
-	if campaigning {
-		b |= flagCampaigning
-	}
-	return b
 }
 
 // IsBeats reports whether a datagram should go to ParseBeats rather than ParseMessages.
@@ -146,112 +116,51 @@ func IsBeats(b []byte) bool {
 //
 // Errors: ErrMessage; fn was called with the messages before the malformed one.
 func ParseMessages(b []byte, fn func(Message)) error {
-	r, err := newReader(b, kindMessages)
-	if err != nil {
-		return err
+	r := varint.NewReader(b)
+	if v, kind := r.Byte(), r.Byte(); v != version || kind != kindMessages {
+		r.Fail("version or kind")
 	}
-	for len(r.rest) > 0 {
-		m := r.message()
-		if r.bad {
-			return fmt.Errorf("%w: %d bytes before its end", ErrMessage, len(r.rest))
+	for r.Len() > 0 {
+		if m := parseMessage(&r); !r.Failed() {
+			fn(m)
 		}
-		fn(m)
 	}
-	return nil
+	return r.Err(ErrMessage)
 }
 
-// reader decodes a datagram piece by piece. After an error it returns zeros.
-type reader struct {
-	rest []byte
-	bad  bool
-}
-
-func newReader(b []byte, kind byte) (reader, error) {
-	if len(b) < 2 || b[0] != version || b[1] != kind {
-		return reader{}, fmt.Errorf("%w: it begins with % x", ErrMessage, b[:min(len(b), 2)])
+func parseMessage(r *varint.Reader) Message {
+	m := Message{Kind: MessageKind(r.Byte()), Group: parseGroup(r), Term: r.Uvarint(), Round: r.Uvarint(), Last: parsePosition(r)}
+	r.Flags(&m.Fenced, &m.NeedsFences, &m.Unfit, &m.Campaigning)
+	m.Reason, m.Name = Reason(r.Byte()), parseName(r)
+	if m.Kind < LeaderMissing || m.Kind > Stopping || m.Reason > Raft {
+		r.Fail("kind or reason")
 	}
-	return reader{rest: b[2:]}, nil
-}
-
-func (r *reader) message() Message {
-	m := Message{Kind: MessageKind(r.byte(byte(Stopping)))}
-	r.bad = r.bad || m.Kind == 0
-	m.Group, m.Term, m.Round, m.Last = r.group(), r.uvarint(), r.uvarint(), r.position()
-	f := r.byte(flagsAll)
-	m.Fenced, m.NeedsFences, m.Unfit, m.Campaigning = f&flagFenced != 0, f&flagNeedsFences != 0, f&flagUnfit != 0, f&flagCampaigning != 0
-	m.Reason = Reason(r.byte(byte(Raft)))
-	m.Name = r.string()
 	if m.Kind == Elected {
-		p := r.promotion()
+		p := parsePromotion(r)
 		p.Group, p.Term, p.Reason = m.Group, m.Term, m.Reason
 		m.Promotion = &p
 	}
 	return m
 }
 
-func (r *reader) promotion() Promotion {
-	p := Promotion{From: r.string(), To: r.string(), Clean: r.byte(1) == 1}
+func parsePromotion(r *varint.Reader) Promotion {
 	const longest = 1 << 50 // about 36 years, in µs
-	elapsed := r.uvarint()
-	n := r.uvarint()
-	if elapsed > longest || n > maxVoters {
-		r.bad = true
-		return Promotion{}
-	}
-	p.Leaderless = time.Duration(elapsed) * time.Microsecond
-	for range n {
-		s := MirrorPosition{Broker: r.string(), Position: r.position()}
-		f := r.byte(flagsAll)
-		s.Fenced, s.Unfit = f&flagFenced != 0, f&flagUnfit != 0
-		if r.bad {
-			return Promotion{}
-		}
+	p := Promotion{From: parseName(r), To: parseName(r)}
+	r.Flags(&p.Clean)
+	p.Leaderless = time.Duration(r.AtMost(longest)) * time.Microsecond
+	for range r.AtMost(maxVoters) {
+		s := MirrorPosition{Broker: parseName(r), Position: parsePosition(r)}
+		var unused bool
+		r.Flags(&s.Fenced, &unused, &s.Unfit, &unused)
 		p.Positions = append(p.Positions, s)
 	}
 	return p
 }
 
-// byte reads a byte that is at most highest.
-func (r *reader) byte(highest byte) byte {
-	if r.bad || len(r.rest) == 0 || r.rest[0] > highest {
-		r.bad = true
-		return 0
-	}
-	b := r.rest[0]
-	r.rest = r.rest[1:]
-	return b
-}
+func parseGroup(r *varint.Reader) entry.GroupID { return entry.GroupID(r.AtMost(math.MaxUint32)) }
 
-func (r *reader) uvarint() uint64 {
-	n, w := binary.Uvarint(r.rest)
-	if r.bad || w <= 0 {
-		r.bad = true
-		return 0
-	}
-	r.rest = r.rest[w:]
-	return n
-}
+func parseName(r *varint.Reader) string { return string(r.Take(r.AtMost(maxName))) }
 
-func (r *reader) group() entry.GroupID {
-	n := r.uvarint()
-	if n > 1<<32-1 {
-		r.bad = true
-		return 0
-	}
-	return entry.GroupID(n)
-}
-
-func (r *reader) position() entry.Position {
-	return entry.Position{Term: r.uvarint(), Index: r.uvarint()}
-}
-
-func (r *reader) string() string {
-	n := r.uvarint()
-	if r.bad || n > maxName || n > uint64(len(r.rest)) {
-		r.bad = true
-		return ""
-	}
-	s := string(r.rest[:n])
-	r.rest = r.rest[n:]
-	return s
+func parsePosition(r *varint.Reader) entry.Position {
+	return entry.Position{Term: r.Uvarint(), Index: r.Uvarint()}
 }

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // world simulates one group's brokers in one goroutine with virtual time: an
@@ -542,7 +543,7 @@ func (w *world) act(n *node) {
 		for _, a := range actions {
 			if a.Kind == Send {
 				m := a.Message
-				w.note("%s tells %s: %d term %d round %d last %v %b %s", n.name, a.To, m.Kind, m.Term, m.Round, m.Last, flags(m.Fenced, m.NeedsFences, m.Unfit, m.Campaigning), m.Name)
+				w.note("%s tells %s: %d term %d round %d last %v %b %s", n.name, a.To, m.Kind, m.Term, m.Round, m.Last, varint.AppendFlags(nil, m.Fenced, m.NeedsFences, m.Unfit, m.Campaigning)[0], m.Name)
 			} else if a.Kind != Promoted {
 				w.note("%s %v %s %d", n.name, a.Kind, a.To, a.Term)
 			}

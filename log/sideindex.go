@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // sideIndex lists the records of one sealed segment without their payloads, so that
@@ -74,66 +76,50 @@ func (x *sideIndex) add(r record) {
 
 // each calls fn for every record in order, until it returns false.
 func (x *sideIndex) each(fn func(record) bool) error {
-	b, prev, end := x.body, record{}, int64(0)
+	in, prev, end := varint.NewReader(x.body), record{}, int64(0)
 	for n := uint64(0); n < x.count; n++ {
-		r, rest, ok := nextSide(b, prev)
-		if !ok || r.size > maxRecord || end > maxRecord {
+		r := nextSide(&in, prev)
+		if in.Failed() || r.size > maxRecord || end > maxRecord {
 			return fmt.Errorf("%w: record %d of %d", errSideIndex, n, x.count)
 		}
 		r.offset = end + int64(prefixLen(r.size))
 		end += framed(r.size)
-		b, prev = rest, r
+		prev = r
 		if !fn(r) {
 			return nil
 		}
 	}
-	if len(b) != 0 || end != x.end {
-		return fmt.Errorf("%w: %d bytes left over, records end at %d of %d", errSideIndex, len(b), end, x.end)
+	if in.Len() != 0 || end != x.end {
+		return fmt.Errorf("%w: %d bytes left over, records end at %d of %d", errSideIndex, in.Len(), end, x.end)
 	}
 	return nil
 }
 
 // nextSide decodes one record, except for its offset.
-func nextSide(b []byte, prev record) (r record, rest []byte, ok bool) {
-	if len(b) == 0 {
-		return record{}, nil, false
-	}
-	tag := b[0]
-	b = b[1:]
-	r = record{kind: kind(tag & sideKindMask), group: prev.group, index: prev.index + 1, term: prev.term}
+func nextSide(in *varint.Reader, prev record) record {
+	tag := in.Byte()
+	r := record{kind: kind(tag & sideKindMask), group: prev.group, index: prev.index + 1, term: prev.term}
 	if r.kind < kindEntry || r.kind > kindRefill || tag > sideKindMask|sideSameGroup|sideNextIndex|sideSameTerm {
-		return record{}, nil, false
-	}
-	ok = true
-	next := func() uint64 {
-		n, w := binary.Uvarint(b)
-		if w <= 0 {
-			ok = false
-			return 0
-		}
-		b = b[w:]
-		return n
+		in.Fail("tag")
 	}
 	if tag&sideSameGroup == 0 {
-		n := next()
-		r.group = entry.GroupID(n)
-		ok = ok && n>>32 == 0
+		r.group = entry.GroupID(in.AtMost(math.MaxUint32))
 	}
 	if tag&sideNextIndex == 0 {
-		r.index = next()
+		r.index = in.Uvarint()
 	}
 	if tag&sideSameTerm == 0 {
-		r.term = next()
+		r.term = in.Uvarint()
 	}
-	switch n := next(); {
-	case r.kind == kindHardState:
-		r.vote, r.size = n, headerSize+voteSize
-	case n > maxRecord, n != 0 && (r.kind == kindSynced || r.kind == kindFront):
-		return record{}, nil, false
+	switch r.kind {
+	case kindHardState:
+		r.vote, r.size = in.Uvarint(), headerSize+voteSize
+	case kindSynced, kindFront:
+		r.size = headerSize + int64(in.AtMost(0))
 	default:
-		r.size = headerSize + int64(n)
+		r.size = headerSize + int64(in.AtMost(maxRecord))
 	}
-	return r, b, ok
+	return r
 }
 
 // encode returns the file's bytes.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/idset"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // A queue moves here from another group in these steps:
@@ -98,8 +99,8 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	}
 	out.write(buf)
 	dst = appendOp(dst, Adopt, id)
-	dst = q.settings.append(binary.AppendUvarint(dst, uint64(q.settings.size())))
-	return append(binary.AppendUvarint(dst, uint64(b.Len())), b.Bytes()...), true
+	dst = varint.AppendBytes(dst, q.settings.append(nil))
+	return varint.AppendBytes(dst, b.Bytes()), true
 }
 
 // recentProducers returns the producers that may still retry a publish to q.
@@ -121,12 +122,8 @@ func (m *Machine) recentProducers(q *queueState) (past []pastProducer) {
 // enqueue to that queue only. A message that has already arrived is ignored. A message that was
 // published to the former group after AppendAdopt goes to the end of the queue.
 func AppendMoved(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
-	flag := byte(0)
-	if redelivered {
-		flag = 1
-	}
 	dst = binary.AppendUvarint(append(dst, byte(Moved)), uint64(id))
-	return append(binary.AppendUvarint(dst, uint64(deliveries)), flag)
+	return varint.AppendFlags(binary.AppendUvarint(dst, uint64(deliveries)), redelivered)
 }
 
 // MoverPriority is the priority of the consumer that moves a queue's messages to its next group.
@@ -153,19 +150,6 @@ func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Ar
 // moved back since, it has a different number and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
-}
-
-// moved reads a Moved, and the kind of the enqueue that follows.
-func (b *Batch) moved(op *Op) bool {
-	id := b.uvarint()
-	if b.err == nil && (id == 0 || id > maxMessage) {
-		b.fail("id of a moved message")
-	}
-	if !b.restored(op) {
-		return false
-	}
-	op.Former = entry.MessageID(id)
-	return true
 }
 
 // adopt creates a queue that moves here from another group. It never replaces an existing queue,
@@ -196,25 +180,19 @@ func checkAdopted(op *Op, settings Settings) error {
 
 // restoreAdopted reads what AppendAdopt wrote after the settings.
 func (q *queueState) restoreAdopted(b []byte, now int64) error {
-	in := &blockReader{r: bytes.NewReader(b), block: make([]byte, 0, min(max(len(b), maxMessageSize), checkpointBuffer))}
+	in := &blockReader{fields: varint.NewReader(b)}
 	a := q.restoreArrival(in)
-	if in.err != nil {
-		return in.err
-	}
 	a.since = now
 	rank := 0
 	q.eachLevel(func(l *Level, base uint64) {
 		l.Last, l.RedeliverTo = a.limits[rank], entry.MessageID(base+in.uvarint())
 		rank++
 	})
-	if in.err == nil && in.more(1) {
+	if in.next().Len() > 0 {
 		q.received.restore(in)
 	}
-	if in.err == nil && in.more(1) {
-		in.fail("bytes after an adopted queue")
-	}
 	q.arrival = a
-	return in.err
+	return in.done()
 }
 
 // enqueueMoved enqueues a message that comes from the queue's former group.

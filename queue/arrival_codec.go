@@ -4,17 +4,14 @@ import (
 	"encoding/binary"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // append encodes an arrival in the checkpoint format.
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
-	all := byte(0)
-	if a.all {
-		all = 1
-	}
-	b = append(b, all)
+	b = varint.AppendFlags(b, a.all)
 	for rank, last := range a.limits {
 		b = binary.AppendUvarint(out.flush(b), uint64(last)-baseOf(rank))
 	}
@@ -26,8 +23,7 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	}
 	b = binary.AppendUvarint(out.flush(b), uint64(len(a.past)))
 	for i := range a.past {
-		b = binary.AppendUvarint(out.flush(b), uint64(len(a.past[i].key)))
-		b = append(b, a.past[i].key...)
+		b = varint.AppendBytes(out.flush(b), a.past[i].key)
 		b = a.past[i].window.append(out, b)
 	}
 	return b
@@ -35,32 +31,19 @@ func (a *arrival) append(out *blockWriter, b []byte) []byte {
 
 // restoreArrival reads what append wrote. REQUIRES: the queue has its levels.
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
-	a := &arrival{number: in.uint64(), since: int64(in.uint64())}
-	if all := in.take(1); all != nil {
-		a.all = all[0] == 1
-	}
+	a := &arrival{number: in.uint64(), since: in.time(), all: in.flag()}
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
 		most = 1 << (rankShift - 1)
 	}
 	q.eachLevel(func(_ *Level, base uint64) {
-		last := in.uvarint()
-		if last > most {
-			in.fail("limit")
-			last = 0
-		}
-		a.limits = append(a.limits, entry.MessageID(base+last))
+		a.limits = append(a.limits, entry.MessageID(base+in.atMost(most)))
 	})
 	a.restoreCame(in)
 	for range in.uvarint() {
-		n := in.uvarint()
-		if in.err != nil || n > 3*(2+maxProducerName) {
-			in.fail("producer of a former group")
-			return a
-		}
-		p := pastProducer{key: string(in.take(int(n)))}
+		p := pastProducer{key: string(in.take(in.atMost(3 * (2 + maxProducerName))))}
 		p.window.restore(in)
-		if in.err != nil || !validProducer(p.key) || len(a.past) > 0 && p.key < a.past[len(a.past)-1].key {
+		if in.failed() || !validProducer(p.key) || len(a.past) > 0 && p.key < a.past[len(a.past)-1].key {
 			in.fail("producer of a former group")
 			return a
 		}
@@ -73,7 +56,7 @@ func (a *arrival) restoreCame(in *blockReader) {
 	next := uint64(1)
 	for range in.uvarint() {
 		first, more := in.uvarint(), in.uvarint()
-		if in.err != nil || first < next || first > maxMessage || more > maxMessage-first {
+		if in.failed() || first < next || first > maxMessage || more > maxMessage-first {
 			in.fail("ids of arrived messages")
 			return
 		}
@@ -84,13 +67,9 @@ func (a *arrival) restoreCame(in *blockReader) {
 
 // validProducer reports whether splitProducer can split a key.
 func validProducer(key string) bool {
-	parts := 0
-	for ; len(key) > 0; parts++ {
-		n, w := binary.Uvarint([]byte(key[:min(len(key), binary.MaxVarintLen64)]))
-		if w <= 0 || n > maxProducerName || n > uint64(len(key)-w) {
-			return false
-		}
-		key = key[w+int(n):]
+	r, parts := varint.NewReader([]byte(key)), 0
+	for ; r.Len() > 0; parts++ {
+		readName(&r)
 	}
-	return parts == 2 || parts == 3
+	return !r.Failed() && (parts == 2 || parts == 3)
 }

@@ -135,7 +135,7 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 		p.old.d.Detach(1)
 
 		ops, ok := p.old.m.AppendAdopt(nil, movedQueue, 7)
-		if must(CheckOps(ops)); !ok {
+		if must(checkOps(ops)); !ok {
 			t.Fatal("AppendAdopt did not find the queue")
 		}
 		p.now.apply(0, ops)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 const (
@@ -155,8 +156,7 @@ func (s *Snapshot) version() byte {
 func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 	b = out.flush(b)
 	b = binary.LittleEndian.AppendUint64(b, uint64(q.id))
-	b = binary.AppendUvarint(b, uint64(q.settings.size()))
-	b = q.settings.append(b)
+	b = varint.AppendBytes(b, q.settings.append(nil))
 	switch {
 	case version < 8:
 	case q.arrival == nil:
@@ -196,11 +196,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 	if version < 9 {
 		return b
 	}
-	departed := byte(0)
-	if q.departed {
-		departed = 1
-	}
-	b = q.dead.append(out, append(b, departed), appendLoggedDeath)
+	b = q.dead.append(out, varint.AppendFlags(b, q.departed), appendLoggedDeath)
 	return q.received.append(out, b)
 }
 

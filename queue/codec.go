@@ -6,13 +6,11 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // batchVersion is the first byte of every batch.
 const batchVersion = 1
-
-// batchHeadSize is the number of bytes that AppendBatch adds.
-const batchHeadSize = 1 + 8
 
 // Kind is the type of an op.
 type Kind uint8
@@ -95,8 +93,7 @@ func AppendBatch(dst []byte, now int64) []byte {
 func AppendSubmission(dst []byte, session entry.SessionID, seq uint64, ops []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(session))
 	dst = binary.AppendUvarint(dst, seq)
-	dst = binary.AppendUvarint(dst, uint64(len(ops)))
-	return append(dst, ops...)
+	return varint.AppendBytes(dst, ops)
 }
 
 // AppendEnqueue appends an enqueue of one message to every queue named. The caller then
@@ -131,11 +128,10 @@ func AppendProducerSequence(dst []byte, vhost, user string, producer []byte, seq
 	if user != "" {
 		kind = UserProducerSequence
 	}
-	dst = binary.AppendUvarint(append(dst, byte(kind)), uint64(len(vhost)))
-	dst = binary.AppendUvarint(append(dst, vhost...), uint64(len(producer)))
-	dst = append(dst, producer...)
+	dst = varint.AppendBytes(append(dst, byte(kind)), vhost)
+	dst = varint.AppendBytes(dst, producer)
 	if user != "" {
-		dst = append(binary.AppendUvarint(dst, uint64(len(user))), user...)
+		dst = varint.AppendBytes(dst, user)
 	}
 	return binary.AppendUvarint(dst, sequence)
 }
@@ -170,20 +166,14 @@ func AppendReturn(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 // AppendCreate appends the creation of a queue. If the id is taken, the existing queue is unchanged
 // and the result is Exists.
 func AppendCreate(dst []byte, q entry.QueueID, s Settings) []byte {
-	dst = appendOp(dst, Create, q)
-	dst = binary.AppendUvarint(dst, uint64(s.size()))
-	return s.append(dst)
+	return varint.AppendBytes(appendOp(dst, Create, q), s.append(nil))
 }
 
 // AppendDelete appends the removal of a queue and its messages. With ifEmpty, the queue must have
 // neither ready nor unacked messages. The result is OK with the number of messages removed,
 // NotEmpty with the number in the queue, or NoQueue.
 func AppendDelete(dst []byte, q entry.QueueID, ifEmpty bool) []byte {
-	dst = appendOp(dst, Delete, q)
-	if ifEmpty {
-		return append(dst, 1)
-	}
-	return append(dst, 0)
+	return varint.AppendFlags(appendOp(dst, Delete, q), ifEmpty)
 }
 
 // AppendDeleteEmpty appends a conditional removal of a queue. It succeeds if all messages of the

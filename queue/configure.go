@@ -1,10 +1,10 @@
 package queue
 
 import (
-	"encoding/binary"
 	"math"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
@@ -14,9 +14,7 @@ import (
 // byte limit is added, existing messages count with their whole content size, because their body
 // sizes were not recorded.
 func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
-	dst = appendOp(dst, Configure, q)
-	dst = binary.AppendUvarint(dst, uint64(s.size()))
-	return s.append(dst)
+	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
 
 // Configured returns the settings that result from applying a Configure with next to s.

@@ -70,15 +70,6 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 	return binary.AppendUvarint(of.append(append(dst, byte(DeadLetter))), settled)
 }
 
-// deadLetter reads a DeadLetter, and the kind of the enqueue that follows.
-func (b *Batch) deadLetter(op *Op) bool {
-	op.Death, op.settled = Death{b.uint64(), b.uvarint(), int64(b.uint64())}, b.uvarint()
-	if op.Death.Sequence == 0 || max(op.Death.Sequence, op.settled) > maxSequence {
-		b.fail("sequence of a dead letter")
-	}
-	return b.enqueueNext(op, "dead letter", Enqueue, EnqueueExpiring, Prioritized)
-}
-
 // enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
 // queue refuses it for good, but the other queues still accept it.
 func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
@@ -200,7 +191,7 @@ func (r *receivedLetters) restore(in *blockReader) {
 		id, s, next := in.uint64(), letterStream{latest: in.time()}, uint64(1)
 		for range in.uvarint() {
 			first, more := in.uvarint(), in.uvarint()
-			if in.err != nil || first < next || first > maxSequence || more > maxSequence-first {
+			if in.failed() || first < next || first > maxSequence || more > maxSequence-first {
 				in.fail("sequences of dead letters")
 				return
 			}

@@ -40,16 +40,6 @@ func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ran
 	return appendRanges(dst, ranges)
 }
 
-// dieFields reads the fields of a Die.
-func (b *Batch) dieFields(op *Op) {
-	cause := b.uvarint()
-	op.Cause, op.Death = Cause(cause), Death{Stream: b.uint64(), Sequence: b.uvarint()}
-	if cause > uint64(Rejected) || op.Death.Sequence == 0 || op.Death.Sequence > maxSequence {
-		b.fail("death")
-	}
-	op.Ranges = b.rangeList()
-}
-
 // die applies a Die.
 func (m *Machine) die(q *queueState, op *Op) {
 	next := loggedDeath{op.Death, op.Cause}

@@ -5,15 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // ErrMalformed is returned for bytes that are not a batch, an op or a
 // checkpoint.
 var ErrMalformed = errors.New("queue: malformed")
+
+var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 
 // Op is one decoded op. Only the fields of its kind have a meaning. Slices alias the payload
 // or the decoder's buffer until the next op is read.
@@ -69,272 +71,185 @@ type Batch struct {
 	Session entry.SessionID // of the current submission
 	Seq     uint64          // of the current submission
 
-	payload []byte
-	at      int // next byte of payload
-	end     int // end of the current submission's ops
-	ranges  []entry.Range
-	err     error
+	payload     []byte
+	submissions varint.Reader // the rest of the payload after the current submission
+	ops         varint.Reader // the rest of the current submission; its offsets are offsets in the payload
+	ranges      []entry.Range
 }
+
+// batchOfOps returns a Batch on which NextOp reads the ops of one submission.
+func batchOfOps(ops []byte) Batch { return Batch{payload: ops, ops: varint.NewReader(ops)} }
 
 // Open starts decoding payload, which must not change meanwhile. It reuses the range buffer.
 func (b *Batch) Open(payload []byte) error {
-	*b = Batch{payload: payload, ranges: b.ranges[:0]}
-	switch {
-	case len(payload) == 0:
-	case uint64(len(payload)) > math.MaxUint32:
-		return b.fail("a batch above 4 GiB")
-	case payload[0] != batchVersion:
-		return b.fail("batch version")
-	case len(payload) < batchHeadSize:
-		return b.fail("batch head")
-	default:
-		b.Now = int64(binary.LittleEndian.Uint64(payload[1:]))
-		b.at, b.end = batchHeadSize, batchHeadSize
+	*b = Batch{payload: payload, submissions: varint.NewReader(payload), ranges: b.ranges[:0]}
+	if len(payload) == 0 {
+		return nil
 	}
-	return nil
+	r := &b.submissions
+	if uint64(len(payload)) > math.MaxUint32 {
+		r.Fail("a batch above 4 GiB")
+	}
+	if r.Byte() != batchVersion {
+		r.Fail("batch version")
+	}
+	b.Now = int64(r.Uint64())
+	return b.Err()
 }
 
 // close releases the payload, and the range buffer if it has grown too large to keep.
 func (b *Batch) close() {
-	b.payload = nil
+	*b = Batch{ranges: b.ranges}
 	if cap(b.ranges) > 1<<16 {
 		b.ranges = nil
 	}
 }
 
 // Err returns the first decoding error, which wraps ErrMalformed.
-func (b *Batch) Err() error { return b.err }
+func (b *Batch) Err() error {
+	if b.ops.Failed() {
+		return b.ops.Err(errBatch)
+	}
+	return b.submissions.Err(errBatch)
+}
 
 // NextSubmission goes to the next submission and skips ops of the current one that were not
 // read. It returns false at the end and after an error.
 func (b *Batch) NextSubmission() bool {
-	if b.err != nil {
+	r := &b.submissions
+	if r.Len() == 0 || b.ops.Failed() {
 		return false
 	}
-	b.at = b.end
-	if b.at == len(b.payload) {
-		return false
-	}
-	b.end = len(b.payload)
-	session := b.uint64()
-	seq, size := b.uvarint(), b.uvarint()
-	if b.err != nil || size > uint64(b.end-b.at) {
-		b.fail("submission")
-		return false
-	}
-	b.Session, b.Seq = entry.SessionID(session), seq
-	b.end = b.at + int(size)
-	return true
+	b.Session, b.Seq = entry.SessionID(r.Uint64()), r.Uvarint()
+	size := len(r.Bytes())
+	b.ops = varint.NewReader(b.payload[:r.Offset()])
+	b.ops.Take(uint64(r.Offset() - size))
+	return !r.Failed()
 }
 
 // NextOp reads the current submission's next op. It returns false at the
 // submission's end and after an error.
 func (b *Batch) NextOp(op *Op) bool {
-	if b.at >= b.end || b.err != nil {
+	r := &b.ops
+	if r.Len() == 0 {
 		return false
 	}
-	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(b.payload[b.at]), 0, 0, restoredFields{}, 0
+	op.Kind, op.Sequence, op.Priority, op.Restored, op.Former = Kind(r.Byte()), 0, 0, restoredFields{}, 0
 	op.Death.Sequence = 0
-	b.at++
-	if op.Kind == DeadLetter && !b.deadLetter(op) {
-		return false
+	switch op.Kind {
+	case Enqueue, EnqueueExpiring, Prioritized:
+		op.readEnqueue(r)
+	case ProducerSequence, UserProducerSequence, Restored, Moved, DeadLetter:
+		op.readOrigin(r)
+		op.Kind = Kind(r.Byte())
+		op.readEnqueue(r)
+	case AddRecipient, RemoveRecipient:
+		op.Queue, op.Session = 0, entry.SessionID(r.Uint64())
+	default:
+		b.readQueueOp(op)
 	}
-	if op.Kind == Restored && !b.restored(op) || op.Kind == Moved && !b.moved(op) || (op.Kind == ProducerSequence || op.Kind == UserProducerSequence) && !b.producerSequence(op) || op.Kind == Prioritized && !b.priority(op) {
-		return false
-	}
-	if op.Kind == Enqueue {
-		return b.enqueue(op)
-	}
-	if op.Kind == EnqueueExpiring {
-		lifetime := b.uvarint()
-		if lifetime > maxTTLMillis {
-			b.fail("expiration")
-			return false
+	return !r.Failed()
+}
+
+// readOrigin reads an op that precedes an enqueue and says where the message comes from.
+func (o *Op) readOrigin(r *varint.Reader) {
+	switch o.Kind {
+	case ProducerSequence, UserProducerSequence:
+		o.readProducer(r)
+	case Moved:
+		if o.Former = entry.MessageID(r.AtMost(maxMessage)); o.Former == 0 {
+			r.Fail("former id")
 		}
-		op.Lifetime = time.Duration(lifetime) * time.Millisecond
-		return b.enqueue(op)
+		fallthrough
+	case Restored:
+		o.Restored = restoredFields{is: true, deliveries: r.AtMost(maxDeliveries)}
+		r.Flags(&o.Restored.redelivered)
+	case DeadLetter:
+		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}
+		o.settled = r.AtMost(maxSequence)
 	}
-	id := b.uint64()
-	op.Queue = entry.QueueID(id)
+}
+
+func (o *Op) readProducer(r *varint.Reader) {
+	key, start := r.Rest(), r.Offset()
+	if vhost, name := r.Bytes(), r.Bytes(); len(vhost) > maxProducerName || len(name) == 0 || len(name) > maxProducerName {
+		r.Fail("producer")
+	}
+	o.producer, o.withoutUser = key[:r.Offset()-start], nil
+	if o.Kind == UserProducerSequence {
+		if user := r.Bytes(); len(user) == 0 || len(user) > maxProducerName {
+			r.Fail("user of a producer")
+		}
+		o.producer, o.withoutUser = key[:r.Offset()-start], o.producer
+	}
+	o.Sequence = readSequence(r)
+}
+
+// readSequence reads the sequence of a producer's publish or of a death.
+func readSequence(r *varint.Reader) uint64 {
+	n := r.Uvarint()
+	if n == 0 || n > maxSequence {
+		r.Fail("sequence")
+	}
+	return n
+}
+
+// readEnqueue reads an enqueue, and the Prioritized that may precede it.
+func (o *Op) readEnqueue(r *varint.Reader) {
+	if o.Kind == Prioritized {
+		o.Priority, o.Kind = r.Byte(), Kind(r.Byte())
+	}
+	if o.Kind == EnqueueExpiring {
+		o.Lifetime = time.Duration(r.AtMost(maxTTLMillis)) * time.Millisecond
+	} else if o.Kind != Enqueue {
+		r.Fail("no enqueue follows")
+	}
+	o.queues = r.Take(8 * uint64(r.Count(8)))
+	o.Size = uint32(len(r.Bytes()))
+	o.Offset = uint32(r.Offset()) - o.Size
+}
+
+// readQueueOp reads an op that begins with the id of a queue.
+func (b *Batch) readQueueOp(op *Op) {
+	r := &b.ops
+	op.Queue = entry.QueueID(r.Uint64())
 	switch op.Kind {
 	case Settle, Return, Drop, DeleteEmpty:
-		op.Ranges = b.rangeList()
-	case Create, Adopt, Configure:
-		if op.settings = b.bytes(); len(op.settings) > maxSettings {
-			b.fail("size of settings")
-		}
-		if op.Kind == Adopt {
-			if op.arrival = b.bytes(); len(op.arrival) >= 8 {
-				op.Number = binary.LittleEndian.Uint64(op.arrival)
-			}
+		op.Ranges = b.readRanges()
+	case Create, Configure:
+		op.settings = r.Take(r.AtMost(maxSettings))
+	case Adopt:
+		op.settings, op.arrival = r.Take(r.AtMost(maxSettings)), r.Bytes()
+		if len(op.arrival) >= 8 {
+			op.Number = binary.LittleEndian.Uint64(op.arrival)
 		}
 	case Die:
-		b.dieFields(op)
+		op.Cause = Cause(r.AtMost(uint64(Rejected)))
+		op.Death, op.Ranges = Death{Stream: r.Uint64(), Sequence: readSequence(r)}, b.readRanges()
 	case Depart, Abandon:
-		op.Number = b.uint64()
+		op.Number = r.Uint64()
 	case Delete:
-		if b.at < b.end {
-			op.IfEmpty = b.payload[b.at] == 1
-			b.at++
-		} else {
-			b.fail("delete")
-		}
+		op.IfEmpty = r.Byte() == 1
 	case Purge:
-		op.UpTo = entry.MessageID(b.uvarint())
-		op.Ranges = b.rangeList()
+		op.UpTo, op.Ranges = entry.MessageID(r.Uvarint()), b.readRanges()
 	case Reserve:
-		op.UpTo = entry.MessageID(b.uvarint())
+		op.UpTo = entry.MessageID(r.Uvarint())
 	case ReportUnacked:
-		b.reportUnackedFields(op)
-	case AddRecipient, RemoveRecipient:
-		op.Queue, op.Session = 0, entry.SessionID(id)
+		op.Messages, op.Bytes, op.Capacity = decodeZigzag(r.Uvarint()), decodeZigzag(r.Uvarint()), r.AtMost(math.MaxUint32)
 	case MarkRedelivered, Arrived:
 	default:
-		b.fail("kind of op")
+		r.Fail("kind of op")
 	}
-	return b.err == nil
 }
 
-func (b *Batch) enqueue(op *Op) bool {
-	n := b.uvarint()
-	if n > uint64(b.end-b.at)/8 {
-		b.fail("queues of an enqueue")
-		return false
-	}
-	op.queues = b.payload[b.at : b.at+int(n)*8]
-	b.at += int(n) * 8
-	size := b.uvarint()
-	if b.err != nil || size > uint64(b.end-b.at) {
-		b.fail("content of an enqueue")
-		return false
-	}
-	op.Offset, op.Size = uint32(b.at), uint32(size)
-	b.at += int(size)
-	return true
-}
-
-// producerSequence reads a ProducerSequence, with or without a user, and the kind of the
-// enqueue that follows.
-func (b *Batch) producerSequence(op *Op) bool {
-	at := b.at
-	vhost, producer := b.bytes(), b.bytes()
-	op.producer, op.withoutUser = b.payload[at:b.at], nil
-	if op.Kind == UserProducerSequence {
-		if user := b.bytes(); b.err == nil && (len(user) == 0 || len(user) > maxProducerName) {
-			b.fail("user of a producer")
-		}
-		op.producer, op.withoutUser = b.payload[at:b.at], op.producer
-	}
-	op.Sequence = b.uvarint()
-	if b.err == nil && (len(vhost) > maxProducerName || len(producer) == 0 || len(producer) > maxProducerName) {
-		b.fail("producer")
-	}
-	if b.err == nil && (op.Sequence == 0 || op.Sequence > maxSequence) {
-		b.fail("sequence of a producer")
-	}
-	return b.err == nil && b.enqueueNext(op, "producer", Enqueue, EnqueueExpiring, Prioritized)
-}
-
-// priority reads a Prioritized, and the kind of the enqueue that follows.
-func (b *Batch) priority(op *Op) bool {
-	if b.at == b.end {
-		b.fail("priority")
-		return false
-	}
-	op.Priority = b.payload[b.at]
-	b.at++
-	return b.enqueueNext(op, "priority", Enqueue, EnqueueExpiring)
-}
-
-// enqueueNext reads the kind of the next op, which has to be one of kinds.
-func (b *Batch) enqueueNext(op *Op, of string, kinds ...Kind) bool {
-	if b.at == b.end || !slices.Contains(kinds, Kind(b.payload[b.at])) {
-		b.fail("no enqueue of a " + of)
-		return false
-	}
-	op.Kind = Kind(b.payload[b.at])
-	b.at++
-	return true
-}
-
-// rangeList reads ranges into the buffer, each checked to be First ≤ Last.
-func (b *Batch) rangeList() []entry.Range {
-	n := b.uvarint()
-	if n > uint64(b.end-b.at)/2 { // a range takes two bytes at least
-		b.fail("number of ranges")
-		return nil
-	}
+// readRanges reads ranges into the buffer, each checked to be First ≤ Last.
+func (b *Batch) readRanges() []entry.Range {
+	r := &b.ops
 	b.ranges = b.ranges[:0]
-	for range n {
-		first, more := b.uvarint(), b.uvarint()
-		if b.err != nil || more > math.MaxUint64-first {
-			b.fail("range")
-			return nil
-		}
-		b.ranges = append(b.ranges, entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + more)})
+	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
+		first := r.Uvarint()
+		last := first + r.AtMost(math.MaxUint64-first)
+		b.ranges = append(b.ranges, entry.Range{First: entry.MessageID(first), Last: entry.MessageID(last)})
 	}
 	return b.ranges
-}
-
-func (b *Batch) bytes() []byte {
-	n := b.uvarint()
-	if b.err != nil || n > uint64(b.end-b.at) {
-		b.fail("length")
-		return nil
-	}
-	s := b.payload[b.at : b.at+int(n)]
-	b.at += int(n)
-	return s
-}
-
-func (b *Batch) uint64() uint64 {
-	if b.end-b.at < 8 {
-		b.fail("integer")
-		return 0
-	}
-	n := binary.LittleEndian.Uint64(b.payload[b.at:])
-	b.at += 8
-	return n
-}
-
-func (b *Batch) uvarint() uint64 {
-	if b.at < b.end && b.payload[b.at] < 0x80 {
-		b.at++
-		return uint64(b.payload[b.at-1])
-	}
-	n, w := binary.Uvarint(b.payload[b.at:b.end])
-	if w <= 0 {
-		b.fail("varint")
-		return 0
-	}
-	b.at += w
-	return n
-}
-
-// fail records the first error and stops decoding.
-func (b *Batch) fail(what string) error {
-	if b.err == nil {
-		b.err = fmt.Errorf("%w batch: %s at byte %d of %d", ErrMalformed, what, b.at, len(b.payload))
-	}
-	b.at = b.end
-	return b.err
-}
-
-// CheckOps returns the error that applying ops would cause, or nil if they are well-formed. A
-// malformed batch in the log stops every replica.
-func CheckOps(ops []byte) error {
-	var op Op
-	b := Batch{payload: ops, end: len(ops)}
-	for b.NextOp(&op) {
-		if op.Kind == Create || op.Kind == Adopt || op.Kind == Configure {
-			settings, err := op.Settings()
-			if err == nil && op.Kind == Adopt {
-				err = checkAdopted(&op, settings)
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return b.Err()
 }

@@ -73,16 +73,16 @@ func FuzzOps(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(sampleOps())
 	there := Settings{Vhost: "/", Name: "q"}
-	cut := there.append(binary.AppendUvarint(appendOp(nil, Adopt, 6), uint64(there.size())))
+	cut := there.append(binary.AppendUvarint(appendOp(nil, Adopt, 6), uint64(len(there.append(nil)))))
 	f.Add(append(cut, 0))                                                               // An Adopt with an empty arrival, which Apply does not use.
 	f.Add(append(binary.AppendUvarint(appendOp(nil, Configure, 99), 8), "00000000"...)) // There is no such queue.
 	f.Fuzz(func(t *testing.T, ops []byte) {
-		checked := CheckOps(ops)
+		checked := checkOps(ops)
 		m := sampleMachine()
 		var fx Effects
 		err := m.Apply(4, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx)
 		if (checked == nil) != (err == nil) || err != nil && !errors.Is(err, ErrMalformed) {
-			t.Fatalf("CheckOps returned %v and Apply %v, want both nil or both ErrMalformed", checked, err)
+			t.Fatalf("checkOps returned %v and Apply %v, want both nil or both ErrMalformed", checked, err)
 		}
 		if err != nil {
 			return
@@ -165,4 +165,23 @@ func FuzzRestore(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// checkOps returns the error that applying ops would cause, or nil if they are well-formed. A
+// malformed batch in the log stops every replica.
+func checkOps(ops []byte) error {
+	var op Op
+	b := batchOfOps(ops)
+	for b.NextOp(&op) {
+		if op.Kind == Create || op.Kind == Adopt || op.Kind == Configure {
+			settings, err := op.Settings()
+			if err == nil && op.Kind == Adopt {
+				err = checkAdopted(&op, settings)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return b.Err()
 }

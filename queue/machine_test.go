@@ -84,7 +84,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	if normal(got) != normal(want) || b.Err() != nil {
 		t.Errorf("read\n%s\nwant\n%s\n%v", strings.Join(got, "\n"), strings.Join(want, "\n"), b.Err())
 	}
-	if err := CheckOps(ops); err != nil {
+	if err := checkOps(ops); err != nil {
 		t.Error(err)
 	}
 }
@@ -99,34 +99,34 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 		want    string
 	}{
 		{"version", []byte{2, 0}, "batch version"},
-		{"short head", []byte{1, 0}, "batch head"},
-		{"cut submission", sub(1, 2, 3)[:15], "integer"},
-		{"submission longer than the batch", sub(1, 2, 3)[:20], "submission"},
+		{"short head", []byte{1, 0}, "truncated"},
+		{"cut submission", sub(1, 2, 3)[:15], "truncated"},
+		{"submission longer than the batch", sub(1, 2, 3)[:20], "truncated"},
 		{"unknown kind", op(99), "kind of op"},
-		{"no queue", sub(byte(Settle), 1), "integer"},
-		{"more queues than bytes", sub(byte(Enqueue), 200, 200, 200, 1), "queues of an enqueue"},
-		{"content longer than its ops", append(sub(byte(Enqueue), 0, 5, 'a'), "bcdef"...), "content of an enqueue"},
-		{"more ranges than bytes", op(Settle, 9, 1, 1), "number of ranges"},
+		{"no queue", sub(byte(Settle), 1), "truncated"},
+		{"more queues than bytes", sub(byte(Enqueue), 200, 200, 200, 1), "truncated list"},
+		{"content longer than its ops", append(sub(byte(Enqueue), 0, 5, 'a'), "bcdef"...), "truncated"},
+		{"more ranges than bytes", op(Settle, 9, 1, 1), "truncated list"},
 		{"range beyond the last id", op(Settle, 1, 9, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1), "range"},
-		{"settings cut", op(Create, 9), "length"},
-		{"settings with tags out of order", op(Create, 4, 2, 0, 1, 0), "settings: tag"},
-		{"settings with a field cut", op(Create, 2, 2, 4), "settings: size of field 2"},
-		{"delete cut", op(Delete), "delete"},
+		{"settings cut", op(Create, 9), "truncated"},
+		{"settings with tags out of order", op(Create, 4, 2, 0, 1, 0), "settings at byte 3: tag"},
+		{"settings with a field cut", op(Create, 2, 2, 4), "settings at byte 2: truncated"},
+		{"delete cut", op(Delete), "truncated"},
 		{"delete empty without ranges", op(DeleteEmpty), "varint"},
 		{"kind that no release wrote", op(7, 1), "kind of op"},
 		{"reserve cut", op(Reserve, 0x80), "varint"},
-		{"session cut", sub(byte(AddRecipient), 1), "integer"},
-		{"priority cut", sub(byte(Prioritized)), "priority"},
-		{"a priority of nothing", sub(byte(Prioritized), 1), "no enqueue of a priority"},
-		{"a priority of a producer", sub(byte(Prioritized), 1, byte(ProducerSequence), 1, '/', 1, 'p', 1, byte(Enqueue), 0, 0), "no enqueue of a priority"},
-		{"two priorities", sub(byte(Prioritized), 1, byte(Prioritized), 1, byte(Enqueue), 0, 0), "no enqueue of a priority"},
+		{"session cut", sub(byte(AddRecipient), 1), "truncated"},
+		{"priority cut", sub(byte(Prioritized)), "truncated"},
+		{"a priority of nothing", sub(byte(Prioritized), 1), "truncated"},
+		{"a priority of a producer", sub(byte(Prioritized), 1, byte(ProducerSequence), 1, '/', 1, 'p', 1, byte(Enqueue), 0, 0), "no enqueue"},
+		{"two priorities", sub(byte(Prioritized), 1, byte(Prioritized), 1, byte(Enqueue), 0, 0), "no enqueue"},
 		{"no producer", sub(byte(ProducerSequence), 1, '/', 0, 1, byte(Enqueue), 0, 0), "producer"},
-		{"producer cut", sub(byte(ProducerSequence), 1, '/', 3, 'p'), "length"},
+		{"producer cut", sub(byte(ProducerSequence), 1, '/', 3, 'p'), "truncated"},
 		{"producer of too long a name", sub(append(append([]byte{byte(ProducerSequence), 0, 0x80, 2}, make([]byte, 256)...), 1, byte(Enqueue), 0, 0)...), "producer"},
 		{"no user", sub(byte(UserProducerSequence), 1, '/', 1, 'p', 0, 7, byte(Enqueue), 0, 0), "user of a producer"},
-		{"no sequence", sub(byte(ProducerSequence), 1, '/', 1, 'p', 0, byte(Enqueue), 0, 0), "sequence of a producer"},
-		{"sequence too high", sub(byte(ProducerSequence), 0, 1, 'p', 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, byte(Enqueue), 0, 0), "sequence of a producer"},
-		{"nothing once", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7), "no enqueue"},
+		{"no sequence", sub(byte(ProducerSequence), 1, '/', 1, 'p', 0, byte(Enqueue), 0, 0), "sequence"},
+		{"sequence too high", sub(byte(ProducerSequence), 0, 1, 'p', 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, byte(Enqueue), 0, 0), "sequence"},
+		{"nothing once", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7), "truncated"},
 		{"what is no enqueue once", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7, byte(ProducerSequence), 0, 1, 'p', 7), "no enqueue"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

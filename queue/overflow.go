@@ -2,7 +2,6 @@ package queue
 
 import (
 	"encoding/binary"
-	"math"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
@@ -177,14 +176,6 @@ func (m *Machine) enqueuedBodySize(op *Op) uint32 {
 func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)
-}
-
-// reportUnackedFields reads the fields of a ReportUnacked.
-func (b *Batch) reportUnackedFields(op *Op) {
-	op.Messages, op.Bytes = decodeZigzag(b.uvarint()), decodeZigzag(b.uvarint())
-	if op.Capacity = b.uvarint(); op.Capacity > math.MaxUint32 {
-		b.fail("capacity")
-	}
 }
 
 // decodeZigzag decodes the signed number in the varint that binary.AppendVarint appends.

@@ -1,9 +1,10 @@
 package queue
 
 import (
-	"encoding/binary"
 	"slices"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 const (
@@ -49,14 +50,12 @@ func newProducers() producers {
 // splitProducer splits a producer's key: vhost, name and, if it has one, user, as
 // AppendProducerSequence encodes them.
 func splitProducer(key []byte) (vhost, producer, user []byte) {
-	var parts [3][]byte
-	for i := range parts {
-		if len(key) > 0 {
-			n, w := binary.Uvarint(key)
-			parts[i], key = key[w:w+int(n)], key[w+int(n):]
-		}
+	r := varint.NewReader(key)
+	vhost, producer = r.Bytes(), r.Bytes()
+	if r.Len() > 0 {
+		user = r.Bytes()
 	}
-	return parts[0], parts[1], parts[2]
+	return vhost, producer, user
 }
 
 // find returns a producer, or nil. It caches the last result, because most publishes of an entry

@@ -24,15 +24,15 @@ func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
 // EachPublish calls fn for each op. All ops must be enqueues. The PublishOp aliases ops.
 func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	var op Op
-	b := Batch{payload: ops, end: len(ops)}
-	for start := 0; b.NextOp(&op); start = b.at {
+	b := batchOfOps(ops)
+	for start := 0; b.NextOp(&op); start = b.ops.Offset() {
 		p := PublishOp{Queues: make([]entry.QueueID, op.Queues())}
 		for i := range p.Queues {
 			p.Queues[i] = op.QueueAt(i)
 		}
 		behind := int(op.Offset) - uvarintSize(uint64(op.Size))
 		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
-		p.head, p.tail = ops[start:before], ops[behind:b.at]
+		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]
 		fn(&p)
 	}
 	return b.Err()

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -8,25 +9,23 @@ import (
 	"math"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Restore reads a checkpoint, up to the end of r. Invalid input returns an error that wraps
 // ErrMalformed, and uses memory of at most a few times its size.
 func Restore(r io.Reader) (*Machine, error) {
-	in := &blockReader{r: r, block: make([]byte, 0, checkpointBuffer)}
+	in := &blockReader{source: bufio.NewReaderSize(r, checkpointBuffer)}
 	m := NewMachine()
 	m.restore(in)
-	if in.err == nil && in.more(1) {
-		in.fail("bytes after the end")
-	}
-	if in.err != nil {
-		return nil, in.err
+	if err := in.done(); err != nil {
+		return nil, err
 	}
 	return m, nil
 }
 
 func (m *Machine) restore(in *blockReader) {
-	if string(in.take(len(checkpointMagic))) != checkpointMagic {
+	if string(in.take(uint64(len(checkpointMagic)))) != checkpointMagic {
 		in.fail("magic")
 		return
 	}
@@ -35,27 +34,22 @@ func (m *Machine) restore(in *blockReader) {
 		in.fail("version")
 		return
 	}
-	m.applied = in.uvarint()
-	m.now = int64(in.uint64())
-	if m.applied > maxIndex {
-		in.fail("applied index")
-	}
+	m.applied, m.now = in.atMost(maxIndex), in.time()
 	previous := uint64(0)
 	for range in.uvarint() {
 		id := in.uint64()
-		one := &session{seq: in.uvarint(), seen: int64(in.uint64())}
+		one := &session{seq: in.uvarint(), seen: in.time()}
 		one.refused.restore(in, one.seq)
-		if in.err != nil || id <= previous {
+		if in.failed() || id <= previous {
 			in.fail("session")
 			return
 		}
 		m.sessions[entry.SessionID(id)], previous = one, id
 	}
 	m.restoreRecipients(in)
-	any := false
-	for range in.uvarint() {
+	for i := range in.uvarint() {
 		id := in.uint64()
-		if in.err != nil || any && id <= previous {
+		if in.failed() || i > 0 && id <= previous {
 			in.fail("queue")
 			return
 		}
@@ -63,16 +57,16 @@ func (m *Machine) restore(in *blockReader) {
 		m.restoreExpirations(in, q)
 		m.restoreBodySizes(in, q)
 		if version > 8 {
-			q.departed = in.uvarint() == 1
+			q.departed = in.flag()
 			m.restoreDeaths(in, q)
 			q.received.restore(in)
 			m.streamRuns += q.received.countRuns()
 		}
-		any, previous = true, id
+		previous = id
 	}
 	readTable(in, &m.entryTimes, m.Live, in.time)
 	m.restoreProducers(in, version)
-	if string(in.take(len(checkpointEnd))) != checkpointEnd {
+	if string(in.take(uint64(len(checkpointEnd)))) != checkpointEnd {
 		in.fail("end")
 	}
 }
@@ -80,25 +74,15 @@ func (m *Machine) restore(in *blockReader) {
 // restoreQueue reads a queue. After an error it returns the partly read queue.
 func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64) *queueState {
 	q := m.newQueue(id, Settings{})
-	size := in.uvarint()
-	if size > maxSettings {
-		in.fail("size of settings")
-		return q
-	}
-	settings, err := parseSettings(in.take(int(size)))
+	settings, err := parseSettings(in.take(in.atMost(maxSettings)))
 	if err != nil {
 		in.fail(err.Error())
 		return q
 	}
 	q.settings = settings
 	q.addLowerLevels()
-	if version > 7 {
-		if came := in.take(1); came != nil && came[0] == 1 {
-			q.arrival = q.restoreArrival(in)
-		}
-		if in.err != nil {
-			return q
-		}
+	if version > 7 && in.flag() {
+		q.arrival = q.restoreArrival(in)
 	}
 	q.restoreLevels(in)
 
@@ -106,21 +90,10 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	var message, index uint64 // of the previous message
 	var run uint32            // messages of entry index not yet counted
 	for range count {
-		b := in.peek(maxMessageSize)
-		var f [5]uint64
-		size := 0
-		for i := range f {
-			v, w := binary.Uvarint(b[size:])
-			if w <= 0 {
-				in.fail("message")
-				return q
-			}
-			f[i], size = v, size+w
-		}
-		in.skip(size)
-		at, next := q.indexAfter(index, f[1]), message+f[0]
-		if f[0] == 0 || f[0] > math.MaxUint64-message || !q.assigned(next) || at == 0 || at > m.applied || at < index && q.inLogOrder() ||
-			f[2] > math.MaxUint32 || f[3] > math.MaxUint32 || f[4] > maxDeliveries {
+		r := in.next()
+		next, at := message+r.Uvarint(), q.indexAfter(index, r.Uvarint())
+		offset, size, deliveries := r.AtMost(math.MaxUint32), r.AtMost(math.MaxUint32), r.AtMost(maxDeliveries)
+		if r.Failed() || next <= message || !q.assigned(next) || at == 0 || at > m.applied || at < index && q.inLogOrder() {
 			in.fail("message")
 			return q
 		}
@@ -128,9 +101,9 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 			m.retain(index, run)
 			run = 0
 		}
-		message, index, run, q.dropped = next, at, run+1, q.dropped || f[4] == droppedCount
-		q.messages.put(message, record{place: index<<16 | f[4], offset: uint32(f[2]), size: uint32(f[3])})
-		q.bytes += f[3]
+		message, index, run, q.dropped = next, at, run+1, q.dropped || deliveries == droppedCount
+		q.messages.put(message, record{place: index<<16 | deliveries, offset: uint32(offset), size: uint32(size)})
+		q.bytes += size
 	}
 	if run > 0 {
 		m.retain(index, run)
@@ -144,11 +117,7 @@ func (q *queueState) restoreLevels(in *blockReader) {
 		most = 1<<rankShift - 1
 	}
 	q.eachLevel(func(l *Level, base uint64) {
-		last, mark, redeliverTo := in.uvarint(), in.uvarint(), in.uvarint()
-		if last > most {
-			in.fail("last id")
-			last = 0
-		}
+		last, mark, redeliverTo := in.atMost(most), in.uvarint(), in.uvarint()
 		l.Last, l.HighWater, l.RedeliverTo = entry.MessageID(base+last), entry.MessageID(base+mark), entry.MessageID(base+redeliverTo)
 	})
 }
@@ -157,7 +126,7 @@ func (m *Machine) restoreRecipients(in *blockReader) {
 	previous := entry.SessionID(0)
 	for i := range in.uvarint() {
 		id := entry.SessionID(in.uint64())
-		if in.err != nil || i > 0 && id <= previous {
+		if in.failed() || i > 0 && id <= previous {
 			in.fail("recipient")
 			return
 		}
@@ -183,21 +152,15 @@ func (q *queueState) has(id uint64) bool {
 func (m *Machine) restoreBodySizes(in *blockReader, q *queueState) {
 	t := table[uint32]{pool: &m.counts}
 	readTable(in, &t, q.has, func() uint32 {
-		w := in.uvarint()
-		if w > math.MaxUint32 {
-			in.fail("body size")
-			return 0
-		}
+		w := in.atMost(math.MaxUint32)
 		q.bodyBytes += w - min(w, 1)
 		return uint32(w)
 	})
 	if t.live > 0 {
 		q.bodySizes = &t
 	}
-	q.unacked = totals{in.uvarint(), in.uvarint()}
-	if q.capacity = in.uvarint(); q.capacity > math.MaxUint32 || q.unacked.messages > math.MaxInt64 || q.unacked.bytes > math.MaxInt64 {
-		in.fail("unacked count")
-	}
+	q.unacked = totals{in.atMost(math.MaxInt64), in.atMost(math.MaxInt64)}
+	q.capacity = in.atMost(math.MaxUint32)
 }
 
 // restore reads the refusals of a session whose last submission was seq.
@@ -213,7 +176,7 @@ func (r *refusals) restore(in *blockReader, seq uint64) {
 		run := refusal{seq: in.uvarint()}
 		first, more := in.uvarint(), in.uvarint()
 		run.first, run.last = uint32(first), uint32(first+more)
-		if in.err != nil || run.seq > seq || run.seq < previous.seq || i > 0 && run.seq == previous.seq && first <= uint64(previous.last) ||
+		if in.failed() || run.seq > seq || run.seq < previous.seq || i > 0 && run.seq == previous.seq && first <= uint64(previous.last) ||
 			first > math.MaxUint32 || more > math.MaxUint32-first {
 			in.fail("refusal")
 			return
@@ -227,9 +190,9 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 	ps := &m.producers
 	for range in.uvarint() {
 		key, hasUser := in.producerKey(version)
-		p := &producer{key: string(key), hasUser: hasUser, seen: int64(in.uint64())}
+		p := &producer{key: key, hasUser: hasUser, seen: in.time()}
 		p.window.restore(in)
-		if in.err != nil || ps.byKey[p.key] != nil || p.seen > m.now || ps.newest != nil && p.seen < ps.newest.seen {
+		if in.failed() || ps.byKey[p.key] != nil || p.seen > m.now || ps.newest != nil && p.seen < ps.newest.seen {
 			in.fail("producer")
 			return
 		}
@@ -242,47 +205,30 @@ func (m *Machine) restoreProducers(in *blockReader, version uint64) {
 func (w *dedupWindow) restore(in *blockReader) {
 	w.highest = in.uvarint()
 	w.first = w.highest - in.uvarint()
-	n := in.uvarint()
-	if in.err != nil || n > ProducerWindow/64+1 {
-		in.fail("producer's window")
-		return
-	}
-	for range n {
+	for range in.atMost(ProducerWindow/64 + 1) {
 		w.words = append(w.words, in.uint64())
 	}
-	if in.err == nil && !w.valid() {
+	if !in.failed() && !w.valid() {
 		in.fail("producer's window")
 	}
 }
 
-// producerKey reads a producer's key: see splitProducer. It is valid until the next call.
-func (in *blockReader) producerKey(version uint64) (key []byte, hasUser bool) {
-	least := []uint64{0, 1, 0} // minimum lengths of vhost, name and user
-	if version < 7 {
-		least = least[:2]
+// producerKey reads a producer's key: see splitProducer.
+func (in *blockReader) producerKey(version uint64) (key string, hasUser bool) {
+	r := in.next()
+	rest, start := r.Rest(), r.Offset()
+	if _, name := readName(r), readName(r); len(name) == 0 {
+		r.Fail("producer's name")
 	}
-	b := in.peek(3 * (2 + maxProducerName))
-	var part, end int // the last part's start, and its end
-	for _, least := range least {
-		n, w := binary.Uvarint(b[end:])
-		if w <= 0 || n < least || n > maxProducerName || n > uint64(len(b)-end-w) {
-			in.fail("producer's name")
-			return nil, false
-		}
-		part, end = end, end+w+int(n)
+	withoutUser := rest[:r.Offset()-start]
+	if version > 6 && len(readName(r)) > 0 {
+		return string(rest[:r.Offset()-start]), true
 	}
-	if version < 7 {
-		return in.take(end), false
-	}
-	if end-part > 1 {
-		return in.take(end), true
-	}
-	key = in.take(part)
-	in.skip(end - part)
-	return key, false
+	return string(withoutUser), false
 }
 
-func (in *blockReader) time() int64 { return int64(in.uint64()) }
+// readName reads one part of a producer's key.
+func readName(r *varint.Reader) []byte { return r.Take(r.AtMost(maxProducerName)) }
 
 // readTable decodes the output of tableImage.append into an empty table. It rejects keys for which
 // known returns false.
@@ -292,7 +238,7 @@ func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64
 	for range in.uvarint() {
 		more := in.uvarint()
 		v := value()
-		if in.err != nil || more == 0 || more > math.MaxUint64-key || v == zero || !known(key+more) {
+		if in.failed() || more == 0 || more > math.MaxUint64-key || v == zero || !known(key+more) {
 			in.fail("table")
 			return
 		}
@@ -301,77 +247,52 @@ func readTable[V comparable](in *blockReader, t *table[V], known func(key uint64
 	}
 }
 
-// blockReader reads large blocks and keeps the first error.
+// maxField is the size of a checkpoint's largest field: a queue's settings with their length.
+const maxField = maxSettings + binary.MaxVarintLen64
+
+// blockReader feeds a varint.Reader from a stream, so that a checkpoint is never in memory as a
+// whole.
 type blockReader struct {
-	r     io.Reader
-	block []byte // the backing buffer
-	buf   []byte // the unconsumed part of block
-	at    int64  // bytes taken
-	eof   bool
-	err   error
+	fields  varint.Reader // over the current block
+	source  *bufio.Reader // nil once fields has the last block
+	start   int64         // offset of the current block in the stream
+	readErr error
 }
 
-// more reports whether n more bytes are available. REQUIRES: n ≤ maxSettings.
-func (in *blockReader) more(n int) bool {
-	for len(in.buf) < n && !in.eof && in.err == nil {
-		if cap(in.buf) < n || len(in.buf) == cap(in.buf) {
-			in.buf = append(in.block[:0], in.buf...)
-		}
-		got, err := in.r.Read(in.buf[len(in.buf):cap(in.buf)])
-		in.buf = in.buf[:len(in.buf)+got]
-		if errors.Is(err, io.EOF) {
-			in.eof = true
-		} else if err != nil {
-			in.err = fmt.Errorf("queue: reading a checkpoint at byte %d: %w", in.at+int64(len(in.buf)), err)
+// next returns the decoder with at least maxField unread bytes, unless the stream ends sooner. The
+// slices that it returns are valid until the next call.
+func (in *blockReader) next() *varint.Reader {
+	if in.source != nil && in.fields.Len() < maxField && !in.failed() {
+		used, _ := in.source.Discard(in.fields.Offset()) // These bytes are buffered.
+		block, err := in.source.Peek(in.source.Size())
+		in.fields, in.start = varint.NewReader(block), in.start+int64(used)
+		if err != nil {
+			in.source, in.readErr = nil, err
 		}
 	}
-	return len(in.buf) >= n
+	return &in.fields
 }
 
-// peek returns the next n bytes, fewer at the end.
-func (in *blockReader) peek(n int) []byte {
-	if !in.more(n) {
-		n = len(in.buf)
+func (in *blockReader) uvarint() uint64            { return in.next().Uvarint() }
+func (in *blockReader) atMost(limit uint64) uint64 { return in.next().AtMost(limit) }
+func (in *blockReader) uint64() uint64             { return in.next().Uint64() }
+func (in *blockReader) time() int64                { return int64(in.uint64()) }
+func (in *blockReader) flag() bool                 { return in.next().Byte() == 1 }
+func (in *blockReader) take(n uint64) []byte       { return in.next().Take(n) }
+func (in *blockReader) fail(what string)           { in.fields.Fail(what) }
+func (in *blockReader) failed() bool               { return in.fields.Failed() }
+
+// done checks that the stream has ended, and returns the first error.
+func (in *blockReader) done() error {
+	if in.next().Len() > 0 {
+		in.fail("bytes after the end")
 	}
-	return in.buf[:n]
-}
-
-func (in *blockReader) skip(n int) {
-	in.buf = in.buf[n:]
-	in.at += int64(n)
-}
-
-// take returns the next n bytes, nil if there are fewer. They are valid until the next call.
-func (in *blockReader) take(n int) []byte {
-	if !in.more(n) {
-		in.fail("truncated")
-		return nil
+	at := in.start + int64(in.fields.Offset())
+	if in.readErr != nil && !errors.Is(in.readErr, io.EOF) {
+		return fmt.Errorf("queue: reading a checkpoint at byte %d: %w", at, in.readErr)
 	}
-	b := in.buf[:n]
-	in.skip(n)
-	return b
-}
-
-func (in *blockReader) uint64() uint64 {
-	if b := in.take(8); b != nil {
-		return binary.LittleEndian.Uint64(b)
+	if in.failed() {
+		return fmt.Errorf("%w checkpoint at byte %d: %s", ErrMalformed, at, in.fields.Failure())
 	}
-	return 0
-}
-
-// uvarint returns 0 after an error, so that loops over a count end.
-func (in *blockReader) uvarint() uint64 {
-	v, w := binary.Uvarint(in.peek(binary.MaxVarintLen64))
-	if w <= 0 || in.err != nil {
-		in.fail("varint")
-		return 0
-	}
-	in.skip(w)
-	return v
-}
-
-func (in *blockReader) fail(what string) {
-	if in.err == nil {
-		in.err = fmt.Errorf("%w checkpoint: %s at byte %d", ErrMalformed, what, in.at)
-	}
+	return nil
 }

@@ -1,6 +1,10 @@
 package queue
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
+)
 
 // restoredFields holds a message's delivery state from a backup.
 type restoredFields struct {
@@ -20,23 +24,7 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 	if of.Dropped {
 		deliveries = droppedCount
 	}
-	flag := byte(0)
-	if of.Redelivered {
-		flag = 1
-	}
-	return append(binary.AppendUvarint(append(dst, byte(Restored)), deliveries), flag)
-}
-
-// restored reads a Restored, and the kind of the enqueue that follows.
-func (b *Batch) restored(op *Op) bool {
-	op.Restored = restoredFields{is: true, deliveries: b.uvarint()}
-	if b.err != nil || b.at == b.end || op.Restored.deliveries > maxDeliveries || b.payload[b.at] > 1 {
-		b.fail("restored message")
-		return false
-	}
-	op.Restored.redelivered = b.payload[b.at] == 1
-	b.at++
-	return b.enqueueNext(op, "restored message", Enqueue, EnqueueExpiring, Prioritized)
+	return varint.AppendFlags(binary.AppendUvarint(append(dst, byte(Restored)), deliveries), of.Redelivered)
 }
 
 // enqueueRestored puts a message from a backup into its queues.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Settings is the configuration of a queue in the machine. The encoding is a list of
@@ -54,126 +56,77 @@ const (
 	tagSingle        = 11 // 1(v)
 )
 
-func (s *Settings) fields() [3]struct {
-	tag   byte
-	value *string
-} {
-	return [3]struct {
-		tag   byte
-		value *string
-	}{{tagVhost, &s.Vhost}, {tagName, &s.Name}, {tagAckQuorum, &s.AckQuorum}}
-}
-
-// numbers returns the numeric fields, and whether each is set.
-func (s *Settings) numbers() [8]struct {
-	tag   byte
-	given bool
-	value uint64
-} {
-	return [8]struct {
-		tag   byte
-		given bool
-		value uint64
-	}{
-		{tagTTL, s.Expires, milliseconds(s.MessageTTL)}, {tagDeliveryLimit, s.LimitsDeliveries, uint64(s.DeliveryLimit)},
-		{tagLength, s.LimitsLength, s.MaxLength}, {tagBytes, s.LimitsBytes, s.MaxBytes},
-		{tagOverflow, s.Overflow != DropHead, uint64(s.Overflow)}, {tagUnusedFor, s.UnusedFor > 0, milliseconds(s.UnusedFor)},
-		{tagPriority, s.MaxPriority > 0, uint64(s.MaxPriority)},
-		{tagSingle, s.SingleActive, 1},
-	}
-}
-
-func (s *Settings) size() int {
-	n := len(s.Extra)
-	for _, f := range s.fields() {
-		if v := len(*f.value); v > 0 {
-			n += 1 + uvarintSize(uint64(v)) + v
-		}
-	}
-	for _, f := range s.numbers() {
-		if f.given {
-			n += 1 + 1 + uvarintSize(f.value)
-		}
-	}
-	return n
-}
-
 func (s *Settings) append(dst []byte) []byte {
-	for _, f := range s.fields() {
-		if *f.value != "" {
-			dst = append(dst, f.tag)
-			dst = binary.AppendUvarint(dst, uint64(len(*f.value)))
-			dst = append(dst, *f.value...)
+	text := func(tag byte, value string) {
+		if value != "" {
+			dst = varint.AppendBytes(append(dst, tag), value)
 		}
 	}
-	for _, f := range s.numbers() {
-		if f.given {
-			dst = binary.AppendUvarint(append(dst, f.tag, byte(uvarintSize(f.value))), f.value)
+	number := func(tag byte, given bool, value uint64) {
+		if given {
+			dst = binary.AppendUvarint(append(dst, tag, byte(uvarintSize(value))), value)
 		}
 	}
+	text(tagVhost, s.Vhost)
+	text(tagName, s.Name)
+	text(tagAckQuorum, s.AckQuorum)
+	number(tagTTL, s.Expires, milliseconds(s.MessageTTL))
+	number(tagDeliveryLimit, s.LimitsDeliveries, uint64(s.DeliveryLimit))
+	number(tagLength, s.LimitsLength, s.MaxLength)
+	number(tagBytes, s.LimitsBytes, s.MaxBytes)
+	number(tagOverflow, s.Overflow != DropHead, uint64(s.Overflow))
+	number(tagUnusedFor, s.UnusedFor > 0, milliseconds(s.UnusedFor))
+	number(tagPriority, s.MaxPriority > 0, uint64(s.MaxPriority))
+	number(tagSingle, s.SingleActive, 1)
 	return append(dst, s.Extra...)
 }
 
-// number decodes a numeric field.
-func (s *Settings) number(tag uint64, value []byte) error {
-	n, w := binary.Uvarint(value)
-	most := map[uint64]uint64{
-		tagTTL: maxTTLMillis, tagDeliveryLimit: math.MaxUint32, tagLength: math.MaxInt64, tagBytes: math.MaxInt64, tagOverflow: uint64(RejectPublishDLX),
-		tagUnusedFor: maxTTLMillis, tagPriority: HighestPriority, tagSingle: 1,
-	}[tag]
-	if w <= 0 || w != len(value) || n > most {
-		return fmt.Errorf("%w settings: number in field %d", ErrMalformed, tag)
-	}
-	switch tag {
-	case tagTTL:
-		s.Expires, s.MessageTTL = true, time.Duration(n)*time.Millisecond
-	case tagDeliveryLimit:
-		s.LimitsDeliveries, s.DeliveryLimit = true, uint32(n)
-	case tagLength:
-		s.LimitsLength, s.MaxLength = true, n
-	case tagBytes:
-		s.LimitsBytes, s.MaxBytes = true, n
-	case tagOverflow:
-		s.Overflow = Overflow(n)
-	case tagUnusedFor:
-		s.UnusedFor = time.Duration(n) * time.Millisecond
-	case tagPriority:
-		s.MaxPriority = uint8(n)
-	case tagSingle:
-		s.SingleActive = n == 1
-	}
-	return nil
-}
+var errSettings = fmt.Errorf("%w settings", ErrMalformed)
 
 // parseSettings decodes b. The result does not alias b.
-func parseSettings(b []byte) (Settings, error) {
-	var s Settings
-	previous := uint64(0)
-	for len(b) > 0 {
-		tag, w := binary.Uvarint(b)
-		if w <= 0 || tag <= previous {
-			return Settings{}, fmt.Errorf("%w settings: tag", ErrMalformed)
+func parseSettings(b []byte) (s Settings, err error) {
+	r := varint.NewReader(b)
+	number := func(limit uint64) uint64 {
+		value := varint.NewReader(r.Bytes())
+		n := value.AtMost(limit)
+		if value.Failed() || value.Len() > 0 {
+			r.Fail("number")
 		}
-		size, v := binary.Uvarint(b[w:])
-		if v <= 0 || size > uint64(len(b)-w-v) {
-			return Settings{}, fmt.Errorf("%w settings: size of field %d", ErrMalformed, tag)
+		return n
+	}
+	for previous := uint64(0); r.Len() > 0; {
+		start, tag := r.Offset(), r.Uvarint()
+		if tag <= previous {
+			r.Fail("tag")
 		}
-		field, value := b[:w+v+int(size)], b[w+v:w+v+int(size)]
-		b, previous = b[len(field):], tag
+		previous = tag
 		switch tag {
 		case tagVhost:
-			s.Vhost = string(value)
+			s.Vhost = r.Text()
 		case tagName:
-			s.Name = string(value)
+			s.Name = r.Text()
 		case tagAckQuorum:
-			s.AckQuorum = string(value)
-		case tagTTL, tagDeliveryLimit, tagLength, tagBytes, tagOverflow, tagUnusedFor, tagPriority, tagSingle:
-			if err := s.number(tag, value); err != nil {
-				return Settings{}, err
-			}
+			s.AckQuorum = r.Text()
+		case tagTTL:
+			s.Expires, s.MessageTTL = true, time.Duration(number(maxTTLMillis))*time.Millisecond
+		case tagDeliveryLimit:
+			s.LimitsDeliveries, s.DeliveryLimit = true, uint32(number(math.MaxUint32))
+		case tagLength:
+			s.LimitsLength, s.MaxLength = true, number(math.MaxInt64)
+		case tagBytes:
+			s.LimitsBytes, s.MaxBytes = true, number(math.MaxInt64)
+		case tagOverflow:
+			s.Overflow = Overflow(number(uint64(RejectPublishDLX)))
+		case tagUnusedFor:
+			s.UnusedFor = time.Duration(number(maxTTLMillis)) * time.Millisecond
+		case tagPriority:
+			s.MaxPriority = uint8(number(HighestPriority))
+		case tagSingle:
+			s.SingleActive = number(1) == 1
 		default:
-			s.Extra = append(s.Extra, field...)
+			r.Bytes()
+			s.Extra = append(s.Extra, b[start:r.Offset()]...)
 		}
 	}
-	return s, nil
+	return s, r.Err(errSettings)
 }

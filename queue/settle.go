@@ -81,7 +81,7 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 // stay settling for ever. O(ops + messages settled).
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
-	for b := (Batch{payload: ops, end: len(ops)}); b.NextOp(&op); {
+	for b := batchOfOps(ops); b.NextOp(&op); {
 		if op.Kind != Settle {
 			continue
 		}

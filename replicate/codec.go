@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // The encoding of a message between members. It is written by hand because protobuf
@@ -72,8 +74,7 @@ func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 		dst = binary.AppendUvarint(dst, m.GetRejectHint())
 	}
 	if flags&flagContext != 0 {
-		dst = binary.AppendUvarint(dst, uint64(len(m.GetContext())))
-		dst = append(dst, m.GetContext()...)
+		dst = varint.AppendBytes(dst, m.GetContext())
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(m.GetEntries())))
 	for _, e := range m.GetEntries() {
@@ -117,36 +118,32 @@ func betweenMembers(t raftpb.MessageType) bool {
 //
 // Errors: ErrMessage.
 func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
-	r := reader{b: b}
-	kind, flags, recipients := raftpb.MessageType(r.byte()), r.byte(), r.byte()
+	r := varint.NewReader(b)
+	kind, flags, recipients := raftpb.MessageType(r.Byte()), r.Byte(), r.Byte()
 	mine := false
 	for range recipients {
-		mine = r.id() == id || mine
+		mine = r.Uint64() == id || mine
 	}
 	box := new(messageBox)
-	box.kind, box.to, box.from, box.reject = kind, id, r.id(), flags&flagReject != 0
-	box.term, box.logTerm, box.index, box.commit = r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint()
+	box.kind, box.to, box.from, box.reject = kind, id, r.Uint64(), flags&flagReject != 0
+	box.term, box.logTerm, box.index, box.commit = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
 	if flags&flagHint != 0 {
-		box.hint = r.uvarint()
+		box.hint = r.Uvarint()
 	}
 	var context []byte
 	if flags&flagContext != 0 {
-		context = r.bytes(r.uvarint())
+		context = r.Bytes()
 	}
-	count := r.uvarint()
-	if flags&^flagsKnown != 0 || !betweenMembers(kind) || count > uint64(len(r.b))/3 {
-		r.bad = true
-	}
-	if r.bad {
-		return nil, fmt.Errorf("%w: malformed", ErrMessage)
+	if flags&^flagsKnown != 0 || !betweenMembers(kind) {
+		r.Fail("type or flags")
 	}
 	m := box.message()
 	m.Context = context
-	if count > 0 {
-		m.Entries = r.entries(box.index, int(count))
+	if count := r.Count(3); count > 0 {
+		m.Entries = parseEntries(&r, box.index, count)
 	}
-	if r.bad || len(r.b) > 0 {
-		return nil, fmt.Errorf("%w: malformed", ErrMessage)
+	if err := r.Done(ErrMessage); err != nil {
+		return nil, err
 	}
 	if !mine {
 		return nil, nil
@@ -176,62 +173,19 @@ func (b *messageBox) message() *raftpb.Message {
 	return m
 }
 
-// reader decodes an encoding piece by piece. After an error it returns zeros.
-type reader struct {
-	b   []byte
-	bad bool
-}
-
-func (r *reader) byte() byte {
-	if len(r.b) == 0 {
-		r.bad = true
-		return 0
-	}
-	c := r.b[0]
-	r.b = r.b[1:]
-	return c
-}
-
-func (r *reader) id() uint64 {
-	if b := r.bytes(8); b != nil {
-		return binary.LittleEndian.Uint64(b)
-	}
-	return 0
-}
-
-func (r *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(r.b)
-	if n <= 0 {
-		r.bad = true
-		return 0
-	}
-	r.b = r.b[n:]
-	return v
-}
-
-func (r *reader) bytes(n uint64) []byte {
-	if n > uint64(len(r.b)) {
-		r.bad = true
-		return nil
-	}
-	b := r.b[:n:n]
-	r.b = r.b[n:]
-	return b
-}
-
-// entries decodes the heads of count entries and then their payloads. The entries are
+// parseEntries decodes the heads of count entries and then their payloads. The entries are
 // allocated together, so their memory is freed with the last of them: they also enter
 // and leave the Ring together.
-func (r *reader) entries(after uint64, count int) []*raftpb.Entry {
+func parseEntries(r *varint.Reader, after uint64, count int) []*raftpb.Entry {
 	boxes := make([]entryBox, count)
 	entries := make([]*raftpb.Entry, count)
 	for i := range boxes {
 		box := &boxes[i]
-		box.kind, box.index = raftpb.EntryType(r.byte()), after+1+uint64(i)
-		box.term, box.size = r.uvarint(), r.uvarint()
+		box.kind, box.index = raftpb.EntryType(r.Byte()), after+1+uint64(i)
+		box.term, box.size = r.Uvarint(), r.Uvarint()
 	}
 	for i := range boxes {
-		entries[i] = boxes[i].entry(r.bytes(boxes[i].size))
+		entries[i] = boxes[i].entry(r.Take(boxes[i].size))
 	}
 	return entries
 }

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Members is a group's configuration: the raft ids of voters and learners. It is part
@@ -53,11 +55,7 @@ func (m Members) Equal(other Members) bool {
 //
 // The lists are in the order voters, learners, outgoing voters, next learners.
 func AppendMembers(dst []byte, m Members) []byte {
-	var leave byte
-	if m.AutoLeave {
-		leave = 1
-	}
-	dst = append(dst, leave)
+	dst = varint.AppendFlags(dst, m.AutoLeave)
 	for _, ids := range [...][]uint64{m.Voters, m.Learners, m.VotersOutgoing, m.LearnersNext} {
 		dst = binary.AppendUvarint(dst, uint64(len(ids)))
 		for _, id := range ids {
@@ -69,22 +67,14 @@ func AppendMembers(dst []byte, m Members) []byte {
 
 // ParseMembers decodes the output of AppendMembers and returns the remaining bytes.
 func ParseMembers(b []byte) (m Members, rest []byte, err error) {
-	if len(b) == 0 || b[0] > 1 {
-		return Members{}, nil, ErrMembers
-	}
-	m.AutoLeave, b = b[0] == 1, b[1:]
+	r := varint.NewReader(b)
+	r.Flags(&m.AutoLeave)
 	for _, ids := range [...]*[]uint64{&m.Voters, &m.Learners, &m.VotersOutgoing, &m.LearnersNext} {
-		count, n := binary.Uvarint(b)
-		if n <= 0 || count > uint64(len(b)-n)/8 {
-			return Members{}, nil, fmt.Errorf("%w: a list is cut off", ErrMembers)
-		}
-		b = b[n:]
-		for range count {
-			*ids = append(*ids, binary.LittleEndian.Uint64(b))
-			b = b[8:]
+		for range r.Count(8) {
+			*ids = append(*ids, r.Uint64())
 		}
 	}
-	return m, b, nil
+	return m, r.Rest(), r.Err(ErrMembers)
 }
 
 // clone makes an independent copy: raft and the owner modify theirs.

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 const (
@@ -247,11 +248,11 @@ func badNumber(err error) error {
 }
 
 func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
-	r := reader{b: b}
+	r := varint.NewReader(b)
 	if kind == opSession {
-		id, sequence := entry.SessionID(r.uvarint("session")), r.uvarint("sequence")
+		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
 		s.sessions[id] = sequence
-		return r.done()
+		return r.Done(ErrMalformed)
 	}
 	switch kind {
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
@@ -259,7 +260,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}
 	o := parseOp(kind, &r)
-	if err := r.done(); err != nil {
+	if err := r.Done(ErrMalformed); err != nil {
 		return err
 	}
 	if result := s.carryOut(o, fx); result.Code != OK {

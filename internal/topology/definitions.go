@@ -1,5 +1,7 @@
 package topology
 
+import "github.com/mirrormq/mirrormq/internal/varint"
+
 // Definitions returns the hash of the last definitions file that a broker applied at startup, or
 // "".
 func (s *State) Definitions() string { return s.definitions }
@@ -14,5 +16,5 @@ func (o noteDefinitions) apply(s *State, _ *Effects) OpResult {
 // AppendNoteDefinitions records the hash of the definitions file that the preceding ops apply. It
 // needs format level 1.
 func AppendNoteDefinitions(dst []byte, hash string) []byte {
-	return appendBytes(append(dst, byte(opNoteDefinitions)), hash)
+	return varint.AppendBytes(append(dst, byte(opNoteDefinitions)), hash)
 }

@@ -3,6 +3,8 @@ package topology
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // FormatLevel is the highest format level that this release reads and writes.
@@ -39,10 +41,10 @@ func (s *State) FormatLevel() uint64 { return s.formatLevel }
 type raiseFormatLevel struct{ level uint64 }
 
 // parseFormatLevel refuses the level of a newer release, whose entries this one might apply differently.
-func parseFormatLevel(r *reader) op {
-	level := r.uvarint("format level")
+func parseFormatLevel(r *varint.Reader) op {
+	level := r.Uvarint()
 	if level > FormatLevel {
-		r.fail(fmt.Sprintf("the data have format level %d, and this release reads up to level %d: start a newer release", level, FormatLevel))
+		r.Fail(fmt.Sprintf("the data have format level %d, and this release reads up to level %d: start a newer release", level, FormatLevel))
 	}
 	return raiseFormatLevel{level}
 }

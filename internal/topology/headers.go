@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // headersTable is a headers exchange's index. Its buckets are keyed by a header and a
@@ -49,7 +50,7 @@ type headersPair struct {
 }
 
 func (p *headersPair) bucket() string {
-	b := appendBytes(nil, p.name)
+	b := varint.AppendBytes(nil, p.name)
 	if p.exists {
 		return string(append(b, existsTag))
 	}
@@ -215,7 +216,7 @@ func (t *headersTable) match(w *walk) {
 	var buffer [128]byte
 	table := w.headersTable()
 	for name, v := range table {
-		key := appendBytes(buffer[:0], name)
+		key := varint.AppendBytes(buffer[:0], name)
 		n := len(key)
 		if v != nil {
 			key = appendValue(key, v)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Home says which groups hold a queue's messages. A queue moves from group A to group B in the
@@ -80,9 +81,9 @@ func (s *State) replace(old, q *Queue) {
 	}
 }
 
-func parseHome(r *reader) Home {
+func parseHome(r *varint.Reader) Home {
 	return Home{
-		Group: entry.GroupID(r.uvarint("group")), Next: entry.GroupID(r.uvarint("next group")), Former: entry.GroupID(r.uvarint("former group")),
+		Group: entry.GroupID(r.Uvarint()), Next: entry.GroupID(r.Uvarint()), Former: entry.GroupID(r.Uvarint()),
 	}
 }
 

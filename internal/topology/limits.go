@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // These are the names of the limits of vhosts and users. A negative value means no limit.
@@ -103,10 +105,10 @@ func (s *State) Limited() (list []LimitOf) {
 	return list
 }
 
-func parseLimit(r *reader) op {
+func parseLimit(r *varint.Reader) op {
 	o := putLimit{}
-	r.flags("limit flags", &o.of.User, &o.remove)
-	o.of.Name, o.name, o.value = r.string("vhost or user"), r.string("limit"), int64(r.fixed64("value"))
+	r.Flags(&o.of.User, &o.remove)
+	o.of.Name, o.name, o.value = r.Text(), r.Text(), int64(r.Uint64())
 	return o
 }
 
@@ -121,8 +123,8 @@ func AppendDeleteLimit(dst []byte, of LimitOf, name string) []byte {
 }
 
 func appendLimit(dst []byte, of LimitOf, name string, value int64, remove bool) []byte {
-	dst = appendFlags(append(dst, byte(opPutLimit)), of.User, remove)
-	return binary.LittleEndian.AppendUint64(appendBytes(appendBytes(dst, of.Name), name), uint64(value))
+	dst = varint.AppendFlags(append(dst, byte(opPutLimit)), of.User, remove)
+	return binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(dst, of.Name), name), uint64(value))
 }
 
 func (w *checkpointWriter) limits(of LimitOf, limits Limits) {

@@ -3,6 +3,8 @@ package topology
 import (
 	"encoding/json"
 	"slices"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // putMembers replaces all members. Checkpoints use it too.
@@ -45,10 +47,10 @@ func (m *Members) follow(before *Members) bool {
 	return true
 }
 
-func parsePutMembers(r *reader) op {
+func parsePutMembers(r *varint.Reader) op {
 	m := new(Members)
-	if err := json.Unmarshal(r.bytes("members"), m); err != nil {
-		r.fail("members")
+	if err := json.Unmarshal(r.Bytes(), m); err != nil {
+		r.Fail("members")
 	}
 	return putMembers{m}
 }
@@ -57,5 +59,5 @@ func parsePutMembers(r *reader) op {
 // version is the current version plus one; see Changed.
 func AppendPutMembers(dst []byte, m *Members) []byte {
 	b, _ := json.Marshal(m) // Members always marshals.
-	return appendBytes(append(dst, byte(opPutMembers)), b)
+	return varint.AppendBytes(append(dst, byte(opPutMembers)), b)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // opCode is an op's first byte. The numbers are in logs: never change one. No release wrote
@@ -52,130 +53,130 @@ type op interface {
 }
 
 // parseOp decodes the op whose code has been read. The result is meaningless if r has failed.
-func parseOp(code opCode, r *reader) op {
+func parseOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opPutVhost:
-		v := Vhost{Name: r.string("vhost"), Description: r.string("description"), Tags: r.strings("tags")}
-		v.DefaultQueueType = r.string("default queue type")
+		v := Vhost{Name: r.Text(), Description: r.Text(), Tags: parseStrings(r)}
+		v.DefaultQueueType = r.Text()
 		return putVhost{v}
 	case opDeleteVhost:
-		return deleteVhost{r.string("vhost")}
+		return deleteVhost{r.Text()}
 	case opPutUser:
 		return putUser{parseUser(r)}
 	case opPutFirstUser:
 		return putFirstUser{parseUser(r)}
 	case opDeleteUser:
-		return deleteUser{r.string("user")}
+		return deleteUser{r.Text()}
 	case opPutPermission:
-		p := Permission{User: r.string("user"), Vhost: r.string("vhost")}
-		p.Configure, p.Write, p.Read = r.string("configure"), r.string("write"), r.string("read")
+		p := Permission{User: r.Text(), Vhost: r.Text()}
+		p.Configure, p.Write, p.Read = r.Text(), r.Text(), r.Text()
 		return putPermission{p}
 	case opDeletePermission:
-		return deletePermission{r.string("user"), r.string("vhost")}
+		return deletePermission{user: r.Text(), vhost: r.Text()}
 	case opDeclareExchange:
-		e := Exchange{Vhost: r.string("vhost"), Name: r.string("exchange"), Kind: r.string("kind")}
-		r.flags("exchange flags", &e.Durable, &e.AutoDelete, &e.Internal)
-		e.Arguments = r.table("exchange arguments")
+		e := Exchange{Vhost: r.Text(), Name: r.Text(), Kind: r.Text()}
+		r.Flags(&e.Durable, &e.AutoDelete, &e.Internal)
+		e.Arguments = parseTable(r)
 		return declareExchange{e}
 	case opDeleteExchange:
-		o := deleteExchange{vhost: r.string("vhost"), name: r.string("exchange")}
-		r.flags("delete flags", &o.ifUnused)
+		o := deleteExchange{vhost: r.Text(), name: r.Text()}
+		r.Flags(&o.ifUnused)
 		return o
 	case opDeclareQueue:
 		return parseDeclareQueue(r)
 	case opDeleteQueue:
-		return deleteQueue{r.string("vhost"), r.string("queue"), entry.QueueID(r.fixed64("queue id"))}
+		return deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}
 	case opBind:
 		return bind{parseBinding(r)}
 	case opUnbind:
 		return unbind{parseBinding(r)}
 	case opDeleteVolatile:
-		return deleteVolatile{r.string("broker"), r.uvarint("boot")}
+		return deleteVolatile{r.Text(), r.Uvarint()}
 	case opDeleteOwned:
-		return deleteOwned{r.string("owner")}
+		return deleteOwned{r.Text()}
 	case opDeleteTransient:
 		return deleteTransient{}
 	case opRaiseFormatLevel, opRequireFormatLevel:
 		return parseFormatLevel(r)
 	case opForgetTransient:
-		return forgetTransient{r.uvarint("restarts")}
+		return forgetTransient{r.Uvarint()}
 	case opPutMembers:
 		return parsePutMembers(r)
 	case opMoveQueue:
-		return moveQueue{entry.QueueID(r.fixed64("queue id")), parseHome(r), parseHome(r)}
+		return moveQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
 	}
 	return parseRule(code, r)
 }
 
 // parseRule decodes the remaining ops for parseOp: policies, limits, parameters and others.
-func parseRule(code opCode, r *reader) op {
+func parseRule(code opCode, r *varint.Reader) op {
 	switch code {
 	case opPutPolicy:
 		return putPolicy{parsePolicy(r)}
 	case opDeletePolicy:
-		o := deletePolicy{vhost: r.string("vhost"), key: policyKey{name: r.string("policy")}}
-		r.flags("policy flags", &o.key.operator)
+		o := deletePolicy{vhost: r.Text(), key: policyKey{name: r.Text()}}
+		r.Flags(&o.key.operator)
 		return o
 	case opPutLimit:
 		return parseLimit(r)
 	case opPutParameter:
-		return putParameter{Parameter{r.string("vhost"), r.string("component"), r.string("parameter"), r.string("value")}}
+		return putParameter{Parameter{Vhost: r.Text(), Component: r.Text(), Name: r.Text(), Value: r.Text()}}
 	case opPutTopicPermission:
 		return parseTopicPermission(r)
 	case opPutHashedUser:
 		u := parseUser(r)
-		u.Hashing = Hashing(r.string("hashing"))
+		u.Hashing = Hashing(r.Text())
 		return putUser{u}
 	case opNoteDefinitions:
-		return noteDefinitions{r.string("hash of definitions")}
+		return noteDefinitions{r.Text()}
 	case opKeepSessionKey:
-		return keepSessionKey{r.string("session key")}
+		return keepSessionKey{r.Text()}
 	case opRaiseSessionEpoch:
-		return raiseSessionEpoch{r.string("user"), r.uvarint("session epoch")}
+		return raiseSessionEpoch{r.Text(), r.Uvarint()}
 	}
-	r.fail("unknown op")
+	r.Fail("unknown op")
 	return nil
 }
 
-func parseUser(r *reader) User {
-	return User{Name: r.string("user"), PasswordHash: append([]byte(nil), r.bytes("password hash")...), Tags: r.strings("tags")}
+func parseUser(r *varint.Reader) User {
+	return User{Name: r.Text(), PasswordHash: append([]byte(nil), r.Bytes()...), Tags: parseStrings(r)}
 }
 
-func parseDeclareQueue(r *reader) op {
-	q := &Queue{ID: entry.QueueID(r.fixed64("queue id")), Group: entry.GroupID(r.uvarint("group"))}
-	q.Vhost, q.Name = r.string("vhost"), r.string("queue")
-	r.flags("queue flags", &q.Durable, &q.Exclusive, &q.AutoDelete)
-	q.Owner, q.Broker, q.Boot = r.string("owner"), r.string("broker"), r.uvarint("boot")
-	q.Type, q.AckQuorum = r.string("queue type"), r.string("ack quorum")
-	q.Arguments = r.table("queue arguments")
+func parseDeclareQueue(r *varint.Reader) op {
+	q := &Queue{ID: entry.QueueID(r.Uint64()), Group: entry.GroupID(r.Uvarint())}
+	q.Vhost, q.Name = r.Text(), r.Text()
+	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete)
+	q.Owner, q.Broker, q.Boot = r.Text(), r.Text(), r.Uvarint()
+	q.Type, q.AckQuorum = r.Text(), r.Text()
+	q.Arguments = parseTable(r)
 	return declareQueue{q}
 }
 
-func parseBinding(r *reader) Binding {
-	b := Binding{Vhost: r.string("vhost"), Source: r.string("source")}
-	r.flags("binding flags", &b.ToExchange)
-	b.Destination, b.RoutingKey = r.string("destination"), r.string("routing key")
-	b.Arguments = r.table("binding arguments")
+func parseBinding(r *varint.Reader) Binding {
+	b := Binding{Vhost: r.Text(), Source: r.Text()}
+	r.Flags(&b.ToExchange)
+	b.Destination, b.RoutingKey = r.Text(), r.Text()
+	b.Arguments = parseTable(r)
 	return b
 }
 
 // AppendPutVhost creates a vhost or updates its metadata.
 func AppendPutVhost(dst []byte, v Vhost) []byte {
-	dst = appendBytes(append(dst, byte(opPutVhost)), v.Name)
-	dst = appendStrings(appendBytes(dst, v.Description), v.Tags)
-	return appendBytes(dst, v.DefaultQueueType)
+	dst = varint.AppendBytes(append(dst, byte(opPutVhost)), v.Name)
+	dst = appendStrings(varint.AppendBytes(dst, v.Description), v.Tags)
+	return varint.AppendBytes(dst, v.DefaultQueueType)
 }
 
 // AppendDeleteVhost deletes a vhost and all that is in it.
 func AppendDeleteVhost(dst []byte, name string) []byte {
-	return appendBytes(append(dst, byte(opDeleteVhost)), name)
+	return varint.AppendBytes(append(dst, byte(opDeleteVhost)), name)
 }
 
 // AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
 // if no administrator would be left. A Hashing other than SHA256 needs format level 1.
 func AppendPutUser(dst []byte, u User) []byte {
 	if u.Hashing != SHA256 {
-		return appendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
+		return varint.AppendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))
 	}
 	return appendUser(dst, opPutUser, u)
 }
@@ -186,41 +187,41 @@ func AppendPutUser(dst []byte, u User) []byte {
 func AppendPutFirstUser(dst []byte, u User) []byte { return appendUser(dst, opPutFirstUser, u) }
 
 func appendUser(dst []byte, code opCode, u User) []byte {
-	dst = appendBytes(append(dst, byte(code)), u.Name)
-	return appendStrings(appendBytes(dst, u.PasswordHash), u.Tags)
+	dst = varint.AppendBytes(append(dst, byte(code)), u.Name)
+	return appendStrings(varint.AppendBytes(dst, u.PasswordHash), u.Tags)
 }
 
 // AppendDeleteUser deletes a user and the user's permissions. The result is Refused for the last
 // administrator.
 func AppendDeleteUser(dst []byte, name string) []byte {
-	return appendBytes(append(dst, byte(opDeleteUser)), name)
+	return varint.AppendBytes(append(dst, byte(opDeleteUser)), name)
 }
 
 // AppendPutPermission sets a user's permissions in a vhost.
 func AppendPutPermission(dst []byte, p Permission) []byte {
 	dst = append(dst, byte(opPutPermission))
 	for _, s := range []string{p.User, p.Vhost, p.Configure, p.Write, p.Read} {
-		dst = appendBytes(dst, s)
+		dst = varint.AppendBytes(dst, s)
 	}
 	return dst
 }
 
 // AppendDeletePermission removes a user's permissions in a vhost.
 func AppendDeletePermission(dst []byte, user, vhost string) []byte {
-	return appendBytes(appendBytes(append(dst, byte(opDeletePermission)), user), vhost)
+	return varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePermission)), user), vhost)
 }
 
 // AppendDeclareExchange declares an exchange. It ignores Predeclared, and Alternate is derived from
 // Arguments. If the table can't be encoded, it returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
-	d := appendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
-	d = appendBytes(appendBytes(d, e.Name), e.Kind)
-	return appendTable(dst, appendFlags(d, e.Durable, e.AutoDelete, e.Internal), e.Arguments)
+	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
+	d = varint.AppendBytes(varint.AppendBytes(d, e.Name), e.Kind)
+	return appendTable(dst, varint.AppendFlags(d, e.Durable, e.AutoDelete, e.Internal), e.Arguments)
 }
 
 // AppendDeleteExchange deletes an exchange.
 func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte {
-	return appendFlags(appendBytes(appendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
+	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteExchange)), vhost), name), ifUnused)
 }
 
 // AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. It fails
@@ -228,10 +229,10 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))
-	d = appendBytes(appendBytes(d, q.Vhost), q.Name)
-	d = appendFlags(d, q.Durable, q.Exclusive, q.AutoDelete)
-	d = binary.AppendUvarint(appendBytes(appendBytes(d, q.Owner), q.Broker), q.Boot)
-	d = appendBytes(appendBytes(d, q.Type), q.AckQuorum)
+	d = varint.AppendBytes(varint.AppendBytes(d, q.Vhost), q.Name)
+	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete)
+	d = binary.AppendUvarint(varint.AppendBytes(varint.AppendBytes(d, q.Owner), q.Broker), q.Boot)
+	d = varint.AppendBytes(varint.AppendBytes(d, q.Type), q.AckQuorum)
 	return appendTable(dst, d, q.Arguments)
 }
 
@@ -239,7 +240,7 @@ func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 // which protects a queue that was declared again under the same name. The caller must check
 // if-unused and if-empty.
 func AppendDeleteQueue(dst []byte, vhost, name string, id entry.QueueID) []byte {
-	dst = appendBytes(appendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
+	dst = varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeleteQueue)), vhost), name)
 	return binary.LittleEndian.AppendUint64(dst, uint64(id))
 }
 
@@ -250,8 +251,8 @@ func AppendBind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(d
 func AppendUnbind(dst []byte, b *Binding) ([]byte, error) { return appendBinding(dst, opUnbind, b) }
 
 func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
-	d := appendBytes(appendBytes(append(dst, byte(code)), b.Vhost), b.Source)
-	d = appendBytes(appendBytes(appendFlags(d, b.ToExchange), b.Destination), b.RoutingKey)
+	d := varint.AppendBytes(varint.AppendBytes(append(dst, byte(code)), b.Vhost), b.Source)
+	d = varint.AppendBytes(varint.AppendBytes(varint.AppendFlags(d, b.ToExchange), b.Destination), b.RoutingKey)
 	return appendTable(dst, d, b.Arguments)
 }
 
@@ -259,12 +260,12 @@ func appendBinding(dst []byte, code opCode, b *Binding) ([]byte, error) {
 // No real boot is 0, so 0 deletes all. Brokers write deleteQueue instead, since this op misses
 // queues (see Queue.Volatile). O(queues).
 func AppendDeleteVolatile(dst []byte, broker string, boot uint64) []byte {
-	return binary.AppendUvarint(appendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opDeleteVolatile)), broker), boot)
 }
 
 // AppendDeleteOwned deletes the exclusive queues of a connection that is gone.
 func AppendDeleteOwned(dst []byte, owner string) []byte {
-	return appendBytes(append(dst, byte(opDeleteOwned)), owner)
+	return varint.AppendBytes(append(dst, byte(opDeleteOwned)), owner)
 }
 
 // AppendDeleteTransient deletes all non-durable exchanges and their bindings, as RabbitMQ does when

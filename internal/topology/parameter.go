@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Parameter is a value that RabbitMQ's tools and plugins store. The broker does not act on it.
@@ -68,7 +70,7 @@ func (o putParameter) apply(s *State, _ *Effects) OpResult {
 func AppendPutParameter(dst []byte, p Parameter) []byte {
 	dst = append(dst, byte(opPutParameter))
 	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {
-		dst = appendBytes(dst, field)
+		dst = varint.AppendBytes(dst, field)
 	}
 	return dst
 }

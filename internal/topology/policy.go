@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/pattern"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // Policy gives arguments to the queues and exchanges of a vhost whose names match a pattern. At
@@ -263,26 +264,26 @@ func (o deletePolicy) apply(s *State, _ *Effects) OpResult {
 	return OpResult{Code: Missing, Name: o.key.name}
 }
 
-func parsePolicy(r *reader) Policy {
-	p := Policy{Vhost: r.string("vhost"), Name: r.string("policy")}
-	r.flags("policy flags", &p.Operator)
-	p.Pattern, p.ApplyTo = r.string("pattern"), r.string("apply-to")
-	p.Priority = int64(r.fixed64("priority"))
-	p.Definition = r.table("definition")
+func parsePolicy(r *varint.Reader) Policy {
+	p := Policy{Vhost: r.Text(), Name: r.Text()}
+	r.Flags(&p.Operator)
+	p.Pattern, p.ApplyTo = r.Text(), r.Text()
+	p.Priority = int64(r.Uint64())
+	p.Definition = parseTable(r)
 	return p
 }
 
 // AppendPutPolicy creates or replaces a policy. It needs format level 1, and fails like
 // AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
-	d := appendFlags(appendBytes(appendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
-	d = binary.LittleEndian.AppendUint64(appendBytes(appendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
+	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
+	d = binary.LittleEndian.AppendUint64(varint.AppendBytes(varint.AppendBytes(d, p.Pattern), p.ApplyTo), uint64(p.Priority))
 	return appendTable(dst, d, p.Definition)
 }
 
 // AppendDeletePolicy deletes a policy. It needs format level 1.
 func AppendDeletePolicy(dst []byte, vhost, name string, operator bool) []byte {
-	return appendFlags(appendBytes(appendBytes(append(dst, byte(opDeletePolicy)), vhost), name), operator)
+	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePolicy)), vhost), name), operator)
 }
 
 // Policies lists all policies by vhost and name. Within a vhost, operator policies come last.

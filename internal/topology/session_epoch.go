@@ -1,6 +1,10 @@
 package topology
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/varint"
+)
 
 // SessionEpochLevel is the format level from which users have session epochs.
 const SessionEpochLevel = 2
@@ -35,5 +39,5 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 // AppendRaiseSessionEpoch ends a user's sessions of lower epochs. REQUIRES: the format level is SessionEpochLevel or
 // higher, and epoch is at most one above the user's, so that it never passes the index of the entry.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
-	return binary.AppendUvarint(appendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
+	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

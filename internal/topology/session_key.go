@@ -1,5 +1,7 @@
 package topology
 
+import "github.com/mirrormq/mirrormq/internal/varint"
+
 // SessionKey returns the key that signs web sessions, or "" before the first sign-in. It is never
 // exported in definitions or backups.
 func (s *State) SessionKey() string { return s.sessionKey }
@@ -17,5 +19,5 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 // AppendKeepSessionKey stores the key unless one exists, because several brokers may generate one
 // concurrently. It needs format level 1.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
-	return appendBytes(append(dst, byte(opKeepSessionKey)), key)
+	return varint.AppendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // State is the topology group's state.
@@ -94,24 +95,24 @@ func parseBatch(payload []byte) ([]submission, error) {
 	if len(payload) == 0 {
 		return nil, nil
 	}
-	r := reader{b: payload}
-	if v := r.byte("batch version"); v != batchVersion {
-		r.fail(fmt.Sprintf("batch version %d", v))
+	r := varint.NewReader(payload)
+	if v := r.Byte(); v != batchVersion {
+		r.Fail(fmt.Sprintf("batch version %d", v))
 	}
-	r.fixed64("time")
+	r.Uint64()
 	var list []submission
-	for r.more() {
-		sub := submission{session: entry.SessionID(r.uvarint("session")), sequence: r.uvarint("sequence")}
-		ops := reader{b: r.bytes("ops")}
-		for ops.more() {
-			sub.ops = append(sub.ops, parseOp(opCode(ops.byte("op")), &ops))
+	for r.Len() > 0 {
+		sub := submission{session: entry.SessionID(r.Uvarint()), sequence: r.Uvarint()}
+		ops := varint.NewReader(r.Bytes())
+		for ops.Len() > 0 {
+			sub.ops = append(sub.ops, parseOp(opCode(ops.Byte()), &ops))
 		}
-		if err := ops.err(); err != nil {
+		if err := ops.Err(ErrMalformed); err != nil {
 			return nil, err
 		}
 		list = append(list, sub)
 	}
-	return list, r.err()
+	return list, r.Err(ErrMalformed)
 }
 
 func (s *State) submit(sub *submission, fx *Effects) {

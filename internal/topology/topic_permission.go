@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
+	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
 // TopicPermission restricts the routing keys that a user may use to publish to a topic exchange and
@@ -71,12 +72,12 @@ func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-func parseTopicPermission(r *reader) op {
+func parseTopicPermission(r *varint.Reader) op {
 	o := putTopicPermission{}
-	r.flags("topic permission flags", &o.remove, &o.all)
+	r.Flags(&o.remove, &o.all)
 	p := &o.permission
-	p.User, p.Vhost, p.Exchange = r.string("user"), r.string("vhost"), r.string("exchange")
-	p.Write, p.Read = r.string("write"), r.string("read")
+	p.User, p.Vhost, p.Exchange = r.Text(), r.Text(), r.Text()
+	p.Write, p.Read = r.Text(), r.Text()
 	return o
 }
 
@@ -92,9 +93,9 @@ func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all b
 }
 
 func appendTopicPermission(dst []byte, p TopicPermission, flags ...bool) []byte {
-	dst = appendFlags(append(dst, byte(opPutTopicPermission)), flags...)
+	dst = varint.AppendFlags(append(dst, byte(opPutTopicPermission)), flags...)
 	for _, field := range []string{p.User, p.Vhost, p.Exchange, p.Write, p.Read} {
-		dst = appendBytes(dst, field)
+		dst = varint.AppendBytes(dst, field)
 	}
 	return dst
 }

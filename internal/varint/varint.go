@@ -37,12 +37,15 @@ func (r *Reader) Fail(what string) {
 // Failed reports whether decoding has failed.
 func (r *Reader) Failed() bool { return r.failure != "" }
 
+// Failure describes the first failure, or returns "".
+func (r *Reader) Failure() string { return r.failure }
+
 // Err returns nil, or an error that wraps malformed and describes the first failure.
 func (r *Reader) Err(malformed error) error {
 	if r.failure == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: %s at byte %d", malformed, r.failure, r.at)
+	return fmt.Errorf("%w at byte %d: %s", malformed, r.at, r.failure)
 }
 
 // Done is like Err, but also fails if unread bytes remain.

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
+	"github.com/mirrormq/mirrormq/internal/varint"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -50,32 +52,23 @@ func appendHead(dst []byte, kind messageKind, id uint64, g entry.GroupID) []byte
 }
 
 func parseMessage(b []byte) (message, error) {
-	if len(b) < 10 {
-		return message{}, fmt.Errorf("%w: transfer of %d bytes", errMalformed, len(b))
+	r := varint.NewReader(b)
+	m := message{kind: messageKind(r.Byte()), id: r.Uint64(), group: entry.GroupID(r.AtMost(math.MaxUint32)), rest: r.Rest(), size: len(b)}
+	if m.kind < kindOffer || m.kind > kindAbort {
+		r.Fail(fmt.Sprintf("kind %d", m.kind))
 	}
-	m := message{kind: messageKind(b[0]), id: binary.LittleEndian.Uint64(b[1:]), size: len(b)}
-	g, n := binary.Uvarint(b[9:])
-	if n <= 0 || g > 1<<32-1 || m.kind < kindOffer || m.kind > kindAbort {
-		return message{}, fmt.Errorf("%w: transfer of kind %d", errMalformed, b[0])
-	}
-	m.group, m.rest = entry.GroupID(g), b[9+n:]
-	return m, nil
+	return m, r.Err(errMalformed)
 }
 
 func appendPosition(dst []byte, at entry.Position) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, at.Term), at.Index)
 }
 
-func parsePosition(b []byte) (at entry.Position, rest []byte, err error) {
-	term, n := binary.Uvarint(b)
-	if n > 0 {
-		b = b[n:]
-		var index uint64
-		if index, n = binary.Uvarint(b); n > 0 {
-			return entry.Position{Term: term, Index: index}, b[n:], nil
-		}
-	}
-	return entry.Position{}, nil, fmt.Errorf("%w: position", errMalformed)
+// parseOffer decodes an offer: the checkpoint's position.
+func parseOffer(b []byte) (entry.Position, error) {
+	r := varint.NewReader(b)
+	at := entry.Position{Term: r.Uvarint(), Index: r.Uvarint()}
+	return at, r.Err(errMalformed)
 }
 
 // appendEntryHead appends an entry's header. The caller appends the payload.
@@ -85,44 +78,27 @@ func appendEntryHead(dst []byte, e *log.Entry) []byte {
 }
 
 // parseEntries decodes entries. Their payloads alias b.
-func parseEntries(b []byte) ([]log.Entry, error) {
-	var entries []log.Entry
-	for len(b) > 0 {
-		at, rest, err := parsePosition(b)
-		if err != nil {
-			return nil, err
-		}
-		if len(rest) == 0 {
-			return nil, fmt.Errorf("%w: entry is cut off", errMalformed)
-		}
-		kind := rest[0]
-		size, n := binary.Uvarint(rest[1:])
-		if n <= 0 || size > uint64(len(rest)-1-n) {
-			return nil, fmt.Errorf("%w: entry is cut off", errMalformed)
-		}
-		rest = rest[1+n:]
-		entries = append(entries, log.Entry{Term: at.Term, Index: at.Index, Kind: kind, Payload: rest[:size:size]})
-		b = rest[size:]
+func parseEntries(b []byte) (entries []log.Entry, err error) {
+	r := varint.NewReader(b)
+	for r.Len() > 0 {
+		entries = append(entries, log.Entry{Term: r.Uvarint(), Index: r.Uvarint(), Kind: r.Byte(), Payload: r.Bytes()})
 	}
-	return entries, nil
+	return entries, r.Err(errMalformed)
 }
 
 // parseEnd decodes an end message: the checkpoint's size and checksum.
 func parseEnd(b []byte) (size uint64, sum uint32, err error) {
-	size, n := binary.Uvarint(b)
-	if n <= 0 || len(b) != n+4 {
+	r := varint.NewReader(b)
+	if size = r.Uvarint(); r.Len() != 4 {
 		return 0, 0, fmt.Errorf("%w: end of a transfer", errMalformed)
 	}
-	return size, binary.LittleEndian.Uint32(b[n:]), nil
+	return size, binary.LittleEndian.Uint32(r.Rest()), nil
 }
 
 // parseAnswer decodes an answer: whether the checkpoint is needed, and up to which index
 // the mirror has the bodies.
 func parseAnswer(b []byte) (needed bool, commit uint64, err error) {
-	if len(b) > 0 {
-		if commit, n := binary.Uvarint(b[1:]); n > 0 {
-			return b[0] != 0, commit, nil
-		}
-	}
-	return false, 0, fmt.Errorf("%w: answer to an offer", errMalformed)
+	r := varint.NewReader(b)
+	needed, commit = r.Byte() != 0, r.Uvarint()
+	return needed, commit, r.Err(errMalformed)
 }

@@ -11,7 +11,7 @@ func FuzzTransfer(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, _, _ = parsePosition(m.rest)
+		_, _ = parseOffer(m.rest)
 		_, _, _ = parseAnswer(m.rest)
 		_, _, _ = parseEnd(m.rest)
 		entries, err := parseEntries(m.rest)

@@ -247,7 +247,7 @@ func (u *Transfers) enqueue(from string, m message) bool {
 // receive starts an incoming transfer and cancels the group's earlier one. REQUIRES: mu held.
 func (u *Transfers) receive(from string, offer message) bool {
 	r := u.replicas.Get(offer.group)
-	at, _, err := parsePosition(offer.rest)
+	at, err := parseOffer(offer.rest)
 	if r == nil || err != nil || u.mu.stopped || !u.Peers.AcceptsRaft(from) {
 		return false
 	}
