@@ -18,17 +18,18 @@ import (
 	"runtime/metrics"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/mirrormq/mirrormq/internal/processors"
 )
 
 // Follow releases memory after bursts of load and maintains Go's memory limit, until ctx ends. It
 // affects the whole process, so libraries must not call it.
 func Follow(ctx context.Context, logger *slog.Logger) {
-	limit := limiter{logger: logger}
+	followLimit(ctx, logger, memlimit.FromCgroup)
 	var g governor
 	starved := processors.NewStarvation()
 	for {
-		limit.follow(time.Now())
 		select {
 		case <-collected():
 		case <-ctx.Done():
@@ -41,12 +42,11 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 			case <-ctx.Done():
 				return
 			}
-			limit.follow(time.Now())
-			if next = g.look(read(), starved.Look(time.Now(), time.Since(due))); next == giveBack {
+			if next = g.observe(read(), starved.Look(time.Now(), time.Since(due))); next == release {
 				before := read().held
 				free()
 				after := read()
-				g.gaveBack(after)
+				g.released(after)
 				logger.Debug("memory is given back to the system", "held", after.held, "before", before)
 				next = sleep
 			}

@@ -5,45 +5,49 @@ import (
 	"math"
 	"runtime"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 func TestTheGovernor(t *testing.T) {
 	const mib = 1 << 20
-	type look struct {
+	type sample struct {
 		periods         int    // number of identical samples; all but the last must return wait
 		allocated, held uint64 // in MiB; allocated is per sample
 		want            action
 	}
-	for name, looks := range map[string][]look{
-		"a load ends":          {{20, 500, 100, wait}, {calm, 2, 100, giveBack}},
-		"it pauses":            {{3, 500, 100, wait}, {calm - 1, 0, 100, wait}, {1, 500, 100, wait}, {calm, 0, 100, giveBack}},
-		"nothing to give back": {{calm, 0, 5, sleep}},
-		"again and again":      {{calm, 0, 50, giveBack}, {calm, 0, 18, sleep}, {calm, 0, 19, giveBack}},
-		"much is needed":       {{calm, 0, 1000, giveBack}, {calm, 0, 600, sleep}},
-		"no more":              {{calm, 0, 1000, giveBack}, {calm, 0, 20, sleep}, {calm, 0, 60, giveBack}},
+	for name, samples := range map[string][]sample{
+		"a load ends":          {{20, 500, 100, wait}, {quietPeriods, 2, 100, release}},
+		"it pauses":            {{3, 500, 100, wait}, {quietPeriods - 1, 0, 100, wait}, {1, 500, 100, wait}, {quietPeriods, 0, 100, release}},
+		"nothing to give back": {{quietPeriods, 0, 5, sleep}},
+		"again and again":      {{quietPeriods, 0, 50, release}, {quietPeriods, 0, 18, sleep}, {quietPeriods, 0, 19, release}},
+		"much is needed":       {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 600, sleep}},
+		"no more":              {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 20, sleep}, {quietPeriods, 0, 60, release}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var g governor
 			var u usage
-			for i, l := range looks {
+			for i, l := range samples {
 				for n := range l.periods {
 					u.allocated, u.held = u.allocated+l.allocated*mib, l.held*mib
 					want := wait
 					if n == l.periods-1 {
 						want = l.want
 					}
-					if got := g.look(u, false); got != want {
+					if got := g.observe(u, false); got != want {
 						t.Fatalf("step %d, sample %d of %d: action %d, want %d", i, n+1, l.periods, got, want)
 					}
 				}
-				if l.want == giveBack { // A release halves the memory. From 50 MiB or less it leaves 10 MiB.
+				if l.want == release { // A release halves the memory. From 50 MiB or less it leaves 10 MiB.
 					u.held = max(u.held/2, 10*mib)
 					if l.held <= 50 {
 						u.held = 10 * mib
 					}
-					g.gaveBack(u)
+					g.released(u)
 				}
 			}
 		})
@@ -74,36 +78,44 @@ func TestACollectionIsNoticed(t *testing.T) {
 	<-done
 }
 
-func TestTheLimitWithinAControlGroup(t *testing.T) {
+func TestTheLimitFollowsTheControlGroup(t *testing.T) {
 	const mib = 1 << 20
-	for group, want := range map[int64]int64{
-		0: math.MaxInt64, 20 * mib: 10 * mib, 64 * mib: 48 * mib, 100 * mib: 84 * mib, 1000 * mib: 900 * mib,
-	} {
-		if got := limitWithin(group); got != want {
-			t.Errorf("group of %d MiB: %d MiB, want %d", group/mib, got/mib, want/mib)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	t.Setenv("GOMEMLIMIT", "")
+	synctest.Test(t, func(t *testing.T) {
+		var current atomic.Uint64
+		followLimit(t.Context(), slog.New(slog.DiscardHandler), func() (uint64, error) {
+			if n := current.Load(); n > 0 {
+				return n, nil
+			}
+			return 0, memlimit.ErrNoLimit
+		})
+		for group, want := range map[uint64]int64{
+			0: math.MaxInt64, 20 * mib: 10 * mib, 64 * mib: 48 * mib, 100 * mib: 84 * mib, 1000 * mib: 900 * mib,
+		} {
+			current.Store(group)
+			<-time.After(limitPeriod)
+			synctest.Wait()
+			if got := debug.SetMemoryLimit(-1); got != want {
+				t.Errorf("group of %d MiB: %d MiB, want %d", group/mib, got/mib, want/mib)
+			}
 		}
-	}
+	})
 }
 
 func TestGOMEMLIMITComesFirst(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(123 << 30))
 	t.Setenv("GOMEMLIMIT", "off")
-	l := limiter{logger: slog.New(slog.DiscardHandler), group: 1}
-	l.follow(time.Now())
+	followLimit(t.Context(), slog.New(slog.DiscardHandler), memlimit.Limit(1<<30))
 	if got := debug.SetMemoryLimit(-1); got != 123<<30 {
 		t.Errorf("the limit is %d, want it unchanged because GOMEMLIMIT is set", got)
 	}
-	t.Setenv("GOMEMLIMIT", "")
-	l.follow(time.Now())
-	if got := debug.SetMemoryLimit(-1); got == 123<<30 {
-		t.Error("the limit does not follow the control group")
-	}
 }
 
-func TestAStarvedProgramIsNotCalm(t *testing.T) {
+func TestAStarvedProgramIsNotQuiet(t *testing.T) {
 	var g governor
-	for range 2 * calm {
-		if got := g.look(usage{held: 100 << 20}, true); got != wait {
+	for range 2 * quietPeriods {
+		if got := g.observe(usage{held: 100 << 20}, true); got != wait {
 			t.Fatalf("action %d, want it to wait", got)
 		}
 	}
