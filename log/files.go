@@ -68,19 +68,23 @@ func (osFiles) reserve(path string, bytes int64) error {
 	return err
 }
 
+// writeSynced creates or overwrites the file at path with content b, and syncs it.
+func writeSynced(files files, path string, b []byte) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, filePerms)
+	if err != nil {
+		return err
+	}
+	if _, err = files.writer(f).Write(b); err == nil {
+		err = files.sync(f)
+	}
+	return errors.Join(err, f.Close())
+}
+
 // writeAtomically creates or replaces the file at path with content b, or changes
 // nothing.
 func writeAtomically(files files, path string, b []byte) error {
 	temporary := path + ".tmp"
-	f, err := os.OpenFile(temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, filePerms)
-	if err != nil {
-		return err
-	}
-	_, err = files.writer(f).Write(b)
-	if err == nil {
-		err = files.sync(f)
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := writeSynced(files, temporary, b); err != nil {
 		return fmt.Errorf("writing %s: %w", temporary, err)
 	}
 	if err := files.rename(temporary, path); err != nil {

@@ -76,12 +76,8 @@ func (s *stoppedLog) scan(k int, fn func(path string, r record) error) (torn int
 	case err != nil:
 		return 0, err
 	case bad != nil && last:
-		at, found, err := findSynced(path, first, bad.offset)
-		if err != nil {
+		if err := checkTorn(path, first, bad); err != nil {
 			return 0, err
-		}
-		if found {
-			return 0, &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, at)}
 		}
 		info, err := os.Stat(path)
 		if err != nil {

@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -83,8 +82,8 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 
 // readAt fills b from a segment. A short read is damage.
 func (l *Log) readAt(s *segment, b []byte, offset int64) error {
-	err := l.open.readAt(s, b, offset)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	n, err := l.open.readSome(s, b, offset)
+	if err == nil && n < len(b) {
 		return &DamagedError{File: s.path, Offset: offset, Reason: fmt.Sprintf("file ends within a record of %d bytes", len(b))}
 	}
 	return err

@@ -141,24 +141,24 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 	return &damage{offset: s.offset, reason: fmt.Errorf(format, arguments...)}
 }
 
-// findSynced looks for a valid synced record at any byte after the invalid record at bad.
-// If there is one, everything before it was durable. O(bytes), since the record is small.
-// Its checksum covers its place, so no message body can contain a valid one.
-func findSynced(path string, first uint64, bad int64) (at int64, found bool, err error) {
+// checkTorn returns nil if an invalid record in the newest segment is a torn tail. It returns a
+// *DamagedError if a valid synced record lies at any later byte: then the record was durable once.
+// No message body can contain a valid synced record, since its checksum covers its place. O(bytes).
+func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous
 	// sector. It vouches only for the valid records before it, so skip it. This can't skip another
 	// record, because none is shorter.
-	from := bad + syncedBytes
+	from := bad.offset + syncedBytes
 	f, err := openFile(path, os.O_RDONLY)
 	if err != nil {
-		return 0, false, err
+		return err
 	}
 	defer func() { _ = f.Close() }() // read-only
 	b := make([]byte, scanBuffer)
 	for {
 		n, err := f.ReadAt(b, from)
 		if err != nil && err != io.EOF {
-			return 0, false, err
+			return err
 		}
 		for k := 0; k+headerSize <= n; k++ {
 			// The kind is the fifth byte.
@@ -168,11 +168,11 @@ func findSynced(path string, first uint64, bad int64) (at int64, found bool, err
 			}
 			k += j
 			if _, _, err := parseRecord(b[k:k+headerSize], first, from+int64(k)); err == nil {
-				return from + int64(k), true, nil
+				return &DamagedError{File: path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, from+int64(k))}
 			}
 		}
 		if n < len(b) {
-			return 0, false, nil
+			return nil
 		}
 		from += int64(n - headerSize + 1)
 	}

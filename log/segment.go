@@ -40,26 +40,12 @@ type fileCache struct {
 	done bool
 }
 
-// readAt reads len(b) bytes of s at offset. It reopens the file if another goroutine closes it
-// before the read. It returns os.ErrNotExist for a dropped segment.
-func (c *fileCache) readAt(s *segment, b []byte, offset int64) error {
-	for {
-		f, err := c.get(s)
-		if err != nil {
-			return err
-		}
-		if _, err = f.ReadAt(b, offset); !errors.Is(err, os.ErrClosed) {
-			return err
-		}
-		s.file.CompareAndSwap(f, nil)
-	}
-}
-
-// readSome is readAt, but returns fewer bytes than len(b), or none, at the end of the
-// file.
+// readSome reads up to len(b) bytes of s at offset, fewer at the end of the file. It reopens the
+// file if another goroutine closes it before the read. It returns os.ErrNotExist for a dropped
+// segment.
 func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 	for {
-		f, err := c.get(s)
+		f, err := c.open(s)
 		if err != nil {
 			return 0, err
 		}
@@ -75,14 +61,10 @@ func (c *fileCache) readSome(s *segment, b []byte, offset int64) (int, error) {
 	}
 }
 
-func (c *fileCache) get(s *segment) (*os.File, error) {
+func (c *fileCache) open(s *segment) (*os.File, error) {
 	if f := s.file.Load(); f != nil {
 		return f, nil
 	}
-	return c.open(s)
-}
-
-func (c *fileCache) open(s *segment) (*os.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.done {

@@ -182,14 +182,5 @@ func loadSideIndex(dir string, first uint64, size int64) (*sideIndex, error) {
 // and is built again. It is synced, since after a power failure the next opening would
 // otherwise have to read gigabytes.
 func (x *sideIndex) save(files files, dir string) error {
-	path := sideIndexPath(dir, x.first)
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, filePerms)
-	if err != nil {
-		return err
-	}
-	if _, err := files.writer(f).Write(x.encode()); err != nil {
-		_ = f.Close()
-		return err
-	}
-	return errors.Join(files.sync(f), f.Close())
+	return writeSynced(files, sideIndexPath(dir, x.first), x.encode())
 }

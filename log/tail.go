@@ -157,13 +157,8 @@ func (r *recovery) copyRecords(to *os.File, from io.Reader, s *segment, size int
 	if err != nil || bad == nil {
 		return err
 	}
-	// A later synced record proves that the invalid one was durable once.
-	at, found, err := findSynced(s.path, s.first, bad.offset)
-	if err != nil {
+	if err := checkTorn(s.path, s.first, bad); err != nil {
 		return err
-	}
-	if found {
-		return &DamagedError{File: s.path, Offset: bad.offset, Reason: fmt.Sprintf("%v, in data that the record at %d marks as synced", bad, at)}
 	}
 	r.logger.Info("cut off preallocated space or a torn record after the last whole record", "file", s.path, "offset", bad.offset, "bytes", size-bad.offset, "reason", bad.reason)
 	r.repaired += size - bad.offset

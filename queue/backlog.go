@@ -2,6 +2,9 @@ package queue
 
 import (
 	"cmp"
+	"container/heap"
+	"slices"
+	"sort"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
@@ -14,7 +17,7 @@ type Backlog struct {
 	now        int64
 	recipients bool
 	entryTimes tableImage[int64]
-	cursors    []*backlogCursor // a heap, ordered by the log position of each cursor's message
+	cursors    cursorHeap // ordered by the log position of each cursor's message
 	messages   uint64
 	bytes      uint64
 }
@@ -66,8 +69,7 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 				c.level = q.lower[rank-1]
 			}
 			if chunks = chunks[n:]; c.next() {
-				b.cursors = append(b.cursors, c)
-				b.up(len(b.cursors) - 1)
+				heap.Push(&b.cursors, c)
 			}
 		}
 	}
@@ -98,12 +100,11 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	if at := b.expiry(c); at != never {
 		m.Expires, m.Left = true, time.Duration(max(at-b.now, 0))
 	}
-	if !c.next() {
-		last := len(b.cursors) - 1
-		b.cursors[0], b.cursors[last] = b.cursors[last], nil
-		b.cursors = b.cursors[:last]
+	if c.next() {
+		heap.Fix(&b.cursors, 0)
+	} else {
+		heap.Pop(&b.cursors)
 	}
-	b.down()
 	return true
 }
 
@@ -144,49 +145,28 @@ func (c *backlogCursor) compare(d *backlogCursor) int {
 	return cmp.Or(cmp.Compare(c.record.index(), d.record.index()), cmp.Compare(c.record.offset, d.record.offset), cmp.Compare(c.queue.id, d.queue.id), cmp.Compare(c.id, d.id))
 }
 
-// up moves the cursor at i to its place in the heap, towards the top.
-func (b *Backlog) up(i int) {
-	for i > 0 {
-		parent := (i - 1) / 2
-		if b.cursors[parent].compare(b.cursors[i]) <= 0 {
-			return
-		}
-		b.cursors[parent], b.cursors[i] = b.cursors[i], b.cursors[parent]
-		i = parent
-	}
-}
+// cursorHeap implements heap.Interface.
+type cursorHeap []*backlogCursor
 
-// down moves the cursor at the top to its place in the heap.
-func (b *Backlog) down() {
-	for i := 0; ; {
-		least := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(b.cursors); child++ {
-			if b.cursors[child].compare(b.cursors[least]) < 0 {
-				least = child
-			}
-		}
-		if least == i {
-			return
-		}
-		b.cursors[i], b.cursors[least] = b.cursors[least], b.cursors[i]
-		i = least
-	}
+func (h cursorHeap) Len() int           { return len(h) }
+func (h cursorHeap) Less(i, j int) bool { return h[i].compare(h[j]) < 0 }
+func (h cursorHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *cursorHeap) Push(c any)        { *h = append(*h, c.(*backlogCursor)) }
+
+func (h *cursorHeap) Pop() any {
+	last := len(*h) - 1
+	c := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return c
 }
 
 // find looks a key up. O(log chunks).
 func (t *tableImage[V]) find(key uint64) (v V, ok bool) {
-	lo, hi := 0, len(t.chunks)
-	for lo < hi {
-		if mid := (lo + hi) / 2; t.chunks[mid].base <= key {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	if lo == 0 {
+	after := sort.Search(len(t.chunks), func(i int) bool { return t.chunks[i].base > key })
+	if after == 0 {
 		return v, false
 	}
-	c := t.chunks[lo-1]
+	c := t.chunks[after-1]
 	slot := c.search(key)
 	if slot == len(c.keys) || c.key(slot) != key {
 		return v, false

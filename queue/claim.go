@@ -27,7 +27,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		m, l := r.message(id), dq.levelOf(id)
 		return fn(Browsed{
 			Message: m, Unacked: owned && owner >= firstSlot, CameAt: d.machine.CameAt(m),
-			Redelivered: r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo),
+			Redelivered: l.redelivered(id, r),
 		})
 	})
 }

@@ -108,7 +108,7 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 		Message:     entry.MessageID(id),
 		Ref:         entry.Ref{Index: r.index(), Offset: r.offset, Size: r.size},
 		Deliveries:  r.deliveries(),
-		Redelivered: r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo),
+		Redelivered: l.redelivered(id, r),
 		NoAck:       c.NoAck,
 	}
 }
@@ -168,4 +168,9 @@ func (d *Dispatcher) removeUnacked(c *consumer) {
 	} else if c.unacked == 0 {
 		d.removeConsumer(c)
 	}
+}
+
+// redelivered reports whether a client may have seen a message of this level before.
+func (l *dispatchLevel) redelivered(id uint64, r record) bool {
+	return r.deliveries() > 0 || id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo)
 }

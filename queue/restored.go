@@ -46,10 +46,7 @@ func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
 		if op.Restored.redelivered {
 			// Messages arrive in id order, and delivered messages have the lowest ids. So this marks only
 			// the messages that the backup marks, unless the queue was not empty.
-			l := &q.Level
-			if q.lower != nil {
-				l = q.levelFor(op.Priority)
-			}
+			l := q.levelForOp(op)
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}
 	}

@@ -25,9 +25,6 @@ func NewBudget(limit, each int64) *Budget {
 	return &Budget{limit: limit, each: each, rest: each / restShare}
 }
 
-// Held returns how many bytes the rings hold together.
-func (b *Budget) Held() int64 { return b.held.Load() }
-
 // share returns the byte limit for a ring that now holds own bytes. The ring may use the space that
 // the other rings leave free, and always at least an equal share. The other rings shrink on their
 // next append or when they go quiet. Until then the total stays below twice the limit.

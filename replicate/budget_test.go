@@ -48,8 +48,8 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 		{"the second ends", func() { second.Release() }, 0, 0},
 	} {
 		step.do()
-		if first.Bytes() != step.first*size || second.Bytes() != step.second*size || budget.Held() != (step.first+step.second)*size {
-			t.Fatalf("%s: the rings hold %d and %d entries, %d in all; want %d and %d", step.what, first.Bytes()/size, second.Bytes()/size, budget.Held()/size, step.first, step.second)
+		if first.Bytes() != step.first*size || second.Bytes() != step.second*size || budget.held.Load() != (step.first+step.second)*size {
+			t.Fatalf("%s: the rings hold %d and %d entries, %d in all; want %d and %d", step.what, first.Bytes()/size, second.Bytes()/size, budget.held.Load()/size, step.first, step.second)
 		}
 	}
 	if n := budget.rings.Load(); n != 0 || grown != 1 {
@@ -100,7 +100,7 @@ func TestAReplacedLogGivesItsShareBack(t *testing.T) {
 	r := newRing(budget, func() {})
 	fill(r, 9)
 	r.clear()
-	if budget.Held() != 0 || r.Bytes() != 0 {
-		t.Errorf("%d bytes are held, %d by the ring, want 0 and 0", budget.Held(), r.Bytes())
+	if budget.held.Load() != 0 || r.Bytes() != 0 {
+		t.Errorf("%d bytes are held, %d by the ring, want 0 and 0", budget.held.Load(), r.Bytes())
 	}
 }

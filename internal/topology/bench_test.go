@@ -28,7 +28,7 @@ func benchState(b *testing.B, exchange string, binding func(i int) Binding) *Sta
 		}
 	}
 	d.apply(ops)
-	if got := len(d.state.BindingsFrom("/", exchange)); got != benchBindings {
+	if got := len(d.state.vhosts["/"].exchanges[exchange].out); got != benchBindings {
 		b.Fatalf("%d bindings, want %d", got, benchBindings)
 	}
 	return d.state

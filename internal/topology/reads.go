@@ -49,9 +49,6 @@ func (s *State) Queue(vhost, name string) *Queue {
 // QueueByID returns the queue with the given id, or nil.
 func (s *State) QueueByID(id entry.QueueID) *Queue { return s.queues[id] }
 
-// QueueCount returns the number of queues in all vhosts.
-func (s *State) QueueCount() int { return len(s.queues) }
-
 // QueuesIn returns the number of queues in a group.
 func (s *State) QueuesIn(g entry.GroupID) int { return s.inGroup[g] }
 
@@ -134,15 +131,6 @@ func (s *State) Bindings(vhost string) []Binding {
 		list = slices.AppendSeq(list, maps.Values(x.out))
 	}
 	return views(list)
-}
-
-// BindingsFrom lists the bindings whose source is an exchange.
-func (s *State) BindingsFrom(vhost, exchange string) []Binding {
-	h := s.vhosts[vhost]
-	if h == nil || h.exchanges[exchange] == nil {
-		return nil
-	}
-	return views(slices.Collect(maps.Values(h.exchanges[exchange].out)))
 }
 
 // HasBinding reports whether a binding equal to b exists.

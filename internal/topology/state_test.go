@@ -140,8 +140,8 @@ func TestVolatileQueuesOfEarlierBootsGo(t *testing.T) {
 	if len(d.fx.QueuesDeleted) != 1 || d.fx.QueuesDeleted[0].Name != "old" {
 		t.Errorf("deleted %+v, want only the queue 'old'", d.fx.QueuesDeleted)
 	}
-	if d.do(AppendDeleteVolatile(nil, "b1", 0)); d.state.QueueCount() != 2 {
-		t.Errorf("%d queues are left, want 2", d.state.QueueCount())
+	if d.do(AppendDeleteVolatile(nil, "b1", 0)); len(d.state.queues) != 2 {
+		t.Errorf("%d queues are left, want 2", len(d.state.queues))
 	}
 }
 
@@ -192,10 +192,10 @@ func TestUnbindingTheLastBindingDeletesItsAutoDeleteExchange(t *testing.T) {
 func TestDeletingAVhostTakesAllThatIsInIt(t *testing.T) {
 	d := newDriver(t)
 	d.apply(sampleOps(t))
-	before := d.state.QueueCount()
+	before := len(d.state.queues)
 	d.do(AppendDeleteVhost(nil, "v"))
-	if before != 2 || d.state.QueueCount() != 0 || len(d.fx.QueuesDeleted) != 2 || len(d.fx.ExchangesDeleted) != 1 || !slices.Equal(d.fx.VhostsDeleted, []string{"v"}) {
-		t.Errorf("left %d queues, effects %+v; want none left, and 2 queues, 1 exchange and vhost v deleted", d.state.QueueCount(), d.fx)
+	if before != 2 || len(d.state.queues) != 0 || len(d.fx.QueuesDeleted) != 2 || len(d.fx.ExchangesDeleted) != 1 || !slices.Equal(d.fx.VhostsDeleted, []string{"v"}) {
+		t.Errorf("left %d queues, effects %+v; want none left, and 2 queues, 1 exchange and vhost v deleted", len(d.state.queues), d.fx)
 	}
 	if got := d.state.Permissions(); len(got) != 1 {
 		t.Errorf("permissions left: %v, want 1", got)
@@ -282,7 +282,7 @@ func TestAConnectionsQueuesGoInProportion(t *testing.T) {
 	if took := time.Since(began); took > 8*time.Second {
 		t.Errorf("deleting %d queues took %v, want at most 8 s", queues, took)
 	}
-	if left := d.state.QueueCount() + len(d.state.QueuesOwnedBy("c")); left > 0 || len(d.fx.QueuesDeleted) != queues {
+	if left := len(d.state.queues) + len(d.state.QueuesOwnedBy("c")); left > 0 || len(d.fx.QueuesDeleted) != queues {
 		t.Errorf("%d queues left, %d deleted; want all deleted", left, len(d.fx.QueuesDeleted))
 	}
 }
