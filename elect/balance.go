@@ -38,7 +38,7 @@ func (e *Elector) balance(now time.Time) {
 		if i == e.self {
 			return // No broker that is preferred to this one can take over.
 		}
-		if v.caughtUpSince.IsZero() || now.Sub(v.caughtUpSince) < e.config.Timing.PreferredUptime || !e.mayFollow(now, v) {
+		if v.caughtUpSince.IsZero() || now.Sub(v.caughtUpSince) < e.config.Timing.PreferredUptime || !e.cooldownPassed(now, v) {
 			continue
 		}
 		if e.config.BalanceLimiter.take(now) {
@@ -48,13 +48,13 @@ func (e *Elector) balance(now time.Time) {
 	}
 }
 
-// mayFollow reports whether the cooldown for a transfer of leadership to v has passed.
-func (e *Elector) mayFollow(now time.Time, v *voter) bool {
+// cooldownPassed reports whether the cooldown for a transfer of leadership to v has passed.
+func (e *Elector) cooldownPassed(now time.Time, v *voter) bool {
 	cooldown := e.balanceCooldown(now, v)
 	return now.Sub(e.leader.since) >= cooldown && now.Sub(v.transferredAt) >= cooldown && now.Sub(v.missedAt) >= cooldown
 }
 
-// balanceCooldown returns how long to wait before leadership may move to v.
+// balanceCooldown returns how long to wait before leadership may be transferred to v.
 func (e *Elector) balanceCooldown(now time.Time, v *voter) time.Duration {
 	cooldown := e.config.Timing.BalanceCooldown
 	if v.losses == 0 || now.Sub(v.lostAt) > lossMemory*cooldown {

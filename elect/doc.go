@@ -57,7 +57,7 @@
 // brokers miss each broker (LocalState.Missed).
 //
 // A leader that has been missed for 200 ms (missedTime) transfers leadership to the least missed
-// mirror, if fewer brokers miss that mirror. Balancing moves leadership back later, but not to a
+// mirror, if fewer brokers miss that mirror. Balancing transfers leadership back later, but not to a
 // broker that was missed within the cooldown. The cooldown doubles each time, so a flapping link
 // causes fewer and fewer transfers.
 //

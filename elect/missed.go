@@ -6,10 +6,10 @@ import "time"
 // connects to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
-// missedLeads is the minimum time that a missed broker keeps leadership. After a pause, two brokers
+// minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two brokers
 // may each hear that the other misses it. They would pass leadership back and forth until both have
 // fresh reports.
-const missedLeads = 500 * time.Millisecond
+const minMissedTenure = 500 * time.Millisecond
 
 // updateMissed updates the voters from LocalState.Missed. It skips dead brokers: all peers miss a
 // dead broker, which says nothing about its links.

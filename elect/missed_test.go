@@ -79,8 +79,8 @@ func TestALeaderThatOthersMissLeadsForAWhile(t *testing.T) {
 	l.led()
 	l.local.Missed = map[string]int{"b2": 1}
 	for range 3 {
-		if at, ok := l.lead(time.Second); !ok || at < missedLeads {
-			t.Errorf("handed over after %v (transferred: %t), want a transfer after at least missedLeads", at, ok)
+		if at, ok := l.lead(time.Second); !ok || at < minMissedTenure {
+			t.Errorf("handed over after %v (transferred: %t), want a transfer after at least minMissedTenure", at, ok)
 		}
 		l.local.Role, l.local.Term, l.local.Leader = Follower, l.local.Term+1, "b1"
 		l.SetState(l.now, l.local)

@@ -20,7 +20,7 @@ const (
 	Gone
 	// HandedOver: the leader's broker is being stopped.
 	HandedOver
-	// Balanced: leadership moved to the preferred broker.
+	// Balanced: leadership was transferred to the preferred broker.
 	Balanced
 	// Ordered: an operator asked for it.
 	Ordered
@@ -90,7 +90,7 @@ func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 	if e.round != nil {
 		p.Reason, p.Positions = e.round.reason, e.rankedPositions(now)
 	}
-	if h := e.transferring; h.to == to && h.term < term && now.Sub(h.at) < transferExplains {
+	if h := e.transferring; h.to == to && h.term < term && now.Sub(h.at) < transferReasonTTL {
 		p.Reason, p.Leaderless = h.reason, now.Sub(h.at)
 	}
 	if v := e.voter(p.From); v != nil && (p.Reason == Silent || p.Reason == Gone || p.Reason == Unstuck) {

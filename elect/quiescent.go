@@ -15,16 +15,16 @@ func (e *Elector) MayQuiesce(now time.Time) bool {
 	if !e.Leads() {
 		return e.LeaderQuiescent() && e.leader.position == e.local.Last && e.leader.term == e.local.Term
 	}
-	return !e.hasStuckMirror(now) && now.Sub(e.transferring.at) > transferExplains && !e.BalanceDue(now)
+	return !e.hasStuckMirror(now) && now.Sub(e.transferring.at) > transferReasonTTL && !e.BalanceDue(now)
 }
 
-// BalanceDue reports whether leadership should now move to a preferred broker that is up.
+// BalanceDue reports whether leadership should now be transferred to a preferred broker that is up.
 func (e *Elector) BalanceDue(now time.Time) bool {
 	if e.config.BalanceLimiter == nil || e.leader.ordered || !e.Leads() {
 		return false
 	}
 	for i := range e.voters[:e.self] {
-		if v := &e.voters[i]; v.up && !v.stopping && e.mayFollow(now, v) {
+		if v := &e.voters[i]; v.up && !v.stopping && e.cooldownPassed(now, v) {
 			return true
 		}
 	}

@@ -160,7 +160,7 @@ func TestWhenALeaderMayQuiesce(t *testing.T) {
 	}
 	l.PeerDown(l.now, "b1")
 	l.take()
-	l.lead(2 * transferExplains) // b1 was offered leadership and did not take it.
+	l.lead(2 * transferReasonTTL) // b1 was offered leadership and did not take it.
 	if !l.MayQuiesce(l.now) {
 		t.Error("MayQuiesce is false although no transfer is due")
 	}

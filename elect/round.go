@@ -304,7 +304,7 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	}
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
-		// If all mirrors are unfit, one leads anyway and hands over when it can: stopping brokers need
+		// If all mirrors are unfit, one leads anyway and transfers leadership when it can: stopping brokers need
 		// a leader until the end.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),

@@ -19,9 +19,9 @@ type announcedTransfer struct {
 	at     time.Time
 }
 
-// transferExplains is how long an announced transfer counts as the reason for a change
+// transferReasonTTL is how long an announced transfer counts as the reason for a change
 // of leader.
-const transferExplains = 2 * time.Second
+const transferReasonTTL = 2 * time.Second
 
 // HandOver begins a planned stop of this broker. If it leads the group, leadership goes
 // to the most caught-up living mirror, or to the next one if that fails. This broker
@@ -99,7 +99,7 @@ func (e *Elector) transfer(now time.Time, to string, reason Reason) {
 	e.act(Action{Kind: TransferLeader, To: to})
 }
 
-// actAsLeader performs a leader's periodic checks. It hands over leadership if this broker is
+// actAsLeader performs a leader's periodic checks. It transfers leadership if this broker is
 // stopping, a mirror is stuck, or more brokers can reach another voter. Otherwise it balances.
 func (e *Elector) actAsLeader(now time.Time) {
 	if !e.transferring.at.IsZero() && e.transferring.term == e.local.Term && now.Sub(e.transferring.at) < e.config.Timing.TransferTimeout {
@@ -115,7 +115,7 @@ func (e *Elector) actAsLeader(now time.Time) {
 			e.transfer(now, to.name, Unstuck)
 		}
 	case e.isMissed(now):
-		if now.Sub(e.leader.since) < missedLeads {
+		if now.Sub(e.leader.since) < minMissedTenure {
 			return
 		}
 		if to := e.successor(now); to != nil && e.local.Missed[to.name] < e.local.Missed[e.config.Self] {
@@ -141,7 +141,7 @@ func (e *Elector) successor(now time.Time) *voter {
 }
 
 func (e *Elector) isBetterSuccessor(now time.Time, v, than *voter) bool {
-	tried, thanTried := now.Sub(v.transferredAt) < transferExplains, now.Sub(than.transferredAt) < transferExplains
+	tried, thanTried := now.Sub(v.transferredAt) < transferReasonTTL, now.Sub(than.transferredAt) < transferReasonTTL
 	missed, thanMissed := e.local.Missed[v.name], e.local.Missed[than.name]
 	switch {
 	case tried != thanTried:

@@ -12,8 +12,8 @@ const (
 	// lateBeat is how long a quiescent group may go without a beat before it is woken. Its elector
 	// then declares the leader lost after LeaderTimeout, as in any other group.
 	lateBeat = 180 * time.Millisecond
-	// lateLook is the time between two calls of Silent after which this broker counts as paused.
-	lateLook = 250 * time.Millisecond
+	// pauseThreshold is the time between two calls of Silent after which this broker counts as paused.
+	pauseThreshold = 250 * time.Millisecond
 )
 
 // Watch receives the beats for the quiescent groups that this broker follows. The groups' loops
@@ -50,7 +50,7 @@ func (w *Watch) Remove(now time.Time, group entry.GroupID) (heard time.Time, kno
 	g := w.mu.groups[group]
 	delete(w.mu.groups, group)
 	switch {
-	case now.Sub(w.mu.looked) > lateLook:
+	case now.Sub(w.mu.looked) > pauseThreshold:
 		return time.Time{}, false
 	case g == nil:
 		return now, true
@@ -75,7 +75,7 @@ func (w *Watch) Heard(now time.Time, from string, beat Beat) bool {
 func (w *Watch) Silent(now time.Time) (groups []entry.GroupID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	paused := now.Sub(w.mu.looked) > lateLook
+	paused := now.Sub(w.mu.looked) > pauseThreshold
 	w.mu.looked = now
 	for id, g := range w.mu.groups {
 		switch {

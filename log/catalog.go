@@ -75,7 +75,7 @@ func (c *catalog) grow(r record) (sequence uint64) {
 func (c *catalog) apply(r record) {
 	sequence, s := c.grow(r), c.tail()
 	switch r.kind {
-	case kindEntry, kindMoved:
+	case kindEntry, kindRewritten:
 		g := c.group(r.group)
 		if g.isReplaced(sequence, r.index) {
 			return
@@ -113,17 +113,19 @@ func (c *catalog) apply(r record) {
 }
 
 // isAt reports whether entry i of a group lies at a place.
-func (c *catalog) isAt(id entry.GroupID, i uint64, at place) bool { return c.moveAs(id, i, at) != 0 }
+func (c *catalog) isAt(id entry.GroupID, i uint64, at place) bool {
+	return c.rewriteKind(id, i, at) != 0
+}
 
-// moveAs returns the record kind that compaction must use to copy entry i of a group from the given
+// rewriteKind returns the record kind that compaction must use to copy entry i of a group from the given
 // place, or 0 if the entry is not there.
-func (c *catalog) moveAs(id entry.GroupID, i uint64, from place) kind {
+func (c *catalog) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	g := c.groups[id]
 	if g == nil {
 		return 0
 	}
 	if p := g.places.find(i); p != nil && p.same(from) {
-		return kindMoved
+		return kindRewritten
 	}
 	if p := g.refilled.find(i); p != nil && p.same(from) {
 		return kindRefill
@@ -159,7 +161,7 @@ func (c *catalog) put(x *index, r record, s *segment) {
 // above the floor.
 func (c *catalog) discard(g *group, i uint64) {
 	for k := i; k <= g.last; k++ {
-		c.forget(&g.places, k)
+		c.removeEntry(&g.places, k)
 	}
 	if i <= g.last {
 		g.last = i - 1
@@ -167,8 +169,8 @@ func (c *catalog) discard(g *group, i uint64) {
 	}
 }
 
-// forget removes an entry from x, if it is there.
-func (c *catalog) forget(x *index, i uint64) {
+// removeEntry removes an entry from x, if it is there.
+func (c *catalog) removeEntry(x *index, i uint64) {
 	if p := x.find(i); p != nil {
 		c.forgetBytes(*p)
 		x.remove(i)
@@ -188,18 +190,18 @@ func (c *catalog) forgetBytes(p place) {
 // lies below the floor, and otherwise when the floor passes it.
 func (c *catalog) release(g *group, i uint64) {
 	if i <= g.floor.Index {
-		c.forget(&g.places, i)
+		c.removeEntry(&g.places, i)
 	} else if p := g.places.find(i); p != nil {
 		p.released = true
 	}
 }
 
-// raiseFloor moves the floor up to at and removes the released entries below it.
+// raiseFloor raises the floor to at and removes the released entries below it.
 // O(entries passed). REQUIRES: at is not below the floor.
 func (c *catalog) raiseFloor(g *group, at entry.Position) {
 	for i := g.floor.Index + 1; i <= min(at.Index, g.last); i++ {
 		if p := g.places.find(i); p != nil && p.released {
-			c.forget(&g.places, i)
+			c.removeEntry(&g.places, i)
 		}
 	}
 	g.known = true

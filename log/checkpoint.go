@@ -370,7 +370,7 @@ func (r *recovery) loadCheckpoints() error {
 	}
 	for _, path := range paths {
 		c, f, err := openCheckpointFile(path)
-		if errors.Is(err, ErrDamaged) && !isForgetting(path) {
+		if errors.Is(err, ErrDamaged) && !isTombstone(path) {
 			r.logger.Error("skipped a damaged checkpoint", "error", err)
 			continue
 		} else if err != nil {

@@ -227,9 +227,9 @@ func TestAConflictInTheBatchOfAMoveIsNotUndone(t *testing.T) {
 	done := make(chan error, 2)
 	err = l.writer.do(&task{run: func() error { // on the writer's goroutine
 		conflict := Append{Group: 1, Entries: entries(1, 2, 2, 1, 30), Done: func(err error) { done <- err }}
-		moved := movedRecord{record: record{group: 1, term: 1, index: 2}, from: from.place, payload: body(1, 1, 2, 30)}
+		rewritten := liveRecord{record: record{group: 1, term: 1, index: 2}, from: from.place, payload: body(1, 1, 2, 30)}
 		l.writer.reset()
-		l.writer.commit([]item{{Append: conflict}}, &task{moved: []movedRecord{moved}, done: done})
+		l.writer.commit([]item{{Append: conflict}}, &task{rewritten: []liveRecord{rewritten}, done: done})
 		return nil
 	}})
 	if err := errors.Join(err, <-done, <-done); err != nil {

@@ -117,14 +117,14 @@ func (w *writer) publish() {
 			begin()
 		}
 		w.side.add(s.record)
-		moved := s.old.segment != 0
-		if moved && !mu.isAt(s.group, s.index, s.old) {
+		rewritten := s.old.segment != 0
+		if rewritten && !mu.isAt(s.group, s.index, s.old) {
 			mu.grow(s.record) // it was released meanwhile
 			continue
 		}
 		mu.apply(s.record)
-		if moved {
-			w.log.counters.moved.Add(uint64(s.size))
+		if rewritten {
+			w.log.counters.rewritten.Add(uint64(s.size))
 		}
 	}
 	for len(rolls) > 0 {
@@ -164,7 +164,7 @@ func (w *writer) sync(began time.Time) (time.Duration, error) {
 
 // reset prepares the next batch.
 func (w *writer) reset() {
-	w.calm.wrote(len(w.batch.bytes))
+	w.idle.wrote(len(w.batch.bytes))
 	w.batch.reset()
 	w.staged = w.staged[:0]
 	w.commitOnly = w.commitOnly[:0]

@@ -152,7 +152,7 @@ func (m *compactor) compactOldest() error {
 	defer m.compacting.Unlock()
 	oldest, live := m.oldest()
 	if live > 0 {
-		if err := m.moveLive(oldest); err != nil {
+		if err := m.rewriteLive(oldest); err != nil {
 			return err
 		}
 	}
@@ -200,18 +200,18 @@ func (m *compactor) deadFront() (dead []*segment, next *segment) {
 	return append(dead, segments[:n]...), segments[n]
 }
 
-// moveLive copies the live entries of a segment. It skips entries that are released meanwhile.
-func (m *compactor) moveLive(s *segment) error {
+// rewriteLive copies the live entries of a segment. It skips entries that are released meanwhile.
+func (m *compactor) rewriteLive(s *segment) error {
 	side, err := m.sideIndexOf(s)
 	if err != nil {
 		return err
 	}
-	var piece []movedRecord
+	var piece []liveRecord
 	size := 0
 	var failed error
 	flush := func() bool {
 		if len(piece) > 0 && failed == nil {
-			failed = m.log.writer.do(&task{moved: piece})
+			failed = m.log.writer.do(&task{rewritten: piece})
 			m.checkDue() // update nearBound and overBound
 		}
 		piece, size = piece[:0], 0
@@ -229,12 +229,12 @@ func (m *compactor) moveLive(s *segment) error {
 		if size > 0 && size+int(r.size) > limit && !flush() {
 			return false
 		}
-		moved, err := m.read(s, r, from)
+		rewritten, err := m.read(s, r, from)
 		if err != nil {
 			failed = err
 			return false
 		}
-		piece = append(piece, moved)
+		piece = append(piece, rewritten)
 		size += int(r.size)
 		return true
 	})
@@ -248,13 +248,13 @@ func (m *compactor) isAt(r record, at place) bool {
 	return m.log.mu.isAt(r.group, r.index, at)
 }
 
-func (m *compactor) read(s *segment, r record, from place) (movedRecord, error) {
+func (m *compactor) read(s *segment, r record, from place) (liveRecord, error) {
 	b := make([]byte, r.size)
 	if err := m.log.readAt(s, b, r.offset); err != nil {
-		return movedRecord{}, err
+		return liveRecord{}, err
 	}
 	whole, payload, err := verify(b, r.group, r.index, located{place: from, file: s})
-	return movedRecord{record: whole, from: from, payload: payload}, err
+	return liveRecord{record: whole, from: from, payload: payload}, err
 }
 
 // sideIndexOf loads a sealed segment's side index, or builds it.

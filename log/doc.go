@@ -49,7 +49,8 @@
 // in records that predate the field:
 //
 //	kind 1 entry       a raft entry; discards the group's older entries from index on
-//	kind 2 moved       an entry that compaction copied; only changes its place
+//	kind 2 rewritten   an entry that compaction copied; only changes its place. `mirrormq log
+//	                   inspect` prints it as "moved"
 //	kind 3 hard state  term, index = commit, payload = 8 bytes vote; the newest counts
 //	kind 4 synced      all records before it were synced before it was written
 //	kind 5 front       index = sequence; the segments before that one are dropped
@@ -122,7 +123,7 @@
 // Compaction keeps disk usage below twice the live bytes plus a constant. One old message never
 // blocks it. It works on the oldest segment:
 //
-//  1. The writer appends the live entries as moved records, in small pieces, and syncs them.
+//  1. The writer appends the live entries as rewritten records, in small pieces, and syncs them.
 //  2. It appends the segment's current hard states and a front record, and syncs them.
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //

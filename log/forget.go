@@ -80,7 +80,7 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 		return err
 	}
 	l.mu.Lock()
-	old := l.mu.beginAgain(c.group, c.replaced)
+	old := l.mu.resetGroup(c.group, c.replaced)
 	l.mu.Unlock()
 	l.freeEntries(&old.places)
 	l.freeEntries(&old.refilled)
@@ -93,15 +93,15 @@ func (l *Log) freeEntries(x *index) {
 	for n := range x.chunks {
 		l.mu.Lock()
 		for slot := range uint64(chunkEntries) {
-			l.mu.forget(x, n*chunkEntries+slot)
+			l.mu.removeEntry(x, n*chunkEntries+slot)
 		}
 		l.mu.Unlock()
 	}
 }
 
-// beginAgain replaces a group with an empty one that has the same term and vote. It returns the old
+// resetGroup replaces a group with an empty one that has the same term and vote. It returns the old
 // group.
-func (c *catalog) beginAgain(id entry.GroupID, replaced []replacement) (old *group) {
+func (c *catalog) resetGroup(id entry.GroupID, replaced []replacement) (old *group) {
 	old = c.groups[id]
 	g := newGroup(id)
 	g.replaced = replaced
@@ -135,8 +135,8 @@ func forgottenBefore(replaced []replacement) uint64 {
 	return 0
 }
 
-// isForgetting reports whether Forget wrote the checkpoint file.
-func isForgetting(path string) bool {
+// isTombstone reports whether Forget wrote the checkpoint file.
+func isTombstone(path string) bool {
 	_, at, _ := strings.Cut(filepath.Base(path), "-")
 	_, zero, _ := strings.Cut(checkpointName(0, entry.Position{}), "-")
 	return at == zero

@@ -85,12 +85,12 @@ func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 var promisedByOld = HardState{Term: 3, Vote: 7}
 
 func TestAForgottenGroupHasNothingButItsPromises(t *testing.T) {
-	for _, moved := range []bool{false, true} {
-		t.Run(fmt.Sprint("moved by compaction: ", moved), func(t *testing.T) {
+	for _, rewritten := range []bool{false, true} {
+		t.Run(fmt.Sprint("rewritten by compaction: ", rewritten), func(t *testing.T) {
 			o := Options{SlackBytes: small}
 			l := mustOpen(t, t.TempDir(), o)
 			old(t, l)
-			if moved {
+			if rewritten {
 				churn(t, l, 2)
 				wantOld(t, l)
 			}
@@ -123,7 +123,7 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 || !isForgetting(paths[0]) {
+	if paths, _ := listCheckpoints(l.dir); len(paths) != 1 || !isTombstone(paths[0]) {
 		t.Fatalf("the checkpoint files are %v, want only the one from Forget", paths)
 	}
 }

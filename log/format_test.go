@@ -27,7 +27,7 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 		"empty entry":     {record{kind: kindEntry, group: 1<<32 - 1, term: 1<<64 - 1, index: 1<<64 - 1}, nil},
 		"entry of a kind": {record{kind: kindEntry, entryKind: maxEntryKind, group: 7, term: 3, index: 9}, []byte("body")},
 		"refilled entry":  {record{kind: kindRefill, entryKind: 2, group: 7, term: 3, index: 9}, []byte("body")},
-		"moved entry":     {record{kind: kindMoved, term: 3, index: 9}, make([]byte, 5000)},
+		"rewritten entry": {record{kind: kindRewritten, term: 3, index: 9}, make([]byte, 5000)},
 		"hard state":      {record{kind: kindHardState, group: 7, term: 3, index: 9, vote: 1 << 63}, vote},
 		"synced record":   {record{kind: kindSynced}, nil},
 		"front record":    {record{kind: kindFront, index: 12}, nil},
@@ -110,7 +110,7 @@ func randomRecords(random *rand.Rand, n int) []record {
 		}
 		r.size = headerSize
 		switch r.kind {
-		case kindEntry, kindMoved, kindRefill:
+		case kindEntry, kindRewritten, kindRefill:
 			r.size += random.Int64N(5000)
 		case kindHardState:
 			r.size, r.vote = headerSize+voteSize, random.Uint64()

@@ -65,22 +65,22 @@ type Log struct {
 
 // Stats is a snapshot of a log's statistics.
 type Stats struct {
-	DiskBytes     int64  // records in segment files, and spare files
-	LiveBytes     int64  // records that compaction keeps
-	Segments      int    // segment files
-	Entries       int64  // entries that can be read
-	Appends       uint64 // appends done since Open
-	Commits       uint64 // group commits since Open
-	Fsyncs        uint64 // fsyncs of segments since Open
-	WrittenBytes  uint64 // since Open, including compaction
-	MovedBytes    uint64 // copied by compaction since Open
-	Compactions   uint64 // segments that compaction has dropped since Open
-	RepairedBytes int64  // cut off by Open after the last whole record: preallocated bytes, or a torn record
+	DiskBytes      int64  // records in segment files, and spare files
+	LiveBytes      int64  // records that compaction keeps
+	Segments       int    // segment files
+	Entries        int64  // entries that can be read
+	Appends        uint64 // appends done since Open
+	Commits        uint64 // group commits since Open
+	Fsyncs         uint64 // fsyncs of segments since Open
+	WrittenBytes   uint64 // since Open, including compaction
+	RewrittenBytes uint64 // copied by compaction since Open
+	Compactions    uint64 // segments that compaction has dropped since Open
+	RepairedBytes  int64  // cut off by Open after the last whole record: preallocated bytes, or a torn record
 }
 
 // counters holds the values of Stats that only grow.
 type counters struct {
-	appends, commits, fsyncs, written, moved, compactions atomic.Uint64
+	appends, commits, fsyncs, written, rewritten, compactions atomic.Uint64
 }
 
 // failure holds the error that stopped the log. The first error is sticky, because a failed fsync
@@ -256,17 +256,17 @@ func (l *Log) Stats() Stats {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return Stats{
-		DiskBytes:     l.mu.disk + l.spares.bytes(),
-		LiveBytes:     l.mu.live,
-		Segments:      len(l.mu.segments),
-		Entries:       l.mu.entries,
-		Appends:       l.counters.appends.Load(),
-		Commits:       l.counters.commits.Load(),
-		Fsyncs:        l.counters.fsyncs.Load(),
-		WrittenBytes:  l.counters.written.Load(),
-		MovedBytes:    l.counters.moved.Load(),
-		Compactions:   l.counters.compactions.Load(),
-		RepairedBytes: l.mu.repaired,
+		DiskBytes:      l.mu.disk + l.spares.bytes(),
+		LiveBytes:      l.mu.live,
+		Segments:       len(l.mu.segments),
+		Entries:        l.mu.entries,
+		Appends:        l.counters.appends.Load(),
+		Commits:        l.counters.commits.Load(),
+		Fsyncs:         l.counters.fsyncs.Load(),
+		WrittenBytes:   l.counters.written.Load(),
+		RewrittenBytes: l.counters.rewritten.Load(),
+		Compactions:    l.counters.compactions.Load(),
+		RepairedBytes:  l.mu.repaired,
 	}
 }
 

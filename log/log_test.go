@@ -271,7 +271,7 @@ func TestManyReadWhileOthersAppendAndCompact(t *testing.T) {
 	}
 	close(stop)
 	wg.Wait()
-	if l.Stats().MovedBytes == 0 && l.Stats().Segments > 100 {
+	if l.Stats().RewrittenBytes == 0 && l.Stats().Segments > 100 {
 		t.Fatal("nothing was compacted")
 	}
 }
@@ -284,7 +284,7 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: 1, Payload: payload}}})
 	fill(t, l, 1, 1, 2, 3, 100)
 	// Compaction copies the large body too.
-	for i := uint64(5); l.Stats().MovedBytes < size && i < 100; i++ {
+	for i := uint64(5); l.Stats().RewrittenBytes < size && i < 100; i++ {
 		mustAppend(t, l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: i, Payload: payload}}})
 		l.Release(1, i)
 		mustCheckpoint(t, l, 1, 1, i, "")

@@ -21,8 +21,8 @@ type Glance struct {
 	Bytes int64 // on disk
 }
 
-// errEnough ends an Inspect that has found what it looked for.
-var errEnough = errors.New("enough")
+// errStop ends an Inspect that has found what it looked for.
+var errStop = errors.New("stop")
 
 // Look describes the log in dir, if there is one, and changes nothing. It reads very little of the
 // log; use Verify to check for damage.
@@ -42,7 +42,7 @@ func Look(dir string) (Glance, error) {
 	forgotten := map[int]bool{}
 	for _, path := range paths {
 		id, _, _ := strings.Cut(filepath.Base(path), "-")
-		if n, err := strconv.Atoi(id); err == nil && isForgetting(path) {
+		if n, err := strconv.Atoi(id); err == nil && isTombstone(path) {
 			forgotten[n] = true
 		} else if err == nil {
 			g.Group = max(g.Group, n)
@@ -53,14 +53,14 @@ func Look(dir string) (Glance, error) {
 			g.Group = max(g.Group, int(r.Group))
 		}
 		if g.Group >= 0 {
-			return errEnough
+			return errStop
 		}
 		return nil
 	})
 	switch {
 	case errors.Is(err, ErrLocked):
 		g.InUse, g.Group = true, max(g.Group, 0)
-	case !errors.Is(err, errEnough):
+	case !errors.Is(err, errStop):
 		return g, err
 	}
 	return g, nil

@@ -261,8 +261,8 @@ type player struct {
 
 	mayFail bool // the disk has errors, which stop the log
 
-	crashes int
-	moved   uint64
+	crashes   int
+	rewritten uint64
 }
 
 func (p *player) locked(fn func()) {
@@ -404,7 +404,7 @@ func (p *player) checkpoint() {
 
 func (p *player) reopen() {
 	mustClose(p.t, p.log)
-	p.moved += p.log.Stats().MovedBytes
+	p.rewritten += p.log.Stats().RewrittenBytes
 	closed := filepath.Join(p.t.TempDir(), "closed") // Use a copy: writes must not bypass the simulated disk.
 	p.locked(func() { p.files.kill(p.t, closed) })
 	if d := p.differsAfterOpen(closed, p.done, nil); d != "" {
@@ -511,7 +511,7 @@ var twinSeeds = flag.Uint64("model.seeds", 6, "number of seeds for the compariso
 
 func TestTheLogAgreesWithItsTwinThroughPowerFailures(t *testing.T) {
 	const steps = 300
-	crashes, installed, forgotten, moved := 0, 0, 0, uint64(0)
+	crashes, installed, forgotten, rewritten := 0, 0, 0, uint64(0)
 	for seed := range *twinSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			p := &player{t: t, random: newRandom(t, seed), dir: filepath.Join(t.TempDir(), "log"), done: newModel(), states: map[string]string{}, transfers: map[entry.GroupID]*transfer{}}
@@ -555,11 +555,11 @@ func TestTheLogAgreesWithItsTwinThroughPowerFailures(t *testing.T) {
 				t.Fatalf("Verify = %+v, %v, want no damage and no torn tail", report, err)
 			}
 			crashes += p.crashes
-			moved += p.moved + p.log.Stats().MovedBytes
+			rewritten += p.rewritten + p.log.Stats().RewrittenBytes
 		})
 	}
-	t.Logf("%d crashes, %d checkpoints installed, %d groups forgotten, %d bytes moved", crashes, installed, forgotten, moved)
-	if (moved == 0 || installed == 0 || forgotten == 0) && !t.Failed() {
+	t.Logf("%d crashes, %d checkpoints installed, %d groups forgotten, %d bytes rewritten", crashes, installed, forgotten, rewritten)
+	if (rewritten == 0 || installed == 0 || forgotten == 0) && !t.Failed() {
 		t.Error("nothing was compacted, nothing installed, or nothing forgotten")
 	}
 }

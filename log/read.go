@@ -65,13 +65,13 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 		size := int(at.size)
 		dst = slices.Grow(dst[:0], size)[:size]
 		if err := l.readAt(at.file, dst, int64(at.offset)); err != nil {
-			if l.movedAway(id, index, at) && !errors.Is(err, ErrClosed) {
+			if l.hasLeft(id, index, at) && !errors.Is(err, ErrClosed) {
 				continue
 			}
 			return Entry{}, err
 		}
 		r, payload, err := verify(dst, id, index, at)
-		if err != nil && l.movedAway(id, index, at) {
+		if err != nil && l.hasLeft(id, index, at) {
 			continue // The segment was dropped, and its file is being overwritten by a new one.
 		} else if err != nil {
 			return Entry{}, err
@@ -89,9 +89,9 @@ func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	return err
 }
 
-// movedAway reports whether an entry has left the given place. If so, a read error there is
+// hasLeft reports whether an entry has left the given place. If so, a read error there is
 // harmless: compaction drops a segment once it has copied the entries.
-func (l *Log) movedAway(id entry.GroupID, index uint64, from located) bool {
+func (l *Log) hasLeft(id entry.GroupID, index uint64, from located) bool {
 	at, err := l.locate(id, index)
 	return err != nil || !at.same(from.place)
 }
@@ -132,13 +132,13 @@ func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) err
 		l.mu.RUnlock()
 		for k := 0; k < n; k++ {
 			b, err := w.record(l, places[k])
-			if err != nil && !errors.Is(err, ErrClosed) && l.movedAway(id, i, places[k]) {
+			if err != nil && !errors.Is(err, ErrClosed) && l.hasLeft(id, i, places[k]) {
 				break // look up the places again from here
 			} else if err != nil {
 				return err
 			}
 			r, payload, err := verify(b, id, i, places[k])
-			if err != nil && l.movedAway(id, i, places[k]) {
+			if err != nil && l.hasLeft(id, i, places[k]) {
 				break
 			} else if err != nil {
 				return err

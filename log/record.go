@@ -14,7 +14,7 @@ type kind uint8
 
 const (
 	kindEntry     kind = 1 // a raft entry; discards the group's older entries from its index on
-	kindMoved     kind = 2 // an entry that compaction copied; only changes its place
+	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
 	kindHardState kind = 3 // term and vote, commit as index; payload: 8 bytes vote
 	kindSynced    kind = 4 // all records before it were synced before it was written
 	kindFront     kind = 5 // the segments before the sequence in index are dropped
@@ -25,7 +25,7 @@ func (k kind) String() string {
 	switch k {
 	case kindEntry:
 		return "entry"
-	case kindMoved:
+	case kindRewritten:
 		return "moved"
 	case kindHardState:
 		return "hardstate"
@@ -67,7 +67,7 @@ type record struct {
 
 // isEntry reports whether r has an entry as its payload.
 func (r record) isEntry() bool {
-	return r.kind == kindEntry || r.kind == kindMoved || r.kind == kindRefill
+	return r.kind == kindEntry || r.kind == kindRewritten || r.kind == kindRefill
 }
 
 // framed returns how many bytes a record of this size takes in a segment, including
@@ -124,7 +124,7 @@ func parseHeader(b []byte, size int64) (r record, sum uint32, err error) {
 		return record{}, 0, fmt.Errorf("%v record with the kind of an entry", r.kind)
 	}
 	switch payload := size - headerSize; r.kind {
-	case kindEntry, kindMoved, kindRefill:
+	case kindEntry, kindRewritten, kindRefill:
 	case kindHardState:
 		if payload != voteSize {
 			return record{}, 0, fmt.Errorf("hard state with %d bytes of payload", payload)

@@ -38,7 +38,7 @@ func (r *recovery) run() error {
 		if err := r.loadSegments(); err != nil {
 			return err
 		}
-		again, err := r.dropLeftovers()
+		again, err := r.removeDroppedSegments()
 		if err != nil {
 			return err
 		}
@@ -163,10 +163,10 @@ func (r *recovery) begin(first uint64) error {
 	return errors.Join(f.Close(), r.files.syncDir(r.catalog.dir))
 }
 
-// dropLeftovers removes segments that a front record has dropped, if a crash prevented
+// removeDroppedSegments removes segments that a front record has dropped, if a crash prevented
 // their removal. It returns true if there were any: loading has to start again, since
 // it has read their dead entries.
-func (r *recovery) dropLeftovers() (bool, error) {
+func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
 	if oldest := c.segments[0]; oldest.first > c.front {
 		return false, &DamagedError{File: filepath.Join(c.dir, segmentName(c.front)), Reason: "missing, although compaction never dropped it"}

@@ -122,7 +122,7 @@ func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replaceme
 	c.raiseFloor(g, at)
 	for n := range g.refilled.chunks {
 		for _, i := range g.refilled.within(nil, n, 0, at.Index) {
-			c.forget(&g.refilled, i)
+			c.removeEntry(&g.refilled, i)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (c *catalog) advanceFloor(g *group, at entry.Position, replaced []replaceme
 func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement) {
 	from := replaced[len(replaced)-1].from
 	for i := from; i <= g.last; i++ {
-		c.forget(&g.places, i)
+		c.removeEntry(&g.places, i)
 	}
 	g.last = max(g.floor.Index, min(g.last, from-1))
 	g.replaced = replaced
@@ -146,7 +146,7 @@ func (c *catalog) replaceLog(g *group, at entry.Position, replaced []replacement
 		}
 		for _, i := range g.refilled.within(nil, n, 0, at.Index) {
 			if g.places.find(i) != nil {
-				c.forget(&g.refilled, i)
+				c.removeEntry(&g.refilled, i)
 				continue
 			}
 			g.places.put(i, *g.refilled.find(i))

@@ -136,7 +136,7 @@ func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
 	churn(t, l, 2)
 	installed(t, l)
 	mustClose(t, l)
-	if l.Stats().MovedBytes == 0 {
+	if l.Stats().RewrittenBytes == 0 {
 		t.Fatal("compaction copied no entry")
 	}
 	for k, dir := range crashed {
@@ -249,7 +249,7 @@ func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 1, Vote: 1}})
 	mustRefill(t, l, 1, some(1, 5, 300, 20, 40)...)
 	mustCheckpoint(t, l, 1, 5, 50, "first")
-	churn(t, l, 2) // 20 and 40 are moved records now
+	churn(t, l, 2) // 20 and 40 are rewritten records now
 	mustRefill(t, l, 1, some(1, 7, 300, 70)...)
 	mustCheckpoint(t, l, 1, 7, 100, "second")
 	for range 2 {

@@ -40,26 +40,26 @@ type writer struct {
 	syncedRecordDue bool // the newest segment was synced, and no synced record says so yet
 	mustSync        bool // the batch has something that must be synced at once
 	lastSync        time.Time
-	calm            calm
+	idle            idleDetector
 }
 
 // staged is a record of the batch that is not published yet.
 type staged struct {
 	record
 	segment uint32
-	old     place // of a moved record: its previous place
+	old     place // of a rewritten record: its previous place
 }
 
 // task is work that the compactor or a checkpoint gives to the writer.
 type task struct {
-	moved []movedRecord
-	front *segment     // if set: drop the segments before it
-	run   func() error // if set: called once all earlier appends are durable
-	done  chan<- error // capacity 1
+	rewritten []liveRecord
+	front     *segment     // if set: drop the segments before it
+	run       func() error // if set: called once all earlier appends are durable
+	done      chan<- error // capacity 1
 }
 
-// movedRecord is a live entry that compaction copies to the end of the log.
-type movedRecord struct {
+// liveRecord is a live entry that compaction copies to the end of the log.
+type liveRecord struct {
 	record
 	from    place
 	payload []byte
@@ -117,9 +117,9 @@ func (w *writer) run() {
 		case <-tick:
 			w.mustSync = !w.synced
 			w.commit(nil, nil)
-		case <-w.calm.wait():
-			if w.calm.look() {
-				w.giveBack()
+		case <-w.idle.wait():
+			if w.idle.shouldRelease() {
+				w.releaseBuffers()
 				spare = nil
 			}
 		}
@@ -333,9 +333,9 @@ func (w *writer) stageHard(g *group) {
 }
 
 func (w *writer) stageTask(t *task) {
-	for k := range t.moved {
-		m := &t.moved[k]
-		if k := w.moveAs(m.group, m.index, m.from); k != 0 {
+	for k := range t.rewritten {
+		m := &t.rewritten[k]
+		if k := w.rewriteKind(m.group, m.index, m.from); k != 0 {
 			w.add(record{kind: k, entryKind: m.entryKind, group: m.group, term: m.term, index: m.index}, m.payload, m.from)
 		}
 	}
@@ -345,15 +345,15 @@ func (w *writer) stageTask(t *task) {
 		}
 		w.add(record{kind: kindFront, index: t.front.first}, nil, place{})
 	}
-	// A moved entry must be durable before its old segment is dropped, and earlier
+	// A rewritten entry must be durable before its old segment is dropped, and earlier
 	// appends before a checkpoint takes effect.
 	w.mustSync = true
 }
 
-func (w *writer) moveAs(id entry.GroupID, i uint64, from place) kind {
+func (w *writer) rewriteKind(id entry.GroupID, i uint64, from place) kind {
 	w.log.mu.RLock()
 	defer w.log.mu.RUnlock()
-	return w.log.mu.moveAs(id, i, from)
+	return w.log.mu.rewriteKind(id, i, from)
 }
 
 // hardBefore lists the groups whose newest hard state lies in a segment before id.

@@ -156,7 +156,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		return m.configure(q, op, fx)
 	case Arrived:
 		if q.arriving() {
-			q.arrival.all = true
+			q.arrival.complete = true
 			fx.Arrived = append(fx.Arrived, q.id)
 			m.touch(q, fx)
 		}
@@ -172,7 +172,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 }
 
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
-	if op.Restored.is {
+	if op.Restored.present {
 		m.enqueueRestored(op, fx)
 		return
 	}

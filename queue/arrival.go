@@ -27,32 +27,32 @@ import (
 
 // arrival is the extra state of a queue that moved here from another group.
 type arrival struct {
-	number uint64 // distinguishes it from an earlier queue with the same id
-	since  int64  // batch time of Adopt
-	all    bool   // Arrived was applied
+	number   uint64 // distinguishes it from an earlier queue with the same id
+	since    int64  // batch time of Adopt
+	complete bool   // Arrived was applied
 	// limits are the last ids that the queue had in the other group, by rank.
-	limits []entry.MessageID
-	came   idset.Set // former ids of the messages that have arrived
-	past   []pastProducer
+	limits     []entry.MessageID
+	arrivedIDs idset.Set // former ids of the messages that have arrived
+	producers  []formerProducer
 }
 
-// pastProducer is a producer's deduplication window from a former group. It covers all queues of
+// formerProducer is a producer's deduplication window from a former group. It covers all queues of
 // that group. A key may appear once for each group that the queue was in.
-type pastProducer struct {
+type formerProducer struct {
 	key    string
 	window dedupWindow
 }
 
-// pastMemory limits which producers a moving queue takes along: they must have published within
+// formerProducerMemory limits which producers a moving queue takes along: they must have published within
 // this time. That is enough because a producer retries unconfirmed publishes as soon as it
 // reconnects.
-const pastMemory = 10 * time.Minute
+const formerProducerMemory = 10 * time.Minute
 
-// maxPast is the most producers that a queue takes along, newest first. Each takes up to 1 KiB.
-const maxPast = 100
+// maxFormerProducers is the most producers that a queue takes along, newest first. Each takes up to 1 KiB.
+const maxFormerProducers = 100
 
 // arriving reports whether the queue still expects messages from its former group.
-func (q *queueState) arriving() bool { return q.arrival != nil && !q.arrival.all }
+func (q *queueState) arriving() bool { return q.arrival != nil && !q.arrival.complete }
 
 // withheld reports whether a message must wait because older messages may still arrive.
 func (q *queueState) withheld(id uint64) bool {
@@ -88,7 +88,7 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 	if q == nil {
 		return dst, false
 	}
-	a := &arrival{number: number, past: m.recentProducers(q)}
+	a := &arrival{number: number, producers: m.recentProducers(q)}
 	q.eachLevel(func(l *Level, _ uint64) { a.limits = append(a.limits, l.Last) })
 	var b bytes.Buffer
 	out := &blockWriter{w: &b, buf: make([]byte, 0, 4<<10)}
@@ -104,18 +104,18 @@ func (m *Machine) AppendAdopt(dst []byte, id entry.QueueID, number uint64) ([]by
 }
 
 // recentProducers returns the producers that may still retry a publish to q.
-func (m *Machine) recentProducers(q *queueState) (past []pastProducer) {
-	for p := m.producers.newest; p != nil && len(past) < maxPast && m.now-p.seen < int64(pastMemory); p = p.prev {
+func (m *Machine) recentProducers(q *queueState) (producers []formerProducer) {
+	for p := m.producers.newest; p != nil && len(producers) < maxFormerProducers && m.now-p.seen < int64(formerProducerMemory); p = p.prev {
 		if vhost, _, _ := splitProducer([]byte(p.key)); string(vhost) == q.settings.Vhost {
-			past = append(past, pastProducer{p.key, p.window})
+			producers = append(producers, formerProducer{p.key, p.window})
 		}
 	}
-	if q.arrival != nil && m.now-q.arrival.since < int64(pastMemory) {
-		past = append(past, q.arrival.past...)
+	if q.arrival != nil && m.now-q.arrival.since < int64(formerProducerMemory) {
+		producers = append(producers, q.arrival.producers...)
 	}
-	past = past[:min(len(past), maxPast)]
-	slices.SortStableFunc(past, func(a, b pastProducer) int { return strings.Compare(a.key, b.key) })
-	return past
+	producers = producers[:min(len(producers), maxFormerProducers)]
+	slices.SortStableFunc(producers, func(a, b formerProducer) int { return strings.Compare(a.key, b.key) })
+	return producers
 }
 
 // AppendMoved appends a message's state from the queue's former group. The caller then appends an
@@ -199,11 +199,11 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
-		if q == nil || q.arrival == nil || q.arrival.came.Has(op.Former) {
+		if q == nil || q.arrival == nil || q.arrival.arrivedIDs.Has(op.Former) {
 			continue
 		}
 		a, id := q.arrival, op.Former
-		a.came.Add(id)
+		a.arrivedIDs.Add(id)
 		l, deliveries := q.levelOf(uint64(id)), op.Restored.deliveries
 		rank := q.rankOf(uint64(id))
 		if id > a.limits[rank] || uint64(id) == baseOf(rank) {
@@ -221,20 +221,20 @@ func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
 	}
 }
 
-// had reports whether a former group of the queue enqueued a producer's publish. known is false if
+// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. known is false if
 // the sequence is too old to check.
-func (q *queueState) had(op *Op) (had, known bool) {
-	if q.arrival == nil || len(q.arrival.past) == 0 {
+func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
+	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true
 	}
 	for _, key := range [][]byte{op.producer, op.withoutUser} {
 		if key == nil {
 			continue
 		}
-		past := q.arrival.past
-		at, _ := slices.BinarySearchFunc(past, string(key), func(p pastProducer, key string) int { return strings.Compare(p.key, key) })
-		for ; at < len(past) && past[at].key == string(key); at++ {
-			w := &past[at].window
+		producers := q.arrival.producers
+		at, _ := slices.BinarySearchFunc(producers, string(key), func(p formerProducer, key string) int { return strings.Compare(p.key, key) })
+		for ; at < len(producers) && producers[at].key == string(key); at++ {
+			w := &producers[at].window
 			if w.below(op.Sequence) {
 				return false, false
 			}
@@ -246,17 +246,17 @@ func (q *queueState) had(op *Op) (had, known bool) {
 	return false, true
 }
 
-// forgetPast drops the producers of former groups once producerMemory has passed.
-func (q *queueState) forgetPast(now int64) {
-	if a := q.arrival; a != nil && a.past != nil && now-a.since >= int64(producerMemory) {
-		a.past = nil
+// forgetFormerProducers drops the producers of former groups once producerMemory has passed.
+func (q *queueState) forgetFormerProducers(now int64) {
+	if a := q.arrival; a != nil && a.producers != nil && now-a.since >= int64(producerMemory) {
+		a.producers = nil
 	}
 }
 
 // hadPublish reports whether a former group of the queue already enqueued a producer's publish.
 func (q *queueState) hadPublish(op *Op) bool {
-	had, _ := q.had(op)
-	return had
+	enqueued, _ := q.wasEnqueued(op)
+	return enqueued
 }
 
 // tooOldForQueue refuses a publish whose sequence is below a window that one of its queues brought
@@ -267,8 +267,8 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 		if q == nil || q.arrival == nil {
 			continue
 		}
-		q.forgetPast(m.now)
-		if _, known := q.had(op); !known {
+		q.forgetFormerProducers(m.now)
+		if _, known := q.wasEnqueued(op); !known {
 			vhost, name, _ := op.Producer()
 			fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: TooOld})
 			fx.TooOld = append(fx.TooOld, SequencedPublish{Vhost: string(vhost), Producer: string(name), Sequence: op.Sequence})
@@ -288,7 +288,7 @@ func (d *Dispatcher) arrived(fx *Effects) {
 		}
 		l := dq.levelOf(id)
 		if id < l.cursor {
-			dq.returned.put(id, 1)
+			dq.requeued.put(id, 1)
 		}
 		// The message may have expired in the former group, or have been requeued too often there.
 		l.checked = max(l.checked, id)

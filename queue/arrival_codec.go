@@ -11,27 +11,27 @@ import (
 func (a *arrival) append(out *blockWriter, b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(out.flush(b), a.number)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.since))
-	b = varint.AppendFlags(b, a.all)
+	b = varint.AppendFlags(b, a.complete)
 	for rank, last := range a.limits {
 		b = binary.AppendUvarint(out.flush(b), uint64(last)-baseOf(rank))
 	}
-	ranges := a.came.Ranges()
+	ranges := a.arrivedIDs.Ranges()
 	b = binary.AppendUvarint(out.flush(b), uint64(len(ranges)))
 	for _, r := range ranges {
 		b = binary.AppendUvarint(out.flush(b), uint64(r.First))
 		b = binary.AppendUvarint(b, uint64(r.Last-r.First))
 	}
-	b = binary.AppendUvarint(out.flush(b), uint64(len(a.past)))
-	for i := range a.past {
-		b = varint.AppendBytes(out.flush(b), a.past[i].key)
-		b = a.past[i].window.append(out, b)
+	b = binary.AppendUvarint(out.flush(b), uint64(len(a.producers)))
+	for i := range a.producers {
+		b = varint.AppendBytes(out.flush(b), a.producers[i].key)
+		b = a.producers[i].window.append(out, b)
 	}
 	return b
 }
 
 // restoreArrival reads what append wrote. REQUIRES: the queue has its levels.
 func (q *queueState) restoreArrival(in *blockReader) *arrival {
-	a := &arrival{number: in.uint64(), since: in.time(), all: in.flag()}
+	a := &arrival{number: in.uint64(), since: in.time(), complete: in.flag()}
 	most := uint64(maxMessage) / 2 // There has to be room for the ids of new messages.
 	if q.lower != nil {
 		most = 1 << (rankShift - 1)
@@ -39,20 +39,20 @@ func (q *queueState) restoreArrival(in *blockReader) *arrival {
 	q.eachLevel(func(_ *Level, base uint64) {
 		a.limits = append(a.limits, entry.MessageID(base+in.atMost(most)))
 	})
-	a.restoreCame(in)
+	a.restoreArrivedIDs(in)
 	for range in.uvarint() {
-		p := pastProducer{key: string(in.take(in.atMost(3 * (2 + maxProducerName))))}
+		p := formerProducer{key: string(in.take(in.atMost(3 * (2 + maxProducerName))))}
 		p.window.restore(in)
-		if in.failed() || !validProducer(p.key) || len(a.past) > 0 && p.key < a.past[len(a.past)-1].key {
+		if in.failed() || !validProducer(p.key) || len(a.producers) > 0 && p.key < a.producers[len(a.producers)-1].key {
 			in.fail("producer of a former group")
 			return a
 		}
-		a.past = append(a.past, p)
+		a.producers = append(a.producers, p)
 	}
 	return a
 }
 
-func (a *arrival) restoreCame(in *blockReader) {
+func (a *arrival) restoreArrivedIDs(in *blockReader) {
 	next := uint64(1)
 	for range in.uvarint() {
 		first, more := in.uvarint(), in.uvarint()
@@ -60,7 +60,7 @@ func (a *arrival) restoreCame(in *blockReader) {
 			in.fail("ids of arrived messages")
 			return
 		}
-		a.came.AddWhole(entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + more)})
+		a.arrivedIDs.AddWhole(entry.Range{First: entry.MessageID(first), Last: entry.MessageID(first + more)})
 		next = first + more + 1
 	}
 }

@@ -247,7 +247,7 @@ func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 		t.Errorf("%d messages after the queue moved again, want 1", n)
 	}
 	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{movedQueue}, "p", 3))
-	if q := third.m.find(movedQueue); q.messages.live != 2 || q.arrival.past != nil {
+	if q := third.m.find(movedQueue); q.messages.live != 2 || q.arrival.producers != nil {
 		t.Error("the former group's producers are still remembered after a day")
 	}
 }

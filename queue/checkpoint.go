@@ -44,7 +44,7 @@ type queueImage struct {
 	count       int
 	chunks      []*chunk[record]
 	expirations tableImage[int64]
-	weights     tableImage[uint32]
+	sizes       tableImage[uint32]
 	dead        tableImage[loggedDeath]
 }
 
@@ -81,13 +81,13 @@ func (m *Machine) Snapshot() *Snapshot {
 		s.sessions = append(s.sessions, image)
 	}
 	for _, q := range m.queues {
-		image := queueImage{count: q.messages.live, chunks: q.messages.snapshot(), expirations: imageOf(q.expirations), weights: imageOf(q.bodySizes)}
+		image := queueImage{count: q.messages.live, chunks: q.messages.snapshot(), expirations: imageOf(q.expirations), sizes: imageOf(q.bodySizes)}
 		image.id, image.settings, image.Level, image.lower = q.id, q.settings, q.Level, slices.Clone(q.lower)
 		image.unacked, image.capacity, image.bytes = q.unacked, q.capacity, q.bytes
 		image.departed, image.dead, image.received = q.departed, imageOf(q.deaths), q.received.clone()
 		if q.arrival != nil {
 			copied := *q.arrival
-			copied.came = q.arrival.came.Clone()
+			copied.arrivedIDs = q.arrival.arrivedIDs.Clone()
 			image.arrival = &copied
 		}
 		s.queues = append(s.queues, image)
@@ -189,7 +189,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 		}
 	}
 	b = q.expirations.append(out, b, appendTime)
-	b = q.weights.append(out, b, appendWeight)
+	b = q.sizes.append(out, b, appendBodySize)
 	b = binary.AppendUvarint(out.flush(b), q.unacked.messages)
 	b = binary.AppendUvarint(b, q.unacked.bytes)
 	b = binary.AppendUvarint(b, q.capacity)
@@ -202,7 +202,7 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 
 func appendTime(b []byte, at int64) []byte { return binary.LittleEndian.AppendUint64(b, uint64(at)) }
 
-func appendWeight(b []byte, size uint32) []byte { return binary.AppendUvarint(b, uint64(size)) }
+func appendBodySize(b []byte, size uint32) []byte { return binary.AppendUvarint(b, uint64(size)) }
 
 // append appends the refusals of a session.
 func (r *refusals) append(out *blockWriter, b []byte) []byte {

@@ -47,7 +47,7 @@ func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []ent
 				return false
 			}
 			if _, owned := dq.owners.get(id); !owned && r.deliveries() != droppedCount {
-				dq.returned.delete(id)
+				dq.requeued.delete(id)
 				d.setOwner(dq, id, settling)
 				claimed = entry.AppendID(claimed, entry.MessageID(id))
 			}
@@ -67,7 +67,7 @@ func (d *Dispatcher) Unclaim(q entry.QueueID, ranges []entry.Range) {
 	if dq == nil {
 		return
 	}
-	dq.returnSettling(ranges)
+	dq.requeueSettling(ranges)
 	d.makeReady(dq, ranges)
 	d.checkLength(dq)
 	d.schedule(dq)

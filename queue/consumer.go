@@ -140,13 +140,13 @@ func (c *consumer) leaveList() {
 
 // dispatchQueue is a queue as the dispatcher sees it.
 //
-// Invariants: owners and returned are disjoint sets of the queue's messages. Messages in returned
+// Invariants: owners and requeued are disjoint sets of the queue's messages. Messages in requeued
 // are below their level's cursor, and every message below the cursor is in one of the two sets. So
-// a message is ready if it is in returned, or if it is at or above the cursor and has no owner.
+// a message is ready if it is in requeued, or if it is at or above the cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
-	owners   table[uint32]   // of each message that is not ready: a slot, settling or returning
-	returned table[uint8]    // requeued messages, which are ready again
+	owners   table[uint32]   // of each message that is not ready: a slot, settling or requeuing
+	requeued table[uint8]    // requeued messages, which are ready again
 	top      dispatchLevel   // the highest priority
 	lower    []dispatchLevel // the other priorities, by rank from 1
 
@@ -182,7 +182,7 @@ type dispatchQueue struct {
 // Owners of messages that are not ready. Slots are numbered from firstSlot on.
 const (
 	settling  = 1 // awaits a Settle: acked, rejected, delivered without ack, or removable
-	returning = 2 // awaits a Return that this leader proposed
+	requeuing = 2 // awaits a Return that this leader proposed
 	firstSlot = 3 // delivered to the consumer with that slot
 )
 
@@ -216,7 +216,7 @@ func (dq *dispatchQueue) peek() (id uint64, r record, ok bool) {
 // assign gives an owner to the message that peek or firstReady returned. l is its level.
 func (d *Dispatcher) assign(dq *dispatchQueue, l *dispatchLevel, id uint64, owner uint32) {
 	if id < l.cursor {
-		dq.returned.delete(id)
+		dq.requeued.delete(id)
 	} else {
 		l.cursor = id + 1
 	}

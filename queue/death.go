@@ -87,7 +87,7 @@ type DeadRun struct {
 }
 
 // InheritDead returns the messages that died under earlier leaders, by queue and in order of death,
-// and marks them as settling. The owner calls it right after NewDispatcher and dead-letters the
+// and marks them as settling. The caller calls it right after NewDispatcher and dead-letters the
 // messages. It costs O(queues) plus a sort of the dead messages.
 func (d *Dispatcher) InheritDead() (runs []DeadRun) {
 	type message struct {

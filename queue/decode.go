@@ -162,7 +162,7 @@ func (o *Op) readOrigin(r *varint.Reader) {
 		}
 		fallthrough
 	case Restored:
-		o.Restored = restoredFields{is: true, deliveries: r.AtMost(maxDeliveries)}
+		o.Restored = restoredFields{present: true, deliveries: r.AtMost(maxDeliveries)}
 		r.Flags(&o.Restored.redelivered)
 	case DeadLetter:
 		o.Death = Death{Stream: r.Uint64(), Sequence: readSequence(r), At: int64(r.Uint64())}

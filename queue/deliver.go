@@ -15,7 +15,7 @@ type Delivery struct {
 	Ref         entry.Ref
 	Deliveries  uint32 // how often it was requeued before
 	Redelivered bool
-	NoAck       bool // already settling: the owner proposes a Settle once the delivery is written
+	NoAck       bool // already settling: the caller proposes a Settle once the delivery is written
 }
 
 // DispatchPending delivers as many ready messages as the consumers' limits allow. It visits each

@@ -19,7 +19,7 @@ var (
 // Dispatcher is the leader's memory of which channel was given which message, and decides
 // which consumer gets the next one. doc.go draws the states of a message.
 //
-// It reads its Machine and never changes it. The owner proposes the ops that the methods
+// It reads its Machine and never changes it. The caller proposes the ops that the methods
 // ask for, and calls Applied after each entry.
 //
 // A leader creates a dispatcher once it has applied all entries of earlier terms, and drops it when
@@ -38,7 +38,7 @@ type Dispatcher struct {
 	lastUsed  *dispatchQueue // the queue looked up last
 
 	ownerPool    pool[uint32]
-	returnedPool pool[uint8]
+	requeuedPool pool[uint8]
 	cancelled    []Consumer // reused for the result of Applied
 
 	// Work lists, each with the method that drains it. A queue has a flag per list, so that it is
@@ -153,7 +153,7 @@ func (d *Dispatcher) Ready(q entry.QueueID) uint64 {
 	return 0
 }
 
-// Unacked returns the number of messages that are delivered, settling or returning. Ready plus
+// Unacked returns the number of messages that are delivered, settling or requeuing. Ready plus
 // Unacked is the queue's total.
 func (d *Dispatcher) Unacked(q entry.QueueID) uint64 {
 	if dq := d.find(q); dq != nil {
@@ -188,12 +188,12 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 }
 
 // NotReady returns the messages of a queue that are delivered or settling, for
-// AppendDeleteEmpty. Returning ones are not among them: their Return was proposed before, so
+// AppendDeleteEmpty. Requeuing ones are not among them: their Return was proposed before, so
 // they are ready by the time the deletion is applied.
 func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
-			if owner != returning {
+			if owner != requeuing {
 				unready = entry.AppendID(unready, entry.MessageID(id))
 			}
 			return true
@@ -225,7 +225,7 @@ func (d *Dispatcher) open(q entry.QueueID) *dispatchQueue {
 	}
 	dq := &dispatchQueue{state: s, top: newDispatchLevel(&s.Level, 0), proposedCapacity: s.capacity}
 	dq.addLowerLevels()
-	dq.owners.pool, dq.returned.pool, dq.unackedSizes.pool = &d.ownerPool, &d.returnedPool, &d.ownerPool
+	dq.owners.pool, dq.requeued.pool, dq.unackedSizes.pool = &d.ownerPool, &d.requeuedPool, &d.ownerPool
 	d.queues[q] = dq
 	return dq
 }
@@ -323,7 +323,7 @@ func (d *Dispatcher) RestoreUnacked(id ConsumerID, ch ChannelID, q entry.QueueID
 			case one.deliveries() == droppedCount: // Its dead letter may already be published.
 				return true
 			case !owned:
-				dq.returned.delete(id)
+				dq.requeued.delete(id)
 				d.setOwner(dq, id, c.slot)
 				d.addUnacked(c)
 			case owner < firstSlot || d.slots[owner-firstSlot].channel.id != ch:

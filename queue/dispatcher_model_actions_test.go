@@ -101,7 +101,7 @@ func (w *dispatchModel) claim(t *rapid.T, q entry.QueueID) {
 				delete(w.given[q], id)
 			}
 		}
-		w.removeReturned(q) // Earlier leaders may have requeued them.
+		w.removeRequeued(q) // Earlier leaders may have requeued them.
 		return
 	}
 	var asked, want []entry.Range
@@ -248,7 +248,7 @@ func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 				}
 				w.lostAnswers[ch][q] = append(w.lostAnswers[ch][q], id)
 			case !attached:
-				one.settling, one.returning = true, true
+				one.settling, one.requeuing = true, true
 				returned[q] = entry.AppendID(returned[q], id)
 			default:
 				w.unwrittenCount[spec.ID]++
@@ -295,7 +295,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 		}
 		var want []entry.Range
 		for _, id := range slices.Sorted(maps.Keys(w.given[q])) {
-			if !w.given[q][id].returning {
+			if !w.given[q][id].requeuing {
 				want = entry.AppendID(want, id)
 			}
 		}
@@ -409,7 +409,7 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 	var mine []entry.Range
 	for _, id := range slices.Sorted(maps.Keys(w.given[q])) {
 		if one := w.given[q][id]; within(ranges, id) && one.channel == ch && !one.settling {
-			one.settling, one.returning = true, back
+			one.settling, one.requeuing = true, back
 			mine = append(mine, entry.Range{First: id, Last: id})
 			want++
 		}
@@ -441,7 +441,7 @@ func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	rank := entry.MessageID(die(t, len(info.Lower)+1))
 	last := levelIn(info, rank<<54).Last
 	for id, step := rank<<54+entry.MessageID(1+die(t, int(last-rank<<54)+1)), 1+die(t, 3); id <= last && len(ranges) < 5; id += entry.MessageID(step) {
-		if one := w.given[q][id]; back || one == nil || !one.settling || one.returning {
+		if one := w.given[q][id]; back || one == nil || !one.settling || one.requeuing {
 			ranges = entry.AppendID(ranges, id)
 		}
 	}
@@ -458,8 +458,8 @@ func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 		}
 	}
 	for id, one := range w.given[q] {
-		if one.returning && within(ranges, id) {
-			one.returning = false
+		if one.requeuing && within(ranges, id) {
+			one.requeuing = false
 		}
 	}
 }
@@ -475,7 +475,7 @@ func (w *dispatchModel) write(t *rapid.T) {
 		w.d.RequeueUndelivered(d.Queue, one)
 		w.propose(AppendReturn(nil, d.Queue, one))
 		if lost := w.given[d.Queue][d.Message]; lost != nil {
-			lost.returning = true
+			lost.requeuing = true
 		}
 	}
 	w.unwritten = nil

@@ -46,7 +46,7 @@ type modelDelivery struct {
 	channel   ChannelID
 	counts    bool // towards limits, while it is delivered
 	settling  bool
-	returning bool // with settling: a Return of this leader is on its way
+	requeuing bool // with settling: a Return of this leader is on its way
 }
 
 func newDispatchModel(m *Machine, priorities func() uint8) *dispatchModel {
@@ -78,7 +78,7 @@ func (w *dispatchModel) lead() {
 // removeInherited finishes the removals of an earlier leader.
 func (w *dispatchModel) removeInherited() {
 	for _, q := range w.m.Queues() {
-		w.removeReturned(q)
+		w.removeRequeued(q)
 		for _, m := range w.ready(q) {
 			if m.Deliveries == droppedCount {
 				w.remove(q, m.ID, MaxLength)
@@ -87,8 +87,8 @@ func (w *dispatchModel) removeInherited() {
 	}
 }
 
-// removeReturned removes messages that were requeued too often.
-func (w *dispatchModel) removeReturned(q entry.QueueID) {
+// removeRequeued removes messages that were requeued too often.
+func (w *dispatchModel) removeRequeued(q entry.QueueID) {
 	info, _ := w.m.Queue(q)
 	for _, m := range w.ready(q) {
 		if info.Settings.LimitsDeliveries && m.Deliveries > info.Settings.DeliveryLimit {
@@ -341,11 +341,11 @@ func (w *dispatchModel) commit() {
 	}
 	for _, c := range w.fx.Returned {
 		for id, one := range w.given[c.Queue] {
-			if one.returning && within(c.Ranges, id) {
+			if one.requeuing && within(c.Ranges, id) {
 				delete(w.given[c.Queue], id)
 			}
 		}
-		w.removeReturned(c.Queue)
+		w.removeRequeued(c.Queue)
 	}
 	for _, r := range w.fx.Overflowed {
 		w.remove(r.Queue, r.Message, MaxLength)
@@ -365,7 +365,7 @@ func (w *dispatchModel) close(ch ChannelID) (changes []Change) {
 		var ids []entry.MessageID
 		for id, one := range w.given[q] {
 			if one.channel == ch && !one.settling {
-				one.settling, one.returning = true, true
+				one.settling, one.requeuing = true, true
 				ids = append(ids, id)
 			}
 		}
@@ -408,7 +408,7 @@ func (w *dispatchModel) compare(t *rapid.T) {
 			continue
 		}
 		dq.owners.check(t.Fatalf)
-		dq.returned.check(t.Fatalf)
+		dq.requeued.check(t.Fatalf)
 		if dq.owners.live != len(w.given[q]) {
 			t.Fatalf("queue %d: %d have an owner, want %d", q, dq.owners.live, len(w.given[q]))
 		}

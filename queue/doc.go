@@ -55,14 +55,14 @@
 //	|              ^                             |     |
 //	|              | Return applied              |     |
 //	|              |                             |     | Settle, Reject
-//	|          returning <-----------------------+     | (ack, nack, reject)
+//	|          requeuing <-----------------------+     | (ack, nack, reject)
 //	|                    Requeue, CloseChannels        |
 //	|                                                  v
 //	+---------------------------------------------> settling ------> gone
 //	   Removable (expired, queue too long,                Settle applied
 //	   requeued too often), delivery without ack
 //
-// A returning message was requeued, and the op that says so (Return) is not applied yet.
+// A requeuing message was requeued, and the op that says so (Return) is not applied yet.
 // Everything but ready counts as unacked.
 //
 // # Replicated state and leader-only state
@@ -71,7 +71,7 @@
 //	-------------------------------------------  -----------------------------------------
 //	queues, their settings and messages          consumers, their limits and priorities
 //	how often each message was requeued          which channel has which delivered message
-//	which messages are dropped or dead           which messages are settling or returning
+//	which messages are dropped or dead           which messages are settling or requeuing
 //	which gateways' sessions are recipients      which messages have expired or are too many
 //	delivery high-water marks
 //

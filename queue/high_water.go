@@ -15,7 +15,7 @@ const (
 )
 
 // AppendReserves appends a Reserve for each queue whose deliveries approach its high-water mark.
-// The owner adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
+// The caller adds the ops to its next proposal, in a submission with session 0. If NeedsReserve is
 // true, it proposes them at once.
 func (d *Dispatcher) AppendReserves(dst []byte) []byte {
 	for _, s := range d.lowLevels {

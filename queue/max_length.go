@@ -109,8 +109,8 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 }
 
 // AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
-// unacked count or capacity differs from the log. Reports are not worth their own entry: the owner
-// adds them to a batch, ahead of the publishes. The owner must propose them unless this broker
+// unacked count or capacity differs from the log. Reports are not worth their own entry: the caller
+// adds them to a batch, ahead of the publishes. The caller must propose them unless this broker
 // stops leading. O(consumers) per such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {

@@ -169,8 +169,8 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 	for rank := first; rank <= last; rank++ {
 		l := dq.levelAt(rank)
 		end := uint64(l.ids.Last)
-		if dq.returned.live > 0 {
-			if id, _, ok = dq.returned.next(l.base); ok && id <= end {
+		if dq.requeued.live > 0 {
+			if id, _, ok = dq.requeued.next(l.base); ok && id <= end {
 				r, ok = dq.state.messages.get(id)
 				return id, r, ok
 			}

@@ -162,7 +162,7 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	if p := m.producers.find(op.producer); p != nil {
 		m.producers.touch(p, m.now)
 	}
-	p := m.producers.had(op)
+	p := m.producers.findEnqueued(op)
 	switch {
 	case p == nil:
 		return true
@@ -174,23 +174,23 @@ func (m *Machine) isNew(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// had returns nil if a publish is new. Otherwise it returns the producer that has already enqueued
+// findEnqueued returns nil if a publish is new. Otherwise it returns the producer that has already enqueued
 // the sequence, or whose window has passed it. It checks the publish's own producer, then the
 // userless producer of the same name from release 0.1.0. The latter gets no new sequences, so it is
 // forgotten a day after the upgrade.
-func (ps *producers) had(op *Op) *producer {
-	if p := ps.find(op.producer); p != nil && p.had(op.Sequence) {
+func (ps *producers) findEnqueued(op *Op) *producer {
+	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op.Sequence) {
 		return p
 	}
 	if op.withoutUser != nil && ps.withoutUser > 0 {
-		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.had(op.Sequence) {
+		if p := ps.byKey[string(op.withoutUser)]; p != nil && p.wasEnqueued(op.Sequence) {
 			return p
 		}
 	}
 	return nil
 }
 
-func (p *producer) had(sequence uint64) bool {
+func (p *producer) wasEnqueued(sequence uint64) bool {
 	return p.window.below(sequence) || p.window.has(sequence)
 }
 
@@ -207,7 +207,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 			continue
 		}
 		if m.op.Sequence > 0 {
-			if p := m.producers.had(&m.op); p != nil {
+			if p := m.producers.findEnqueued(&m.op); p != nil {
 				if p.window.below(m.op.Sequence) {
 					p.refuse(ordinal, &m.op, fx)
 				}

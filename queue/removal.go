@@ -28,7 +28,7 @@ func (c Cause) String() string {
 }
 
 // Removable calls fn, by queue and cause, with the messages that must be removed without a
-// consumer's ack. They are settling from then on. The owner dead-letters them if the queue is
+// consumer's ack. They are settling from then on. The caller dead-letters them if the queue is
 // configured to, and proposes their Settle. fn may keep the ranges, which are unordered.
 //
 // Call it after each dispatch, and periodically while idle, since messages expire. A new leader
@@ -81,7 +81,7 @@ func (d *Dispatcher) removeByCount(dq *dispatchQueue, in entry.Range) {
 		}
 		why, ok := dq.state.removalCause(r)
 		if _, owned := dq.owners.get(id); ok && !owned {
-			dq.returned.delete(id)
+			dq.requeued.delete(id)
 			d.setOwner(dq, id, settling)
 			d.noteRemovable(dq, id, why)
 		}

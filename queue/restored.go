@@ -8,7 +8,7 @@ import (
 
 // restoredFields holds a message's delivery state from a backup.
 type restoredFields struct {
-	is          bool
+	present     bool
 	deliveries  uint64
 	redelivered bool
 }

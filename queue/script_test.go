@@ -240,7 +240,7 @@ func (s *script) dispatcherStep(a args) {
 	case "resume":
 		has := func(_ ChannelID, _ entry.QueueID, m entry.MessageID) bool { return within(a.ids("has"), m) }
 		for _, c := range s.d.Resume([]ChannelID{a.channel()}, has, deliver) {
-			fmt.Fprintf(&s.out, "queue %d: %s returned\n", c.Queue, namedAll(c.Ranges))
+			fmt.Fprintf(&s.out, "queue %d: %s requeued\n", c.Queue, namedAll(c.Ranges))
 			s.propose(a, AppendReturn(nil, c.Queue, c.Ranges))
 		}
 	case "resend":
@@ -314,7 +314,7 @@ func (s *script) propose(a args, ops []byte) {
 func (s *script) delivery(a args, d Delivery) {
 	fmt.Fprintf(&s.out, "queue %d message %s -> consumer %d of %d", d.Queue, named(d.Message), d.Consumer, d.Channel)
 	if d.Redelivered {
-		fmt.Fprintf(&s.out, " redelivered, returned %d times", d.Deliveries)
+		fmt.Fprintf(&s.out, " redelivered, requeued %d times", d.Deliveries)
 	}
 	if d.NoAck {
 		fmt.Fprint(&s.out, " no-ack")

@@ -9,34 +9,34 @@ import (
 )
 
 // Settle records that a channel acked messages, or rejected them without a dead letter. It returns
-// how many of them the channel held. Their prefetch is freed at once. The owner proposes a Settle,
+// how many of them the channel held. Their prefetch is freed at once. The caller proposes a Settle,
 // and the messages are settling until it is applied.
 func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, settling, func(uint64) { n++ })
 	return n
 }
 
-// Requeue is Settle for messages that a channel requeues. They are returning: the owner
+// Requeue is Settle for messages that a channel requeues. They are requeuing: the caller
 // proposes their Return.
 func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
-	d.takeFrom(ch, q, ranges, returning, func(uint64) { n++ })
+	d.takeFrom(ch, q, ranges, requeuing, func(uint64) { n++ })
 	return n
 }
 
-// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The owner
+// RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller
 // proposes their Return. REQUIRES: they have not been delivered again since.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
-		dq.returnSettling(ranges)
+		dq.requeueSettling(ranges)
 	}
 }
 
-// returnSettling changes the settling messages in ranges to returning.
-func (dq *dispatchQueue) returnSettling(ranges []entry.Range) {
+// requeueSettling changes the settling messages in ranges to requeuing.
+func (dq *dispatchQueue) requeueSettling(ranges []entry.Range) {
 	for _, r := range ranges {
 		dq.owners.update(uint64(r.First), uint64(r.Last), func(_ uint64, owner *uint32) bool {
 			if *owner == settling {
-				*owner = returning
+				*owner = requeuing
 			}
 			return true
 		})
@@ -51,9 +51,9 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return held
 }
 
-// takeFrom finds the messages in ranges that a channel holds, marks them as settling or returning
-// (to), and calls had for each.
-func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, had func(id uint64)) {
+// takeFrom finds the messages in ranges that a channel holds, marks them as settling or requeuing
+// (to), and calls taken for each.
+func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Range, to uint32, taken func(id uint64)) {
 	dq := d.find(q)
 	if dq == nil {
 		return
@@ -66,7 +66,7 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 			if c := d.slots[*owner-firstSlot]; c.channel.id == ch {
 				*owner = to
 				d.removeUnacked(c)
-				had(id)
+				taken(id)
 			}
 			return true
 		})
@@ -74,7 +74,7 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 }
 
 // Resubmitted takes ops that a gateway sent to an earlier leader and now submits again. The ops
-// will be applied, so it marks the ready and returning messages that they settle as settling.
+// will be applied, so it marks the ready and requeuing messages that they settle as settling.
 // Delivered messages keep their owner until the ops are applied.
 //
 // REQUIRES: the ops were not applied before. Else a message that was requeued since would
@@ -93,14 +93,14 @@ func (d *Dispatcher) Resubmitted(ops []byte) {
 	}
 }
 
-// settleResubmitted marks the ready and returning messages in r as settling.
+// settleResubmitted marks the ready and requeuing messages in r as settling.
 func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 	dq.state.messages.each(uint64(r.First), func(id uint64, _ record) bool {
 		if id > uint64(r.Last) {
 			return false
 		}
-		if owner, owned := dq.owners.get(id); !owned || owner == returning {
-			dq.returned.delete(id)
+		if owner, owned := dq.owners.get(id); !owned || owner == requeuing {
+			dq.requeued.delete(id)
 			d.setOwner(dq, id, settling)
 		}
 		return true
@@ -120,7 +120,7 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 //     clients. They are ordered by queue as in fx, then by id. The slice is reused.
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	// The order of the three lists doesn't matter: a removed message leaves both owners
-	// and returned, and only a message with an owner can become returned.
+	// and requeued, and only a message with an owner can become requeued.
 	for _, c := range fx.Returned {
 		if dq := d.find(c.Queue); dq != nil {
 			d.makeReady(dq, c.Ranges)
@@ -175,7 +175,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady makes the returning messages of an applied Return ready. The Return may be stale:
+// makeReady makes the requeuing messages of an applied Return ready. The Return may be stale:
 // proposed to an earlier leader, or for a broker that has been given up since. A message that has a
 // new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
@@ -187,13 +187,13 @@ func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	d.noteUnackedChange(dq) // The machine no longer counts them as unacked, even with a new owner.
 	for _, r := range ranges {
 		dq.owners.deleteRange(uint64(r.First), uint64(r.Last), func(id uint64, owner uint32) {
-			if owner != returning {
+			if owner != requeuing {
 				kept = append(kept, given{id, owner})
 				return
 			}
 			d.subtractUnackedBytes(dq, id)
 			if id < dq.levelOf(id).cursor {
-				dq.returned.put(id, 1)
+				dq.requeued.put(id, 1)
 			}
 		})
 	}
@@ -213,8 +213,8 @@ func (d *Dispatcher) forget(dq *dispatchQueue, r entry.Range) {
 		d.subtractUnackedBytes(dq, id)
 		d.releaseOwner(owner)
 	})
-	if dq.returned.live > 0 {
-		dq.returned.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint8) {})
+	if dq.requeued.live > 0 {
+		dq.requeued.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint8) {})
 	}
 }
 
@@ -248,7 +248,7 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 }
 
 // CloseChannel forgets a channel and detaches its consumers. It marks the channel's unacked
-// messages as returning and returns them, sorted by queue. The owner proposes their Return.
+// messages as requeuing and returns them, sorted by queue. The caller proposes their Return.
 //
 // It costs O(unacked messages) for each queue from which the channel held a message, because there
 // is no list of messages per channel.
@@ -292,14 +292,14 @@ func (d *Dispatcher) CloseChannels(ids ...ChannelID) []Change {
 	return changes
 }
 
-// requeueClosing marks as returning the n messages of a queue that closing channels hold.
+// requeueClosing marks as requeuing the n messages of a queue that closing channels hold.
 func (d *Dispatcher) requeueClosing(dq *dispatchQueue, n uint64) (ranges []entry.Range) {
 	dq.owners.update(0, math.MaxUint64, func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot {
 			return true
 		}
 		if c := d.slots[*owner-firstSlot]; c.channel.closing {
-			*owner = returning
+			*owner = requeuing
 			d.removeUnacked(c)
 			ranges = entry.AppendID(ranges, entry.MessageID(id))
 			n--

@@ -42,8 +42,8 @@ func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
 }
 
 // NewlyActive calls fn for each consumer that became active since the last call, through a Detach
-// or Recovered. Its precedence has changed, so the owner notifies its gateway before dispatching.
-// The previous active consumer's messages may still be returning: the owner pauses the new consumer
+// or Recovered. Its precedence has changed, so the caller notifies its gateway before dispatching.
+// The previous active consumer's messages may still be requeuing: the caller pauses the new consumer
 // until they are ready.
 func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 	for _, id := range d.newlyActive {

@@ -58,13 +58,13 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 // resend is called for each lost delivery, in queue order. It must not call the dispatcher.
 //
 // Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These
-// messages are returning: the owner proposes their Return.
+// messages are requeuing: the caller proposes their Return.
 //
 // Lost Get responses are not resent: the channel's next Gets return them. Resume ignores no-ack
-// deliveries: the owner tracks them and calls Resend.
+// deliveries: the caller tracks them and calls Resend.
 //
 // It costs O(unacked messages) for each queue from which the channels hold a message.
-func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (returned []Change) {
+func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []Change) {
 	resumed := map[*channel]bool{}
 	left := map[*dispatchQueue]uint32{} // how many messages the channels hold, per queue
 	for _, id := range ids {
@@ -83,7 +83,7 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 	}
 	for _, dq := range inOrder(left) {
 		if ranges := d.resume(dq, left[dq], resumed, has, resend); len(ranges) > 0 {
-			returned = append(returned, Change{dq.state.id, ranges})
+			requeued = append(requeued, Change{dq.state.id, ranges})
 		}
 	}
 	for _, id := range ids {
@@ -93,11 +93,11 @@ func (d *Dispatcher) Resume(ids []ChannelID, has func(ChannelID, entry.QueueID, 
 			}
 		}
 	}
-	return returned
+	return requeued
 }
 
 // resume implements Resume for one queue. The resumed channels hold n of its messages.
-func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bool, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (returned []entry.Range) {
+func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bool, has func(ChannelID, entry.QueueID, entry.MessageID) bool, resend func(Delivery)) (requeued []entry.Range) {
 	dq.owners.update(0, ^uint64(0), func(id uint64, owner *uint32) bool {
 		if *owner < firstSlot || n == 0 {
 			return n > 0
@@ -114,8 +114,8 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 		case c.forGet:
 			c.lostAnswers = append(c.lostAnswers, id)
 		case c.detached:
-			*owner = returning
-			returned = entry.AppendID(returned, entry.MessageID(id))
+			*owner = requeuing
+			requeued = entry.AppendID(requeued, entry.MessageID(id))
 			d.removeUnacked(c)
 		default:
 			c.unwritten++
@@ -124,7 +124,7 @@ func (d *Dispatcher) resume(dq *dispatchQueue, n uint32, resumed map[*channel]bo
 		}
 		return true
 	})
-	return returned
+	return requeued
 }
 
 // Resend rebuilds a no-ack delivery that was lost in transit. ok is false if the message or the

@@ -29,7 +29,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	if n.err != nil {
 		return false, n.err
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.appliedBytes = 0
 	for {
 		for n.dirty || len(n.readies) > 0 {
@@ -86,7 +86,7 @@ func (n *Node) Completed(c Completion) {
 		_ = n.fail(c.Err)
 		return
 	}
-	defer n.rescue(&n.err)
+	defer n.recoverRaft(&n.err)
 	for {
 		responses, ok := n.writes.pop(c.sequence)
 		if !ok {

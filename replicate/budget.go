@@ -6,23 +6,23 @@ import "sync/atomic"
 // concurrent use.
 type Budget struct {
 	limit, each int64
-	// rest is how many bytes the ring of a quiet group keeps, so that a briefly absent mirror is
+	// idleBytes is how many bytes the ring of a quiet group keeps, so that a briefly absent mirror is
 	// served from memory.
-	rest  int64
-	held  atomic.Int64 // by all rings
-	rings atomic.Int64 // number of rings that hold more than rest
+	idleBytes int64
+	held      atomic.Int64 // by all rings
+	rings     atomic.Int64 // number of rings that hold more than idleBytes
 }
 
-// Divisors of the per-ring limit. restShare gives Budget.rest (80 KiB of 20 MiB). A group is busy
+// Divisors of the per-ring limit. idleShare gives Budget.idleBytes (80 KiB of 20 MiB). A group is busy
 // if it appends more than 1/busyShare of the limit between two calls of ForgetRecent.
 const (
-	restShare = 256
+	idleShare = 256
 	busyShare = 16
 )
 
 // NewBudget returns a budget with a total limit and a per-ring limit (each), in bytes.
 func NewBudget(limit, each int64) *Budget {
-	return &Budget{limit: limit, each: each, rest: each / restShare}
+	return &Budget{limit: limit, each: each, idleBytes: each / idleShare}
 }
 
 // share returns the byte limit for a ring that now holds own bytes. The ring may use the space that

@@ -53,7 +53,7 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 		}
 	}
 	if n := budget.rings.Load(); n != 0 || grown != 1 {
-		t.Errorf("%d rings are above Budget.rest and grown was called %d times, want 0 and 1", n, grown)
+		t.Errorf("%d rings are above Budget.idleBytes and grown was called %d times, want 0 and 1", n, grown)
 	}
 	if n := len(*first.slots.Load()); n != leastSlots {
 		t.Errorf("the empty ring has %d slots, want leastSlots", n)

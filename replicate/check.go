@@ -35,7 +35,7 @@ func (n *Node) check(m *raftpb.Message) error {
 	case raftpb.MsgHeartbeat:
 		return n.checkCommit(m)
 	case raftpb.MsgHeartbeatResp:
-		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != asks {
+		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != unsolicitedContext {
 			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", ErrMessage, size)
 		}
 	}

@@ -19,7 +19,7 @@ func (n *Node) Campaign() (err error) {
 	if n.LacksPromised() {
 		return nil
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.dirty = true
 	return n.raft.Campaign()
 }
@@ -38,7 +38,7 @@ func (n *Node) RaiseTerm(term uint64) (err error) {
 	}
 	for _, id := range n.storage.members.Voters {
 		if id != n.config.ID {
-			defer n.rescue(&err)
+			defer n.recoverRaft(&err)
 			n.dirty = true
 			return n.raft.Step(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &id, To: &n.config.ID, Term: &term})
 		}
@@ -76,7 +76,7 @@ func (n *Node) ForgetLeader() (err error) {
 	if n.err != nil {
 		return n.err
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.dirty = true
 	return n.raft.ForgetLeader()
 }
@@ -94,7 +94,7 @@ func (n *Node) TransferLeader(to uint64) (err error) {
 	if n.role != Leader || n.raft.BasicStatus().RaftState != raft.StateLeader {
 		return ErrNotLeader
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.dirty = true
 	n.transferred = true
 	n.lazyMirrors = n.lazyMirrors[:0]
@@ -108,7 +108,7 @@ func (n *Node) ReportUnreachable(id uint64) {
 	if n.err != nil {
 		return
 	}
-	defer n.rescue(&n.err)
+	defer n.recoverRaft(&n.err)
 	n.raft.ReportUnreachable(id)
 	n.dirty = true
 }
@@ -178,7 +178,7 @@ func (n *Node) Tick() {
 	if n.err != nil {
 		return
 	}
-	defer n.rescue(&n.err)
+	defer n.recoverRaft(&n.err)
 	n.ticks++
 	n.storage.tick(n.ticks)
 	n.releaseDue = true
@@ -199,7 +199,7 @@ func (n *Node) Paused() {
 	if n.err != nil || n.role != Leader {
 		return
 	}
-	defer n.rescue(&n.err)
+	defer n.recoverRaft(&n.err)
 	// Two election timeouts without an answer make raft's CheckQuorum depose the leader.
 	for range 2 * electionTick {
 		if n.raft.BasicStatus().RaftState != raft.StateLeader {

@@ -39,9 +39,9 @@ func (n *Node) DoubtLease() {
 	}
 }
 
-// asks is the context of an unsolicited heartbeat response. Such a response does not prove that its
+// unsolicitedContext is the context of an unsolicited heartbeat response. Such a response does not prove that its
 // sender still follows this leader.
-const asks = "?"
+const unsolicitedContext = "?"
 
 // AskLeader sends an unsolicited heartbeat response. It prompts an idle leader, which sends no
 // heartbeats, to check which entries this member lacks.
@@ -50,5 +50,5 @@ func (n *Node) AskLeader() {
 		return
 	}
 	term, leader := n.hardState.Term, n.leader
-	n.config.Transport.Send([]*raftpb.Message{{Type: raftpb.MsgHeartbeatResp.Enum(), From: &n.config.ID, To: &leader, Term: &term, Context: []byte(asks)}})
+	n.config.Transport.Send([]*raftpb.Message{{Type: raftpb.MsgHeartbeatResp.Enum(), From: &n.config.ID, To: &leader, Term: &term, Context: []byte(unsolicitedContext)}})
 }

@@ -75,7 +75,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	if !has {
 		return true, nil
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.snapshot(at, n.storage.members)
 	return false, nil
 }
@@ -104,7 +104,7 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	case !members.Has(n.config.ID):
 		return false, fmt.Errorf("%w: %x is not among %+v", ErrMembers, n.config.ID, members)
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.lastAck = ack{}
 	n.snapshot(at, members)
 	if !n.raft.HasReady() {

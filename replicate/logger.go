@@ -10,7 +10,7 @@ import (
 // lowered to debug, since operators can see the roles in Status.
 type raftLogger struct{ to *slog.Logger }
 
-// contradiction is the panic value when raft finds that a message contradicts its log. Node.rescue
+// contradiction is the panic value when raft finds that a message contradicts its log. Node.recoverRaft
 // turns it into ErrFailed.
 type contradiction string
 

@@ -126,7 +126,7 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 	if n.role != Leader {
 		return ErrNotLeader
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.dirty = true
 	if err := n.raft.ProposeConfChange(change); err != nil {
 		return n.refusal(err)

@@ -150,7 +150,7 @@ func New(config Config) (node *Node, err error) {
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
 	n.fence = handed.Term // the term of the last start, or an earlier fence
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.raft, err = raft.NewRawNode(config.raft(n.storage, raftLogger{config.Logger.With("group", config.Group)}))
 	return n, err
 }
@@ -189,7 +189,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
 		return 0, ErrBusy
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	if err := n.raft.Propose(payload); err != nil {
 		return 0, n.refusal(err)
 	}
@@ -229,10 +229,10 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 	}
 	n.noteContact(message)
 	n.noteAckWanted(message)
-	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == asks {
+	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == unsolicitedContext {
 		message.Context = nil // raft would parse any context as a read number.
 	}
-	defer n.rescue(&err)
+	defer n.recoverRaft(&err)
 	n.dirty = true
 	err = n.raft.Step(message)
 	if errors.Is(err, raft.ErrStepPeerNotFound) || errors.Is(err, raft.ErrProposalDropped) {
@@ -337,10 +337,10 @@ func (n *Node) fail(reason error) error {
 	return n.err
 }
 
-// rescue turns a panic in raft into a failure of this Node. raft panics on a log error or a
+// recoverRaft turns a panic in raft into a failure of this Node. raft panics on a log error or a
 // contradiction. Its state is undefined afterwards, so a failed Node never calls raft again. Other
 // panics propagate.
-func (n *Node) rescue(err *error) {
+func (n *Node) recoverRaft(err *error) {
 	switch reason := recover().(type) {
 	case nil:
 	case unreadable:

@@ -146,7 +146,7 @@ type contact struct {
 func (n *Node) noteContact(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp:
-		if n.storage.members.Has(m.GetFrom()) && string(m.GetContext()) != asks {
+		if n.storage.members.Has(m.GetFrom()) && string(m.GetContext()) != unsolicitedContext {
 			n.contacts[m.GetFrom()] = contact{tick: n.ticks, term: m.GetTerm()}
 		}
 	}

@@ -17,7 +17,7 @@ func (n *Node) ReadIndex(number uint64) {
 	if n.err != nil || n.raft.BasicStatus().RaftState != raft.StateLeader { // A follower's raft would forward it.
 		return
 	}
-	defer n.rescue(&n.err)
+	defer n.recoverRaft(&n.err)
 	n.dirty, n.readAsked = true, number
 	n.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, number))
 }

@@ -22,13 +22,13 @@ type Ring struct {
 	budget *Budget
 	bytes  atomic.Int64
 
-	// grown is called when the ring grows beyond Budget.rest, and aging is set while it stays that
-	// large. The next forget may evict entries below index old. lately is the number of bytes
+	// grown is called when the ring grows beyond Budget.idleBytes, and aboveIdle is set while it stays that
+	// large. The next forget may evict entries below index old. appendedBytes is the number of bytes
 	// appended since the last forget.
-	grown  func()
-	aging  bool
-	old    uint64
-	lately int64
+	grown         func()
+	aboveIdle     bool
+	old           uint64
+	appendedBytes int64
 
 	// slots is replaced when the ring grows. A reader that still has the old slots sees
 	// the same entries: an entry never changes, and one that was truncated was never
@@ -89,39 +89,39 @@ func (r *Ring) put(e *raftpb.Entry) {
 	r.next = index + 1
 	slots := r.grow()
 	slots[index&uint64(len(slots)-1)].Store(e)
-	r.lately += size
+	r.appendedBytes += size
 	held := r.bytes.Add(size)
 	r.budget.held.Add(held - before)
-	if held > r.budget.rest && !r.aging {
-		r.aging, r.old = true, r.next
+	if held > r.budget.idleBytes && !r.aboveIdle {
+		r.aboveIdle, r.old = true, r.next
 		r.budget.rings.Add(1)
 		r.grown()
 	}
 }
 
-// forget evicts old entries up to applied, until only Budget.rest bytes remain. It evicts nothing
+// forget evicts old entries up to applied, until only Budget.idleBytes bytes remain. It evicts nothing
 // if the group is busy. All current entries count as old at the next call. It reports whether the
-// ring is still larger than Budget.rest.
+// ring is still larger than Budget.idleBytes.
 func (r *Ring) forget(applied uint64) (more bool) {
-	before, busy := r.bytes.Load(), r.lately > r.budget.each/busyShare
-	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.rest {
+	before, busy := r.bytes.Load(), r.appendedBytes > r.budget.each/busyShare
+	for !busy && r.first < min(r.old, r.next, applied+1) && r.bytes.Load() > r.budget.idleBytes {
 		r.drop(r.first)
 		r.first++
 	}
-	r.old, r.lately = r.next, 0
+	r.old, r.appendedBytes = r.next, 0
 	r.shrink()
 	held := r.bytes.Load()
 	r.budget.held.Add(held - before)
-	if r.aging && held <= r.budget.rest {
-		r.aging = false
+	if r.aboveIdle && held <= r.budget.idleBytes {
+		r.aboveIdle = false
 		r.budget.rings.Add(-1)
 	}
-	return r.aging
+	return r.aboveIdle
 }
 
 // Release drops all entries. The owner calls it when it stops.
 func (r *Ring) Release() {
-	r.old, r.lately = r.next, 0
+	r.old, r.appendedBytes = r.next, 0
 	for r.first < r.next {
 		r.budget.held.Add(-entrySize(r.entry(r.first)))
 		r.drop(r.first)

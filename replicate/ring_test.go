@@ -36,8 +36,8 @@ func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
 	limit := int64(100 * entryOverhead)
 	ring := testRing(limit)
 	var twin []Entry
-	var old uint64   // entries below this index are old
-	var lately int64 // bytes appended since the last forget
+	var old uint64          // entries below this index are old
+	var appendedBytes int64 // bytes appended since the last forget
 	for range 20000 {
 		next := uint64(1)
 		if n := len(twin); n > 0 {
@@ -58,14 +58,14 @@ func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
 			old = next + 1
 		}
 		twin = putTwin(twin, e, limit)
-		lately += int64(len(e.Payload)) + entryOverhead
+		appendedBytes += int64(len(e.Payload)) + entryOverhead
 		if random.IntN(8) == 0 {
 			applied := next - min(next, uint64(random.IntN(20)))
 			ring.forget(applied)
-			for lately <= limit/busyShare && len(twin) > 0 && twin[0].Index < old && twin[0].Index <= applied {
+			for appendedBytes <= limit/busyShare && len(twin) > 0 && twin[0].Index < old && twin[0].Index <= applied {
 				twin = twin[1:]
 			}
-			old, lately = next+1, 0
+			old, appendedBytes = next+1, 0
 		}
 		var bytes int64
 		for _, e := range twin {

@@ -31,9 +31,9 @@ type simulation struct {
 		io.Writer
 		Sum64() uint64
 	}
-	calm     bool // no more faults are injected
-	restarts int
-	failures int
+	faultsOff bool // no more faults are injected
+	restarts  int
+	failures  int
 
 	plan      plan
 	streams   []stream
@@ -73,7 +73,7 @@ func newSimulation(t *testing.T, seed uint64, size int, p plan) *simulation {
 	}
 	for _, id := range voters {
 		feeder := &testFeeder{}
-		feeder.spends = func(uint64) bool { return s.calm || s.random.IntN(3) > 0 }
+		feeder.spends = func(uint64) bool { return s.faultsOff || s.random.IntN(3) > 0 }
 		m := newMember(Config{ID: id, Voters: voters, Feeder: feeder, Recent: NewBudget(4400, 400+s.random.Int64N(4000)), PiggybackCommits: true, LazyAppends: true, MaxApply: 200, MaxMessage: 200, MaxUncommitted: 2000,
 			RetainReachable: 3000, RetainUnreachable: 500, RetainFollower: 300})
 		m.onApply = func(e Entry) { s.checkApplied(m, e) }
@@ -89,8 +89,8 @@ func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Fatalf("seed %d: %s", s.seed, fmt.Sprintf(format, args...))
 }
 
-// tell appends to the history. Its hash identifies the run.
-func (s *simulation) tell(format string, args ...any) {
+// record appends to the history. Its hash identifies the run.
+func (s *simulation) record(format string, args ...any) {
 	_, _ = fmt.Fprintf(s.history, format+"\n", args...)
 	if *simTrace {
 		s.t.Logf(format, args...)
@@ -100,7 +100,7 @@ func (s *simulation) tell(format string, args ...any) {
 // checkApplied checks that a member applies the same entry as the other members did, and that the
 // entry is durable on a majority of the disks.
 func (s *simulation) checkApplied(m *member, e Entry) {
-	s.tell("apply %d %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload)
+	s.record("apply %d %d/%d %q", m.config.ID, e.Term, e.Index, e.Payload)
 	switch {
 	case e.Index <= uint64(len(s.committed)):
 		if was := s.committed[e.Index-1]; was.Term != e.Term || string(was.Payload) != string(e.Payload) {
@@ -122,7 +122,7 @@ func (s *simulation) checkApplied(m *member, e Entry) {
 
 // checkSent checks that everything a response promises is durable on the sender's disk.
 func (s *simulation) checkSent(m *member, message *raftpb.Message) {
-	s.tell("send %d %d %v %d %d", message.GetFrom(), message.GetTo(), message.GetType(), message.GetTerm(), message.GetIndex())
+	s.record("send %d %d %v %d %d", message.GetFrom(), message.GetTo(), message.GetType(), message.GetTerm(), message.GetIndex())
 	disk, _ := m.log.HardState(0)
 	switch message.GetType() {
 	case raftpb.MsgVoteResp:
@@ -151,7 +151,7 @@ func (s *simulation) checkLeader(m *member) {
 		s.fatalf("members %d and %d both lead term %d", other, m.config.ID, status.Term)
 	}
 	if _, ok := s.leaders[status.Term]; !ok {
-		s.tell("leader %d of term %d at %v", m.config.ID, status.Term, status.Last)
+		s.record("leader %d of term %d at %v", m.config.ID, status.Term, status.Last)
 	}
 	s.leaders[status.Term] = m.config.ID
 }
@@ -244,11 +244,11 @@ func (s *simulation) deliver(i int) {
 		return
 	}
 	message := s.network[i]
-	if s.calm || s.random.IntN(20) > 0 { // otherwise the message is duplicated
+	if s.faultsOff || s.random.IntN(20) > 0 { // otherwise the message is duplicated
 		s.network = slices.Delete(s.network, i, i+1)
 	}
 	to := s.members[message.GetTo()-1]
-	lost := !s.calm && s.random.IntN(20) == 0 || s.cut[[2]uint64{message.GetFrom(), message.GetTo()}]
+	lost := !s.faultsOff && s.random.IntN(20) == 0 || s.cut[[2]uint64{message.GetFrom(), message.GetTo()}]
 	if !to.up || lost {
 		return
 	}
@@ -275,7 +275,7 @@ func (s *simulation) crash(m *simMember) {
 		return
 	}
 	m.up = false
-	s.tell("crash %d", m.config.ID)
+	s.record("crash %d", m.config.ID)
 	kept := s.random.IntN(len(m.log.waiting) + 1)
 	if m.log.failure != nil {
 		kept = 0
@@ -320,7 +320,7 @@ func (s *simulation) partition() {
 
 // heal stops all faults and checks that the members converge.
 func (s *simulation) heal() {
-	s.calm = true
+	s.faultsOff = true
 	clear(s.cut)
 	for _, m := range s.members {
 		if m.log.failure != nil {

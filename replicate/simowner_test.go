@@ -45,7 +45,7 @@ func (s *simulation) confirm(m *simMember) {
 		if m.node.ConfirmedIndex(c.quorum) < c.Index {
 			return false
 		}
-		s.tell("confirm %d %d/%d %d", m.config.ID, c.Term, c.Index, c.quorum)
+		s.record("confirm %d %d/%d %d", m.config.ID, c.Term, c.Index, c.quorum)
 		copies := 0
 		for _, other := range s.members {
 			if term, err := other.log.Term(0, c.Index); c.Index <= other.log.floor.Index || err == nil && term == c.Term {
@@ -143,7 +143,7 @@ func (s *simulation) stream() {
 			c.from.node.SnapshotEnded(c.to.config.ID)
 		}
 	}()
-	if !c.to.up || c.to.node.Err() != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || !s.calm && s.random.IntN(5) == 0 {
+	if !c.to.up || c.to.node.Err() != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || !s.faultsOff && s.random.IntN(5) == 0 {
 		return
 	}
 	adopted, err := c.to.install(c.checkpoint)
@@ -151,7 +151,7 @@ func (s *simulation) stream() {
 		s.fatalf("member %d: %v", c.to.config.ID, err)
 	}
 	if adopted {
-		s.tell("install %d %v", c.to.config.ID, c.at)
+		s.record("install %d %v", c.to.config.ID, c.at)
 		s.installs++
 	}
 }
@@ -169,7 +169,7 @@ func (s *simulation) round(m *simMember) {
 	}
 	if leader := m.node.Status().Leader; leader != 0 {
 		l := s.members[leader-1]
-		deaf := !s.calm && s.random.IntN(4) == 0
+		deaf := !s.faultsOff && s.random.IntN(4) == 0
 		if l.up && l.node.Status().Role == Leader && s.reaches(l, m) && !deaf {
 			return
 		}
@@ -201,7 +201,7 @@ func (s *simulation) round(m *simMember) {
 				other.complete()
 				s.advance(other)
 			}
-			s.tell("fence %d below %d at %v", other.config.ID, number, other.node.Status().Last)
+			s.record("fence %d below %d at %v", other.config.ID, number, other.node.Status().Last)
 			if other.up && other.node.Fenced() < number {
 				s.fatalf("member %d reports its position before its fence is durable", other.config.ID)
 			}
@@ -213,7 +213,7 @@ func (s *simulation) round(m *simMember) {
 			best = other
 		}
 	}
-	s.tell("round %d: %d campaigns at %v of %d", number, best.config.ID, best.node.Status().Last, len(part))
+	s.record("round %d: %d campaigns at %v of %d", number, best.config.ID, best.node.Status().Last, len(part))
 	if err := errors.Join(best.node.RaiseTerm(number-1), best.node.Campaign()); err != nil {
 		s.fatalf("%v", err)
 	}

@@ -30,7 +30,7 @@ type storage struct {
 	ticks     uint64
 }
 
-// unreadable wraps an error from the log. raft panics with it, and Node.rescue catches it.
+// unreadable wraps an error from the log. raft panics with it, and Node.recoverRaft catches it.
 type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }

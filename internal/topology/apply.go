@@ -9,7 +9,7 @@ import (
 // maxName is the maximum length of a name, which is an AMQP short string.
 const maxName = 255
 
-func named(names ...string) bool {
+func validNames(names ...string) bool {
 	for _, name := range names {
 		if name == "" || len(name) > maxName {
 			return false
@@ -21,7 +21,7 @@ func named(names ...string) bool {
 type putVhost struct{ vhost Vhost }
 
 func (o putVhost) apply(s *State, _ *Effects) OpResult {
-	if !named(o.vhost.Name) {
+	if !validNames(o.vhost.Name) {
 		return OpResult{Code: Invalid, Name: o.vhost.Name}
 	}
 	s.access++
@@ -69,12 +69,12 @@ func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	if old := h.exchanges[e.Name]; old != nil {
 		return OpResult{Code: Exists, Exchange: &old.Exchange}
 	}
-	if !named(e.Name) || kindOf(e.Kind) == noKind {
+	if !validNames(e.Name) || kindOf(e.Kind) == noKind {
 		return OpResult{Code: Invalid, Name: e.Name}
 	}
 	e.Alternate = alternate(e.Arguments)
 	x := newExchange(e)
-	h.useAlternate(x)
+	h.updateExchangePolicies(x)
 	h.exchanges[e.Name] = x
 	h.size += x.size()
 	return OpResult{Exchange: &x.Exchange}
@@ -114,7 +114,7 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if old := h.queues[q.Name]; old != nil {
 		return OpResult{Code: Exists, Queue: old}
 	}
-	if !named(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
+	if !validNames(q.Name) || q.ID == 0 || s.queues[q.ID] != nil || q.Exclusive != (q.Owner != "") {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
 	if full := s.CheckQueueLimit(q.Vhost, q.Name); full.Code != OK {

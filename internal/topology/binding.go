@@ -58,14 +58,14 @@ func (b *binding) incoming() *[]*binding {
 	return &b.exchange.in
 }
 
-// arrive adds b to its destination's list, depart removes it.
-func (b *binding) arrive() {
+// addIncoming adds b to its destination's list, removeIncoming removes it.
+func (b *binding) addIncoming() {
 	in := b.incoming()
 	b.at = len(*in)
 	*in = append(*in, b)
 }
 
-func (b *binding) depart() {
+func (b *binding) removeIncoming() {
 	in := b.incoming()
 	last := len(*in) - 1
 	moved := (*in)[last]

@@ -15,7 +15,7 @@ const maxTexts = 64 << 10
 
 // CheckName validates the name of an object that has no check of its own.
 func CheckName(name string) string {
-	if !named(name) {
+	if !validNames(name) {
 		return fmt.Sprintf("its name must have from 1 to %d bytes", maxName)
 	}
 	return ""

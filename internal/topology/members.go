@@ -51,7 +51,7 @@ type Member struct {
 type Placement struct {
 	// Brokers lists the assigned brokers by number, the preferred leader first.
 	Brokers []uint64 `json:"brokers"`
-	// Before lists the previous brokers while the group's copies move. It is empty once exactly the
+	// Before lists the previous brokers while the group's copies are rebalanced. It is empty once exactly the
 	// assigned brokers have a copy.
 	Before []uint64 `json:"before,omitempty"`
 	// Founders are the raft ids with which the group's log begins.
@@ -79,7 +79,7 @@ const (
 	// Joining: the broker is receiving its copies.
 	Joining MemberState = "joining"
 	Active  MemberState = "active"
-	// Draining: the broker's copies and leaderships are moving to other brokers.
+	// Draining: the broker's copies are being rebalanced, and its leaderships transferred.
 	Draining MemberState = "draining"
 	Removed  MemberState = "removed"
 )
@@ -116,7 +116,7 @@ func (m *Members) Valid() bool {
 	last := uint64(0)
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		if b.Number <= last || !named(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
+		if b.Number <= last || !validNames(b.Name) || names[b.Name] || len(b.RaftIDs) == 0 || !slices.Contains(memberStates, b.State) {
 			return false
 		}
 		last, names[b.Name] = b.Number, b.State != Removed

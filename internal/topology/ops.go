@@ -105,11 +105,11 @@ func parseOp(code opCode, r *varint.Reader) op {
 	case opMoveQueue:
 		return moveQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
 	}
-	return parseRule(code, r)
+	return parseLaterOp(code, r)
 }
 
-// parseRule decodes the remaining ops for parseOp: policies, limits, parameters and others.
-func parseRule(code opCode, r *varint.Reader) op {
+// parseLaterOp decodes the remaining ops for parseOp: policies, limits, parameters and others.
+func parseLaterOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opPutPolicy:
 		return putPolicy{parsePolicy(r)}

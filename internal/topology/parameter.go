@@ -24,7 +24,7 @@ const maxParameter = 64 << 10
 
 // CheckParameter returns why p is invalid, or "" if it is valid.
 func CheckParameter(p Parameter) string {
-	if !named(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
+	if !validNames(p.Name) || len(p.Component) > maxName || len(p.Value) > maxParameter {
 		return fmt.Sprintf("it needs a name of up to %d bytes, and a value of up to %d", maxName, maxParameter)
 	}
 	return ""
@@ -55,7 +55,7 @@ func (o putParameter) apply(s *State, _ *Effects) OpResult {
 	case p.Value == "":
 		delete(*in, key)
 		return OpResult{}
-	case !named(p.Name) || len(p.Component) > maxName:
+	case !validNames(p.Name) || len(p.Component) > maxName:
 		return OpResult{Code: Invalid, Name: p.Name}
 	}
 	if *in == nil {

@@ -175,14 +175,14 @@ func (q *Queue) Argument(name string) any {
 	return smaller(own, set)
 }
 
-// usePolicies recomputes a queue's policies, and reports whether they changed.
-func (h *vhost) usePolicies(q *Queue) (changed bool) {
+// updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
+func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	applied := h.policies.of(q.Type, q.Name)
 	return q.policies.Swap(applied) != applied
 }
 
-// useAlternate recomputes an exchange's policies and its effective alternate exchange.
-func (h *vhost) useAlternate(x *exchange) {
+// updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange.
+func (h *vhost) updateExchangePolicies(x *exchange) {
 	x.policies, x.alternate = h.policies.of("", x.Name), x.Alternate
 	if x.policies != nil && x.alternate == "" {
 		x.alternate, _ = x.policies.Definition["alternate-exchange"].(string)
@@ -221,13 +221,13 @@ func (h *vhost) followPolicies(changed *policyIndex, fx *Effects) {
 		return slices.ContainsFunc(of[:], func(p *policy) bool { return p != nil && h.policies.byKey[p.key()] != p })
 	})
 	for _, q := range h.queues {
-		if changed.matches(q.Type, q.Name) && h.usePolicies(q) {
+		if changed.matches(q.Type, q.Name) && h.updateQueuePolicies(q) {
 			fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 		}
 	}
 	for _, x := range h.exchanges {
 		if changed.matches("", x.Name) {
-			h.useAlternate(x)
+			h.updateExchangePolicies(x)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func (o putPolicy) apply(s *State, _ *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.policy.Vhost}
 	}
 	p, err := newPolicy(o.policy)
-	if err != nil || !named(o.policy.Name) {
+	if err != nil || !validNames(o.policy.Name) {
 		return OpResult{Code: Invalid, Name: o.policy.Name}
 	}
 	s.hadPolicies = true

@@ -37,7 +37,7 @@ func (h *vhost) bind(b *binding) bool {
 		return false
 	}
 	b.source.attach(b)
-	b.arrive()
+	b.addIncoming()
 	h.size += b.size()
 	return true
 }
@@ -45,7 +45,7 @@ func (h *vhost) bind(b *binding) bool {
 // unbind removes a binding, and then its source if that is auto-delete and this was its
 // last binding.
 func (h *vhost) unbind(b *binding, fx *Effects) {
-	b.depart()
+	b.removeIncoming()
 	b.source.detach(b)
 	h.size -= b.size()
 	if x := b.source; x.AutoDelete && len(x.out) == 0 {
@@ -67,7 +67,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
 		for _, b := range x.out {
-			b.depart()
+			b.removeIncoming()
 			h.size -= b.size()
 		}
 		x.out = nil

@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-func TestTheWriterCalmsDownAfterABurst(t *testing.T) {
+func TestTheWriterReleasesItsBuffersAfterABurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c calm
+		var c idleDetector
 		began := time.Now()
-		look := func() bool {
+		shouldRelease := func() bool {
 			<-c.wait()
-			return c.look()
+			return c.shouldRelease()
 		}
-		c.wrote(calmBytes)
+		c.wrote(idleBytes)
 		if c.wait() != nil {
 			t.Fatal("a check is scheduled although the buffers are small")
 		}
-		c.wrote(10 * calmBytes)
+		c.wrote(10 * idleBytes)
 		if c.wait() == nil {
 			t.Fatal("no check is scheduled after a burst")
 		}
-		c.wrote(2 * calmBytes)
-		if look() {
+		c.wrote(2 * idleBytes)
+		if shouldRelease() {
 			t.Error("the buffers are released while in heavy use")
 		}
 		c.wait()
 		c.wrote(100)
-		if !look() || time.Since(began) != 2*calmTime {
-			t.Errorf("%v after the burst: want the idle buffers released after exactly 2*calmTime", time.Since(began))
+		if !shouldRelease() || time.Since(began) != 2*idleTime {
+			t.Errorf("%v after the burst: want the idle buffers released after exactly 2*idleTime", time.Since(began))
 		}
 		if c.wait() != nil {
 			t.Error("a check is still scheduled after the buffers were released")
