@@ -58,7 +58,7 @@ const (
 	Arrived Kind = 23
 	// Abandon removes a queue that has moved to another group.
 	Abandon Kind = 24
-	// Configure changes a queue's settings.
+	// Configure changes a queue's settings after a policy change. See policy.go.
 	Configure Kind = 25
 	// Die numbers messages that wait to be dead-lettered. DeadLetter precedes the enqueue of a dead
 	// letter, and has that number. Batch.NextOp returns both as one Op with the enqueue's kind.

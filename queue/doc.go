@@ -26,6 +26,7 @@
 // # Index of the code
 //
 //	a committed entry is applied                    apply.go: Machine.Apply
+//	a policy changes a queue's settings             policy.go: Machine.configure
 //	a full queue refuses a publish                  overflow.go: Machine.refuses
 //	a producer's repeated publish is recognized     producer.go: Machine.isNew
 //	a consumer is given the next message            deliver.go: Dispatcher.DispatchPending

@@ -8,6 +8,9 @@
 // RabbitMQ's exact errors (docs/compatibility.md). Every broker applies the topology group's log to
 // its own State, which package amqpserver reads.
 //
+// policy.go describes how a policy changes a queue's arguments, and home.go how a queue is
+// relocated to another group.
+//
 // # Concurrency
 //
 // State has one writer (Apply) and any number of readers; its owner separates them with a lock.

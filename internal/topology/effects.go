@@ -101,7 +101,7 @@ type Effects struct {
 	QueuesAdded, QueuesDeleted []*Queue
 	// QueuesMoved lists the queues whose Home has changed.
 	QueuesMoved []MovedQueue
-	// QueuesConfigured lists the queues whose effective policies may have changed.
+	// QueuesConfigured lists the queues whose effective policies may have changed. See policy.go.
 	QueuesConfigured []*Queue
 	// ExchangesDeleted includes auto-delete exchanges that have lost their last
 	// binding.

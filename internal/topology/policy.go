@@ -13,6 +13,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
+// A policy changes a queue in these steps. The queue's declared arguments never change.
+//
+//  1. putPolicy or deletePolicy is applied, on every broker.
+//  2. followPolicies lists the affected queues in Effects.QueuesConfigured.
+//  3. Package metadata passes them to their groups. Their new settings come from Queue.Argument,
+//     which merges each declared argument with the policy's value.
+//  4. The group's leader (package queuegroup) proposes the settings, and queue/policy.go applies
+//     them.
+
 // Policy gives arguments to the queues and exchanges of a vhost whose names match a pattern. At
 // most one policy and one operator policy apply to each object; the highest priority wins.
 type Policy struct {
