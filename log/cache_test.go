@@ -81,6 +81,7 @@ func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 
 // The disk or the power fails again, at each step of the next start in turn.
 func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
+	t.Parallel()
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
 			for failing := 0; ; failing++ {

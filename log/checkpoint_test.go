@@ -83,6 +83,7 @@ func TestACheckpointThatFailsChangesNothing(t *testing.T) {
 }
 
 func TestADamagedCheckpointIsNeverHandedOut(t *testing.T) {
+	t.Parallel()
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

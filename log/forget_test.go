@@ -189,6 +189,7 @@ func TestAForgottenGroupBeginsAgain(t *testing.T) {
 
 // Each Forget must override all earlier data, in any state that a crash leaves.
 func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
+	t.Parallel()
 	l, f := openFaulty(t, t.TempDir(), Options{SlackBytes: small})
 	random := newRandom(t, 1)
 	type crash struct {
@@ -428,6 +429,7 @@ func TestAClosedLogForgetsNothing(t *testing.T) {
 
 // Open can't skip this checkpoint: the old records would come back.
 func TestADamagedForgettingIsRefused(t *testing.T) {
+	t.Parallel()
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

@@ -8,13 +8,20 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The crash tests open thousands of logs on a tiny heap. By default, Go would collect garbage
+	// every few logs.
+	debug.SetGCPercent(-1)
+	debug.SetMemoryLimit(256 << 20)
+	goleak.VerifyTestMain(m)
+}
 
 const small = 4 << 10 // the smallest segment, so that few entries fill many
 

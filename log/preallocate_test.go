@@ -85,6 +85,7 @@ func sequenceOf(t testing.TB, path string) uint64 {
 // The power fails at every step of a log that reuses segment files. All acknowledged entries
 // survive, and no record of an older segment reappears.
 func TestAPowerFailureInAReusedFile(t *testing.T) {
+	t.Parallel()
 	random := newRandom(t, 7)
 	dir := t.TempDir()
 	l, f := openFaulty(t, dir, Options{SlackBytes: 4 * small})

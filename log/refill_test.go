@@ -70,6 +70,7 @@ func records(t testing.TB, dir, kind string) int {
 // term 5. Its leader wrote entry 7 in term 1 and later ones in term 5. A crash during the transfer
 // leaves either the complete checkpoint or the old log, which accepts a retry.
 func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
+	t.Parallel()
 	const size = 600
 	brought := slices.Concat(some(1, 1, size, 3, 7), some(1, 5, size, 9, 15, 30, 31, 50))
 	old := func(t *testing.T, l *Log) {

@@ -54,6 +54,7 @@ func wantRepaired(t *testing.T, dir string, last uint64) {
 
 // Without the repair tidwall/wal answers a torn tail with ErrCorrupt.
 func TestATornTailOfAnyLengthIsCutAtTheLastValidRecord(t *testing.T) {
+	t.Parallel()
 	dir, tail, batch := tailed(t)
 	path := tailFile(t, dir)
 	entryBytes := int(framed(headerSize + 40))
@@ -157,6 +158,7 @@ func TestAFlippedByteBeforeASyncedPointIsRefused(t *testing.T) {
 }
 
 func TestAfterACleanCloseEveryFlippedByteIsRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 2, 40), HardState: &HardState{Term: 1, Vote: 2}})

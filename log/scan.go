@@ -38,7 +38,7 @@ func scanSegment(path string, first uint64, fn func(record) error) (*damage, err
 // scanRecords is scanSegment for the first size bytes of a segment, which it reads from
 // in.
 func scanRecords(in io.Reader, first uint64, size int64, fn func(record) error) (*damage, error) {
-	s := scanner{in: bufio.NewReaderSize(in, scanBuffer), first: first, size: size}
+	s := scanner{in: bufio.NewReaderSize(in, int(min(size, scanBuffer))), first: first, size: size}
 	for s.offset < s.size {
 		r, err := s.next()
 		var bad *damage

@@ -27,6 +27,7 @@ type faulty struct {
 // reopens after a failed write or fsync, all its entries must be on the disk, including every entry
 // that it acknowledged before.
 func TestWhatALogHasAfterARestartIsOnTheDisk(t *testing.T) {
+	t.Parallel()
 	faults := map[string]int{}
 	first, last := uint64(1), *diskSeeds
 	if *diskSeed > 0 {
