@@ -1,0 +1,41 @@
+package lint
+
+import (
+	"go/ast"
+	"testing"
+)
+
+// mayUseUnsafe lists the production files that may import unsafe, and why.
+var mayUseUnsafe = map[string]string{
+	"log/syncdata_linux.go": "passes structs to io_submit(2), which golang.org/x/sys does not wrap",
+}
+
+// mayReflect lists, by name, the packages that may use more of reflect than DeepEqual, and why.
+var mayReflect = map[string]string{
+	"admin":    "converts between AMQP tables and JSON",
+	"protobuf": "creates messages of the caller's type",
+}
+
+// Both packages can reach a library's private fields, which any new version may change.
+func TestUnsafeAndReflectStayWhereTheyAreAllowed(t *testing.T) {
+	for _, s := range sources(t) {
+		if s.test || within(s.room, testHelpers...) {
+			continue
+		}
+		imports := importNames(s)
+		for _, spec := range s.file.Imports {
+			if spec.Path.Value == `"unsafe"` && mayUseUnsafe[s.path] == "" {
+				t.Errorf("%s imports unsafe: use a public API, or give the reason in mayUseUnsafe", s.path)
+			}
+		}
+		for node := range ast.Preorder(s.file) {
+			use, ok := node.(*ast.SelectorExpr)
+			if !ok || use.Sel.Name == "DeepEqual" || mayReflect[s.file.Name.Name] != "" {
+				continue
+			}
+			if from, ok := use.X.(*ast.Ident); ok && imports[from.Name] == "reflect" {
+				t.Errorf("%s: reflect.%s: use a public API, or give the reason in mayReflect", s.position(use), use.Sel.Name)
+			}
+		}
+	}
+}
