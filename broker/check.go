@@ -82,7 +82,7 @@ func (o *Outlook) checkData() error {
 		return err
 	}
 	o.Config.Cluster = c.Cluster
-	found, err := log.Look(c.logDirectory())
+	found, err := log.Describe(c.logDirectory())
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}

@@ -92,7 +92,7 @@ func (c *testCluster) enter(name string) {
 func (c *testCluster) changeMembers(by string, change func(*topology.Members)) {
 	c.T.Helper()
 	err := c.Brokers[by].Metadata().ChangeMembers(c.T.Context(), func(m *topology.Members) (*topology.Members, error) {
-		next := m.Changed()
+		next := m.NextVersion()
 		change(next)
 		return next, nil
 	})

@@ -21,7 +21,7 @@ func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.
 		{"0.0.0.0:7000", "127.0.0.1:6222", "127.0.0.1:7000"},
 	} {
 		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: at}
-		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().Changed()
+		m := cluster.NewLayout(cluster.LayoutConfig{Self: "b1"}, nil, 1).Members().NextVersion()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
 		if err := cluster.KeepSurvivor(config.Data, m); err != nil {
 			t.Fatal(err)

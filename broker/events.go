@@ -53,7 +53,7 @@ func (b events) Use() map[topology.LimitOf]topology.Use {
 
 // OnRelocated is called when queues start or finish relocating to another group. It returns when this
 // broker has no publishes or dead letters in flight to their former groups.
-func (b events) OnRelocated(relocations uint64, queues []topology.MovedQueue) {
+func (b events) OnRelocated(relocations uint64, queues []topology.RelocatedQueue) {
 	if b.life.Ready() {
 		b.server.SettleRelocations(b.life.Context(), relocations, queues)
 	}

@@ -143,7 +143,7 @@ func TestAnInterruptedRecoveryIsDoneAgain(t *testing.T) {
 	p.ExpectAcks(1, 1)
 	c.Stop("b1", "b2", "b3")
 	data := c.Configs["b1"].Data
-	found, err := log.Look(filepath.Join(data, "log"))
+	found, err := log.Describe(filepath.Join(data, "log"))
 	bt.Must(t, err)
 	layout, err := cluster.ReadSurvivor(data, "b1", found.Incarnation, found.Group)
 	bt.Must(t, err)

@@ -288,7 +288,7 @@ func (ch *simChannel) process(d simDelivery) {
 		ops := raftgroup.TakeOps()
 		back := !s.ending && s.chance(s.plan.returns)
 		if back {
-			ops = queue.AppendReturn(ops, d.Queue, one)
+			ops = queue.AppendRequeue(ops, d.Queue, one)
 		} else {
 			ops = queue.AppendSettle(ops, d.Queue, one)
 			s.counts.acked++

@@ -37,7 +37,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 		}
 		brokers := slices.Clone(p.Brokers)
 		brokers[slices.Index(brokers, from)] = to
-		next := m.Changed()
+		next := m.NextVersion()
 		next.Groups[g].Before, next.Groups[g].Brokers = p.Brokers, brokers
 		return next, nil
 	})

@@ -193,7 +193,7 @@ func (e *Elector) SetState(now time.Time, local LocalState) {
 }
 
 // Tick advances time. The owner calls it every 10 to 50 ms unless the group is quiescent, and at
-// the time that Wake returns. The owner first passes in any received messages.
+// the time that NextTick returns. The owner first passes in any received messages.
 func (e *Elector) Tick(now time.Time) {
 	e.noteInput(now)
 	e.step(now)
@@ -211,8 +211,8 @@ func (e *Elector) noteInput(now time.Time) {
 	e.lastInput = now
 }
 
-// Wake returns the time of an extra Tick, or zero if the next regular tick is soon enough.
-func (e *Elector) Wake() time.Time {
+// NextTick returns the time of an extra Tick, or zero if the next regular tick is soon enough.
+func (e *Elector) NextTick() time.Time {
 	if e.round != nil {
 		return e.lastInput.Add(5 * time.Millisecond)
 	}

@@ -132,11 +132,11 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 }
 
 // A leader's silence counts from its last beat, even if only the Watch received that beat.
-func TestARousedMirrorMissesItsLeaderInTime(t *testing.T) {
+func TestAResumedMirrorMissesItsLeaderInTime(t *testing.T) {
 	l := newLone(t)
 	l.Beat(l.now, "b1", quiet)
 	l.now = l.now.Add(time.Hour)
-	l.Roused(l.now, l.now.Add(-200*time.Millisecond))
+	l.Resume(l.now, l.now.Add(-200*time.Millisecond))
 	if _, sent := l.pass(90 * time.Millisecond); len(sent) > 0 {
 		t.Errorf("sent %+v after 290 ms, want no round yet", sent)
 	}
@@ -153,7 +153,7 @@ func TestWhenALeaderMayQuiesce(t *testing.T) {
 		t.Error("MayQuiesce is false although the transfer to b1 is not due yet")
 	}
 	l.now = l.now.Add(l.config.Timing.BalanceCooldown)
-	l.Roused(l.now, l.now)
+	l.Resume(l.now, l.now)
 	l.SetState(l.now, l.local)
 	if l.MayQuiesce(l.now) {
 		t.Error("MayQuiesce is true although the transfer to b1 is due")

@@ -515,8 +515,8 @@ func TestALookPassesOverAForgottenGroup(t *testing.T) {
 	fill(t, l, 2, 1, 1, 3, 30)
 	mustForget(t, l, 7)
 	mustClose(t, l)
-	if g, err := Look(dir); err != nil || g.Group != 2 {
-		t.Fatalf("Look = %+v, %v, want group 2", g, err)
+	if g, err := Describe(dir); err != nil || g.Group != 2 {
+		t.Fatalf("Describe = %+v, %v, want group 2", g, err)
 	}
 }
 

@@ -35,14 +35,14 @@ func (m *Machine) forgetTime(index uint64) {
 	}
 }
 
-// CameAt returns when a message was enqueued, in Unix nanoseconds and accurate to a second, or 0 if
-// unknown. For a message that moved from another group, it returns the time of arrival here.
-func (m *Machine) CameAt(message Message) int64 {
+// EnqueuedAt returns when a message was enqueued, in Unix nanoseconds and accurate to a second, or 0 if
+// unknown. For a message that was relocated from another group, it returns the time of arrival here.
+func (m *Machine) EnqueuedAt(message Message) int64 {
 	at, _ := m.entryTimes.floor(message.Ref.Index)
 	return at
 }
 
-// Oldest returns the CameAt of a queue's oldest message, or 0 if the queue is empty. O(priorities).
+// Oldest returns the EnqueuedAt of a queue's oldest message, or 0 if the queue is empty. O(priorities).
 func (m *Machine) Oldest(q entry.QueueID) int64 {
 	s := m.find(q)
 	if s == nil {
@@ -51,7 +51,7 @@ func (m *Machine) Oldest(q entry.QueueID) int64 {
 	oldest := int64(math.MaxInt64)
 	s.eachLevel(func(_ *Level, base uint64) {
 		id, r, ok := s.messages.next(base)
-		if at := m.CameAt(r.message(id)); ok && at > 0 {
+		if at := m.EnqueuedAt(r.message(id)); ok && at > 0 {
 			oldest = min(oldest, at)
 		}
 	})

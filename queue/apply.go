@@ -125,11 +125,11 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		q.subtractUnacked(before.messages-uint64(q.messages.live), before.bytes-q.bodyBytes)
 		fx.Settled = append(fx.Settled, Change{q.id, fx.keep(op.Ranges)})
 		m.touch(q, fx)
-	case Return:
+	case Requeue:
 		for _, r := range op.Ranges {
 			m.requeue(q, r)
 		}
-		fx.Returned = append(fx.Returned, Change{q.id, fx.keep(op.Ranges)})
+		fx.Requeued = append(fx.Requeued, Change{q.id, fx.keep(op.Ranges)})
 		m.touch(q, fx)
 	case Delete, DeleteEmpty:
 		m.delete(ordinal, q, op, fx)

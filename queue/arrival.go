@@ -13,19 +13,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// A queue moves here from another group in these steps:
+// A queue is relocated here from another group in these steps:
 //
 //  1. Adopt creates the queue with all its state except the messages.
 //  2. New messages are enqueued after the former group's last id. They are not delivered yet.
-//  3. The former group's ready messages arrive one by one (Moved). They keep their ids
+//  3. The former group's ready messages arrive one by one (Relocated). They keep their ids
 //     and are delivered at once.
 //  4. Arrived says that all of them are here. A message that is requeued in the former group
-//     later also moves here, and keeps its position.
+//     later also comes here, and keeps its position.
 //
 // A queue with a single active consumer delivers nothing before Arrived. Arrived is delayed until
 // the consumers have reattached here, so that the same consumer stays active.
 
-// arrival is the extra state of a queue that moved here from another group.
+// arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
 	number   uint64 // distinguishes it from an earlier queue with the same id
 	since    int64  // batch time of Adopt
@@ -43,7 +43,7 @@ type formerProducer struct {
 	window dedupWindow
 }
 
-// formerProducerMemory limits which producers a moving queue takes along: they must have published within
+// formerProducerMemory limits which producers a relocated queue takes along: they must have published within
 // this time. That is enough because a producer retries unconfirmed publishes as soon as it
 // reconnects.
 const formerProducerMemory = 10 * time.Minute
@@ -118,19 +118,19 @@ func (m *Machine) recentProducers(q *queueState) (producers []formerProducer) {
 	return producers
 }
 
-// AppendMoved appends a message's state from the queue's former group. The caller then appends an
+// AppendRelocated appends a message's state from the queue's former group. The caller then appends an
 // enqueue to that queue only. A message that has already arrived is ignored. A message that was
 // published to the former group after AppendAdopt goes to the end of the queue.
-func AppendMoved(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
-	dst = binary.AppendUvarint(append(dst, byte(Moved)), uint64(id))
+func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelivered bool) []byte {
+	dst = binary.AppendUvarint(append(dst, byte(Relocated)), uint64(id))
 	return varint.AppendFlags(binary.AppendUvarint(dst, uint64(deliveries)), redelivered)
 }
 
-// MoverPriority is the priority of the consumer that moves a queue's messages to its next group.
-const MoverPriority = math.MinInt32
+// RelocationPriority is the priority of the consumer that copies a queue's messages to its next group.
+const RelocationPriority = math.MinInt32
 
 // AppendDepart appends a Depart: the queue's ready messages are about to be copied to its next
-// group. From then on only a consumer with MoverPriority gets them, and none of them dies here.
+// group. From then on only a consumer with RelocationPriority gets them, and none of them dies here.
 // Otherwise both copies could be dead-lettered, because a later leader can't tell which messages
 // were copied. number is as for AppendAbandon. Brokers read the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
@@ -146,13 +146,13 @@ func (m *Machine) Departed(id entry.QueueID) bool {
 // AppendArrived appends an Arrived: all ready messages of the former group are here.
 func AppendArrived(dst []byte, q entry.QueueID) []byte { return appendOp(dst, Arrived, q) }
 
-// AppendAbandon appends the removal of a queue that has moved to another group. If the queue has
-// moved back since, it has a different number and the op does nothing.
+// AppendAbandon appends the removal of a queue that was relocated to another group. If the queue has
+// come back since, it has a different number and the op does nothing.
 func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
 
-// adopt creates a queue that moves here from another group. It never replaces an existing queue,
+// adopt creates a queue that is relocated here from another group. It never replaces an existing queue,
 // because a late Adopt may find the queue already in use. A stale queue must be abandoned first.
 func (m *Machine) adopt(ordinal int, old *queueState, op *Op, fx *Effects) error {
 	settings, err := op.Settings()
@@ -195,8 +195,8 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 	return in.done()
 }
 
-// enqueueMoved enqueues a message that comes from the queue's former group.
-func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
+// enqueueRelocated enqueues a message that comes from the queue's former group.
+func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
 		if q == nil || q.arrival == nil || q.arrival.arrivedIDs.Has(op.Former) {
@@ -217,7 +217,7 @@ func (m *Machine) enqueueMoved(op *Op, fx *Effects) {
 			l.RedeliverTo = max(l.RedeliverTo, id)
 		}
 		m.putAt(q, uint64(id), op, deliveries, fx)
-		fx.Moved = append(fx.Moved, MovedMessage{q.id, id})
+		fx.Relocated = append(fx.Relocated, RelocatedMessage{q.id, id})
 	}
 }
 
@@ -278,10 +278,10 @@ func (m *Machine) tooOldForQueue(ordinal int, op *Op, fx *Effects) bool {
 	return false
 }
 
-// arrived handles fx.Moved and fx.Arrived. A moved message may have a lower id than messages that
+// arrived handles fx.Relocated and fx.Arrived. A relocated message may have a lower id than messages that
 // were already delivered.
 func (d *Dispatcher) arrived(fx *Effects) {
-	for _, m := range fx.Moved {
+	for _, m := range fx.Relocated {
 		dq, id := d.open(m.Queue), uint64(m.Message)
 		if dq == nil || !dq.state.has(id) {
 			continue

@@ -29,9 +29,9 @@ type side struct {
 }
 
 const (
-	movedQueue = entry.QueueID(1)
-	client     = ChannelID(1)
-	mover      = ChannelID(2)
+	relocatedQueue = entry.QueueID(1)
+	client         = ChannelID(1)
+	mover          = ChannelID(2)
 )
 
 func newSide() *side {
@@ -73,7 +73,7 @@ func one(id entry.MessageID) []entry.Range { return []entry.Range{{First: id, La
 func (p *move) publish(to *side, n int) {
 	body := fmt.Sprint(len(p.bodies) + 1)
 	p.bodies[body] = len(p.bodies) + 1
-	to.apply(0, append(AppendEnqueue(nil, []entry.QueueID{movedQueue}, len(body)), body...))
+	to.apply(0, append(AppendEnqueue(nil, []entry.QueueID{relocatedQueue}, len(body)), body...))
 	if n > 1 {
 		p.publish(to, n-1)
 	}
@@ -103,13 +103,13 @@ func (p *move) carry() {
 			p.t.Fatalf("message %d went to the detached client, want it to go to the mover", d.Message)
 		}
 		body := p.old.contents[d.Ref]
-		op := append(AppendEnqueue(AppendMoved(nil, d.Message, d.Deliveries, d.Redelivered), []entry.QueueID{movedQueue}, len(body)), body...)
+		op := append(AppendEnqueue(AppendRelocated(nil, d.Message, d.Deliveries, d.Redelivered), []entry.QueueID{relocatedQueue}, len(body)), body...)
 		for range 1 + p.random.IntN(2) {
 			p.now.apply(0, op)
 		}
 		p.old.d.Credit(d.Consumer, 1)
-		p.old.d.Settle(mover, movedQueue, one(d.Message))
-		p.old.apply(0, AppendSettle(nil, movedQueue, one(d.Message)))
+		p.old.d.Settle(mover, relocatedQueue, one(d.Message))
+		p.old.apply(0, AppendSettle(nil, relocatedQueue, one(d.Message)))
 	}
 }
 
@@ -128,22 +128,22 @@ func (p *move) restart() {
 func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 	for seed := range uint64(300) {
 		p := &move{t: t, random: rand.New(rand.NewPCG(seed, 1)), old: newSide(), now: newSide(), bodies: map[string]int{}}
-		p.old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q"}))
+		p.old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}))
 		p.publish(p.old, 1+p.random.IntN(40))
-		must(p.old.d.Attach(Consumer{ID: 1, Channel: client, Queue: movedQueue, Prefetch: uint32(1 + p.random.IntN(10))}))
+		must(p.old.d.Attach(Consumer{ID: 1, Channel: client, Queue: relocatedQueue, Prefetch: uint32(1 + p.random.IntN(10))}))
 		held := p.old.dispatch()
 		p.old.d.Detach(1)
 
-		ops, ok := p.old.m.AppendAdopt(nil, movedQueue, 7)
+		ops, ok := p.old.m.AppendAdopt(nil, relocatedQueue, 7)
 		if must(checkOps(ops)); !ok {
 			t.Fatal("AppendAdopt did not find the queue")
 		}
 		p.now.apply(0, ops)
-		must(p.now.d.Attach(Consumer{ID: 1, Channel: client, Queue: movedQueue}))
-		must(p.old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: movedQueue, Prefetch: uint32(1 + p.random.IntN(5))}))
+		must(p.now.d.Attach(Consumer{ID: 1, Channel: client, Queue: relocatedQueue}))
+		must(p.old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: relocatedQueue, Prefetch: uint32(1 + p.random.IntN(5))}))
 		p.publish(p.now, 1+p.random.IntN(10))
 		arrived := false
-		for len(held) > 0 || !arrived || p.old.m.find(movedQueue).messages.live > 0 {
+		for len(held) > 0 || !arrived || p.old.m.find(relocatedQueue).messages.live > 0 {
 			if p.random.IntN(3) == 0 {
 				p.restart()
 			}
@@ -152,17 +152,17 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 				held = held[:n-1]
 				if p.random.IntN(2) == 0 {
 					p.consume(p.old, Delivery{Ref: d.Ref, Redelivered: true})
-					p.old.d.Settle(client, movedQueue, one(d.Message))
-					p.old.apply(0, AppendSettle(nil, movedQueue, one(d.Message)))
+					p.old.d.Settle(client, relocatedQueue, one(d.Message))
+					p.old.apply(0, AppendSettle(nil, relocatedQueue, one(d.Message)))
 				} else {
-					p.old.d.Requeue(client, movedQueue, one(d.Message))
-					p.old.apply(0, AppendReturn(nil, movedQueue, one(d.Message)))
+					p.old.d.Requeue(client, relocatedQueue, one(d.Message))
+					p.old.apply(0, AppendRequeue(nil, relocatedQueue, one(d.Message)))
 				}
 			}
 			p.carry()
-			if !arrived && p.old.d.Ready(movedQueue) == 0 {
+			if !arrived && p.old.d.Ready(relocatedQueue) == 0 {
 				arrived = true
-				p.now.apply(0, AppendArrived(nil, movedQueue))
+				p.now.apply(0, AppendArrived(nil, relocatedQueue))
 			}
 			for _, d := range p.now.dispatch() {
 				p.consume(p.now, d)
@@ -178,21 +178,21 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 func TestNobodyGetsANewMessageBeforeTheOldOnesHaveCome(t *testing.T) {
 	for _, single := range []bool{false, true} {
 		old, now := newSide(), newSide()
-		old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q", SingleActive: single}))
-		old.apply(0, append(AppendEnqueue(nil, []entry.QueueID{movedQueue}, 3), "old"...))
-		ops, _ := old.m.AppendAdopt(nil, movedQueue, 7)
+		old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q", SingleActive: single}))
+		old.apply(0, append(AppendEnqueue(nil, []entry.QueueID{relocatedQueue}, 3), "old"...))
+		ops, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 		now.apply(0, ops)
-		must(now.d.Attach(Consumer{ID: 1, Channel: client, Queue: movedQueue}))
-		now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{movedQueue}, 3), "new"...))
+		must(now.d.Attach(Consumer{ID: 1, Channel: client, Queue: relocatedQueue}))
+		now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{relocatedQueue}, 3), "new"...))
 		if given := now.dispatch(); len(given) != 0 {
 			t.Errorf("single %v: delivered %+v before the old message arrived, want nothing", single, given)
 		}
-		now.apply(0, append(AppendEnqueue(AppendMoved(nil, 1, 2, true), []entry.QueueID{movedQueue}, 3), "old"...))
+		now.apply(0, append(AppendEnqueue(AppendRelocated(nil, 1, 2, true), []entry.QueueID{relocatedQueue}, 3), "old"...))
 		given := now.dispatch()
 		if want := 1; single != (len(given) == 0) || !single && (len(given) != want || given[0].Deliveries != 2 || !given[0].Redelivered) {
 			t.Errorf("single %v: delivered %+v before Arrived, want nothing if single, else one redelivery with count 2", single, given)
 		}
-		now.apply(0, AppendArrived(nil, movedQueue))
+		now.apply(0, AppendArrived(nil, relocatedQueue))
 		given = append(given, now.dispatch()...)
 		if len(given) != 2 || now.contents[given[0].Ref] != "old" || now.contents[given[1].Ref] != "new" {
 			t.Errorf("single %v: delivered %+v, want the old message, then the new one", single, given)
@@ -203,20 +203,20 @@ func TestNobodyGetsANewMessageBeforeTheOldOnesHaveCome(t *testing.T) {
 // The active consumer stays active when its queue moves, even if another consumer reattaches first.
 func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 	old, now := newSide(), newSide()
-	old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q", SingleActive: true}))
+	old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q", SingleActive: true}))
 	for id := ConsumerID(1); id <= 2; id++ {
-		must(old.d.Attach(Consumer{ID: id, Channel: client, Queue: movedQueue}))
+		must(old.d.Attach(Consumer{ID: id, Channel: client, Queue: relocatedQueue}))
 	}
 	old.d.Detach(1) // The second is active now.
 	old.d.NewlyActive(func(ConsumerID) {})
-	must(old.d.Attach(Consumer{ID: 3, Channel: client, Queue: movedQueue}))
-	ops, _ := old.m.AppendAdopt(nil, movedQueue, 7)
+	must(old.d.Attach(Consumer{ID: 3, Channel: client, Queue: relocatedQueue}))
+	ops, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 	now.apply(0, ops)
 	for _, id := range []ConsumerID{3, 2} {
-		must(now.d.Attach(Consumer{ID: id, Channel: client, Queue: movedQueue, Precedence: old.d.Precedence(id)}))
+		must(now.d.Attach(Consumer{ID: id, Channel: client, Queue: relocatedQueue, Precedence: old.d.Precedence(id)}))
 	}
-	now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{movedQueue}, 3), "new"...))
-	now.apply(0, AppendArrived(nil, movedQueue))
+	now.apply(0, append(AppendEnqueue(nil, []entry.QueueID{relocatedQueue}, 3), "new"...))
+	now.apply(0, AppendArrived(nil, relocatedQueue))
 	var active []ConsumerID
 	now.d.NewlyActive(func(id ConsumerID) { active = append(active, id) })
 	if given := now.dispatch(); len(given) != 1 || given[0].Consumer != 2 || !slices.Equal(active, []ConsumerID{2}) {
@@ -227,27 +227,27 @@ func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 // A producer's retry is recognized even though the first copy went to another group.
 func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 	old, now := newSide(), newSide()
-	old.apply(time.Minute, AppendCreate(AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q"}), 2, Settings{Vhost: "/"}))
-	old.apply(time.Minute, publishes([]entry.QueueID{movedQueue}, "p", 1, 2, 9000))
-	ops, _ := old.m.AppendAdopt(nil, movedQueue, 7)
+	old.apply(time.Minute, AppendCreate(AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}), 2, Settings{Vhost: "/"}))
+	old.apply(time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 1, 2, 9000))
+	ops, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 	now.apply(2*time.Minute, AppendCreate(ops, 3, Settings{Vhost: "/"}))
-	fx := now.apply(2*time.Minute, publishes([]entry.QueueID{movedQueue, 3}, "p", 9000, 9001))
+	fx := now.apply(2*time.Minute, publishes([]entry.QueueID{relocatedQueue, 3}, "p", 9000, 9001))
 	there := func(q entry.QueueID) int { return now.m.find(q).messages.live }
-	if there(movedQueue) != 1 || there(3) != 2 || fx.Duplicates != 1 {
-		t.Errorf("%d messages in the queue that moved, %d in the other, %d duplicates, want 1, 2 and 1", there(movedQueue), there(3), fx.Duplicates)
+	if there(relocatedQueue) != 1 || there(3) != 2 || fx.Duplicates != 1 {
+		t.Errorf("%d messages in the queue that was relocated, %d in the other, %d duplicates, want 1, 2 and 1", there(relocatedQueue), there(3), fx.Duplicates)
 	}
-	if fx = now.apply(2*time.Minute, publishes([]entry.QueueID{movedQueue}, "p", 3)); len(fx.TooOld) != 1 || there(movedQueue) != 1 {
+	if fx = now.apply(2*time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 3)); len(fx.TooOld) != 1 || there(relocatedQueue) != 1 {
 		t.Errorf("a publish below the former group's window has effects %+v, want TooOld", fx)
 	}
-	again, _ := now.m.AppendAdopt(nil, movedQueue, 8)
+	again, _ := now.m.AppendAdopt(nil, relocatedQueue, 8)
 	third := newSide()
 	third.apply(3*time.Minute, again)
-	third.apply(3*time.Minute, publishes([]entry.QueueID{movedQueue}, "p", 9000, 9001, 9002))
-	if n := third.m.find(movedQueue).messages.live; n != 1 {
-		t.Errorf("%d messages after the queue moved again, want 1", n)
+	third.apply(3*time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 9000, 9001, 9002))
+	if n := third.m.find(relocatedQueue).messages.live; n != 1 {
+		t.Errorf("%d messages after the queue was relocated again, want 1", n)
 	}
-	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{movedQueue}, "p", 3))
-	if q := third.m.find(movedQueue); q.messages.live != 2 || q.arrival.producers != nil {
+	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{relocatedQueue}, "p", 3))
+	if q := third.m.find(relocatedQueue); q.messages.live != 2 || q.arrival.producers != nil {
 		t.Error("the former group's producers are still remembered after a day")
 	}
 }
@@ -255,19 +255,19 @@ func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 // Abandon removes a queue that has moved away, but not a queue that has moved back.
 func TestAnAbandonedQueueMayHaveComeBack(t *testing.T) {
 	old, now := newSide(), newSide()
-	old.apply(0, AppendCreate(nil, movedQueue, Settings{Vhost: "/", Name: "q"}))
-	there, _ := old.m.AppendAdopt(nil, movedQueue, 7)
+	old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}))
+	there, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)
 	now.apply(0, there)
-	back, _ := now.m.AppendAdopt(nil, movedQueue, 8)
-	if fx := old.apply(0, back); len(fx.Results[0].Ops) != 1 || fx.Results[0].Ops[0].Code != Exists || old.m.find(movedQueue).number() != 0 {
+	back, _ := now.m.AppendAdopt(nil, relocatedQueue, 8)
+	if fx := old.apply(0, back); len(fx.Results[0].Ops) != 1 || fx.Results[0].Ops[0].Code != Exists || old.m.find(relocatedQueue).number() != 0 {
 		t.Errorf("Adopt of an existing queue has results %+v, want Exists and the queue unchanged", fx.Results)
 	}
-	old.apply(0, append(AppendAbandon(nil, movedQueue, 0), back...))
-	old.apply(0, AppendAbandon(nil, movedQueue, 0))
-	if old.m.find(movedQueue) == nil {
-		t.Error("a stale Abandon removed the queue that moved back")
+	old.apply(0, append(AppendAbandon(nil, relocatedQueue, 0), back...))
+	old.apply(0, AppendAbandon(nil, relocatedQueue, 0))
+	if old.m.find(relocatedQueue) == nil {
+		t.Error("a stale Abandon removed the queue that was relocated back")
 	}
-	if now.apply(0, AppendAbandon(nil, movedQueue, 7)); now.m.find(movedQueue) != nil {
-		t.Error("Abandon did not remove the queue that moved away")
+	if now.apply(0, AppendAbandon(nil, relocatedQueue, 7)); now.m.find(relocatedQueue) != nil {
+		t.Error("Abandon did not remove the queue that was relocated away")
 	}
 }

@@ -42,7 +42,7 @@ func TestABacklogHasEachMessageAsItsQueueHasIt(t *testing.T) {
 		m.applyOps(3*time.Second, append(AppendEnqueue(nil, []entry.QueueID{3}, 1), 'c'))
 	}
 	// The first was requeued, the second is with a consumer, the third is gone.
-	ops = AppendReturn(nil, 1, []entry.Range{{First: 1, Last: 1}})
+	ops = AppendRequeue(nil, 1, []entry.Range{{First: 1, Last: 1}})
 	ops = AppendReserve(AppendAddRecipient(ops, 9), 1, 2)
 	ops = AppendSettle(ops, 1, []entry.Range{{First: 3, Last: 3}})
 	m.applyOps(4*time.Second, ops)
@@ -158,7 +158,7 @@ func randomChanges(random *rand.Rand, m *Machine) (ops []byte) {
 	case 0:
 		return AppendSettle(nil, queues[0], some())
 	case 1:
-		return AppendReturn(nil, queues[0], some())
+		return AppendRequeue(nil, queues[0], some())
 	case 2:
 		info, _ := m.Queue(queues[0])
 		return AppendReserve(AppendAddRecipient(nil, 7), queues[0], info.Last)

@@ -9,7 +9,7 @@ type Browsed struct {
 	Message
 	Redelivered bool
 	Unacked     bool  // a channel holds it
-	CameAt      int64 // see Machine.CameAt
+	EnqueuedAt  int64 // see Machine.EnqueuedAt
 }
 
 // Browse calls fn for a queue's messages in id order, starting at from, until fn returns false.
@@ -26,7 +26,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		}
 		m, l := r.message(id), dq.levelOf(id)
 		return fn(Browsed{
-			Message: m, Unacked: owned && owner >= firstSlot, CameAt: d.machine.CameAt(m),
+			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.EnqueuedAt(m),
 			Redelivered: l.redelivered(id, r),
 		})
 	})

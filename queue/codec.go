@@ -19,7 +19,7 @@ type Kind uint8
 const (
 	Enqueue Kind = 1 // put one message in one or more queues
 	Settle  Kind = 2 // remove messages: acked, rejected, delivered without ack, expired …
-	Return  Kind = 3 // requeue messages: delivery count + 1
+	Requeue Kind = 3 // requeue messages: delivery count + 1
 	Create  Kind = 4 // create a queue
 	Delete  Kind = 5 // remove a queue and its messages
 	Purge   Kind = 6 // remove all messages up to an id, with exceptions
@@ -51,12 +51,12 @@ const (
 	// Restored precedes an enqueue: the message comes from a backup. Batch.NextOp returns both as
 	// one Op with the enqueue's kind.
 	Restored Kind = 20
-	// Adopt creates a queue that moves here from another group. Moved precedes the enqueue of each of
+	// Adopt creates a queue that is relocated here from another group. Relocated precedes the enqueue of each of
 	// its messages, like Restored. Arrived records that all messages are here. See arrival.go.
-	Adopt   Kind = 21
-	Moved   Kind = 22
-	Arrived Kind = 23
-	// Abandon removes a queue that has moved to another group.
+	Adopt     Kind = 21
+	Relocated Kind = 22
+	Arrived   Kind = 23
+	// Abandon removes a queue that was relocated to another group.
 	Abandon Kind = 24
 	// Configure changes a queue's settings after a policy change. See policy.go.
 	Configure Kind = 25
@@ -64,16 +64,15 @@ const (
 	// letter, and has that number. Batch.NextOp returns both as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
-	// Depart says that a queue has moved to another group, and that its messages follow.
+	// Depart says that a queue was relocated to another group, and that its messages follow.
 	Depart Kind = 28
 )
 
-// String returns the op's name as `mirrormq log inspect` prints it. Users know these names: they
-// stay when a constant is renamed.
+// String returns the constant's name in lower case, with hyphens.
 func (k Kind) String() string {
-	names := [...]string{"invalid", "enqueue", "settle", "return", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring", "once",
-		"reserve", "attend", "leave", "doubt", "away", "prioritized", "condemn", "delete-empty", "once-by", "restored",
-		"adopt", "moved", "arrived", "abandon", "configure", "die", "dead-letter", "depart"}
+	names := [...]string{"invalid", "enqueue", "settle", "requeue", "create", "delete", "purge", "invalid", "invalid", "enqueue-expiring",
+		"producer-sequence", "reserve", "add-recipient", "remove-recipient", "mark-redelivered", "report-unacked", "prioritized", "drop",
+		"delete-empty", "user-producer-sequence", "restored", "adopt", "relocated", "arrived", "abandon", "configure", "die", "dead-letter", "depart"}
 	if int(k) < len(names) {
 		return names[k]
 	}
@@ -157,10 +156,10 @@ func AppendSettle(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
 	return appendRanges(appendOp(dst, Settle, q), ranges)
 }
 
-// AppendReturn appends a requeue: each message keeps its place, its delivery
+// AppendRequeue appends a requeue: each message keeps its place, its delivery
 // count grows by one, and it is redelivered from then on.
-func AppendReturn(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
-	return appendRanges(appendOp(dst, Return, q), ranges)
+func AppendRequeue(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
+	return appendRanges(appendOp(dst, Requeue, q), ranges)
 }
 
 // AppendCreate appends the creation of a queue. If the id is taken, the existing queue is unchanged

@@ -182,7 +182,7 @@ type dispatchQueue struct {
 // Owners of messages that are not ready. Slots are numbered from firstSlot on.
 const (
 	settling  = 1 // awaits a Settle: acked, rejected, delivered without ack, or removable
-	requeuing = 2 // awaits a Return that this leader proposed
+	requeuing = 2 // awaits a Requeue that this leader proposed
 	firstSlot = 3 // delivered to the consumer with that slot
 )
 

@@ -156,11 +156,11 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 		old, next := sideWith(settings), newSide()
 		old.fill("a")
 		adopt, _ := old.m.AppendAdopt(nil, 1, 99)
-		old.apply(1, AppendReturn(AppendDepart(nil, 1, 0), 1, one(1)))
+		old.apply(1, AppendRequeue(AppendDepart(nil, 1, 0), 1, one(1)))
 		old.changeLeader()
 		old.expectRemoved(t, time.Minute, "")
 		must(old.d.Attach(Consumer{ID: 1, Channel: client, Queue: 1}))
-		must(old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: 1, Priority: MoverPriority}))
+		must(old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: 1, Priority: RelocationPriority}))
 		if given := old.dispatch(); len(given) != 1 || given[0].Channel != mover {
 			t.Errorf("delivered %v, want one message for the mover", given)
 		}
@@ -169,7 +169,7 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 		next.fill("b")
 		next.expectRemoved(t, time.Minute, "") // It waits for the older message.
 		lifetime := map[bool]time.Duration{false: time.Hour}[settings.Expires]
-		moved := append(AppendEnqueueExpiring(AppendMoved(nil, 1, 1, true), lifetime, []entry.QueueID{1}, 1), 'a')
+		moved := append(AppendEnqueueExpiring(AppendRelocated(nil, 1, 1, true), lifetime, []entry.QueueID{1}, 1), 'a')
 		next.apply(1, AppendArrived(moved, 1))
 		next.expectRemoved(t, time.Minute, want)
 	}

@@ -24,7 +24,7 @@ type Op struct {
 	Queue    entry.QueueID   // all kinds except enqueues and session ops
 	Offset   uint32          // enqueues: where the content starts in the payload
 	Size     uint32          // enqueues: bytes of content
-	Ranges   []entry.Range   // Settle, Return, Drop, Die; Purge: ids to keep; DeleteEmpty: ids that are not ready
+	Ranges   []entry.Range   // Settle, Requeue, Drop, Die; Purge: ids to keep; DeleteEmpty: ids that are not ready
 	UpTo     entry.MessageID // Purge, Reserve
 	IfEmpty  bool            // Delete
 	Session  entry.SessionID // AddRecipient, RemoveRecipient
@@ -35,7 +35,7 @@ type Op struct {
 	Sequence uint64          // enqueues: the producer's sequence, 0 for none
 	Priority uint8           // enqueues
 	Restored restoredFields  // enqueues
-	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message moved
+	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
 	Number   uint64          // Adopt, Depart, Abandon: see queueState.number
 	Cause    Cause           // Die
 	Death    Death           // Die: of the first message, without At; enqueues: Sequence is 0 unless it is a dead letter
@@ -139,7 +139,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Prioritized:
 		op.readEnqueue(r)
-	case ProducerSequence, UserProducerSequence, Restored, Moved, DeadLetter:
+	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter:
 		op.readOrigin(r)
 		op.Kind = Kind(r.Byte())
 		op.readEnqueue(r)
@@ -156,7 +156,7 @@ func (o *Op) readOrigin(r *varint.Reader) {
 	switch o.Kind {
 	case ProducerSequence, UserProducerSequence:
 		o.readProducer(r)
-	case Moved:
+	case Relocated:
 		if o.Former = entry.MessageID(r.AtMost(maxMessage)); o.Former == 0 {
 			r.Fail("former id")
 		}
@@ -214,7 +214,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	r := &b.ops
 	op.Queue = entry.QueueID(r.Uint64())
 	switch op.Kind {
-	case Settle, Return, Drop, DeleteEmpty:
+	case Settle, Requeue, Drop, DeleteEmpty:
 		op.Ranges = b.readRanges()
 	case Create, Configure:
 		op.settings = r.Take(r.AtMost(maxSettings))

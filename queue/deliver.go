@@ -37,7 +37,7 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	dq.awaitsReserve = false
 	for c := dq.nextConsumer(); c != nil; c = dq.nextConsumer() {
-		if dq.state.departed && c.Priority != MoverPriority {
+		if dq.state.departed && c.Priority != RelocationPriority {
 			c.leaveList()
 			continue
 		}

@@ -188,7 +188,7 @@ func (d *Dispatcher) PurgeArguments(q entry.QueueID) (upto entry.MessageID, exce
 }
 
 // NotReady returns the messages of a queue that are delivered or settling, for
-// AppendDeleteEmpty. Requeuing ones are not among them: their Return was proposed before, so
+// AppendDeleteEmpty. Requeuing ones are not among them: their Requeue was proposed before, so
 // they are ready by the time the deletion is applied.
 func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 	if dq := d.find(q); dq != nil {

@@ -53,7 +53,7 @@ func (w *dispatchModel) act(t *rapid.T) {
 			t.Fatalf("channel %d had %v, want %v", ch, got, want)
 		}
 		for _, c := range got {
-			w.propose(AppendReturn(nil, c.Queue, c.Ranges))
+			w.propose(AppendRequeue(nil, c.Queue, c.Ranges))
 		}
 	case 14, 15, 16:
 		for range 1 + die(t, 4) {
@@ -270,7 +270,7 @@ func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 		if !slices.Equal(c.Ranges, returned[c.Queue]) {
 			t.Fatalf("requeued %v, want %v", changes, returned)
 		}
-		w.propose(AppendReturn(nil, c.Queue, c.Ranges))
+		w.propose(AppendRequeue(nil, c.Queue, c.Ranges))
 	}
 }
 
@@ -422,13 +422,13 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 		t.Fatalf("settled %d of %v, want %d", got, ranges, want)
 	}
 	if back {
-		w.propose(AppendReturn(nil, q, mine))
+		w.propose(AppendRequeue(nil, q, mine))
 	} else {
 		w.propose(AppendSettle(nil, q, mine))
 	}
 }
 
-// resubmit proposes an op that was already submitted to an earlier leader. A Return may name
+// resubmit proposes an op that was already submitted to an earlier leader. A Requeue may name
 // messages that another channel now holds or has settled. A Settle may not, because it would have
 // been applied before they were redelivered.
 func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
@@ -446,7 +446,7 @@ func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 		}
 	}
 	if back {
-		w.propose(AppendReturn(nil, q, ranges))
+		w.propose(AppendRequeue(nil, q, ranges))
 		return
 	}
 	ops := AppendSettle(nil, q, ranges)
@@ -473,7 +473,7 @@ func (w *dispatchModel) write(t *rapid.T) {
 			continue
 		}
 		w.d.RequeueUndelivered(d.Queue, one)
-		w.propose(AppendReturn(nil, d.Queue, one))
+		w.propose(AppendRequeue(nil, d.Queue, one))
 		if lost := w.given[d.Queue][d.Message]; lost != nil {
 			lost.requeuing = true
 		}

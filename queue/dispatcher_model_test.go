@@ -46,7 +46,7 @@ type modelDelivery struct {
 	channel   ChannelID
 	counts    bool // towards limits, while it is delivered
 	settling  bool
-	requeuing bool // with settling: a Return of this leader is on its way
+	requeuing bool // with settling: a Requeue of this leader is on its way
 }
 
 func newDispatchModel(m *Machine, priorities func() uint8) *dispatchModel {
@@ -339,7 +339,7 @@ func (w *dispatchModel) commit() {
 			}
 		}
 	}
-	for _, c := range w.fx.Returned {
+	for _, c := range w.fx.Requeued {
 		for id, one := range w.given[c.Queue] {
 			if one.requeuing && within(c.Ranges, id) {
 				delete(w.given[c.Queue], id)

@@ -45,7 +45,7 @@
 //	a backup is read, and restored                  backlog.go, restored.go
 //	a death is numbered, and inherited              death.go
 //	a repeated dead letter is recognized            dead_letter.go: Machine.receive
-//	a queue moves from another group                arrival.go
+//	a queue is relocated from another group         arrival.go
 //
 // # The states of a message
 //
@@ -54,7 +54,7 @@
 //	               v       Dispatch, Get
 //	+----------- ready -----------------------> delivered
 //	|              ^                             |     |
-//	|              | Return applied              |     |
+//	|              | Requeue applied             |     |
 //	|              |                             |     | Settle, Reject
 //	|          requeuing <-----------------------+     | (ack, nack, reject)
 //	|                    Requeue, CloseChannels        |
@@ -63,7 +63,7 @@
 //	   Removable (expired, queue too long,                Settle applied
 //	   requeued too often), delivery without ack
 //
-// A requeuing message was requeued, and the op that says so (Return) is not applied yet.
+// A message is requeuing until its Requeue op is applied.
 // Everything but ready counts as unacked.
 //
 // # Replicated state and leader-only state
@@ -108,35 +108,35 @@
 //	submission = session(8) | sequence(v) | length of ops(v) | op*
 //	op         = kind(1) | fields
 //
-// The table uses the names that `mirrormq log inspect` prints. Names in the code are in brackets.
+// The kinds and their fields:
 //
-//	enqueue          1 | queues(v) | queue(8)… | content size(v) | content
-//	settle           2 | queue(8) | ranges
-//	return           3 | queue(8) | ranges
-//	create           4 | queue(8) | settings size(v) | settings
-//	delete           5 | queue(8) | if-empty(1)
-//	purge            6 | queue(8) | up to(v) | ranges (spared)
-//	enqueue-expiring 9 | expiration in ms(v) | as enqueue from queues on
-//	once            10 | producer | sequence(v) | an op 1, 9 or 16  [ProducerSequence]
-//	reserve         11 | queue(8) | up to(v)
-//	attend          12 | session(8)  [AddRecipient]
-//	leave           13 | session(8)  [RemoveRecipient]
-//	doubt           14 | queue(8), 0 for all  [MarkRedelivered]
-//	away            15 | queue(8) | messages(z) | bytes(z) | capacity(v)  [ReportUnacked]
-//	prioritized     16 | priority(1) | an op 1 or 9; behind once
-//	condemn         17 | queue(8) | ranges  [Drop]
-//	delete-empty    18 | queue(8) | ranges (not ready)
-//	once-by         19 | producer | user size(v) | user | as once from sequence on  [UserProducerSequence]
-//	restored        20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
-//	adopt           21 | queue(8) | settings size(v) | settings | size(v) | arrival | redeliver to(v), of each rank |
-//	                     received, if it has any
-//	moved           22 | former id(v) | as restored from deliveries on
-//	arrived         23 | queue(8)
-//	abandon         24 | queue(8) | number(8)
-//	configure       25 | queue(8) | settings size(v) | settings
-//	die             26 | queue(8) | cause(v) | stream(8) | first sequence(v) | ranges
-//	dead-letter     27 | death | settled(v) | an op 1, 9 or 16
-//	depart          28 | queue(8) | number(8)
+//	Enqueue               1 | queues(v) | queue(8)… | content size(v) | content
+//	Settle                2 | queue(8) | ranges
+//	Requeue               3 | queue(8) | ranges
+//	Create                4 | queue(8) | settings size(v) | settings
+//	Delete                5 | queue(8) | if-empty(1)
+//	Purge                 6 | queue(8) | up to(v) | ranges (spared)
+//	EnqueueExpiring       9 | expiration in ms(v) | as Enqueue from queues on
+//	ProducerSequence     10 | producer | sequence(v) | an op 1, 9 or 16
+//	Reserve              11 | queue(8) | up to(v)
+//	AddRecipient         12 | session(8)
+//	RemoveRecipient      13 | session(8)
+//	MarkRedelivered      14 | queue(8), 0 for all
+//	ReportUnacked        15 | queue(8) | messages(z) | bytes(z) | capacity(v)
+//	Prioritized          16 | priority(1) | an op 1 or 9; behind ProducerSequence
+//	Drop                 17 | queue(8) | ranges
+//	DeleteEmpty          18 | queue(8) | ranges (not ready)
+//	UserProducerSequence 19 | producer | user size(v) | user | as ProducerSequence from sequence on
+//	Restored             20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
+//	Adopt                21 | queue(8) | settings size(v) | settings | size(v) | arrival | redeliver to(v), of each rank |
+//	                          received, if it has any
+//	Relocated            22 | former id(v) | as Restored from deliveries on
+//	Arrived              23 | queue(8)
+//	Abandon              24 | queue(8) | number(8)
+//	Configure            25 | queue(8) | settings size(v) | settings
+//	Die                  26 | queue(8) | cause(v) | stream(8) | first sequence(v) | ranges
+//	DeadLetter           27 | death | settled(v) | an op 1, 9 or 16
+//	Depart               28 | queue(8) | number(8)
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -162,7 +162,7 @@
 //   - A publish that no queue took, because its queues are gone, is not remembered.
 //
 // A producer is identified by vhost, user and name, so another user can't use up its numbers.
-// Release 0.1.0 did not record the user (once, instead of once-by). Its sequences stay under vhost
+// Release 0.1.0 did not record the user (op 10, instead of op 19). Its sequences stay under vhost
 // and name for a day after the upgrade. Lookups check that key too, so a publish that is retried
 // after the upgrade is recognized. One duplicate remains possible: the first copy, without a user,
 // arrives after the retry, with a user, has been enqueued.
@@ -179,7 +179,7 @@
 //  1. The leader logs the death before it publishes anything (Die). That gives the message a
 //     stream and a sequence. Later leaders publish it with the same ones, in the same order.
 //  2. Each target queue remembers which sequences of each stream it has received, and keeps that
-//     record when the queue moves to another group.
+//     record when the queue is relocated to another group.
 //  3. Each dead letter says up to which sequence the source has settled its dead messages. That
 //     closes the gaps left by dead letters that went to other queues, so the record stays small.
 //

@@ -19,8 +19,8 @@ type Effects struct {
 	// Released has the indexes of entries that no message needs any more,
 	// possibly the applied one itself.
 	Released []uint64
-	// Settled and Returned hold the ops' ranges unfiltered, including ids that were already gone.
-	Settled, Returned []Change
+	// Settled and Requeued hold the ops' ranges unfiltered, including ids that were already gone.
+	Settled, Requeued []Change
 	// Purged has the purges.
 	Purged []Purged
 	// Duplicates counts the publishes that were skipped because their producer's sequence was already
@@ -30,10 +30,10 @@ type Effects struct {
 
 	// Overflowed has the messages that full queues with RejectPublishDLX refused.
 	Overflowed []OverflowedMessage
-	// Moved lists the messages that arrived from a queue's former group. Arrived lists the queues
+	// Relocated lists the messages that arrived from a queue's former group. Arrived lists the queues
 	// that now have all such messages.
-	Moved   []MovedMessage
-	Arrived []entry.QueueID
+	Relocated []RelocatedMessage
+	Arrived   []entry.QueueID
 	// Unacked has the changes of unacked counts that leaders reported.
 	Unacked []UnackedChange
 
@@ -102,8 +102,8 @@ type OverflowedMessage struct {
 	Message entry.MessageID
 }
 
-// MovedMessage is a message that came from its queue's former group, with the id that it has here.
-type MovedMessage struct {
+// RelocatedMessage is a message that came from its queue's former group, with the id that it has here.
+type RelocatedMessage struct {
 	Queue   entry.QueueID
 	Message entry.MessageID
 }
@@ -123,17 +123,17 @@ type SequencedPublish struct {
 // Reset empties fx. It keeps the memory for reuse, unless a large entry has grown it too much.
 func (fx *Effects) Reset() {
 	const keep = 1 << 16
-	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Moved) > keep {
+	if cap(fx.ranges) > keep || cap(fx.Released) > keep || cap(fx.Results) > keep || cap(fx.TooOld) > keep || cap(fx.Overflowed) > keep || cap(fx.Relocated) > keep {
 		*fx = Effects{}
 		return
 	}
 	fx.Results, fx.Touched = fx.Results[:0], fx.Touched[:0]
 	fx.Expiring, fx.Created, fx.Deleted = fx.Expiring[:0], fx.Created[:0], fx.Deleted[:0]
 	fx.Released, fx.Configured = fx.Released[:0], fx.Configured[:0]
-	fx.Settled, fx.Returned, fx.Purged = fx.Settled[:0], fx.Returned[:0], fx.Purged[:0]
+	fx.Settled, fx.Requeued, fx.Purged = fx.Settled[:0], fx.Requeued[:0], fx.Purged[:0]
 	fx.Duplicates, fx.TooOld = 0, fx.TooOld[:0]
 	fx.Overflowed, fx.Unacked = fx.Overflowed[:0], fx.Unacked[:0]
-	fx.Moved, fx.Arrived = fx.Moved[:0], fx.Arrived[:0]
+	fx.Relocated, fx.Arrived = fx.Relocated[:0], fx.Arrived[:0]
 	fx.ops, fx.ranges = fx.ops[:0], fx.ranges[:0]
 }
 

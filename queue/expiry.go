@@ -49,7 +49,7 @@ func (q *queueState) expires() bool {
 func (m *Machine) setExpiry(q *queueState, id uint64, op *Op, fx *Effects) {
 	own := op.Kind == EnqueueExpiring && (!q.settings.Expires || op.Lifetime < q.settings.MessageTTL)
 	switch {
-	case own, op.Restored.present: // A restored or moved message keeps its remaining TTL: see keepExpiries.
+	case own, op.Restored.present: // A restored or relocated message keeps its remaining TTL: see keepExpiries.
 		if q.expirations == nil {
 			q.expirations = &table[int64]{pool: &m.times}
 		}

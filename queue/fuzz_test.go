@@ -38,7 +38,7 @@ func sampleOps() []byte {
 	ops = appendSampleMove(ops)
 	ops = append(AppendDepart(AppendDie(ops, 1, Rejected, 7, 1, one(3)), 6, 99), letter(Death{7, 3, 1}, 1, 2, 3)...)
 	ops = AppendSettle(ops, 1, some)
-	ops = AppendReturn(ops, 2, some)
+	ops = AppendRequeue(ops, 2, some)
 	ops = AppendDrop(ops, 2, some[1:])
 	ops = AppendMarkRedelivered(AppendReserve(ops, 2, 4), 2)
 	ops = AppendAddRecipient(AppendReserve(ops, 3, 900), 7)
@@ -56,7 +56,7 @@ func appendSampleMove(ops []byte) []byte {
 	old.apply(1, append(AppendCreate(nil, 6, Settings{MaxPriority: 1}), publishes([]entry.QueueID{6}, "p", 1, 3)...))
 	ops, _ = old.m.AppendAdopt(ops, 6, 99)
 	for _, id := range []entry.MessageID{2, 1 << rankShift, 1<<rankShift + 1, 1<<rankShift + 1, 1<<rankShift + 9} {
-		ops = append(AppendEnqueue(AppendPriority(AppendMoved(ops, id, 1, true), 1), []entry.QueueID{6}, 1), 'm')
+		ops = append(AppendEnqueue(AppendPriority(AppendRelocated(ops, id, 1, true), 1), []entry.QueueID{6}, 1), 'm')
 	}
 	ops = AppendConfigure(ops, 5, Settings{LimitsBytes: true, MaxBytes: 9})
 	return AppendAbandon(AppendArrived(ops, 6), 6, 98)

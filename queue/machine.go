@@ -59,7 +59,7 @@ type queueState struct {
 	// how many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
-	arrival  *arrival // nil unless the queue moved here from another group
+	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // it may hold dropped messages, even if its settings have changed since
 	departed bool     // see AppendDepart
 	// deaths maps the ids of dead messages to their deaths. It is nil while there are none.

@@ -20,7 +20,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	ops := AppendEnqueue(nil, []entry.QueueID{3, 1 << 63}, 5)
 	ops = append(ops, "hello"...)
 	ops = AppendSettle(ops, 4, ranges)
-	ops = AppendReturn(ops, 5, nil)
+	ops = AppendRequeue(ops, 5, nil)
 	ops = AppendCreate(ops, 6, Settings{Vhost: "/", Name: "orders", AckQuorum: "majority", Expires: true, MessageTTL: 3 * time.Second, LimitsDeliveries: true, DeliveryLimit: 20,
 		LimitsLength: true, MaxLength: 1000, LimitsBytes: true, MaxBytes: 1 << 40, Overflow: RejectPublishDLX, UnusedFor: time.Minute, MaxPriority: 200, SingleActive: true})
 	ops = AppendDelete(ops, 7, true)
@@ -65,7 +65,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 				got = append(got, fmt.Sprint(op.Kind, op.Session))
 			default:
 				got = append(got, fmt.Sprint(op.Kind, op.Queue))
-				if slices.Contains([]Kind{Settle, Return, Purge, DeleteEmpty}, op.Kind) {
+				if slices.Contains([]Kind{Settle, Requeue, Purge, DeleteEmpty}, op.Kind) {
 					got = append(got, fmt.Sprint(op.Ranges))
 				}
 			}
@@ -73,12 +73,12 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	}
 	want := []string{
 		"at -5 session 11 seq 1000", "enqueue 2 3 9223372036854775808hello",
-		"settle 4", "[{7 9} {1 1099511627776}]", "return 5", "[]",
+		"settle 4", "[{7 9} {1 1099511627776}]", "requeue 5", "[]",
 		"create 6 {/ orders majority true 3s true 20 true true 1000 1099511627776 2 1m0s 200 true []} <nil>", "delete 7", "purge 8", "[{7 9} {1 1099511627776}]",
 		"enqueue-expiring 1ms 1!", "enqueue-expiring 0s 0", "enqueue-expiring " + maxTTL.String() + " 0",
 		"priority 9", "enqueue-expiring 1s 0",
 		`300 of p-1 in "/" for ""`, "priority 255", "enqueue 2 3 4?", `9223372036854775807 of p in "" for "shop"`, "enqueue-expiring 1s 0",
-		"reserve 13", "doubt 14", "attend 15", "leave 16", "away 17 -3 1099511627776 9", "delete-empty 18", "[{7 9} {1 1099511627776}]", "at -5 session 12 seq 0",
+		"reserve 13", "mark-redelivered 14", "add-recipient 15", "remove-recipient 16", "report-unacked 17 -3 1099511627776 9", "delete-empty 18", "[{7 9} {1 1099511627776}]", "at -5 session 12 seq 0",
 	}
 	normal := func(ss []string) string { return strings.ReplaceAll(strings.Join(ss, "\n"), " ", "") }
 	if normal(got) != normal(want) || b.Err() != nil {
@@ -213,7 +213,7 @@ func TestSnapshotStaysWhileTheMachineGoesOn(t *testing.T) {
 	go func() { done <- s.Checkpoint(&got) }()
 	var fx Effects
 	for q := entry.QueueID(1); q <= 3; q++ {
-		ops := AppendReturn(nil, q, []entry.Range{{First: 100, Last: 3000}})
+		ops := AppendRequeue(nil, q, []entry.Range{{First: 100, Last: 3000}})
 		ops = AppendSettle(ops, q, []entry.Range{{First: 50, Last: 700}, {First: 702, Last: 6000}})
 		must(m.Apply(m.Applied()+1, AppendSubmission(AppendBatch(nil, 1), 0, 0, ops), &fx))
 	}

@@ -38,7 +38,7 @@ func TestMachineDoesWhatItsModelDoes(t *testing.T) {
 func (w *model) drawOp(t *rapid.T) modelOp {
 	kinds := []Kind{
 		Enqueue, Enqueue, Enqueue, Enqueue, EnqueueExpiring, EnqueueExpiring, Enqueue, Enqueue, Enqueue, Settle, Settle, Settle, Settle, Settle,
-		Return, Return, Return, Drop, Create, Create, Purge, Delete, DeleteEmpty, DeleteEmpty, Reserve, Reserve, MarkRedelivered, AddRecipient, RemoveRecipient,
+		Requeue, Requeue, Requeue, Drop, Create, Create, Purge, Delete, DeleteEmpty, DeleteEmpty, Reserve, Reserve, MarkRedelivered, AddRecipient, RemoveRecipient,
 		ReportUnacked, ReportUnacked, Configure,
 	}
 	o := modelOp{kind: kinds[die(t, len(kinds))], queue: entry.QueueID(1 + die(t, 4))}
@@ -68,7 +68,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 		o.priority = uint8([]int{0, 0, 1, 2, 7}[die(t, 5)])
 		o.content = strings.Repeat("x", die(t, 200))
 		w.drawProducer(t, &o)
-	case Settle, Return, Drop:
+	case Settle, Requeue, Drop:
 		o.ranges = ranges()
 	case Purge:
 		o.upto, o.ranges = id(), ranges()

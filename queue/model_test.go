@@ -97,8 +97,8 @@ func (o modelOp) append(dst []byte) []byte {
 		return append(AppendEnqueueExpiring(dst, o.lifetime, o.queues, len(o.content)), o.content...)
 	case Settle:
 		return AppendSettle(dst, o.queue, o.ranges)
-	case Return:
-		return AppendReturn(dst, o.queue, o.ranges)
+	case Requeue:
+		return AppendRequeue(dst, o.queue, o.ranges)
 	case Create:
 		return AppendCreate(dst, o.queue, o.settings)
 	case Configure:
@@ -286,7 +286,7 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 		q.messages = slices.DeleteFunc(q.messages, func(m Message) bool { return within(o.ranges, m.ID) })
 		fx.Settled = append(fx.Settled, Change{o.queue, o.ranges})
 		touch(o.queue)
-	case o.kind == Return:
+	case o.kind == Requeue:
 		for i, m := range q.messages {
 			for _, r := range o.ranges { // a repeated range counts twice
 				if r.First <= m.ID && m.ID <= r.Last && m.Deliveries != droppedCount {
@@ -297,7 +297,7 @@ func (w *model) applyOp(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Ef
 				}
 			}
 		}
-		fx.Returned = append(fx.Returned, Change{o.queue, o.ranges})
+		fx.Requeued = append(fx.Requeued, Change{o.queue, o.ranges})
 		touch(o.queue)
 	case o.kind == Drop:
 		for i, m := range q.messages {
@@ -358,7 +358,7 @@ func (fx *Effects) print() string {
 		return named
 	}
 	return fmt.Sprintf("results %+v\ntouched %v expiring %v created %v deleted %v released %v\nsettled %v returned %v purged %v dropped %d too old %v refused %v away %v configured %v",
-		fx.Results, once(fx.Touched), once(fx.Expiring), fx.Created, fx.Deleted, released, fx.Settled, fx.Returned, fx.Purged, fx.Duplicates, fx.TooOld, fx.Overflowed, fx.Unacked, fx.Configured)
+		fx.Results, once(fx.Touched), once(fx.Expiring), fx.Created, fx.Deleted, released, fx.Settled, fx.Requeued, fx.Purged, fx.Duplicates, fx.TooOld, fx.Overflowed, fx.Unacked, fx.Configured)
 }
 
 // compare compares the machine's state with the model's.
@@ -399,7 +399,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 			if got, ok := m.Message(id, msg.ID); !ok || got != msg {
 				fail("message %v, want %v", got, msg)
 			}
-			if came, at := w.came[msg.Ref.Index], m.CameAt(msg); came >= ageStep && (at > came || came-at >= ageStep) {
+			if came, at := w.came[msg.Ref.Index], m.EnqueuedAt(msg); came >= ageStep && (at > came || came-at >= ageStep) {
 				fail("queue %d: message %d came at %d, want %d", id, msg.ID, at, came)
 			}
 			at, expires := m.Expiry(id, msg.ID)

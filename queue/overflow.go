@@ -114,7 +114,7 @@ func (q *queueState) subtractUnacked(messages, bytes uint64) {
 	q.unacked = q.unacked.minus(messages, bytes)
 }
 
-// requeue applies a Return to the messages of a range.
+// requeue applies a Requeue to the messages of a range.
 func (m *Machine) requeue(q *queueState, r entry.Range) {
 	if !q.settings.Refuses() {
 		q.messages.update(uint64(r.First), uint64(r.Last), countDelivery)

@@ -30,7 +30,7 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 // enqueueRestored puts a message from a backup into its queues.
 func (m *Machine) enqueueRestored(op *Op, fx *Effects) {
 	if op.Former > 0 {
-		m.enqueueMoved(op, fx)
+		m.enqueueRelocated(op, fx)
 		return
 	}
 	for i := range op.Queues() {

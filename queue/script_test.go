@@ -162,11 +162,11 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 		s.propose(a, AppendSettle(nil, a.queue(), a.ids("ids")))
 	case "requeue":
 		fmt.Fprintf(&s.out, "%d held\n", s.d.Requeue(a.channel(), a.queue(), a.ids("ids")))
-		s.propose(a, AppendReturn(nil, a.queue(), a.ids("ids")))
+		s.propose(a, AppendRequeue(nil, a.queue(), a.ids("ids")))
 	case "reject":
 		fmt.Fprintf(&s.out, "%s\n", namedAll(s.d.Reject(a.channel(), a.queue(), a.ids("ids"))))
 	case "resubmitted":
-		ops := AppendSettle(AppendReturn(nil, a.queue(), a.ids("ids")), a.queue(), a.ids("ids"))
+		ops := AppendSettle(AppendRequeue(nil, a.queue(), a.ids("ids")), a.queue(), a.ids("ids"))
 		s.d.Resubmitted(ops)
 		s.propose(a, ops)
 	case "delete":
@@ -241,7 +241,7 @@ func (s *script) dispatcherStep(a args) {
 		has := func(_ ChannelID, _ entry.QueueID, m entry.MessageID) bool { return within(a.ids("has"), m) }
 		for _, c := range s.d.Resume([]ChannelID{a.channel()}, has, deliver) {
 			fmt.Fprintf(&s.out, "queue %d: %s requeued\n", c.Queue, namedAll(c.Ranges))
-			s.propose(a, AppendReturn(nil, c.Queue, c.Ranges))
+			s.propose(a, AppendRequeue(nil, c.Queue, c.Ranges))
 		}
 	case "resend":
 		if d, ok := s.d.Resend(a.consumer(), entry.MessageID(a.number("id"))); ok {
@@ -289,7 +289,7 @@ func (s *script) dispatcherStep(a args) {
 		}
 		for _, c := range s.d.CloseChannels(channels...) {
 			fmt.Fprintf(&s.out, "queue %d: %s\n", c.Queue, namedAll(c.Ranges))
-			s.propose(a, AppendReturn(nil, c.Queue, c.Ranges))
+			s.propose(a, AppendRequeue(nil, c.Queue, c.Ranges))
 		}
 	default:
 		a.td.Fatalf(a.t, "unknown directive")

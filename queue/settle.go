@@ -17,14 +17,14 @@ func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 }
 
 // Requeue is Settle for messages that a channel requeues. They are requeuing: the caller
-// proposes their Return.
+// proposes their Requeue.
 func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, requeuing, func(uint64) { n++ })
 	return n
 }
 
 // RequeueUndelivered requeues no-ack deliveries that never reached their consumer. The caller
-// proposes their Return. REQUIRES: they have not been delivered again since.
+// proposes their Requeue. REQUIRES: they have not been delivered again since.
 func (d *Dispatcher) RequeueUndelivered(q entry.QueueID, ranges []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.requeueSettling(ranges)
@@ -121,7 +121,7 @@ func (d *Dispatcher) settleResubmitted(dq *dispatchQueue, r entry.Range) {
 func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	// The order of the three lists doesn't matter: a removed message leaves both owners
 	// and requeued, and only a message with an owner can become requeued.
-	for _, c := range fx.Returned {
+	for _, c := range fx.Requeued {
 		if dq := d.find(c.Queue); dq != nil {
 			d.makeReady(dq, c.Ranges)
 		}
@@ -175,7 +175,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	return d.cancelled
 }
 
-// makeReady makes the requeuing messages of an applied Return ready. The Return may be stale:
+// makeReady makes the requeuing messages of an applied Requeue ready. The Requeue may be stale:
 // proposed to an earlier leader, or for a broker that has been given up since. A message that has a
 // new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
@@ -248,7 +248,7 @@ func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 }
 
 // CloseChannel forgets a channel and detaches its consumers. It marks the channel's unacked
-// messages as requeuing and returns them, sorted by queue. The caller proposes their Return.
+// messages as requeuing and returns them, sorted by queue. The caller proposes their Requeue.
 //
 // It costs O(unacked messages) for each queue from which the channel held a message, because there
 // is no list of messages per channel.

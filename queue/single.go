@@ -17,7 +17,7 @@ import (
 //  3. With a new leader the highest number with activeFlag is active; without any, the lowest
 //     number. The latest activation wins, because a leader may have given up an
 //     active consumer that comes back to the next leader.
-//     The same rule applies while a queue moves here from another group: see arrival.go.
+//     The same rule applies while a queue is relocated here from another group: see arrival.go.
 //  4. An active consumer that reattaches after Recovered has lost its precedence, and gets a new
 //     number.
 

@@ -58,7 +58,7 @@ func (d *Dispatcher) Reattach(id ConsumerID, n uint32) bool {
 // resend is called for each lost delivery, in queue order. It must not call the dispatcher.
 //
 // Resume returns the lost deliveries of consumers that have detached since, sorted by queue. These
-// messages are requeuing: the caller proposes their Return.
+// messages are requeuing: the caller proposes their Requeue.
 //
 // Lost Get responses are not resent: the channel's next Gets return them. Resume ignores no-ack
 // deliveries: the caller tracks them and calls Resend.

@@ -179,7 +179,7 @@ func TestAppendsThatMirrorsNeedAlikeAreOneEnvelope(t *testing.T) {
 		{"votes", []*raftpb.Message{vote, vote}, "[4] 0+0 commit 0, [4] 0+0 commit 0"},
 		{"nothing", nil, ""},
 	} {
-		envelopes = Group(envelopes[:0], c.messages)
+		envelopes = Coalesce(envelopes[:0], c.messages)
 		var got []byte
 		for i, e := range envelopes {
 			if i > 0 {

@@ -13,14 +13,14 @@ type Envelope struct {
 	Message *raftpb.Message
 }
 
-// Group puts messages into envelopes. Identical appends or heartbeats to several mirrors share an
+// Coalesce puts messages into envelopes. Identical appends or heartbeats to several mirrors share an
 // envelope, which is encoded and published once. Each member's messages stay in order. Pass dst[:0]
 // of the previous call to save allocations.
 //
 // Two appends with the same term, index and entry count hold the same entries (log matching: Raft,
 // figure 3). If their commit indexes differ, all mirrors get the higher one. That is safe because a
 // mirror never commits beyond the entries it has.
-func Group(dst []Envelope, messages []*raftpb.Message) []Envelope {
+func Coalesce(dst []Envelope, messages []*raftpb.Message) []Envelope {
 	for _, m := range messages {
 		if i := sameFor(dst, m); i >= 0 {
 			e := &dst[i]

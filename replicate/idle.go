@@ -6,7 +6,7 @@ import (
 )
 
 // An idle group needs no ticks. The owner stops ticking once Idle is true. When it resumes, it
-// first calls DoubtLease, because the other members may have elected a new leader.
+// first calls InvalidateLease, because the other members may have elected a new leader.
 
 // Idle reports whether this member has nothing to write, send or apply. A leader also requires that
 // all other members respond and have all entries and the commit index.
@@ -32,8 +32,8 @@ func (n *Node) allHave(index uint64) bool {
 	return all
 }
 
-// DoubtLease invalidates the lease: HoldsLease is false until a majority has responded again.
-func (n *Node) DoubtLease() {
+// InvalidateLease invalidates the lease: HoldsLease is false until a majority has responded again.
+func (n *Node) InvalidateLease() {
 	for id := range n.contacts {
 		n.PeerDown(id)
 	}

@@ -80,7 +80,7 @@ func (s *State) Checkpoint(to io.Writer) error {
 		b, err = AppendDeclareQueue(b[:0], q)
 		w.record(b, err)
 		if at := q.Home(); !at.IsSettled() {
-			b = AppendMoveQueue(b[:0], q.ID, settledIn(q.Group), at)
+			b = AppendRelocateQueue(b[:0], q.ID, settledIn(q.Group), at)
 			w.record(b, nil)
 		}
 	}
@@ -255,7 +255,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		return r.Done(ErrMalformed)
 	}
 	switch kind {
-	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opMoveQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
+	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutUser, opPutPermission, opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opPutMembers, opRelocateQueue, opPutPolicy, opPutLimit, opPutParameter, opPutTopicPermission, opPutHashedUser, opNoteDefinitions, opKeepSessionKey, opRaiseSessionEpoch:
 	default:
 		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

@@ -99,8 +99,8 @@ type Effects struct {
 	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was
 	// added and deleted within the batch is in both.
 	QueuesAdded, QueuesDeleted []*Queue
-	// QueuesMoved lists the queues whose Home has changed.
-	QueuesMoved []MovedQueue
+	// QueuesRelocated lists the queues whose Home has changed.
+	QueuesRelocated []RelocatedQueue
 	// QueuesConfigured lists the queues whose effective policies may have changed. See policy.go.
 	QueuesConfigured []*Queue
 	// ExchangesDeleted includes auto-delete exchanges that have lost their last
@@ -121,14 +121,14 @@ func (fx *Effects) Reset() {
 	clear(fx.Results)
 	clear(fx.QueuesAdded)
 	clear(fx.QueuesDeleted)
-	clear(fx.QueuesMoved)
+	clear(fx.QueuesRelocated)
 	clear(fx.QueuesConfigured)
 	clear(fx.ExchangesDeleted)
 	*fx = Effects{
 		Results:          fx.Results[:0],
 		QueuesAdded:      fx.QueuesAdded[:0],
 		QueuesDeleted:    fx.QueuesDeleted[:0],
-		QueuesMoved:      fx.QueuesMoved[:0],
+		QueuesRelocated:  fx.QueuesRelocated[:0],
 		QueuesConfigured: fx.QueuesConfigured[:0],
 		ExchangesDeleted: fx.ExchangesDeleted[:0],
 		VhostsDeleted:    fx.VhostsDeleted[:0],

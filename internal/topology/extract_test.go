@@ -55,8 +55,8 @@ func TestAnExtractHasWhatIsSelectedAndLasts(t *testing.T) {
 		q.ID, q.Vhost, q.Group, q.Broker = entry.QueueID(i+1), "/", 3, "b1"
 		do(declareQueue{&q})
 	}
-	do(moveQueue{1, Home{Group: 3}, Home{Group: 3, Next: 4}}) // Groups are specific to a cluster, and are not extracted.
-	do(moveQueue{2, Home{Group: 3}, Home{Group: 4, Former: 3}})
+	do(relocateQueue{1, Home{Group: 3}, Home{Group: 3, Next: 4}}) // Groups are specific to a cluster, and are not extracted.
+	do(relocateQueue{2, Home{Group: 3}, Home{Group: 4, Former: 3}})
 	for _, b := range []Binding{{Source: "x", Destination: "a"}, {Source: "y", Destination: "b"}, {Source: "passing", Destination: "a"}, {Source: "x", Destination: "gone"}, {Source: "x", Destination: "y", ToExchange: true}} {
 		b.Vhost = "/"
 		do(bind{b})

@@ -21,7 +21,7 @@ import (
 //	    gateway.MsgDelete, queue.DeleteEmpty, queue.UserProducerSequence; detours between
 //	    brokers (backbone.kindDetour, and a byte more in hellos); the level itself, and the
 //	    members: see Members; AppendForgetTransient, and cluster.Phase; log.Log.Forget;
-//	    queue.Restored, gateway.MsgCopy and MsgCopied; AppendMoveQueue, queue.Adopt to
+//	    queue.Restored, gateway.MsgCopy and MsgCopied; AppendRelocateQueue, queue.Adopt to
 //	    Configure, AppendPutPolicy and lookaheads in permissions, AppendPutLimit,
 //	    AppendPutParameter, AppendPutTopicPermission, gateway.MsgAdopt to MsgAnswer,
 //	    other hashes of passwords, AppendNoteDefinitions, AppendKeepSessionKey; beats of

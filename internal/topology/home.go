@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// Home says which groups hold a queue's messages. A queue moves from group A to group B in the
+// Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the
 // following steps. Each step is a compare-and-swap on Home.
 //
 //	{Group: A}             the queue is in group A
@@ -22,7 +22,7 @@ type Home struct {
 
 func settledIn(g entry.GroupID) Home { return Home{Group: g} }
 
-// IsSettled reports whether the queue is not moving between groups.
+// IsSettled reports whether the queue is not being relocated.
 func (h Home) IsSettled() bool { return h == settledIn(h.Group) }
 
 // Home returns the groups that hold the queue's messages.
@@ -31,16 +31,16 @@ func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 // Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
 
-// MovedQueue has the records of a queue from before and after a change of its Home.
-type MovedQueue struct{ Before, Now *Queue }
+// RelocatedQueue has the records of a queue from before and after a change of its Home.
+type RelocatedQueue struct{ Before, Now *Queue }
 
-type moveQueue struct {
+type relocateQueue struct {
 	id       entry.QueueID
 	from, to Home
 }
 
 // apply returns Missing if the queue is gone, or if its Home is no longer o.from.
-func (o moveQueue) apply(s *State, fx *Effects) OpResult {
+func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
 	old := s.queues[o.id]
 	if old == nil || old.Home() != o.from {
 		return OpResult{Code: Missing}
@@ -52,7 +52,7 @@ func (o moveQueue) apply(s *State, fx *Effects) OpResult {
 	*q = *old
 	q.Group, q.Next, q.Former = o.to.Group, o.to.Next, o.to.Former
 	s.replace(old, q)
-	fx.QueuesMoved = append(fx.QueuesMoved, MovedQueue{old, q})
+	fx.QueuesRelocated = append(fx.QueuesRelocated, RelocatedQueue{old, q})
 	if s.hadPolicies { // The new group may have missed a policy change.
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
@@ -68,9 +68,9 @@ func (s *State) replace(old, q *Queue) {
 	if s.inGroup[old.Group]--; s.inGroup[old.Group] == 0 {
 		delete(s.inGroup, old.Group)
 	}
-	delete(s.moving, q.ID)
+	delete(s.relocating, q.ID)
 	if !q.Home().IsSettled() {
-		s.moving[q.ID] = q
+		s.relocating[q.ID] = q
 	}
 	for _, b := range *q.in {
 		b.source.detach(b)
@@ -87,10 +87,10 @@ func parseHome(r *varint.Reader) Home {
 	}
 }
 
-// AppendMoveQueue changes a queue's Home, provided that it still equals from. It needs format level
+// AppendRelocateQueue changes a queue's Home, provided that it still equals from. It needs format level
 // 1.
-func AppendMoveQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opMoveQueue)), uint64(id))
+func AppendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
+	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opRelocateQueue)), uint64(id))
 	for _, at := range [...]Home{from, to} {
 		for _, g := range [...]entry.GroupID{at.Group, at.Next, at.Former} {
 			dst = binary.AppendUvarint(dst, uint64(g))

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// drawMove draws one step of moving a queue to another group, usually for an existing queue.
+// drawMove draws one step of relocating a queue to another group, usually for an existing queue.
 func drawMove(t *rapid.T, m *model) step {
 	group, next := rapid.SampledFrom([]entry.GroupID{0, 1, 2, entry.Volatile}), rapid.SampledFrom([]entry.GroupID{0, 1})
 	id, from := entry.QueueID(1), Home{}
@@ -18,10 +18,10 @@ func drawMove(t *rapid.T, m *model) step {
 		id, from = m.queues[n].ID, m.queues[n].Home()
 	}
 	to := Home{group.Draw(t, "to"), next.Draw(t, "next"), next.Draw(t, "former")}
-	return step{AppendMoveQueue(nil, id, from, to), func(m *model) Code { return m.moveQueue(id, from, to) }}
+	return step{AppendRelocateQueue(nil, id, from, to), func(m *model) Code { return m.relocateQueue(id, from, to) }}
 }
 
-func (m *model) moveQueue(id entry.QueueID, from, to Home) Code {
+func (m *model) relocateQueue(id entry.QueueID, from, to Home) Code {
 	i := slices.IndexFunc(m.queues, func(q Queue) bool { return q.ID == id && q.Home() == from })
 	switch {
 	case i < 0:
@@ -33,7 +33,7 @@ func (m *model) moveQueue(id entry.QueueID, from, to Home) Code {
 	return OK
 }
 
-// A queue moves to another group in steps. A repeated step changes nothing.
+// A queue is relocated to another group in steps. A repeated step changes nothing.
 func TestAQueueGoesToAnotherGroupInSteps(t *testing.T) {
 	d := newDriver(t)
 	before := d.queue("q")
@@ -41,21 +41,21 @@ func TestAQueueGoesToAnotherGroupInSteps(t *testing.T) {
 	home := before.Home()
 	steps := []Home{{Group: home.Group, Next: 2}, {Group: 2, Former: home.Group}, {Group: 2}}
 	for i, next := range steps {
-		if r := d.do(AppendMoveQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesMoved) != 1 {
+		if r := d.do(AppendRelocateQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesRelocated) != 1 {
 			t.Fatalf("step %d: %+v, want OK, the next Home and one moved queue", i, r)
 		}
-		if late := d.do(AppendMoveQueue(nil, before.ID, home, next)); late.Code != Missing {
+		if late := d.do(AppendRelocateQueue(nil, before.ID, home, next)); late.Code != Missing {
 			t.Fatalf("repeating step %d: %+v, want Missing", i, late)
 		}
-		if moving := len(d.state.Moving()); (moving == 1) != (i < 2) {
-			t.Errorf("%d queues are moving after step %d, want 1 before the last step and 0 after it", moving, i)
+		if relocating := len(d.state.Relocating()); (relocating == 1) != (i < 2) {
+			t.Errorf("%d queues are relocating after step %d, want 1 before the last step and 0 after it", relocating, i)
 		}
 		var checkpoint strings.Builder
 		if err := d.state.Checkpoint(&checkpoint); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := Restore(strings.NewReader(checkpoint.String())); err != nil || again.Queue("/", "q").Home() != next || len(again.Moving()) != len(d.state.Moving()) {
-			t.Errorf("the state restored after step %d has a different Home or different moving queues (error: %v)", i, err)
+		if again, err := Restore(strings.NewReader(checkpoint.String())); err != nil || again.Queue("/", "q").Home() != next || len(again.Relocating()) != len(d.state.Relocating()) {
+			t.Errorf("the state restored after step %d has a different Home or different relocating queues (error: %v)", i, err)
 		}
 		home = next
 	}

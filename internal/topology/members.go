@@ -147,9 +147,9 @@ func (m *Members) validPlacement(p Placement) bool {
 	return len(p.Brokers) > 0 && len(p.Founders) > 0
 }
 
-// Changed returns a copy of m with the next version, for the caller to modify. Brokers and Groups
+// NextVersion returns a copy of m with the next version, for the caller to modify. Brokers and Groups
 // are cloned, but the slices inside their elements are shared.
-func (m *Members) Changed() *Members {
+func (m *Members) NextVersion() *Members {
 	c := *m
 	c.Version++
 	c.Brokers, c.Groups = slices.Clone(m.Brokers), slices.Clone(m.Groups)

@@ -56,7 +56,7 @@ func parsePutMembers(r *varint.Reader) op {
 }
 
 // AppendPutMembers replaces the members. It needs format level 1. It does nothing unless m's
-// version is the current version plus one; see Changed.
+// version is the current version plus one; see NextVersion.
 func AppendPutMembers(dst []byte, m *Members) []byte {
 	b, _ := json.Marshal(m) // Members always marshals.
 	return varint.AppendBytes(append(dst, byte(opPutMembers)), b)

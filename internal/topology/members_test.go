@@ -20,7 +20,7 @@ func sampleMembers(cluster uint64) *Members {
 
 // altered returns an op that puts the next version of m, with change applied.
 func altered(m *Members, change func(*Members)) []byte {
-	next := m.Changed()
+	next := m.NextVersion()
 	change(next)
 	return AppendPutMembers(nil, next)
 }

@@ -34,7 +34,7 @@ const (
 	opRaiseFormatLevel   opCode = 19
 	opPutMembers         opCode = 20
 	opForgetTransient    opCode = 24
-	opMoveQueue          opCode = 25
+	opRelocateQueue      opCode = 25
 	opPutPolicy          opCode = 26
 	opDeletePolicy       opCode = 27
 	opPutLimit           opCode = 28
@@ -102,8 +102,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return forgetTransient{r.Uvarint()}
 	case opPutMembers:
 		return parsePutMembers(r)
-	case opMoveQueue:
-		return moveQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
+	case opRelocateQueue:
+		return relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
 	}
 	return parseLaterOp(code, r)
 }

@@ -12,7 +12,7 @@ import (
 type Queue struct {
 	ID    entry.QueueID
 	Group entry.GroupID
-	// Next and Former are set while the queue moves between groups; see Home.
+	// Next and Former are set while the queue is relocated between groups; see Home.
 	Next, Former entry.GroupID
 	Vhost, Name  string
 	// Durable is false for every exclusive queue, whatever was declared, as in

@@ -52,12 +52,12 @@ func (s *State) QueueByID(id entry.QueueID) *Queue { return s.queues[id] }
 // QueuesIn returns the number of queues in a group.
 func (s *State) QueuesIn(g entry.GroupID) int { return s.inGroup[g] }
 
-// Moving lists the queues that are moving to another group, in declaration order.
-func (s *State) Moving() []*Queue {
-	if len(s.moving) == 0 {
+// Relocating lists the queues that are being relocated, in declaration order.
+func (s *State) Relocating() []*Queue {
+	if len(s.relocating) == 0 {
 		return nil
 	}
-	return sorted(maps.Values(s.moving), compareOrdinals)
+	return sorted(maps.Values(s.relocating), compareOrdinals)
 }
 
 // Queues lists a vhost's queues by name. O(n log n).
@@ -228,10 +228,10 @@ func (s *State) Permissions() []Permission {
 // Results of CheckAccess may be cached while it stays the same.
 func (s *State) AccessVersion() uint64 { return s.access }
 
-// Succeed prepares the restored state s to replace old. It raises the access version above old's,
+// Replace prepares the restored state s to replace old. It raises the access version above old's,
 // which invalidates cached access checks. Queue records obtained from old then follow the policies
 // of s.
-func (s *State) Succeed(old *State) {
+func (s *State) Replace(old *State) {
 	s.access += old.access + 1
 	s.hadPolicies = s.hadPolicies || old.hadPolicies
 	for id, q := range s.queues {

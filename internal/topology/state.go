@@ -21,8 +21,8 @@ type State struct {
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
 	inGroup map[entry.GroupID]int
-	// moving holds the queues that are moving to another group.
-	moving map[entry.QueueID]*Queue
+	// relocating holds the queues that are being relocated.
+	relocating map[entry.QueueID]*Queue
 	// changedPolicies holds the policies added or removed since followPolicies last ran, by vhost.
 	changedPolicies map[string]*policyIndex
 	// ordinal is the ordinal of the last queue declared.
@@ -53,13 +53,13 @@ func New() *State {
 
 func empty() *State {
 	return &State{
-		vhosts:   make(map[string]*vhost),
-		users:    make(map[string]*user),
-		sessions: make(map[entry.SessionID]uint64),
-		queues:   make(map[entry.QueueID]*Queue),
-		owned:    make(map[string]map[entry.QueueID]*Queue),
-		inGroup:  make(map[entry.GroupID]int),
-		moving:   make(map[entry.QueueID]*Queue),
+		vhosts:     make(map[string]*vhost),
+		users:      make(map[string]*user),
+		sessions:   make(map[entry.SessionID]uint64),
+		queues:     make(map[entry.QueueID]*Queue),
+		owned:      make(map[string]map[entry.QueueID]*Queue),
+		inGroup:    make(map[entry.GroupID]int),
+		relocating: make(map[entry.QueueID]*Queue),
 	}
 }
 
@@ -153,7 +153,7 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 // forget removes a queue from the registry, after its vhost has removed it.
 func (s *State) forget(q *Queue) {
 	delete(s.queues, q.ID)
-	delete(s.moving, q.ID)
+	delete(s.relocating, q.ID)
 	if s.inGroup[q.Group]--; s.inGroup[q.Group] == 0 {
 		delete(s.inGroup, q.Group)
 	}

@@ -122,7 +122,7 @@ func TestARestoredStateSharesNoAccessVersionWithItsPredecessor(t *testing.T) {
 	versions[d.state.AccessVersion()] = true
 	old := d.state
 	d.restart()
-	if d.state.Succeed(old); versions[d.state.AccessVersion()] {
+	if d.state.Replace(old); versions[d.state.AccessVersion()] {
 		t.Errorf("access version %d was already used by the old state", d.state.AccessVersion())
 	}
 }

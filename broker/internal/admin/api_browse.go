@@ -77,8 +77,8 @@ func browsedView(m *messages.Message) (httpapi.BrowsedMessage, error) {
 	if m.Unacked {
 		v.State = "unacknowledged"
 	}
-	if m.CameAt > 0 {
-		age := max(time.Since(time.Unix(0, m.CameAt)), 0).Milliseconds()
+	if m.EnqueuedAt > 0 {
+		age := max(time.Since(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()
 		v.Age = &age
 	}
 	v.Payload, v.Encoding = payloadView(m.Body, m.Size)

@@ -118,7 +118,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement) (
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.refused, Unacked: true})
 	}
 	if len(s.requeued) > 0 {
-		ops = queue.AppendReturn(ops, q, s.requeued)
+		ops = queue.AppendRequeue(ops, q, s.requeued)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
 	}
 	if s.rejected {

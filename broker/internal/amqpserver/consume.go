@@ -156,7 +156,7 @@ func keptArguments(arguments amqp.Table) amqp.Table {
 // consumerPriority returns the argument x-priority, or 0 if it is absent.
 func consumerPriority(arguments amqp.Table) int32 {
 	n, _ := amqp.Integer(arguments["x-priority"])
-	return int32(min(max(n, gateway.MoverPriority+1), 1<<31-1))
+	return int32(min(max(n, gateway.RelocationPriority+1), 1<<31-1))
 }
 
 // basicCancel detaches a consumer. Cancel-ok follows its last delivery. Unacked deliveries stay

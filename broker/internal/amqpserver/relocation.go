@@ -70,7 +70,7 @@ func (s idleSlot) End() {
 
 // SettleRelocations waits until all connections have submitted the publishes routed before Metadata.Relocations
 // reached count, or until ctx ends. It also makes consumers follow the relocated queues.
-func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.MovedQueue) {
+func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
 	s.follow(queues)
 	for _, c := range s.connections.unsorted() {
 		for !c.relocations.isSettled(count) && c.state.Load() != connEnded {
@@ -82,7 +82,7 @@ func (s *Server) SettleRelocations(ctx context.Context, count uint64, queues []t
 }
 
 // follow tells connections to reattach their consumers of the queues that changed group.
-func (s *Server) follow(queues []topology.MovedQueue) {
+func (s *Server) follow(queues []topology.RelocatedQueue) {
 	gone := make(map[entry.QueueID]bool)
 	for _, q := range queues {
 		if q.Now.Group != q.Before.Group {

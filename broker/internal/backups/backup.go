@@ -109,7 +109,7 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, selected topology.Selection) (backlogs []bodies.Backlog, err error) {
 	left := make(map[entry.GroupID][]entry.GroupID) // destination group to former groups
 	s.Metadata.View(func(state *topology.State) {
-		for _, q := range state.Moving() {
+		for _, q := range state.Relocating() {
 			if q.Former != 0 {
 				left[q.Group] = append(left[q.Group], q.Former)
 			}

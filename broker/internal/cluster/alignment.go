@@ -35,7 +35,7 @@ func (m *Layout) Align(known *topology.Members, raft replicate.Members, told Ann
 	if known == nil {
 		return m.initialMembers(raft, told)
 	}
-	next, changed := known.Changed(), false
+	next, changed := known.NextVersion(), false
 	for i := range next.Brokers {
 		b := &next.Brokers[i]
 		if b.State == topology.Removed {
@@ -77,7 +77,7 @@ func (m *Layout) raftIDs(known *topology.Members, b *topology.Member, raft repli
 
 // initialMembers returns the first version of the topology's members.
 func (m *Layout) initialMembers(raft replicate.Members, told Announced) *topology.Members {
-	first := withGroups(m.Members(), told.Groups).Changed()
+	first := withGroups(m.Members(), told.Groups).NextVersion()
 	first.Cluster = base.RandomID()
 	for i := range first.Brokers {
 		b := &first.Brokers[i]

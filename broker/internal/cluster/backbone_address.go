@@ -16,7 +16,7 @@ const maxAnnounced = 8
 // REQUIRES: format level 2. A leader of release 0.2.0 would overwrite the address with the one from
 // its own flags.
 func WithAddress(m *topology.Members, id uint64, address string) (*topology.Members, error) {
-	next := m.Changed()
+	next := m.NextVersion()
 	b := next.OwnerOf(id)
 	switch {
 	case b == nil:

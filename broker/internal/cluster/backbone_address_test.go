@@ -39,7 +39,7 @@ func TestAGivenAddressCountsUnlessItsBrokerHasLeftIt(t *testing.T) {
 // b2 runs release 0.2.0 with --cluster b2=0.0.0.0:6222, and has just become the topology's leader.
 func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 	config := LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2"}}
-	m := foundingMembers(config, 0).Changed()
+	m := foundingMembers(config, 0).NextVersion()
 	m.Member(2).Backbone = "0.0.0.0:6222"
 	b1, err := New(Config{
 		Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(),

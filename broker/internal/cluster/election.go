@@ -132,7 +132,7 @@ func (e *election) AfterRound(ticked bool) {
 		e.cluster.transfers.Tick(e.replica, now)
 		e.askIfBehind()
 	}
-	if wake := e.elector.Wake(); !wake.IsZero() {
+	if wake := e.elector.NextTick(); !wake.IsZero() {
 		e.wakeIn(max(wake.Sub(now), time.Millisecond))
 	}
 }

@@ -39,7 +39,7 @@ func Join(m *topology.Members, name, address string, identity uint64) (*topology
 			taken[slot(b.Number)] = true
 		}
 	}
-	next := m.Changed()
+	next := m.NextVersion()
 	number := next.Next
 	for taken[slot(number)] || slot(number) < uint64(len(m.Founders)) { // The founders' slots are reserved.
 		if number++; number == next.Next+slots {

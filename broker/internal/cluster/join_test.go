@@ -15,7 +15,7 @@ import (
 
 // removed returns the members without a broker.
 func removed(m *topology.Members, name string) *topology.Members {
-	next := m.Changed()
+	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.Name == name {
 			b.State = topology.Removed
@@ -25,7 +25,7 @@ func removed(m *topology.Members, name string) *topology.Members {
 }
 
 func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	for identity := uint64(100); identity < 400; identity++ {
 		name := fmt.Sprint("n", identity%7)
 		if identity%10 == 0 {
@@ -66,7 +66,7 @@ func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
 	b1 := n["b1"]
 	b1.meet("b3")
 	before := n["b3"].Layout.incarnation()
-	m := b1.Layout.Members().Changed()
+	m := b1.Layout.Members().NextVersion()
 	m.Next = 4
 	b1.SetMembers(removed(m, "b3"))
 	if !slices.Equal(b1.Living(), []string{"b1"}) || !slices.Equal(b1.Serving(), []string{"b1", "b3"}) {

@@ -71,7 +71,7 @@ func Undrain(m *topology.Members, name string) (*topology.Members, error) {
 }
 
 func withMember(m *topology.Members, name string, change func(*topology.Member) error) (*topology.Members, error) {
-	next := m.Changed()
+	next := m.NextVersion()
 	i := slices.IndexFunc(next.Brokers, func(b topology.Member) bool { return b.Name == name && b.State != topology.Removed })
 	if i < 0 {
 		return nil, ErrNoMember
@@ -107,7 +107,7 @@ func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool
 	if next.Copies == m.Copies {
 		return nil, nil
 	}
-	return next.Changed(), nil
+	return next.NextVersion(), nil
 }
 
 // checkGroups returns an error unless the number of queue groups may change to groups, or that is 0.

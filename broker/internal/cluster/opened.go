@@ -59,5 +59,5 @@ func WithBackbone(m *topology.Members, address string, copies, groups int) (*top
 	if more := WithGroups(&next, cmp.Or(groups, max(have, defaultGroups)), func(uint64) bool { return true }); more != nil {
 		return more, nil
 	}
-	return next.Changed(), nil
+	return next.NextVersion(), nil
 }

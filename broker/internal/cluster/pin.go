@@ -20,7 +20,7 @@ func Place(m *topology.Members, g entry.GroupID, names []string, up func(number 
 	if g == entry.Topology || int(g) >= len(m.Groups) {
 		return nil, ErrNoGroup
 	}
-	next := m.Changed()
+	next := m.NextVersion()
 	p := &next.Groups[g]
 	if len(names) == 0 {
 		if !p.Fixed {

@@ -12,7 +12,7 @@ import (
 
 func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	five := []string{"b1", "b2", "b3", "b4", "b5"}
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: five, Groups: 5}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: five, Groups: 5}, 0).NextVersion()
 	m.Cluster = 1
 	for g := range entry.GroupID(5) { // All groups get the same brokers and leader.
 		next, err := Place(m, g+1, []string{"b3", "b1", "b2"}, everybody)
@@ -55,7 +55,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 }
 
 func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}}, 0).NextVersion()
 	m.Brokers[4].State = topology.Draining
 	away := func(number uint64) bool { return number != 4 }
 	for _, c := range []struct {
@@ -79,7 +79,7 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 
 // Group 1 gets a fourth copy on b4, which is up and never catches up.
 func TestAnOperatorEndsAMoveThatDoesNotFinish(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}
 	m.Groups[1].Before, m.Groups[1].Brokers = before, []uint64{1, 2, 3, 4}
 	accepted := func(next *topology.Members, err error) *topology.Members {

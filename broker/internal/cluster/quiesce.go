@@ -52,7 +52,7 @@ func (e *election) Roused(now time.Time) {
 		return
 	}
 	if heard, known := e.cluster.watch.Remove(now, e.group); known {
-		e.elector.Roused(now, heard)
+		e.elector.Resume(now, heard)
 	}
 	e.reportState(now) // The elector may have to handle the event that roused the loop.
 }

@@ -29,7 +29,7 @@ func (c *Cluster) NewRaftTransport(g entry.GroupID) replicate.Transport {
 // Send implements replicate.Transport. An append that several mirrors need is encoded and
 // published once.
 func (t *raftTransport) Send(messages []*raftpb.Message) {
-	t.envelopes = replicate.Group(t.envelopes[:0], messages)
+	t.envelopes = replicate.Coalesce(t.envelopes[:0], messages)
 	for _, e := range t.envelopes {
 		t.names = t.names[:0]
 		for _, id := range e.To {

@@ -15,7 +15,7 @@ func WithGroups(m *topology.Members, groups int, up func(number uint64) bool) *t
 	if groups < len(m.Groups) {
 		return nil
 	}
-	next := m.Changed()
+	next := m.NextVersion()
 	for len(next.Groups) <= groups {
 		next.Groups = append(next.Groups, newGroup(next, up))
 	}
@@ -86,7 +86,7 @@ func Rebalance(m *topology.Members, up, lost func(number uint64) bool) *topology
 		}
 		rebalancing = true
 		if shouldReverse(m, p, lost) {
-			next := m.Changed()
+			next := m.NextVersion()
 			next.Groups[g].Brokers = p.Before
 			return next
 		}
@@ -130,7 +130,7 @@ func shouldReverse(m *topology.Members, p topology.Placement, lost func(number u
 // Ahead returns the members as they will be after rebalancing, counting joining brokers as active.
 // It also returns the number of steps that remain, including any in progress.
 func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
-	next := m.Changed()
+	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.State == topology.Joining {
 			b.State = topology.Active
@@ -220,7 +220,7 @@ func removeDrained(m *topology.Members, up func(uint64) bool) *topology.Members 
 		if b.State != topology.Draining || !b.Leaves || slices.ContainsFunc(m.Groups[1:], hasCopy) {
 			continue
 		}
-		next := m.Changed()
+		next := m.NextVersion()
 		next.Brokers[i].State = topology.Removed
 		all := &next.Groups[0]
 		all.Brokers = slices.DeleteFunc(slices.Clone(all.Brokers), func(number uint64) bool { return number == b.Number })
@@ -261,7 +261,7 @@ func groupToRebalance(m *topology.Members, from, to *share) (found int) {
 }
 
 func withPlacement(m *topology.Members, g int, to []uint64) *topology.Members {
-	next := m.Changed()
+	next := m.NextVersion()
 	p := &next.Groups[g]
 	p.Before, p.Brokers = p.Brokers, to
 	return next
@@ -282,7 +282,7 @@ func withLeadersSpread(m *topology.Members, active []*share) *topology.Members {
 		if m.Groups[g].Fixed || leads(brokers[0]) <= leads(least)+1 {
 			continue
 		}
-		next := m.Changed()
+		next := m.NextVersion()
 		order := slices.DeleteFunc(slices.Clone(brokers), func(number uint64) bool { return number == least })
 		next.Groups[g].Brokers = slices.Insert(order, 0, least)
 		return next

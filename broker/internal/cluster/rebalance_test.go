@@ -45,13 +45,13 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 func TestAllBrokersGetTheirShare(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(1, 5).Draw(t, "founders")]
-		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups")}, 0).Changed()
+		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups")}, 0).NextVersion()
 		m.Cluster = 1
 		if after, moves := settle(t, m); moves > 0 {
 			t.Fatalf("a new cluster is uneven: %+v became %+v", m, after)
 		}
 		for range rapid.IntRange(1, 8).Draw(t, "changes") {
-			next := m.Changed()
+			next := m.NextVersion()
 			active := sharesOf(m)
 			switch rapid.IntRange(0, 2).Draw(t, "change") {
 			case 0:
@@ -106,7 +106,7 @@ func spread(all []*share, of func(*share) int) int {
 
 // An unreachable broker gets no new copies and keeps its existing ones.
 func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
 	m.Next = 5
 	if next := Rebalance(m, func(n uint64) bool { return n != 4 }, nobody); next != nil {
@@ -123,7 +123,7 @@ func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
 }
 
 func TestABrokerThatIsAwayGivesUpItsCopiesFirst(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 6}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 6}, 0).NextVersion()
 	m.Copies = 2
 	for range m.Groups[1:] {
 		next := Rebalance(m, func(number uint64) bool { return number != 2 }, nobody)
@@ -152,7 +152,7 @@ func TestNewGroupsGoToBrokersThatAreThere(t *testing.T) {
 }
 
 func TestNoCopyIsGivenUpByAMajorityThatIsAway(t *testing.T) {
-	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).Changed()
+	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Copies = 2
 	if next := Rebalance(m, func(number uint64) bool { return number == 1 }, nobody); next != nil {
 		t.Errorf("with b2 and b3 away the groups became %+v, want no change", next.Groups)
@@ -183,7 +183,7 @@ func TestWhoLeavesStaysWhileTheOthersHaveNoMajority(t *testing.T) {
 func TestMovesAheadAreCounted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
-		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Copies: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).Changed()
+		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Copies: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()
 		m.Cluster, m.Copies = 1, rapid.Uint64Range(1, 5).Draw(t, "copies wanted")
 		m.Brokers[0].State, m.Brokers[0].Leaves = topology.Draining, rapid.Bool().Draw(t, "leaves")
 		away := rapid.Uint64Range(0, 5).Draw(t, "away")
@@ -198,7 +198,7 @@ func TestMovesAheadAreCounted(t *testing.T) {
 		for made := 0; ; {
 			for g := range m.Groups {
 				if len(m.Groups[g].Before) > 0 {
-					m = m.Changed()
+					m = m.NextVersion()
 					m.Groups[g].Before = nil
 					made++
 				}

@@ -71,7 +71,7 @@ func ReadSurvivor(data, name string, identity uint64, logged int) (*Layout, erro
 // are marked as lost. address is this broker's backbone address; "" keeps the previous one.
 func (m *Layout) Survivor(address string) (*topology.Members, error) {
 	known := m.Members()
-	next := known.Changed()
+	next := known.NextVersion()
 	next.Cluster, next.Founders = base.RandomID(), []string{m.self}
 	own := uint64(0)
 	for i := range next.Brokers {

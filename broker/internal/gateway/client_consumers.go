@@ -227,7 +227,7 @@ func (c *Client) requeueUnacked(id queue.ChannelID) {
 		requeued := ch.unacked[q].Clone()
 		requeued.RemoveAll(rejected[q])
 		if ranges := requeued.Ranges(); len(ranges) > 0 {
-			s.Ops = queue.AppendReturn(s.Ops, q, ranges)
+			s.Ops = queue.AppendRequeue(s.Ops, q, ranges)
 			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
 		}
 	}

@@ -22,9 +22,9 @@ func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.R
 	return m.expiries(), err
 }
 
-// MoverPriority is the priority of the consumer that moves a queue's messages to its new group.
+// RelocationPriority is the priority of the consumer that moves a queue's messages to its new group.
 // Client consumers rank higher.
-const MoverPriority = queue.MoverPriority
+const RelocationPriority = queue.RelocationPriority
 
 // Expel stops this group's deliveries to the client consumers of a queue that has moved away. It is
 // needed because their connections may be slow to reattach them to the new group.

@@ -64,7 +64,7 @@ func (m *Store) Settled(g entry.GroupID, at []uint64) {
 			if p := known.Groups[g]; len(p.Before) == 0 || !slices.Equal(p.Brokers, at) {
 				return nil, nil
 			}
-			next := known.Changed()
+			next := known.NextVersion()
 			next.Groups[g].Before = nil
 			return next, nil
 		})

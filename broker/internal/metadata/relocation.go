@@ -57,7 +57,7 @@ type relocations struct {
 func (m *Store) Relocations() uint64 { return m.replica.relocations.count.Load() }
 
 // relocated is called with the queues whose groups an entry has changed.
-func (r *replica) relocated(index uint64, queues []topology.MovedQueue) {
+func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
 		return
 	}
@@ -88,7 +88,7 @@ func (r *replica) flushed() uint64 {
 }
 
 // flush waits until local clients' publishes to the relocated queues have reached the old groups.
-func (m *Store) flush(count uint64, queues []topology.MovedQueue) {
+func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	m.Observer.OnRelocated(count, queues)
 	groups := make(map[entry.GroupID]bool)
 	for _, q := range queues {
@@ -112,15 +112,15 @@ func (m *Store) flush(count uint64, queues []topology.MovedQueue) {
 }
 
 // differences returns the queues whose Home differs between two states.
-func differences(before, now *topology.State) (relocated []topology.MovedQueue) {
-	for _, q := range now.Moving() {
+func differences(before, now *topology.State) (relocated []topology.RelocatedQueue) {
+	for _, q := range now.Relocating() {
 		if old := before.QueueByID(q.ID); old != nil && old.Home() != q.Home() {
-			relocated = append(relocated, topology.MovedQueue{Before: old, Now: q})
+			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
 	for _, old := range before.UnsortedQueues() {
 		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && old.Home() != q.Home() {
-			relocated = append(relocated, topology.MovedQueue{Before: old, Now: q})
+			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}
 	return relocated
@@ -129,7 +129,7 @@ func differences(before, now *topology.State) (relocated []topology.MovedQueue) 
 // releaseHeld releases the publishers of queues that have been held for releaseAfter. The broker
 // that was relocating those queues has presumably failed.
 func (r *replica) releaseHeld() {
-	relocating := r.mu.state.Moving()
+	relocating := r.mu.state.Relocating()
 	if r.loop.Term() == 0 || len(relocating) == 0 {
 		r.relocations.held = nil
 		return
@@ -147,7 +147,7 @@ func (r *replica) releaseHeld() {
 			since = now
 		}
 		if held[q.ID] = since; now.Sub(since) >= releaseAfter {
-			ops = topology.AppendMoveQueue(ops, q.ID, q.Home(), topology.Home{Group: q.Group})
+			ops = topology.AppendRelocateQueue(ops, q.ID, q.Home(), topology.Home{Group: q.Group})
 		}
 	}
 	if r.relocations.held = held; len(ops) > 0 {
@@ -217,7 +217,7 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	}
 	ops := raftgroup.TakeOps()
 	for _, id := range ids {
-		ops = topology.AppendMoveQueue(ops, id, from, to)
+		ops = topology.AppendRelocateQueue(ops, id, from, to)
 	}
 	o, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, ops)
 	if err != nil {

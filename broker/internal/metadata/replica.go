@@ -172,7 +172,7 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 		return err
 	}
 	r.toRelease = append(r.toRelease, index)
-	r.relocated(index, fx.QueuesMoved)
+	r.relocated(index, fx.QueuesRelocated)
 	if fx.Changed {
 		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1)
@@ -256,7 +256,7 @@ func (r *replica) Follow() { r.server.Follow() }
 // NextDue sets no deadline: the leader's work on members and format level can wait for a quiescent
 // loop's ticks.
 func (r *replica) NextDue() (due time.Time, idle bool) {
-	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Moving()) == 0)
+	return time.Time{}, r.server.Idle() && (r.loop.Term() == 0 || !r.proposing.Load() && len(r.mu.state.Relocating()) == 0)
 }
 
 func (r *replica) LoopEnded(error) {
@@ -303,7 +303,7 @@ func (r *replica) Installed() {
 func (r *replica) adopt(state *topology.State) {
 	r.mu.Lock()
 	old := r.mu.state
-	state.Succeed(old)
+	state.Replace(old)
 	r.mu.state = state
 	r.formatLevel.Store(state.FormatLevel())
 	r.noteMembers()

@@ -47,7 +47,7 @@ type Observer interface {
 	OnDeleted(users, vhosts []string)
 	// OnRelocated is called with queues that have changed groups. It returns once no local client has an
 	// unsubmitted publish for their old groups. relocations is the value of Store.Relocations after the change.
-	OnRelocated(relocations uint64, queues []topology.MovedQueue)
+	OnRelocated(relocations uint64, queues []topology.RelocatedQueue)
 	// OnMembers is called on the topology's loop when the members change, before queues in new groups
 	// become visible. It must not read the topology.
 	OnMembers(*topology.Members)

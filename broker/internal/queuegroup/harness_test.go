@@ -159,7 +159,7 @@ func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	}
 	ops := raftgroup.TakeOps()
 	if back {
-		ops = queue.AppendReturn(ops, linkQueue, ranges)
+		ops = queue.AppendRequeue(ops, linkQueue, ranges)
 	} else {
 		ops = queue.AppendSettle(ops, linkQueue, ranges)
 	}

@@ -58,7 +58,7 @@ func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 // isLeaving reports whether a consumer must follow its queue to another group.
 func (g *Group) isLeaving(c *consumer) bool {
 	_, left := g.left[c.Queue]
-	return c.Priority != gateway.MoverPriority && (left || g.isElsewhere(c.Queue))
+	return c.Priority != gateway.RelocationPriority && (left || g.isElsewhere(c.Queue))
 }
 
 // attachOrFollow is like attachOrResume, but if only the mover blocks the consumer, it accepts the
@@ -67,7 +67,7 @@ func (g *Group) isLeaving(c *consumer) bool {
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
-	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.MoverPriority || !g.hasMover(spec.Queue) {
+	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.RelocationPriority || !g.hasMover(spec.Queue) {
 		return err
 	}
 	if g.consumers.byID[spec.ID] == nil {
@@ -82,7 +82,7 @@ func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 
 func (g *Group) hasMover(q entry.QueueID) bool {
 	for _, c := range g.consumers.byID {
-		if c.Queue == q && c.Priority == gateway.MoverPriority {
+		if c.Queue == q && c.Priority == gateway.RelocationPriority {
 			return true
 		}
 	}
@@ -94,7 +94,7 @@ func (g *Group) hasMover(q entry.QueueID) bool {
 func (g *Group) expel(q entry.QueueID) {
 	g.left[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
-		if c := g.consumers.byID[id]; c.Queue == q && c.Priority != gateway.MoverPriority && !c.detached {
+		if c := g.consumers.byID[id]; c.Queue == q && c.Priority != gateway.RelocationPriority && !c.detached {
 			c.expelled = true
 			g.detach(id, func() {})
 		}
@@ -133,7 +133,7 @@ func (g *Group) arrived(fx *queue.Effects) {
 			g.loop.After(f)
 		}
 	}
-	for _, m := range fx.Moved {
+	for _, m := range fx.Relocated {
 		goOn(m.Queue)
 	}
 	for _, q := range fx.Arrived {

@@ -7,7 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-func moves(c *queue.Consumer) { c.NoAck, c.Exclusive, c.Priority = true, true, gateway.MoverPriority }
+func moves(c *queue.Consumer) {
+	c.NoAck, c.Exclusive, c.Priority = true, true, gateway.RelocationPriority
+}
 
 // The mover replaces a queue's consumers, whose connections may take long to follow the queue. The
 // next leader learns of the mover before it learns of those consumers.

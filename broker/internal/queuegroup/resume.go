@@ -212,7 +212,7 @@ func (g *Group) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 		}
 		if lost := r.lost(c.Queue, &c.unwritten); len(lost) > 0 {
 			g.dispatcher.RequeueUndelivered(c.Queue, lost)
-			g.ownOps = queue.AppendReturn(g.ownOps, c.Queue, lost)
+			g.ownOps = queue.AppendRequeue(g.ownOps, c.Queue, lost)
 			c.unwritten.RemoveAll(lost)
 		}
 		if c.detached {

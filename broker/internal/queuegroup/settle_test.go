@@ -103,7 +103,7 @@ func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 		if !noAck {
 			s.group.dispatcher.Settle(1, q, one) // The ack's op is still pending.
 		}
-		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendReturn(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendRequeue(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
 		if ready := s.group.dispatcher.Ready(q); ready != 0 {
 			t.Errorf("without acks %v: %d messages are ready, want 0", noAck, ready)

@@ -37,8 +37,8 @@ type Consensus interface {
 	// HoldsLease reports whether a majority answered so recently that no other leader
 	// can have been elected.
 	HoldsLease() bool
-	// DoubtLease makes HoldsLease return false until a majority has answered again.
-	DoubtLease()
+	// InvalidateLease makes HoldsLease return false until a majority has answered again.
+	InvalidateLease()
 	// ReadIndex begins a round of heartbeats to confirm that this broker still leads. The caller
 	// numbers the rounds in ascending order. ReadConfirmed returns the highest round that a majority
 	// has answered and whose commit index is applied.

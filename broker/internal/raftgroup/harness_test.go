@@ -55,7 +55,7 @@ func (o *scriptedConsensus) ReadConfirmed() uint64          { return o.readConfi
 func (o *scriptedConsensus) HoldsLease() bool               { return !o.silent }
 func (o *scriptedConsensus) Elected() bool                  { return o.term != 0 }
 func (o *scriptedConsensus) Idle() bool                     { return int(o.applied) == len(o.proposals) }
-func (o *scriptedConsensus) DoubtLease()                    { o.silent = true }
+func (o *scriptedConsensus) InvalidateLease()               { o.silent = true }
 
 // Paused steps down, as raft does. ConfirmedIndex reflects that from then on.
 func (o *scriptedConsensus) Paused() {

@@ -60,7 +60,7 @@ func (m *MemoryLog) Elected() bool           { return true }
 func (m *MemoryLog) LeaderTerm() uint64      { return 1 }
 func (m *MemoryLog) Idle() bool              { return len(m.proposed) == 0 }
 func (m *MemoryLog) HoldsLease() bool        { return true }
-func (m *MemoryLog) DoubtLease()             {}
+func (m *MemoryLog) InvalidateLease()        {}
 func (m *MemoryLog) ReadIndex(number uint64) { m.readIndex = number }
 func (m *MemoryLog) ReadConfirmed() uint64   { return m.readIndex }
 

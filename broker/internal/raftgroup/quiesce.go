@@ -51,7 +51,7 @@ func (l *Loop) Rouse() {
 	q.quiescent, q.quiet = false, 0
 	now := l.Now()
 	l.lastRound = now
-	l.consensus.DoubtLease()
+	l.consensus.InvalidateLease()
 	if l.elections != nil {
 		l.elections.Roused(now)
 	}

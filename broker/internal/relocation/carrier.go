@@ -190,7 +190,7 @@ func (c *carrier) depart(ctx context.Context) bool {
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{
 		ID: c.consumer, Channel: c.channel, Queue: c.queue.ID, NoAck: true, Exclusive: !c.single,
-		MaxUnwritten: prefetch, Priority: gateway.MoverPriority,
+		MaxUnwritten: prefetch, Priority: gateway.RelocationPriority,
 	}
 	for pause := shortPause; ctx.Err() == nil && !base.IsClosed(c.stopping); pause = min(2*pause, longPause) {
 		if !c.single && c.from.Expel(ctx, c.queue.ID) != nil {

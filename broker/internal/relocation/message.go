@@ -11,7 +11,7 @@ import (
 // appendMessage appends the ops that enqueue a message in its queue's new group. left is the
 // message's value from gateway.Client.Expiries.
 func appendMessage(ops []byte, q entry.QueueID, d *queue.Delivery, left uint64, m *entry.Content) []byte {
-	ops = queue.AppendMoved(ops, d.Message, d.Deliveries, d.Redelivered)
+	ops = queue.AppendRelocated(ops, d.Message, d.Deliveries, d.Redelivered)
 	if priority := amqp.RawProperties(m.Properties).Priority(); priority > 0 {
 		ops = queue.AppendPriority(ops, priority)
 	}

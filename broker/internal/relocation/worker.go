@@ -92,7 +92,7 @@ func (w *Worker) Run(ctx context.Context) {
 // longer leads.
 func (w *Worker) scan(ctx context.Context) {
 	var relocating []*topology.Queue
-	w.config.View(func(s *topology.State) { relocating = s.Moving() })
+	w.config.View(func(s *topology.State) { relocating = s.Relocating() })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.carriers {

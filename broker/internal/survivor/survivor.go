@@ -52,7 +52,7 @@ type Group struct {
 // Open reads a stopped broker's data. name may be empty if the data directory records the
 // broker's name. The directory stays locked until Close.
 func Open(data, name string) (*Survivor, error) {
-	found, err := log.Look(filepath.Join(data, "log"))
+	found, err := log.Describe(filepath.Join(data, "log"))
 	if err != nil {
 		return nil, err
 	}

@@ -9,33 +9,33 @@ import (
 
 func TestALookSaysWhatThereIs(t *testing.T) {
 	dir := t.TempDir()
-	if g, err := Look(filepath.Join(dir, "missing")); err != nil || g != (Glance{Group: -1}) {
-		t.Errorf("Look without a log = %+v, %v, want only group -1", g, err)
+	if g, err := Describe(filepath.Join(dir, "missing")); err != nil || g != (Summary{Group: -1}) {
+		t.Errorf("Describe without a log = %+v, %v, want only group -1", g, err)
 	}
 	l := mustOpen(t, dir, Options{})
 	id := l.Incarnation()
-	look := func(want Glance) {
+	look := func(want Summary) {
 		t.Helper()
-		g, err := Look(dir)
+		g, err := Describe(dir)
 		if g.Bytes == 0 {
-			t.Error("Look reports a size of 0 bytes")
+			t.Error("Describe reports a size of 0 bytes")
 		}
 		if g.Bytes = 0; err != nil || g != want {
-			t.Errorf("Look = %+v, %v; want %+v", g, err, want)
+			t.Errorf("Describe = %+v, %v; want %+v", g, err, want)
 		}
 	}
-	look(Glance{Incarnation: id, InUse: true})
+	look(Summary{Incarnation: id, InUse: true})
 	mustClose(t, l)
-	look(Glance{Incarnation: id, Group: -1})
+	look(Summary{Incarnation: id, Group: -1})
 	l = mustOpen(t, dir, Options{})
 	l.Append(Append{Group: 2, Entries: entries(2, 1, 1, 3, 100)})
 	mustClose(t, l)
-	look(Glance{Incarnation: id, Group: 2})
+	look(Summary{Incarnation: id, Group: 2})
 
 	if err := os.Remove(filepath.Join(dir, incarnationName)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Look(dir); !errors.Is(err, ErrDamaged) {
+	if _, err := Describe(dir); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a log without its incarnation: %v, want ErrDamaged", err)
 	}
 }

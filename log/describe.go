@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Glance is the result of Look.
-type Glance struct {
+// Summary is the result of Describe.
+type Summary struct {
 	// Incarnation is 0 if there is no log yet.
 	Incarnation uint64
 	// InUse says that a broker uses the log.
 	InUse bool
-	// Group is the highest group id that Look found, or -1. Look finds groups by their checkpoints; a
-	// clean stop leaves one for each group.
+	// Group is the highest group id that Describe found, or -1. It finds groups by their checkpoints;
+	// a clean stop leaves one for each group.
 	Group int
 	Bytes int64 // on disk
 }
@@ -24,20 +24,20 @@ type Glance struct {
 // errStop ends an Inspect that has found what it looked for.
 var errStop = errors.New("stop")
 
-// Look describes the log in dir, if there is one, and changes nothing. It reads very little of the
-// log; use Verify to check for damage.
-func Look(dir string) (Glance, error) {
-	g := Glance{Group: -1}
+// Describe summarizes the log in dir, if there is one, and changes nothing. It reads very little of
+// the log; use Verify to check for damage.
+func Describe(dir string) (Summary, error) {
+	s := Summary{Group: -1}
 	var err error
-	if g.Incarnation, err = incarnationOfLog(dir); g.Incarnation == 0 {
-		return g, err
+	if s.Incarnation, err = incarnationOfLog(dir); s.Incarnation == 0 {
+		return s, err
 	}
-	if g.Bytes, err = sizeOf(dir); err != nil {
-		return g, err
+	if s.Bytes, err = sizeOf(dir); err != nil {
+		return s, err
 	}
 	paths, err := listCheckpoints(dir)
 	if err != nil {
-		return g, err
+		return s, err
 	}
 	forgotten := map[int]bool{}
 	for _, path := range paths {
@@ -45,25 +45,25 @@ func Look(dir string) (Glance, error) {
 		if n, err := strconv.Atoi(id); err == nil && isTombstone(path) {
 			forgotten[n] = true
 		} else if err == nil {
-			g.Group = max(g.Group, n)
+			s.Group = max(s.Group, n)
 		}
 	}
 	err = Inspect(dir, func(r RecordInfo) error {
 		if !forgotten[int(r.Group)] && (r.Index > 0 || r.HardState != (HardState{})) {
-			g.Group = max(g.Group, int(r.Group))
+			s.Group = max(s.Group, int(r.Group))
 		}
-		if g.Group >= 0 {
+		if s.Group >= 0 {
 			return errStop
 		}
 		return nil
 	})
 	switch {
 	case errors.Is(err, ErrLocked):
-		g.InUse, g.Group = true, max(g.Group, 0)
+		s.InUse, s.Group = true, max(s.Group, 0)
 	case !errors.Is(err, errStop):
-		return g, err
+		return s, err
 	}
-	return g, nil
+	return s, nil
 }
 
 // sizeOf returns the total size of the files below dir. It ignores files that vanish meanwhile.
