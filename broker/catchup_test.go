@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
@@ -17,13 +19,16 @@ type catchupTest struct {
 	*testCluster
 	leader, away, third string
 	waiting             [][]byte
+	passingMB           int // more than the log retains for a mirror that is away
 }
 
-// passingBytes is more than the log keeps for a mirror that is away.
-const passingBytes = 100 << 20
-
-func newCatchupTest(t *testing.T) *catchupTest {
-	c := &catchupTest{testCluster: startCluster(t, 3)}
+// newCatchupTest starts the cluster. With a short log, the test needs far less data.
+func newCatchupTest(t *testing.T, shortLog bool) *catchupTest {
+	c := &catchupTest{testCluster: &testCluster{bt.NewCluster(t, 3)}, passingMB: 100}
+	if shortLog {
+		c.Launch, c.passingMB = broker.StartWithShortLog, 4
+	}
+	c.Start(c.Names...)
 	for _, name := range c.Names {
 		g := c.Brokers[name].Groups().Get(1)
 		g.Loop().Call(func() { g.Checkpoints().SetMinBytes(1 << 20) })
@@ -86,7 +91,7 @@ func (c *catchupTest) miss() (missed uint64) {
 	c.dropRaftFrom(c.leader, c.away)
 	c.dropRaftFrom(c.third, c.away)
 	missed = c.last()
-	c.wait(200, 100<<10)
+	c.wait(bt.Size(200, 100), 100<<10)
 	c.pass(missed)
 	c.leader = c.Leader(1, c.away)
 	c.third = c.Others(c.leader, c.away)[0]
@@ -113,11 +118,11 @@ func (c *catchupTest) pass(missed uint64) {
 	for i := range piece {
 		piece[i] = make([]byte, 100<<10)
 	}
-	for range passingBytes / (len(piece) * len(piece[0])) / 2 {
+	for range c.passingMB / 2 {
 		c.publishBodies("passing", piece...)
 	}
 	c.wait(30, 1000)
-	for range passingBytes / (len(piece) * len(piece[0])) / 2 {
+	for range c.passingMB / 2 {
 		c.publishBodies("passing", piece...)
 	}
 	channel, hangUp := c.channel(c.leader)
@@ -139,7 +144,12 @@ func (c *catchupTest) last() uint64 {
 // arriving waits until a checkpoint is on its way to the mirror.
 func (c *catchupTest) arriving() {
 	c.T.Helper()
-	c.Eventually("a transfer", func() bool { return c.Brokers[c.away].Cluster().Transfers().Receiving(1) })
+	// Eventually could miss the transfer in one of its pauses.
+	for began := time.Now(); !c.Brokers[c.away].Cluster().Transfers().Receiving(1); <-time.After(time.Millisecond) {
+		if time.Since(began) > 5*bt.Timeout {
+			c.T.Fatal("timed out waiting for a transfer")
+		}
+	}
 }
 
 // installed waits until the mirror's log has a checkpoint beyond the missed index.
@@ -167,7 +177,7 @@ func (c *catchupTest) serve() {
 
 func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
 	t.Parallel()
-	c := newCatchupTest(t)
+	c := newCatchupTest(t, testing.Short())
 	missed := c.last()
 	c.Stop(c.away)
 	c.pass(missed)
@@ -186,7 +196,7 @@ func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
 
 func TestAMirrorCatchesUpThoughTheLeaderIsLostMeanwhile(t *testing.T) {
 	t.Parallel()
-	c := newCatchupTest(t)
+	c := newCatchupTest(t, true)
 	missed := c.miss()
 	c.arriving()
 	c.cut(c.leader)
@@ -200,7 +210,7 @@ func TestAMirrorCatchesUpThoughTheLeaderIsLostMeanwhile(t *testing.T) {
 
 func TestAMirrorThatStopsWhileItCatchesUpBeginsAnew(t *testing.T) {
 	t.Parallel()
-	c := newCatchupTest(t)
+	c := newCatchupTest(t, true)
 	missed := c.miss()
 	c.arriving()
 	c.Stop(c.away)

@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
+	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
@@ -106,9 +108,15 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()
 	b := c.Brokers[by]
 	q := b.Metadata().Queue("/", name)
-	moved, err := b.Metadata().MoveQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
-	if err != nil || len(moved) != 1 {
-		c.T.Fatalf("queue %s does not move from %d to %d: %v", name, q.Group, to, err)
-	}
+	c.Eventually("the brokers to pause their publishes", func() bool {
+		moved, err := b.Metadata().MoveQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
+		if errors.Is(err, metadata.ErrNotNow) {
+			return false
+		}
+		if err != nil || len(moved) != 1 {
+			c.T.Fatalf("queue %s does not move from %d to %d: %v", name, q.Group, to, err)
+		}
+		return true
+	})
 	c.Eventually(fmt.Sprint("queue in group ", to), func() bool { return b.Metadata().Queue("/", name).Home() == topology.Home{Group: to} })
 }

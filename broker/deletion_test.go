@@ -86,7 +86,7 @@ func refused(t *testing.T, err error, code int) bool {
 func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker, name string, one, other bt.Client)) {
 	play := func(t *testing.T, leader, b1, b2 *broker.Broker) {
 		one, other := bt.Dial(t, b1.AMQPAddr().String()), bt.Dial(t, b2.AMQPAddr().String())
-		for i := range 100 {
+		for i := range bt.Size(100, 25) {
 			c1, c2 := bt.Client{Channel: bt.OpenChannel(t, one), T: t}, bt.Client{Channel: bt.OpenChannel(t, other), T: t}
 			name := fmt.Sprint("q", i)
 			c1.Declare(name, nil)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -139,3 +140,19 @@ type withoutServer struct{ events }
 
 func (withoutServer) OnDeleted(_, _ []string)     {}
 func (withoutServer) OnMembers(*topology.Members) {}
+
+// StartWithShortLog is like Start, but the log retains only 1 MiB for a mirror that is away.
+func StartWithShortLog(ctx context.Context, c Config) (*Broker, error) {
+	c, err := c.complete()
+	if err != nil {
+		return nil, err
+	}
+	b := newBroker(ctx, c)
+	b.raft.RetainUnreachable, b.raft.RetainFollower = 1<<20, 1<<20
+	if err := b.start(ctx); err != nil {
+		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
+		defer cancel()
+		return nil, errors.Join(err, b.Stop(stopping))
+	}
+	return b, nil
+}

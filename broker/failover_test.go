@@ -56,8 +56,9 @@ func TestLimitsOutliveALeader(t *testing.T) {
 	bt.Must(t, err)
 	cluster.cut(leader)
 	cluster.Leader(bt.FirstGroup, leader)
+	c.ExpectEmpty("dead") // A get waits until the new leader knows which messages are unacked.
 	if acked := c.PublishAll("", "reject", bt.Texts("4 5")...); fmt.Sprint(acked) != "[true false]" {
-		t.Errorf("acked %v, want only the first", acked)
+		t.Fatalf("acked %v, want only the first", acked)
 	}
 	bt.Must(t, held.Ack(false))
 	c.ExpectQueue("reject", "2 4")

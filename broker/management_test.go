@@ -122,7 +122,7 @@ func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 // An import is atomic, even if the leader changes.
 func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 	t.Parallel()
-	const n = 3000
+	n := bt.Size(3000, 600)
 	queues := make([]string, n)
 	for i := range queues {
 		queues[i] = fmt.Sprintf(`{"name":"q%d","vhost":"new"}`, i)

@@ -90,11 +90,11 @@ func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
 			c.cut(leader)
 
 			promotion := c.promotion(keeps, bt.FirstGroup, term)
+			if len(promotion.Positions) < 4 {
+				t.Fatalf("the promotion is %+v, want the positions of 4 brokers", promotion)
+			}
 			if promotion.To != keeps || !promotion.Clean || promotion.Positions[0].Broker != keeps {
 				t.Errorf("want a clean promotion of %s, which had all entries; got %+v", keeps, promotion)
-			}
-			if len(promotion.Positions) < 4 {
-				t.Errorf("too few positions: %+v", promotion.Positions)
 			}
 			for _, s := range promotion.Positions[1:] {
 				if s.Position.Compare(promotion.Positions[0].Position) >= 0 {

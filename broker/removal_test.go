@@ -59,7 +59,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 				c.Isolated["b2"] = true
 				c.Stop("b2")
 				go func() {
-					b, err := bt.StartRetrying(t.Context(), c.Configs["b2"])
+					b, err := c.StartRetrying(t.Context(), c.Configs["b2"])
 					if err == nil {
 						err = errors.Join(<-b.Failed(), b.Stop(t.Context()))
 					}

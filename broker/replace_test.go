@@ -24,7 +24,7 @@ func (c *catchupTest) loseData() <-chan error {
 	c.Configs[c.away] = config
 	started := make(chan error, 1)
 	go func() {
-		b, err := bt.StartRetrying(c.T.Context(), config)
+		b, err := c.StartRetrying(c.T.Context(), config)
 		if err == nil {
 			c.T.Cleanup(func() { _ = b.Stop(c.T.Context()) }) // In case the test fails before it stops the broker.
 			c.Brokers[c.away] = b
@@ -78,7 +78,7 @@ func (c *catchupTest) votes() {
 
 func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) {
 	t.Parallel()
-	c := newCatchupTest(t)
+	c := newCatchupTest(t, true)
 	missed := c.last()
 	c.Stop(c.away)
 	c.pass(missed)

@@ -19,12 +19,23 @@ type Cluster struct {
 	Configs  map[string]broker.Config
 	Brokers  map[string]*broker.Broker // the running brokers
 	Isolated map[string]bool           // the brokers that can't reach a majority
+	// Launch starts one broker. It is broker.Start unless a test replaces it.
+	Launch func(context.Context, broker.Config) (*broker.Broker, error)
 }
 
 // StartCluster starts n brokers with one queue group. They are stopped when the test ends.
 func StartCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{T: t, Configs: map[string]broker.Config{}, Brokers: map[string]*broker.Broker{}, Isolated: map[string]bool{}}
+	c := NewCluster(t, n, change...)
+	c.Start(c.Names...)
+	return c
+}
+
+// NewCluster is like StartCluster, but starts no broker yet.
+func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
+	t.Helper()
+	Admit(t)
+	c := &Cluster{T: t, Launch: broker.Start, Configs: map[string]broker.Config{}, Brokers: map[string]*broker.Broker{}, Isolated: map[string]bool{}}
 	addresses := make(map[string]string)
 	for i := range n {
 		name := fmt.Sprintf("b%d", i+1)
@@ -41,7 +52,6 @@ func StartCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster 
 		c.Configs[name] = config
 	}
 	t.Cleanup(func() { c.Stop(c.Running()...) })
-	c.Start(c.Names...)
 	return c
 }
 
@@ -68,7 +78,7 @@ func (c *Cluster) Start(names ...string) {
 	defer cancel()
 	var mu sync.Mutex
 	c.Each(names, func(name string) error {
-		b, err := StartRetrying(ctx, c.Configs[name])
+		b, err := c.StartRetrying(ctx, c.Configs[name])
 		if err == nil {
 			mu.Lock()
 			c.Brokers[name], c.Isolated[name] = b, false
@@ -79,10 +89,10 @@ func (c *Cluster) Start(names ...string) {
 }
 
 // StartRetrying starts a broker, and restarts it if it discovers that it is a replacement.
-func StartRetrying(ctx context.Context, config broker.Config) (*broker.Broker, error) {
-	b, err := broker.Start(ctx, config)
+func (c *Cluster) StartRetrying(ctx context.Context, config broker.Config) (*broker.Broker, error) {
+	b, err := c.Launch(ctx, config)
 	if errors.Is(err, broker.ErrNewcomer) {
-		b, err = broker.Start(ctx, config)
+		b, err = c.Launch(ctx, config)
 	}
 	return b, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"testing"
 	"time"
@@ -24,6 +25,7 @@ const BrokenPromise = "BROKEN PROMISE: "
 
 // Run runs a package's tests and returns the exit code. It fails if they leave a goroutine behind.
 func Run(m *testing.M) int {
+	debug.SetGCPercent(400) // The heap is small, so the default would collect all the time.
 	code := m.Run()
 	if code != 0 || flag.Lookup("test.fuzz").Value.String() != "" { // The fuzzer keeps goroutines of its own.
 		return code

@@ -39,7 +39,7 @@ func ExpectRequest(c *Raw, body string) string {
 	c.T.Helper()
 	Receive[*amqp.BasicDeliver](c, 1)
 	p, got := c.Content()
-	if got != body || !strings.HasPrefix(p.ReplyTo, (ReplyTo+".")) || len(p.ReplyTo) != len((ReplyTo+"."))+22 {
+	if got != body || !strings.HasPrefix(p.ReplyTo, ReplyTo+".") || len(p.ReplyTo) != len(ReplyTo+".")+22 {
 		c.T.Fatalf("the request is %q with reply_to %q, want %q with a generated name", got, p.ReplyTo, body)
 	}
 	return p.ReplyTo

@@ -53,11 +53,8 @@ func (c *Cluster) Group(at string, id entry.GroupID) (g httpapi.ClusterGroup) {
 // HasCopy reports whether a broker runs a copy of a group.
 func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 	c.T.Helper()
-	return c.Group(name, g).Role != noCopy
+	return c.Group(name, g).Role != httpapi.RoleNone
 }
-
-// noCopy is a group's role on a broker without a copy of it.
-const noCopy = "none"
 
 // Leader waits until all running brokers agree on a group's leader, and returns it. The brokers in
 // but are neither asked nor accepted as the leader.
@@ -109,7 +106,7 @@ func (c *Cluster) AwaitCopies(copies int) {
 	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
 		for _, name := range c.Running() {
 			for _, g := range c.Status(name).Groups {
-				if g.Kind == "queues" && (len(g.Members) != copies || g.Moves != nil || (g.Role != noCopy) != slices.Contains(g.Members, name)) {
+				if g.Kind == "queues" && (len(g.Members) != copies || g.Moves != nil || (g.Role != httpapi.RoleNone) != slices.Contains(g.Members, name)) {
 					return false
 				}
 			}

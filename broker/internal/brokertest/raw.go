@@ -379,10 +379,20 @@ func (c *Raw) Drain(queue string) (bodies []string) {
 	}
 }
 
-// ExpectQueue empties a queue and expects exactly these bodies.
+// ExpectQueue empties a queue and expects exactly these bodies. It consumes a long backlog, because a
+// get for each would cost a round trip through the cluster.
 func (c *Raw) ExpectQueue(queue string, want ...string) {
 	c.T.Helper()
-	ExpectMessages(c.T, queue, c.Drain(queue), want)
+	var got []string
+	if ready := Call[*amqp.QueueDeclareOk](c, &amqp.QueueDeclare{Queue: queue, Passive: true}).MessageCount; ready > 50 {
+		consumer := Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: queue, NoAck: true})
+		for range ready {
+			_, body := c.Delivery()
+			got = append(got, body)
+		}
+		Call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: consumer.ConsumerTag})
+	}
+	ExpectMessages(c.T, queue, append(got, c.Drain(queue)...), want)
 }
 
 // markIfMissing reports a broken promise if the test ends before an expected message has arrived.

@@ -48,6 +48,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 
 func TestABrokerThatStartsWithOtherCopiesSaysSo(t *testing.T) {
 	t.Parallel()
+	bt.Admit(t)
 	addresses := make(map[string]string)
 	for _, name := range []string{"b1", "b2", "b3"} {
 		addresses[name] = bt.FreeAddress(t)

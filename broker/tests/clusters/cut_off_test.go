@@ -105,7 +105,8 @@ func TestABrokerThatHadNoClientsLeavesNothingUndone(t *testing.T) {
 	if err == nil {
 		t.Fatal("Start succeeded without a majority")
 	}
-	if said := warnings.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "clients are refused") {
+	// A loaded machine adds warnings about pauses.
+	if said := warnings.String(); strings.Count(said, "\n") != 1+strings.Count(said, "stood still") || !strings.Contains(said, "clients are refused") {
 		t.Errorf("want only the warning that clients are refused, got:\n%s", said)
 	}
 }

@@ -319,7 +319,7 @@ func TestRandomBacklogsComeBackInOrder(t *testing.T) {
 		bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare(name, true, false, false, false, nil))
 		model[name] = nil
 	}
-	for i := range 600 {
+	for i := range bt.Size(600, 150) {
 		name := fmt.Sprint("q", random.IntN(6))
 		if random.IntN(3) > 0 {
 			body := strings.Repeat(strconv.Itoa(i), 1+random.IntN(300))

@@ -227,9 +227,9 @@ func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 	for _, name := range []string{"from", "to"} {
 		bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare(name, true, false, false, false, nil))
 	}
-	const messages = 6000
+	messages := bt.Size(6000, 1500)
 	for i := range messages {
-		bt.Must(t, ch.Publish("", "from", false, false, amqp091.Publishing{DeliveryMode: 2, Body: fmt.Appendf(nil, "%05d", i)}))
+		bt.Must(t, ch.Publish("", "from", false, false, amqp091.Publishing{DeliveryMode: 2, Body: fmt.Append(nil, i)}))
 	}
 	c.Eventually("the messages", func() bool {
 		return strings.Contains(bt.Request(t, c.Brokers["b1"], bt.Guest, "GET", "queues/%2f/from", "", 200), fmt.Sprintf(`"messages":%d,`, messages))
@@ -242,10 +242,11 @@ func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 		}
 	}
 	<-moved
-	got := bodiesOf(drainQueue(t, ch, "to"))
-	if len(got) != messages || !slices.IsSorted(got) {
-		t.Errorf(bt.BrokenPromise+"%d of %d messages, sorted: %v; want all, in order", len(got), messages, slices.IsSorted(got))
+	target := bt.NewClient(t, c.Brokers["b1"])
+	if n := target.Messages("to"); n != messages {
+		t.Fatalf(bt.BrokenPromise+"the target queue has %d messages, want %d", n, messages)
 	}
+	bt.ExpectRange(t, target.Subscribe("to"), 0, messages)
 	if left := drainQueue(t, ch, "from"); len(left) > 0 {
 		t.Errorf(bt.BrokenPromise+"%d messages are still in the source queue, want 0", len(left))
 	}

@@ -29,9 +29,7 @@ func TestABrokerAloneBecomesACluster(t *testing.T) {
 			sent++
 		}
 		p.ExpectAcks(uint64(2*(sent-each))+1, uint64(2*sent))
-		if got := reader.Drain("passed"); len(got) != each || got[0] != fmt.Sprint(sent-each) {
-			t.Fatalf(bt.BrokenPromise+"%d messages of %d passed", len(got), each)
-		}
+		reader.ExpectQueue("passed", bt.Numbers(sent)[sent-each:]...)
 	}
 	publish()
 	at := bt.FreeAddress(t)

@@ -23,7 +23,7 @@ func TestBodiesOfAllSizesComeThrough(t *testing.T) {
 		c.Declare("")
 		bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
 		limit := int(frameMax) - 8
-		for i, size := range []int{0, 1, limit - 1, limit, limit + 1, 3 * limit, 64 << 10, 1<<20 + 7, 16 << 20} {
+		for i, size := range []int{0, 1, limit - 1, limit, limit + 1, 3 * limit, 64 << 10, 1<<20 + 7, bt.Size(16<<20, 2<<20)} {
 			body := strings.Repeat(string(rune('a'+i)), size)
 			b := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{Exchange: "amq.fanout", RoutingKey: "k"})
 			if i == 0 {

@@ -34,7 +34,7 @@ func overBothTransports(t *testing.T, test func(t *testing.T, dial func() (net.C
 func TestOrderlyClosesGiveNoError(t *testing.T) {
 	t.Parallel()
 	overBothTransports(t, func(t *testing.T, dial func() (net.Conn, error)) {
-		for i := range 200 {
+		for i := range bt.Size(200, 40) {
 			c, err := amqp091.DialConfig("amqp://guest:guest@127.0.0.1/", amqp091.Config{
 				Dial: func(string, string) (net.Conn, error) { return dial() },
 			})

@@ -126,7 +126,7 @@ func TestBehaviour23DeadLettersKeepTheOrderOfRejections(t *testing.T) {
 	c := bt.NewClient(t, b)
 	c.Declare("dead", nil)
 	c.Declare("work", amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	const n = 3000
+	n := bt.Size(3000, 600)
 	for i := range n {
 		c.Send("", "work", amqp091.Publishing{Body: strconv.AppendInt(nil, int64(i), 10)})
 	}

@@ -1,0 +1,39 @@
+package brokertest
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+var admission struct {
+	turn    sync.Mutex   // held by the test that is admitted next
+	tests   sync.Map     // the admitted tests
+	running atomic.Int32 // how many of them have not ended
+}
+
+// Admit waits until the process has processor time for another test with clusters, or runs no such
+// test. Brokers need time for heartbeats: too many of them would all lose their leaders. A fixed limit
+// would not suit both a quiet machine and a loaded one, or the race detector.
+func Admit(t testing.TB) {
+	if _, admitted := admission.tests.LoadOrStore(t, true); admitted {
+		return
+	}
+	admission.turn.Lock()
+	defer admission.turn.Unlock()
+	for admission.running.Load() > 0 && !timersArePunctual() {
+	}
+	admission.running.Add(1)
+	t.Cleanup(func() { admission.running.Add(-1) })
+}
+
+// timersArePunctual reports whether ten timers in a row are late by less than 5 ms on average.
+func timersArePunctual() bool {
+	const timers, each, late = 10, 15 * time.Millisecond, 5 * time.Millisecond
+	began := time.Now()
+	for range timers {
+		<-time.After(each)
+	}
+	return time.Since(began) < timers*(each+late)
+}
