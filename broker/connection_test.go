@@ -215,7 +215,7 @@ func (damagedContents) Content(entry.GroupID, entry.Ref) (entry.Content, error) 
 
 func (damagedContents) Expect(gateway.UpcomingBodies) {}
 
-func (damagedContents) Rest() {}
+func (damagedContents) Release() {}
 
 func TestClientIsToldOfAMessageThatCannotBeRead(t *testing.T) {
 	t.Parallel()

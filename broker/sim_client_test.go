@@ -117,10 +117,10 @@ func (p *simProcess) standing(g entry.GroupID) string {
 // describe returns the leader's view of a queue.
 func (s *simulation) describe(at simPlace) string {
 	leader := s.leader(at.group)
-	if leader == nil || leader.process.groups[at.group].Dispatcher() == nil {
+	if leader == nil || leader.process.groups[at.group].Loop().Term() == 0 {
 		return "nobody leads"
 	}
-	d := leader.process.groups[at.group].Dispatcher()
+	d := leader.process.groups[at.group].Count(at.queue)
 	return fmt.Sprintf("%s says %d ready, %d unacked, %d consumers in group %d, and it is in %v",
-		leader.name, d.Ready(at.queue), d.Unacked(at.queue), d.Consumers(at.queue), at.group, leader.process.where(at.queue))
+		leader.name, d.Ready, d.Unacked, d.Consumers, at.group, leader.process.where(at.queue))
 }

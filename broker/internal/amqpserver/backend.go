@@ -97,6 +97,6 @@ type Bodies interface {
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
 	// Expect announces the contents that Content will be asked for next.
 	Expect(gateway.UpcomingBodies)
-	// Rest frees the memory kept for the next call. It is called before an idle period.
-	Rest()
+	// Release frees the memory kept for the next call. It is called before an idle period.
+	Release()
 }

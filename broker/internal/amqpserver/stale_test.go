@@ -58,7 +58,7 @@ func (namedBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content, error
 	return entry.Content{Properties: []byte{0, 0}, Body: fmt.Append(nil, ref.Index)}, nil
 }
 func (namedBodies) Expect(gateway.UpcomingBodies) {}
-func (namedBodies) Rest()                         {}
+func (namedBodies) Release()                      {}
 
 func newWriterUnderTest(t *testing.T) *writerUnderTest {
 	u := &writerUnderTest{t: t, now: time.Unix(1000, 0), owner: gateway.Owned}

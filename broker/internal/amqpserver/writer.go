@@ -108,7 +108,7 @@ func (w *writer) write(out *outgoing) error {
 	}
 	w.buffer = nil
 	if len(out.deliveries) > 0 {
-		w.bodies.Rest()
+		w.bodies.Release()
 	}
 	w.freeBody()
 	if cap(w.encoded) > idleDeliveries {

@@ -117,7 +117,7 @@ func (w *writer) freeBody() {
 		return
 	}
 	memory := &w.conn.server.held.bodies
-	w.bodies.Rest()
+	w.bodies.Release()
 	memory.bytes.Add(-int64(w.large.reserved))
 	w.large.reserved, w.large.bytes = 0, nil
 	memory.wakeNext()

@@ -30,8 +30,8 @@ type Backlog interface {
 const (
 	// backlogBytes is about how much Next returns.
 	backlogBytes = 512 << 10
-	// leaderPatience is how long Backlog waits for a group's leader.
-	leaderPatience = 15 * time.Second
+	// leaderTimeout is how long Backlog waits for a group's leader.
+	leaderTimeout = 15 * time.Second
 )
 
 // Backlog returns the current messages of a group's selected queues, including all that were
@@ -44,7 +44,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topolog
 		return nil, fmt.Errorf("no gateway to group %d", id)
 	}
 	// Commit an empty entry. A copy that has applied it has all earlier commits.
-	waiting, cancel := context.WithTimeout(ctx, leaderPatience)
+	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	o, err := w.SubmitAndWait(waiting, raftgroup.TakeOps())
 	if err != nil {

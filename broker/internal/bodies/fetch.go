@@ -29,8 +29,8 @@ const (
 var (
 	errNoBody = errors.New("broker: no broker that has the message sent it in time")
 	// errLinkBroken is returned when a link is currently unusable.
-	errLinkBroken = errors.New("broker: the link is broken")
-	errNoCopy     = errors.New("broker: this broker has no complete copy of the group")
+	errLinkBroken     = errors.New("broker: the link is broken")
+	errIncompleteCopy = errors.New("broker: this broker has no complete copy of the group")
 )
 
 // fetch gets message bodies from other brokers, in the order of refs. It tries one broker after

@@ -62,7 +62,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 		read = r.readLocal
 	}
 	b, err := read(g, ref)
-	if err != nil && (!r.source.has(g) || errors.Is(err, errNoCopy)) { // The local copy is being dropped, or is gone.
+	if err != nil && (!r.source.has(g) || errors.Is(err, errIncompleteCopy)) { // The local copy is being dropped, or is gone.
 		b, err = r.readRemote(g, ref)
 	}
 	if err != nil {
@@ -79,8 +79,8 @@ func (s *Source) has(g entry.GroupID) bool {
 // Expect announces the deliveries that will be read next, in roughly that order.
 func (r *Reader) Expect(upcoming gateway.UpcomingBodies) { r.upcoming, r.passed = upcoming, 0 }
 
-// Rest releases the reader's buffers while its connection is idle.
-func (r *Reader) Rest() {
+// Release frees the reader's buffers while its connection is idle.
+func (r *Reader) Release() {
 	r.index, r.payload, r.upcoming, r.fetched = 0, nil, nil, nil
 	if r.buffer != nil {
 		buffer := r.buffer
@@ -113,7 +113,7 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 		return fmt.Errorf("no group %d on this broker", g)
 	}
 	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.Stays(g) {
-		return errNoCopy
+		return errIncompleteCopy
 	}
 	if group.Applied() < index {
 		var err error

@@ -24,7 +24,7 @@ const (
 	keepAliveInterval = 20 * time.Second
 )
 
-var errCopyGone = errors.New("broker: the copy was given up")
+var errBacklogClosed = errors.New("broker: the copy was given up")
 
 // captureElsewhere asks the brokers that have a copy of a group, the leader first.
 func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, index uint64, selected topology.Selection) (Backlog, error) {
@@ -155,12 +155,12 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 func (s *Source) readServed(key servedKey) ([]byte, error) {
 	one := s.touchServed(key)
 	if one == nil {
-		return nil, errCopyGone
+		return nil, errBacklogClosed
 	}
 	one.mu.Lock()
 	defer one.mu.Unlock()
 	if one.backlog == nil {
-		return nil, errCopyGone
+		return nil, errBacklogClosed
 	}
 	encoded, err := one.backlog.Next()
 	return slices.Clone(encoded), err // Copy, since the next request may arrive during the send.

@@ -33,7 +33,7 @@ func (s *Source) Serve(to string, m *gateway.Message) {
 // sendBodies sends the bodies that a broker asks for, in pieces.
 func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	if !s.has(m.Group) {
-		return errNoCopy
+		return errIncompleteCopy
 	}
 	reader := s.Reader(s.Context, new(slots.Slot))
 	var piece []byte
@@ -50,7 +50,7 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	for _, ref := range refs {
 		body, err := reader.readLocal(m.Group, ref)
 		if err != nil && !s.has(m.Group) {
-			return errNoCopy // Another copy may still have the message.
+			return errIncompleteCopy // Another copy may still have the message.
 		}
 		if err != nil {
 			return err

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// sharedPlaces is how many entries sharedEntries remembers.
-	sharedPlaces = 1024
+	// sharedSlots is how many entries sharedEntries remembers.
+	sharedSlots = 1024
 	// maxSharedMessage is the size of the largest message whose entry is shared. An entry holds too
 	// few larger messages for sharing to pay.
 	maxSharedMessage = 64 << 10
@@ -23,11 +23,11 @@ const (
 // The pointers are weak, so the table keeps no payload beyond the next garbage collection. Safe from
 // any goroutine.
 type sharedEntries struct {
-	mu     sync.Mutex
-	places [sharedPlaces]sharedPlace
+	mu    sync.Mutex
+	slots [sharedSlots]sharedSlot
 }
 
-type sharedPlace struct {
+type sharedSlot struct {
 	group entry.GroupID
 	index uint64
 	entry weak.Pointer[sharedEntry]
@@ -54,9 +54,9 @@ func (s *sharedEntries) find(from *queuegroup.Group, index uint64) *sharedEntry 
 	const groupDistance = 397 // It keeps groups at similar indexes apart.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := &s.places[(index+uint64(from.ID())*groupDistance)%sharedPlaces]
+	p := &s.slots[(index+uint64(from.ID())*groupDistance)%sharedSlots]
 	if p.group != from.ID() || p.index != index {
-		*p = sharedPlace{group: from.ID(), index: index}
+		*p = sharedSlot{group: from.ID(), index: index}
 		return nil
 	}
 	e := p.entry.Value()

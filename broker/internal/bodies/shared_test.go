@@ -35,7 +35,7 @@ func TestReadersShareAnEntry(t *testing.T) {
 				t.Fatalf("read %v (error: %v), want entry %d", got, err, index)
 			}
 		}
-		if r.Rest(); r.buffer != nil {
+		if r.Release(); r.buffer != nil {
 			t.Fatal("an idle reader keeps a buffer, want none")
 		}
 	}

@@ -82,7 +82,7 @@ func (w *Worker) next() (j *Job, stopped bool) {
 			}
 			break
 		}
-		w.config.Bodies.Rest()
+		w.config.Bodies.Release()
 		w.changed.Wait()
 	}
 	return pop(&w.mu.runnable).merge(), w.mu.stopped

@@ -23,7 +23,7 @@ func (b *countingBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content,
 	return entry.Content{Properties: []byte{0, 0}, BCC: entry.EncodeKeys([]string{"k"}), Body: b.buffer}, nil
 }
 
-func (*countingBodies) Rest() {}
+func (*countingBodies) Release() {}
 
 func TestMessagesThatDiedOutOfOrderAreReadByEntry(t *testing.T) {
 	const entries, perBatch = 10, 512

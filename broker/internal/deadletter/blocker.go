@@ -9,14 +9,14 @@ import (
 )
 
 // blocker holds the backlogs that wait for one event: room in a group's window, a refresh of the
-// topology, or the end of a queue's move. Guarded by Worker.mu.
+// topology, or the end of a queue's relocation. Guarded by Worker.mu.
 type blocker struct {
 	blocked []*backlog
 }
 
-// moveRetry is the retry interval for a target queue that is about to change its group. The change
+// relocationRetry is the retry interval for a target queue that is about to change its group. The change
 // usually takes a few milliseconds and can end in several ways, so the worker polls.
-const moveRetry = 20 * time.Millisecond
+const relocationRetry = 20 * time.Millisecond
 
 // block parks a job's backlog on a blocker. If the topology was refreshed meanwhile, or the worker
 // is stopping, the backlog becomes runnable instead.
@@ -27,8 +27,8 @@ func (w *Worker) block(j *Job, by *blocker) {
 		w.mu.runnable = append(w.mu.runnable, j.backlog)
 		return
 	}
-	if by == &w.mu.movingTarget && len(by.blocked) == 0 {
-		time.AfterFunc(moveRetry, func() {
+	if by == &w.mu.relocatingTarget && len(by.blocked) == 0 {
+		time.AfterFunc(relocationRetry, func() {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.unblock(by)

@@ -35,7 +35,7 @@
 //	blocker            the backlog continues when
 //	a groupWindow      earlier dead letters to that group are committed. A group without
 //	                   a leader fills its window.
-//	moving target      a target queue has moved to its next group, or the attempt has ended.
+//	relocating target  a target queue is in its next group, or the attempt has ended.
 //	stale topology     this broker has all changes of the topology up to the job. Without
 //	                   them it may not know the target queue yet.
 package deadletter

@@ -98,7 +98,7 @@ func (b groupBodies) Content(g entry.GroupID, ref entry.Ref) (entry.Content, err
 	return entry.ParseContent(payload[ref.Offset : ref.Offset+ref.Size])
 }
 
-func (groupBodies) Rest() {}
+func (groupBodies) Release() {}
 
 // declare declares a queue in a group.
 func (u *workerTest) declare(g entry.GroupID, name string, arguments amqp.Table) entry.QueueID {

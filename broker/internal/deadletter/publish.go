@@ -48,7 +48,7 @@ func (d *deadLetters) to(g *gateway.Client) *groupOps {
 }
 
 // add adds the dead letters of one message. It returns a blocker instead if a group's window is
-// full, a target queue is about to move, or the local topology may lack the target queues.
+// full, a target queue is about to be relocated, or the local topology may lack the target queues.
 func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
@@ -87,7 +87,7 @@ func (w *Worker) add(d *deadLetters, in *batch, m *Message) (*blocker, error) {
 	}
 	// The queue's next group takes over the record of its dead letters, and would miss this one.
 	if slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Next != 0 }) {
-		return &w.mu.movingTarget, nil
+		return &w.mu.relocatingTarget, nil
 	}
 	if full := w.fullWindow(in, queues); full != nil {
 		return full, nil

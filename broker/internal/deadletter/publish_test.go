@@ -56,7 +56,7 @@ func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 	}
 }
 
-// A moving queue leaves its former group only when no dead letter is in flight to that group.
+// A relocating queue leaves its former group only when no dead letter is in flight to that group.
 func TestWhoMovesAQueueWaitsForDeadLettersThatWereRouted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := New(Config{})

@@ -40,9 +40,9 @@ type Worker struct {
 		windows    []*groupWindow
 		// refreshed is the number of the last job taken before the latest refresh of the topology
 		// began. staleTopology blocks the jobs that need a later refresh.
-		refreshed     uint64
-		staleTopology blocker
-		movingTarget  blocker
+		refreshed        uint64
+		staleTopology    blocker
+		relocatingTarget blocker
 	}
 	changed sync.Cond   // signals any change in mu
 	awaited atomic.Bool // AwaitRouted is waiting for handles to change
@@ -66,8 +66,8 @@ type Config struct {
 type bodyReader interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Rest releases the buffers that are kept between calls.
-	Rest()
+	// Release frees the buffers that are kept between calls.
+	Release()
 }
 
 // New returns a worker. Call Run to start it.

@@ -148,7 +148,7 @@ func (c *Client) CountNow(ctx context.Context, queues []entry.QueueID) ([]QueueC
 	return counts, nil
 }
 
-// Transfer asks the leader to hand leadership to another broker, and waits until that broker leads.
+// Transfer asks the leader to transfer leadership to another broker, and waits until that broker leads.
 //
 // Errors: RemoteError if the leader refuses; ctx.Err().
 func (c *Client) Transfer(ctx context.Context, to string) error {

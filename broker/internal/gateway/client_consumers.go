@@ -106,7 +106,7 @@ func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
 	return &Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true,
-		Settlements: []Settlement{{Channel: id, Queue: q, Ranges: ranges, Unacked: true}},
+		Settlements: []Settlement{{Channel: id, Queue: q, Ranges: ranges, NotByAck: true}},
 	}
 }
 

@@ -49,8 +49,8 @@ type Settlement struct {
 	Queue    entry.QueueID
 	Ranges   []entry.Range
 	Requeued bool // the messages will be delivered again
-	// Unacked says that no client has acked them: they were delivered without acks, or rejected.
-	Unacked bool
+	// NotByAck says that no client has acked them: they were delivered without acks, or rejected.
+	NotByAck bool
 }
 
 func (s *Submission) complete(o raftgroup.Outcome) {

@@ -22,12 +22,12 @@ type OwnershipKey struct {
 	Queue   entry.QueueID
 }
 
-// OwnershipOf reports whether a channel still owns an unwritten delivery. came is the epoch of
+// OwnershipOf reports whether a channel still owns an unwritten delivery. arrived is the epoch of
 // Config.Pause in which the delivery arrived, and now is the current, later epoch.
-func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, came, now uint32) Ownership {
+func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.ownerships.of(key, message, came, now)
+	return c.mu.ownerships.of(key, message, arrived, now)
 }
 
 // maxRefusals is the number of epochs for which refusals are kept. A delivery can wait through
@@ -85,12 +85,12 @@ func (o *ownerships) finish(epoch uint32) {
 }
 
 // of returns the ownership of a delivery from an earlier epoch.
-func (o *ownerships) of(key OwnershipKey, message entry.MessageID, came, now uint32) Ownership {
+func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	if !o.known(now) {
 		return Unknown
 	}
 	for _, r := range o.finished {
-		if s := r.messages[key]; r.epoch > came && s != nil && s.Has(message) {
+		if s := r.messages[key]; r.epoch > arrived && s != nil && s.Has(message) {
 			return Reassigned
 		}
 	}

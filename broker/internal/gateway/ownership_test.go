@@ -9,10 +9,10 @@ import (
 func TestARefusalConcernsDeliveriesOfEarlierEpochs(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}
-	expect := func(id entry.MessageID, came, now uint32, want Ownership) {
+	expect := func(id entry.MessageID, arrived, now uint32, want Ownership) {
 		t.Helper()
-		if got := o.of(mine, id, came, now); got != want {
-			t.Errorf("message %d from epoch %d, checked in epoch %d: ownership is %d, want %d", id, came, now, got, want)
+		if got := o.of(mine, id, arrived, now); got != want {
+			t.Errorf("message %d from epoch %d, checked in epoch %d: ownership is %d, want %d", id, arrived, now, got, want)
 		}
 	}
 	expect(1, 0, 1, Unknown)

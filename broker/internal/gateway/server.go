@@ -41,7 +41,7 @@ type Peers interface {
 	NeverReached() []string
 	// Heard returns when a broker was last heard from.
 	Heard(broker string) time.Time
-	// Transfer hands leadership of the group to another broker.
+	// Transfer makes another broker the leader of the group.
 	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's copy of the group.
 	TellCommits(to string)
@@ -89,7 +89,7 @@ func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 // so those requests leave a quiescent loop quiescent.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() {
-		return srv.loop.CallToLook(f)
+		return srv.loop.CallReadOnly(f)
 	}
 	return srv.loop.Call(f)
 }

@@ -264,7 +264,7 @@ func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*qu
 	if g := s.QueueGroups.Get(id); g != nil {
 		ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 		defer cancel()
-		own, _ = raftgroup.Look(ctx, g.Loop(), func() reading {
+		own, _ = raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
 			r := reading{make([]gateway.QueueCounts, len(ids)), g.Loop().Term()}
 			for i, q := range ids {
 				r.counts[i] = count(g, q)

@@ -160,7 +160,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 	}
 	var slot slots.Slot
 	reader := j.Bodies.Reader(j.Context, &slot)
-	defer reader.Rest()
+	defer reader.Release()
 	batches, quorums, size := make(map[entry.GroupID]*batch), queueargs.NewAckQuorums(j.Layout.PresentCopies(), j.AckQuorum), 0
 	for i, m := range found {
 		if size += int(m.Ref.Size); i > 0 && size > 2*partBytes {

@@ -112,7 +112,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, f
 	}
 	var slot slots.Slot
 	reader, matcher, until := s.Bodies.Reader(ctx, &slot), newMatcher(wanted.Match), time.Now().Add(partTime)
-	defer reader.Rest()
+	defer reader.Release()
 	for part.Next = wanted.After; ; {
 		page, err := g.Browse(ctx, q.ID, part.Next+1, pageSize)
 		if err != nil {

@@ -11,7 +11,7 @@
 //  1. The topology applies the policy and lists the queues that it affects (topology/policy.go).
 //  2. replica.Apply passes them to Store.applyPolicies (policies.go).
 //  3. queueargs.Settings merges each queue's arguments with its policies.
-//  4. The leader of the queue's group proposes the settings if they differ (Group.Configure in
+//  4. The leader of the queue's group proposes the settings if they differ (Group.ApplyPolicies in
 //     package queuegroup). A new leader and Reconcile compare them again.
 //
 // # Which group has a queue?

@@ -6,11 +6,9 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A queue's group needs the settings that policies give the queue. The group's leader updates them
@@ -18,23 +16,19 @@ import (
 
 // applyPolicies applies the queues' current policy settings in the groups led here.
 func (m *Store) applyPolicies(queues []*topology.Queue) {
-	byGroup := make(map[entry.GroupID][]queuegroup.Configured)
+	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
 			if id != entry.Topology {
-				byGroup[id] = append(byGroup[id], settingsOf(q))
+				byGroup[id] = append(byGroup[id], q)
 			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
 		if g := m.Groups.Get(id); g != nil {
-			g.Configure(byGroup[id])
+			g.ApplyPolicies(byGroup[id])
 		}
 	}
-}
-
-func settingsOf(q *topology.Queue) queuegroup.Configured {
-	return queuegroup.NewConfigured(q.ID, func() queue.Settings { return queueargs.Settings(q) })
 }
 
 // TakeLead is called when this broker becomes a group's leader. It completes expiries and policy
@@ -52,14 +46,14 @@ func (m *Store) TakeLead(g *queuegroup.Group) {
 		if m.Learn(ctx) != nil {
 			return // The next sweep does it.
 		}
-		var all []queuegroup.Configured
+		var all []*topology.Queue
 		m.View(func(s *topology.State) {
 			for _, q := range s.AllQueues() {
 				if q.Has(g.ID()) {
-					all = append(all, settingsOf(q))
+					all = append(all, q)
 				}
 			}
 		})
-		g.Configure(all)
+		g.ApplyPolicies(all)
 	})
 }

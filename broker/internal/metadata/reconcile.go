@@ -29,7 +29,7 @@ import (
 // If the registry can't be brought up to date, removable is returned for the next attempt.
 func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	numbers, settings := make(map[entry.QueueID]uint64), make(map[entry.QueueID]queue.Settings)
-	there, err := raftgroup.Look(m.Context, g.Loop(), func() []entry.QueueID {
+	there, err := raftgroup.AskReadOnly(m.Context, g.Loop(), func() []entry.QueueID {
 		queues := g.State().Queues()
 		for _, id := range queues {
 			info, _ := g.State().Queue(id)
@@ -59,14 +59,14 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 			}
 		}
 	})
-	var outdated []queuegroup.Configured
+	var outdated []*topology.Queue
 	for _, id := range there {
 		has := settings[id]
 		if q := registered[id]; q != nil && !reflect.DeepEqual(has.Configured(queueargs.Settings(q)), has) {
-			outdated = append(outdated, settingsOf(q))
+			outdated = append(outdated, q)
 		}
 	}
-	g.Configure(outdated)
+	g.ApplyPolicies(outdated)
 	ops := raftgroup.TakeOps()
 	left = make(map[entry.QueueID]bool)
 	for _, id := range there {
@@ -117,7 +117,7 @@ func (m *Store) Sweep() {
 			return
 		}
 		for id, g := range m.Groups.All() {
-			if led, _ := raftgroup.Look(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
+			if led, _ := raftgroup.AskReadOnly(m.Context, g.Loop(), func() bool { return g.Loop().Term() != 0 }); g.Node() == nil || !led {
 				delete(unregistered, id)
 				continue
 			}

@@ -60,21 +60,21 @@ func (b MemoryBodies) Retain(func(uint64) bool) {}
 // releaseBodies drops the entries that were released in this round.
 func (g *Group) releaseBodies() {
 	if len(g.released) > 0 {
-		g.Bodies.Release(g.holds.keep(g.released))
+		g.Bodies.Release(g.holds.releasable(g.released))
 		g.released = g.released[:0]
 	}
 }
 
-// fewBytes is the most body bytes that are sent with deliveries to a broker that has a copy of the
+// maxInlineToCopy is the most body bytes that are sent with deliveries to a broker that has a copy of the
 // group. Up to this size, sending the bodies is cheaper than sending each entry and commit to that
 // copy at once: see replicate's lazy appends.
-const fewBytes = 16 << 10
+const maxInlineToCopy = 16 << 10
 
 // inlineBodies returns the bodies of deliveries if the receiving broker has no copy of the group,
 // or if the bodies are small. It takes only bodies that are in memory, up to gateway.MaxInlineBytes,
 // and only if the link has room. The receiver fetches the rest, or reads them from its copy.
 func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [][]byte {
-	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !isFew(deliveries)) {
+	if g.config.Cluster == nil || g.config.Cluster.Votes(g.ID(), to.Broker()) && (to.IsLocal() || !areSmall(deliveries)) {
 		return nil
 	}
 	bodies := make([][]byte, len(deliveries))
@@ -95,10 +95,10 @@ func (g *Group) inlineBodies(to *gateway.Session, deliveries []queue.Delivery) [
 	return nil
 }
 
-func isFew(deliveries []queue.Delivery) bool {
+func areSmall(deliveries []queue.Delivery) bool {
 	size := 0
 	for i := range deliveries {
 		size += int(deliveries[i].Ref.Size)
 	}
-	return size <= fewBytes
+	return size <= maxInlineToCopy
 }

@@ -21,7 +21,7 @@ func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 		along, tells bool
 	}{
 		{"few", true, 100, true, false},
-		{"much", true, fewBytes, false, true},
+		{"much", true, maxInlineToCopy, false, true},
 		{"few, to the leader's own broker", false, 100, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -39,8 +39,8 @@ func (h *holds) begin(owner *Capture, to uint64) bool {
 	return true
 }
 
-// keep filters indexes in place, and returns the ones that may be released now.
-func (h *holds) keep(indexes []uint64) []uint64 {
+// releasable filters indexes in place, and returns the ones that may be released now.
+func (h *holds) releasable(indexes []uint64) []uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owner == nil {

@@ -14,12 +14,12 @@ import (
 // call its methods. They fail with raftgroup.ErrNotLeader if another broker leads, with
 // raftgroup.ErrStopping, or with the cause of ctx's end.
 
-// Browse returns up to "most" messages of a queue, starting at id from. It changes nothing.
-func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, most int) (list []queue.Browsed, err error) {
+// Browse returns up to limit messages of a queue, starting at id from. It changes nothing.
+func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, limit int) (list []queue.Browsed, err error) {
 	err = g.leading(ctx, false, func() {
 		g.dispatcher.Browse(q, from, func(m queue.Browsed) bool {
 			list = append(list, m)
-			return len(list) < most
+			return len(list) < limit
 		})
 	})
 	return list, err
@@ -55,12 +55,12 @@ func (g *Group) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 	})
 }
 
-// lookInterval is how often a waiting caller checks that this broker still leads.
-const lookInterval = 50 * time.Millisecond
+// leaderCheckInterval is how often a waiting caller checks that this broker still leads.
+const leaderCheckInterval = 50 * time.Millisecond
 
 // leading runs f on the loop if this broker leads, once the gateways have reported their unacked
-// messages. If certain is set, it confirms leadership first. If it returns an error, f has not run.
-func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
+// messages. If confirm is set, it confirms leadership first. If it returns an error, f has not run.
+func (g *Group) leading(ctx context.Context, confirm bool, f func()) error {
 	done := make(chan error, 1)
 	var term uint64          // the leader's term at the call; owned by the loop
 	var answered atomic.Bool // also set when the caller gives up, so that f leaks no claim
@@ -85,8 +85,8 @@ func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 			answer(nil)
 		}
 	}
-	call := g.loop.CallToLook // This doesn't wake a quiescent group.
-	if certain {
+	call := g.loop.CallReadOnly // This doesn't wake a quiescent group.
+	if confirm {
 		call = g.loop.Call
 	}
 	called := call(func() {
@@ -94,7 +94,7 @@ func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 			return
 		}
 		g.server.AfterRecovery(func() {
-			if certain {
+			if confirm {
 				g.loop.AfterReadIndex(run)
 			} else {
 				run()
@@ -104,13 +104,13 @@ func (g *Group) leading(ctx context.Context, certain bool, f func()) error {
 	if !called {
 		return raftgroup.ErrStopping
 	}
-	look := time.NewTicker(lookInterval)
-	defer look.Stop()
+	check := time.NewTicker(leaderCheckInterval)
+	defer check.Stop()
 	for {
 		select {
 		case err := <-done:
 			return err
-		case <-look.C: // A leader that steps down drops its pending callbacks.
+		case <-check.C: // A leader that steps down drops its pending callbacks.
 			if !call(func() { stillLeads() }) && answered.CompareAndSwap(false, true) {
 				return raftgroup.ErrStopping
 			}

@@ -19,7 +19,7 @@ type Counters struct {
 
 // countAcked counts acked messages. Rejected messages and no-ack deliveries don't count.
 func (g *Group) countAcked(s *gateway.Settlement) {
-	if !s.Requeued && !s.Unacked {
+	if !s.Requeued && !s.NotByAck {
 		g.trafficOf(s.Queue).Acked += entry.Count(s.Ranges)
 	}
 }

@@ -214,7 +214,7 @@ func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 		j.finish = done
 		g.finishDeadLettering(j.Queue)
 	}
-	if j.cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || !g.isLeft(j) {
+	if j.cause != queue.Rejected || j.last > 0 || g.dispatcher == nil || !g.hasRemaining(j) {
 		finish()
 		return
 	}
@@ -225,8 +225,8 @@ func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	}})
 }
 
-// isLeft reports whether any message of a job is still in its queue.
-func (g *Group) isLeft(j *deadLetterJob) bool {
+// hasRemaining reports whether any message of a job is still in its queue.
+func (g *Group) hasRemaining(j *deadLetterJob) bool {
 	for _, r := range j.Ranges {
 		left := false
 		g.state.Each(j.Queue, r.First, func(m queue.Message) bool {
@@ -248,7 +248,7 @@ func (g *Group) finishDeadLettering(q entry.QueueID) {
 		j := l.jobs[0]
 		l.jobs[0] = nil
 		l.jobs, l.started, l.messages = l.jobs[1:], l.started-1, l.messages-entry.Count(j.Ranges)
-		if l.stuck = l.stuck || g.isLeft(j); !l.stuck {
+		if l.stuck = l.stuck || g.hasRemaining(j); !l.stuck {
 			l.settled = j.last
 		}
 		j.finish()
@@ -296,7 +296,7 @@ func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
 // no longer leads the group, or ctx ends. Any goroutine.
 func (g *Group) AwaitDeadLetters(ctx context.Context) {
 	done := make(chan struct{})
-	waits, _ := raftgroup.Look(ctx, g.loop, func() bool {
+	waits, _ := raftgroup.AskReadOnly(ctx, g.loop, func() bool {
 		queues := g.deadLettering.busy()
 		left := base.NewCountdown(len(queues), func() { close(done) })
 		for _, q := range queues {

@@ -30,6 +30,8 @@
 //	a new leader learns the earlier sessions                 session_log.go
 //	a queue is deleted by a client                           deletion.go
 //	a queue is deleted because it is unused (x-expires)      queue_ttl.go
+//	a policy changes a queue's settings                      policies.go
+//	a queue is relocated to or from another group            relocation.go
 //
 // # When a leader is lost
 //

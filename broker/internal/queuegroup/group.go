@@ -38,7 +38,7 @@ type Group struct {
 	requeues   requeues
 	deletions  deletions
 	ttl        queueTTL
-	left       map[entry.QueueID]struct{} // queues whose consumers are following them to another group
+	departing  map[entry.QueueID]struct{} // queues whose consumers are following them to another group
 	onArrival  map[entry.QueueID][]func() // callbacks that wait for messages from a queue's former group
 	// deadLettering tracks the messages that are being dead-lettered.
 	deadLettering deadLettering
@@ -52,7 +52,7 @@ type Group struct {
 func New(c Config) *Group {
 	g := &Group{
 		config: c, Bodies: c.Bodies, loop: c.Loop, server: c.Server, state: c.State,
-		traffic: make(map[entry.QueueID]*gateway.QueueTraffic), consumers: newConsumers(), deletions: make(deletions), onArrival: make(map[entry.QueueID][]func()), left: make(map[entry.QueueID]struct{}),
+		traffic: make(map[entry.QueueID]*gateway.QueueTraffic), consumers: newConsumers(), deletions: make(deletions), onArrival: make(map[entry.QueueID][]func()), departing: make(map[entry.QueueID]struct{}),
 	}
 	if c.Clock == nil {
 		c.Clock = g.loop.Now
@@ -81,6 +81,3 @@ func (g *Group) Checkpoints() *raftgroup.Checkpointer { return g.config.Checkpoi
 
 // State is the replicated state. For the loop's goroutine.
 func (g *Group) State() *queue.Machine { return g.state }
-
-// Dispatcher is nil while another broker leads. For the loop's goroutine.
-func (g *Group) Dispatcher() *queue.Dispatcher { return g.dispatcher }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 const linkQueue entry.QueueID = 7
@@ -299,7 +300,7 @@ type heldConsensus struct {
 	held bool
 }
 
-func (o *heldConsensus) Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error) {
+func (o *heldConsensus) Advance(apply replicate.Apply) (more bool, err error) {
 	if o.held {
 		return false, nil
 	}

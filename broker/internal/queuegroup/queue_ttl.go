@@ -24,7 +24,7 @@ type expiringQueue struct {
 	// lastUsed is when the queue was used last, or was seen to have consumers.
 	lastUsed time.Time
 	check    time.Time // time of the next check. Invariant: at most lastUsed + unusedFor
-	place    int       // index in the heap
+	index    int       // index in the heap
 	// deleting is true while the deletion is pending. The queue can't be used any more, but clients
 	// learn that only after the deletion is committed.
 	deleting bool
@@ -42,7 +42,7 @@ func (t *queueTTL) forget(id entry.QueueID) {
 	if q := t.queues[id]; q != nil {
 		delete(t.queues, id)
 		if !q.deleting {
-			heap.Remove(&t.checks, q.place)
+			heap.Remove(&t.checks, q.index)
 		}
 	}
 }
@@ -70,12 +70,12 @@ func (t *queueTTL) next(now time.Time) *expiringQueue {
 
 func (t *queueTTL) checkAt(q *expiringQueue, at time.Time) {
 	q.check = at
-	heap.Fix(&t.checks, q.place)
+	heap.Fix(&t.checks, q.index)
 }
 
 func (t *queueTTL) setDeleting(q *expiringQueue) {
 	q.deleting = true
-	heap.Remove(&t.checks, q.place)
+	heap.Remove(&t.checks, q.index)
 }
 
 // startTTL starts the timers of all queues. O(queues).
@@ -121,7 +121,7 @@ func (g *Group) deleteUnused() {
 		case g.dispatcher.Consumers(q.id) > 0:
 			q.lastUsed = now
 			g.ttl.checkAt(q, now.Add(q.unusedFor))
-		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering finishes first; a moved queue expires in its new group.
+		case g.isDeadLettering(q.id), g.isElsewhere(q.id): // Dead-lettering finishes first; a relocated queue expires in its new group.
 			g.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			g.ttl.checkAt(q, expires)
@@ -153,13 +153,13 @@ func (h checkHeap) Less(i, j int) bool { return h[i].check.Before(h[j].check) }
 
 func (h checkHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
+	h[i].index, h[j].index = i, j
 }
 
 // Push implements heap.Interface.
 func (h *checkHeap) Push(x any) {
 	q := x.(*expiringQueue)
-	q.place = len(*h)
+	q.index = len(*h)
 	*h = append(*h, q)
 }
 

@@ -37,7 +37,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 			return
 		}
 		if c := g.consumers.byID[m.Consumer.ID]; c != nil && follows {
-			g.left[c.Queue] = struct{}{}
+			g.departing[c.Queue] = struct{}{}
 		}
 		g.detach(m.Consumer.ID, done)
 	case gateway.MsgGet:
@@ -73,7 +73,7 @@ func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
 	if m.Consumer.Exclusive && m.Consumer.Precedence == 0 && m.Call != 0 && g.isArriving(m.Consumer.Queue) {
-		// Another consumer may have held the queue before it moved, and be about to attach here.
+		// Another consumer may have held the queue before its relocation, and be about to attach here.
 		g.onArrival[m.Consumer.Queue] = append(g.onArrival[m.Consumer.Queue], func() {
 			if s.isOpen(m.Consumer.Channel) {
 				g.tryAttach(s, m, reply)

@@ -95,7 +95,7 @@ func (g *Group) Follow() {
 	g.dispatcher, g.sessions, g.inherited, g.ttl = nil, nil, nil, queueTTL{}
 	g.consumers.clear()
 	clear(g.onArrival)
-	clear(g.left)
+	clear(g.departing)
 	g.closing = nil
 	clear(g.receivers)
 	g.receivers, g.ownOps = g.receivers[:0], g.ownOps[:0]

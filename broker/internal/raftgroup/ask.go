@@ -10,9 +10,9 @@ import (
 // Errors: ErrStopping when the loop ends or has ended; context.Cause(ctx).
 func Ask[T any](ctx context.Context, l *Loop, f func() T) (T, error) { return ask(ctx, l, l.Call, f) }
 
-// Look is like Ask, for an f that only reads. It leaves a quiescent loop quiescent.
-func Look[T any](ctx context.Context, l *Loop, f func() T) (T, error) {
-	return ask(ctx, l, l.CallToLook, f)
+// AskReadOnly is like Ask, for an f that only reads. It leaves a quiescent loop quiescent.
+func AskReadOnly[T any](ctx context.Context, l *Loop, f func() T) (T, error) {
+	return ask(ctx, l, l.CallReadOnly, f)
 }
 
 func ask[T any](ctx context.Context, l *Loop, call func(func()) bool, f func() T) (T, error) {

@@ -15,7 +15,7 @@ type Consensus interface {
 	Propose(payload []byte) (index uint64, err error)
 	// Advance applies committed entries. more is true if it stopped early to let the loop do its
 	// other work.
-	Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error)
+	Advance(apply replicate.Apply) (more bool, err error)
 	// Completed handles a finished write to the log.
 	Completed(replicate.Completion)
 	// Tick is called every TickInterval.

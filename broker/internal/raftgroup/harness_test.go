@@ -32,7 +32,7 @@ func (o *scriptedConsensus) Propose(payload []byte) (uint64, error) {
 	return uint64(len(o.proposals)), nil
 }
 
-func (o *scriptedConsensus) Advance(apply func(term, index uint64, payload []byte) error) (bool, error) {
+func (o *scriptedConsensus) Advance(apply replicate.Apply) (bool, error) {
 	o.calls = append(o.calls, "advance")
 	for o.applied < o.commit {
 		o.applied++

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -36,9 +37,14 @@ type mailbox struct {
 // ended, Call returns false and f never runs. Safe from any goroutine.
 func (l *Loop) Call(f func()) bool { return l.call(f, true) }
 
-// CallToLook is like Call, for an f that only reads. It leaves a quiescent loop quiescent. Safe
+// CallReadOnly is like Call, for an f that only reads. It leaves a quiescent loop quiescent. Safe
 // from any goroutine.
-func (l *Loop) CallToLook(f func()) bool { return l.call(f, false) }
+func (l *Loop) CallReadOnly(f func()) bool { return l.call(f, false) }
+
+// CallLater calls CallReadOnly(f) after d on the loop's clock. Safe from any goroutine.
+func (l *Loop) CallLater(d time.Duration, f func()) {
+	l.config.AfterFunc(d, func() { l.CallReadOnly(f) })
+}
 
 func (l *Loop) call(f func(), busy bool) bool {
 	mu := &l.mailbox.mu

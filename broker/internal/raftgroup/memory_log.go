@@ -33,7 +33,7 @@ func (m *MemoryLog) Propose(payload []byte) (uint64, error) {
 	return m.next + uint64(len(m.proposed)) - 1, nil
 }
 
-func (m *MemoryLog) Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error) {
+func (m *MemoryLog) Advance(apply replicate.Apply) (more bool, err error) {
 	proposed := m.proposed
 	m.proposed = nil
 	for _, payload := range proposed {

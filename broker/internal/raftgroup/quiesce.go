@@ -72,9 +72,9 @@ func (l *Loop) checkProof() {
 // considerQuiescence is called at each tick.
 func (l *Loop) considerQuiescence(now time.Time) {
 	q := &l.quiescence
-	due, calm := l.isCalm(now)
+	due, idle := l.isIdle(now)
 	switch {
-	case !calm:
+	case !idle:
 		l.busy()
 	case q.quiet < quietTicks:
 		q.quiet++
@@ -89,13 +89,13 @@ func (l *Loop) considerQuiescence(now time.Time) {
 	}
 }
 
-// isCalm reports whether the loop has no pending work and no timer due by the next tick. due is the
+// isIdle reports whether the loop has no pending work and no timer due by the next tick. due is the
 // time of the state machine's next timer, or zero if it has none.
-func (l *Loop) isCalm(now time.Time) (due time.Time, calm bool) {
+func (l *Loop) isIdle(now time.Time) (due time.Time, idle bool) {
 	if l.err != nil || len(l.pending)+l.proposals.len()+l.quorumWaits.len()+len(l.reads.waiting) > 0 ||
 		l.barrier != nil || l.quiescence.unproved != 0 || !l.consensus.Idle() || l.elections != nil && !l.elections.MayQuiesce(now) {
 		return time.Time{}, false
 	}
-	due, calm = l.machine.NextDue()
-	return due, calm && (due.IsZero() || due.Sub(now) > TickInterval)
+	due, idle = l.machine.NextDue()
+	return due, idle && (due.IsZero() || due.Sub(now) > TickInterval)
 }

@@ -93,11 +93,11 @@ func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 func TestALookLeavesALoopQuiescent(t *testing.T) {
 	u, _ := quiescentLoop(t)
 	looked := false
-	u.CallToLook(func() { looked = true })
+	u.CallReadOnly(func() { looked = true })
 	if u.Round(); !looked || !u.Quiescent() {
 		t.Errorf("the call ran: %t, the loop is quiescent: %t; want both", looked, u.Quiescent())
 	}
-	u.CallToLook(func() {})
+	u.CallReadOnly(func() {})
 	u.Call(func() {})
 	if u.Round(); u.Quiescent() {
 		t.Error("a call did not rouse the loop")

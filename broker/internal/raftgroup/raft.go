@@ -16,8 +16,3 @@ func (r Raft) LeaderTerm() uint64 {
 	}
 	return 0
 }
-
-// Advance implements Consensus.
-func (r Raft) Advance(apply func(term, index uint64, payload []byte) error) (more bool, err error) {
-	return r.Node.Advance(apply)
-}

@@ -141,7 +141,7 @@ func (c *carrier) run(ctx context.Context) {
 			}
 			continue
 		case idle && c.stopped.IsZero():
-			c.bodies.Rest()
+			c.bodies.Release()
 			if finished, err := c.advance(ctx); finished {
 				return
 			} else if err != nil && ctx.Err() == nil {
@@ -193,7 +193,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		MaxUnwritten: prefetch, Priority: gateway.RelocationPriority,
 	}
 	for pause := shortPause; ctx.Err() == nil && !base.IsClosed(c.stopping); pause = min(2*pause, longPause) {
-		if !c.single && c.from.Expel(ctx, c.queue.ID) != nil {
+		if !c.single && c.from.DetachClients(ctx, c.queue.ID) != nil {
 			return false
 		}
 		attached := make(chan error, 1)
@@ -249,7 +249,7 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 	// the former one: see arrival.go in package queue.
 	waits := c.single && left.Consumers > 1 && !c.expelled && !c.arrived
 	if err == nil && waits && time.Since(c.since) > expelTime {
-		err = c.from.Expel(ctx, c.queue.ID)
+		err = c.from.DetachClients(ctx, c.queue.ID)
 		c.expelled = err == nil
 	}
 	if err != nil || waits || left.Ready > 0 || !c.isIdle() { // Deliveries may have arrived meanwhile.

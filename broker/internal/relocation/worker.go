@@ -41,8 +41,8 @@ type Config struct {
 type Bodies interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
-	// Rest releases the buffers that are kept between calls.
-	Rest()
+	// Release frees the buffers that are kept between calls.
+	Release()
 }
 
 // Worker carries messages out of the groups that this broker leads.

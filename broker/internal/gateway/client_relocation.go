@@ -22,13 +22,13 @@ func (c *Client) Expiries(ctx context.Context, q entry.QueueID, ranges []entry.R
 	return m.expiries(), err
 }
 
-// RelocationPriority is the priority of the consumer that moves a queue's messages to its new group.
+// RelocationPriority is the priority of the consumer that carries a queue's messages to its new group.
 // Client consumers rank higher.
 const RelocationPriority = queue.RelocationPriority
 
-// Expel stops this group's deliveries to the client consumers of a queue that has moved away. It is
+// DetachClients stops this group's deliveries to the client consumers of a queue that was relocated. It is
 // needed because their connections may be slow to reattach them to the new group.
-func (c *Client) Expel(ctx context.Context, q entry.QueueID) error {
+func (c *Client) DetachClients(ctx context.Context, q entry.QueueID) error {
 	_, err := c.callAndWait(ctx, NewDetachClients(q))
 	return err
 }

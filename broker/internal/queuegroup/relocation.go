@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is a group's part in moving a queue between groups: see package relocation.
+// This file is a group's part in relocating a queue between groups: see package relocation.
+// The carrier is the consumer that takes the queue's messages to its new group.
 
 // serveAdopt replies with the ops that let another group take over queues, and lists the queues
 // that no longer exist.
@@ -46,7 +47,7 @@ func (g *Group) expiries(q entry.QueueID, ranges []entry.Range) (left []uint64) 
 }
 
 // isElsewhere reports whether the queue belongs to another group. The local topology may lag, but
-// it shows at least that the queue was about to move.
+// it shows at least that the queue was about to be relocated.
 func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	g.config.Metadata.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -57,21 +58,21 @@ func (g *Group) isElsewhere(id entry.QueueID) (elsewhere bool) {
 
 // isLeaving reports whether a consumer must follow its queue to another group.
 func (g *Group) isLeaving(c *consumer) bool {
-	_, left := g.left[c.Queue]
-	return c.Priority != gateway.RelocationPriority && (left || g.isElsewhere(c.Queue))
+	_, departing := g.departing[c.Queue]
+	return c.Priority != gateway.RelocationPriority && (departing || g.isElsewhere(c.Queue))
 }
 
-// attachOrFollow is like attachOrResume, but if only the mover blocks the consumer, it accepts the
+// attachOrFollow is like attachOrResume, but if only the carrier blocks the consumer, it accepts the
 // consumer as expelled. The consumer's broker or connection has not followed the queue to its new
 // group yet.
 func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	spec := m.Consumer
 	err := g.attachOrResume(s, m)
-	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.RelocationPriority || !g.hasMover(spec.Queue) {
+	if !errors.Is(err, queue.ErrExclusiveUse) || spec.Priority == gateway.RelocationPriority || !g.hasCarrier(spec.Queue) {
 		return err
 	}
 	if g.consumers.byID[spec.ID] == nil {
-		g.left[spec.Queue] = struct{}{}
+		g.departing[spec.Queue] = struct{}{}
 		g.consumers.add(&consumer{
 			Consumer: spec, session: s, traffic: g.trafficOf(spec.Queue), detached: true, expelled: true,
 		})
@@ -80,7 +81,7 @@ func (g *Group) attachOrFollow(s *sessionChannels, m *gateway.Message) error {
 	return nil
 }
 
-func (g *Group) hasMover(q entry.QueueID) bool {
+func (g *Group) hasCarrier(q entry.QueueID) bool {
 	for _, c := range g.consumers.byID {
 		if c.Queue == q && c.Priority == gateway.RelocationPriority {
 			return true
@@ -89,10 +90,10 @@ func (g *Group) hasMover(q entry.QueueID) bool {
 	return false
 }
 
-// expel stops deliveries to all of a queue's consumers except the mover. Their connections detach
+// expel stops deliveries to all of a queue's consumers except the carrier. Their connections detach
 // them later.
 func (g *Group) expel(q entry.QueueID) {
-	g.left[q] = struct{}{}
+	g.departing[q] = struct{}{}
 	for _, id := range slices.Sorted(maps.Keys(g.consumers.byID)) {
 		if c := g.consumers.byID[id]; c.Queue == q && c.Priority != gateway.RelocationPriority && !c.detached {
 			c.expelled = true
@@ -103,7 +104,7 @@ func (g *Group) expel(q entry.QueueID) {
 
 // expelled counts a queue's expelled consumers that their connections have not detached yet.
 func (g *Group) expelled(q entry.QueueID) (n int) {
-	if _, left := g.left[q]; left {
+	if _, departing := g.departing[q]; departing {
 		for _, c := range g.consumers.byID {
 			if c.Queue == q && c.expelled {
 				n++
@@ -121,12 +122,12 @@ func (g *Group) isArriving(q entry.QueueID) bool {
 // arrived runs the callbacks that wait for messages from another group.
 func (g *Group) arrived(fx *queue.Effects) {
 	for _, q := range slices.Concat(fx.Created, fx.Deleted) {
-		delete(g.left, q) // The queue has moved back, or is gone from this group.
+		delete(g.departing, q) // The queue has come back, or is gone from this group.
 	}
 	if len(g.onArrival) == 0 {
 		return
 	}
-	goOn := func(q entry.QueueID) {
+	wake := func(q entry.QueueID) {
 		waiting := g.onArrival[q]
 		delete(g.onArrival, q)
 		for _, f := range waiting {
@@ -134,12 +135,12 @@ func (g *Group) arrived(fx *queue.Effects) {
 		}
 	}
 	for _, m := range fx.Relocated {
-		goOn(m.Queue)
+		wake(m.Queue)
 	}
 	for _, q := range fx.Arrived {
-		goOn(q)
+		wake(q)
 	}
 	for _, q := range fx.Deleted {
-		goOn(q)
+		wake(q)
 	}
 }

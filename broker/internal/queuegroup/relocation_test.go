@@ -7,12 +7,12 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-func moves(c *queue.Consumer) {
+func asCarrier(c *queue.Consumer) {
 	c.NoAck, c.Exclusive, c.Priority = true, true, gateway.RelocationPriority
 }
 
-// The mover replaces a queue's consumers, whose connections may take long to follow the queue. The
-// next leader learns of the mover before it learns of those consumers.
+// The carrier replaces a queue's consumers, whose connections may take long to follow the queue. The
+// next leader learns of the carrier before it learns of those consumers.
 func TestWhatAnExpelledConsumerHasStaysItsOwn(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, u.Loop.Term()})
@@ -28,7 +28,7 @@ func TestWhatAnExpelledConsumerHasStaysItsOwn(t *testing.T) {
 		}
 	}
 	u.expel(linkQueue)
-	b1.consume(1, moves)
+	b1.consume(1, asCarrier)
 	b1.expect("3 4")
 	consumers(2)
 

@@ -1,0 +1,42 @@
+package queuegroup
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/mirrormq/mirrormq/broker/internal/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/topology"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file is the step of a policy between the two logs. Before it, metadata/policies.go finds the
+// queues whose policy has changed in the topology. After it, queue/policy.go applies the new settings
+// on every copy. docs/architecture.md lists all steps.
+
+// maxConfigured limits the queues that are checked in one call on the loop.
+const maxConfigured = 1000
+
+// ApplyPolicies proposes the settings that queues get from their arguments and current policies, if
+// they differ and this broker leads the group. Any goroutine.
+func (g *Group) ApplyPolicies(queues []*topology.Queue) {
+	for part := range slices.Chunk(queues, maxConfigured) {
+		g.loop.Call(func() {
+			if g.loop.Term() == 0 {
+				return // The leader does it.
+			}
+			ops := raftgroup.TakeOps()
+			for _, q := range part {
+				info, there := g.state.Queue(q.ID)
+				if next := info.Settings.Configured(queueargs.Settings(q)); there && !reflect.DeepEqual(next, info.Settings) {
+					ops = queue.AppendConfigure(ops, q.ID, next)
+				}
+			}
+			if len(ops) == 0 {
+				raftgroup.GiveOps(ops)
+				return
+			}
+			g.loop.SubmitInternal(&raftgroup.Submission{Ops: ops})
+		})
+	}
+}
