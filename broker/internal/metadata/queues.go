@@ -160,12 +160,7 @@ func (m *Store) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifE
 	case ifEmpty && left.Ready+left.Unacked > 0: // Unacked messages may be in transit to the new group.
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
 	}
-	g := m.Gateways.Get(q.Group)
-	deletion := g.Delete
-	if m.FormatLevel() < 1 {
-		deletion = g.DeleteInSteps
-	}
-	ready, err := deletion(ctx, q.ID, ifUnused, ifEmpty)
+	ready, err := m.Gateways.Get(q.Group).Delete(ctx, q.ID, ifUnused, ifEmpty)
 	switch {
 	case errors.Is(err, gateway.ErrInUse):
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
