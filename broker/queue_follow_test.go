@@ -231,3 +231,17 @@ func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
 		})
 	}
 }
+
+func TestARestoreFindsTheMessagesInAQueuesFormerGroup(t *testing.T) {
+	t.Parallel()
+	c := startTwoGroups(t, nil)
+	c.Publish("", "q", "unacked")
+	c.ExpectAcks(1, 1)
+	saved := bt.BackupOf(t, c.broker, "")
+	bt.Call[*amqp.BasicConsumeOk](c.watcher, &amqp.BasicConsume{Queue: "q"})
+	c.watcher.Delivery()
+	c.move()
+	if answer := bt.RestoreTo(t, c.broker, "", saved, 409); !strings.Contains(answer, "has 1 messages") {
+		t.Errorf("the restore was refused with %s, want it to name the queue's one message", answer)
+	}
+}

@@ -205,17 +205,13 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	err := eachConcurrently(ctx, there, func(ctx context.Context, q *topology.Queue) error {
 		ctx, cancel := s.CallContext(ctx)
 		defer cancel()
-		g := s.Gateways.Get(q.Group)
-		if g == nil {
-			return nil
-		}
-		counts, err := g.Count(ctx, q.ID)
+		n, err := s.Metadata.MessageCount(ctx, q)
 		if err != nil {
 			return fmt.Errorf("queue %q in vhost %q: %w", q.Name, q.Vhost, err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		found[q] = counts.Ready + counts.Unacked
+		found[q] = n
 		return nil
 	})
 	for _, q := range there {

@@ -207,6 +207,19 @@ func (m *Store) QueueCounts(ctx context.Context, q *topology.Queue) (ready uint6
 	return counts.Ready, counts.Consumers, err
 }
 
+// MessageCount returns the number of q's ready and unacked messages. During a relocation, a message
+// in transit may count twice. It is never missed, because the former group is asked first.
+func (m *Store) MessageCount(ctx context.Context, q *topology.Queue) (uint64, error) {
+	q = m.current(q)
+	former, err := m.formerCounts(ctx, q)
+	g := m.Gateways.Get(q.Group)
+	if err != nil || g == nil {
+		return 0, err
+	}
+	counts, err := g.Count(ctx, q.ID)
+	return former.Ready + former.Unacked + counts.Ready + counts.Unacked, err
+}
+
 func (m *Store) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
 	q = m.current(q)
 	g := m.Gateways.Get(q.Group)
