@@ -42,9 +42,6 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 	if err != nil {
 		return done, err
 	}
-	if s.Metadata.FormatLevel() < 1 {
-		return done, fmt.Errorf("%w: a broker of the cluster is of release 0.1.0, which can't read what a restore writes: upgrade it first", httpapi.ErrRefused)
-	}
 	if err := s.learn(ctx); err != nil {
 		return done, err
 	}

@@ -87,7 +87,7 @@ type Cluster struct {
 		// refusals records the gateways that missed a leader's message. It maps broker and group to the
 		// leader's term.
 		refusals map[string]map[entry.GroupID]uint64
-		// mismatches are the brokers already logged as having different --copies or --groups.
+		// mismatches are the brokers already logged as having another release, --copies or --groups.
 		mismatches map[string]bool
 		// clocks are the brokers whose wall clock is known to differ.
 		clocks map[string]bool

@@ -12,7 +12,7 @@ func (p *peers) announce(name string, level uint64, groups int) {
 }
 
 // mostGroups returns the highest number of queue groups at any trusted broker. The numbers can
-// differ because each broker of release 0.1.0 follows its own flags.
+// differ because each broker follows its own flags until the topology has members.
 func (p *peers) mostGroups() (groups int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

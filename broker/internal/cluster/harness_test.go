@@ -31,6 +31,8 @@ type testBroker struct {
 	forgotten []string
 	// logged is the last index of every group in its log.
 	logged uint64
+	// notReady is true while the broker serves no clients.
+	notReady bool
 }
 
 func startNetwork(t *testing.T, names ...string) testNetwork {
@@ -75,7 +77,7 @@ func (b *testBroker) meet(names ...string) {
 
 func (b *testBroker) Fail(err error)                       { b.failure = err }
 func (b *testBroker) OnAlarm(reason string)                { b.alarm = reason }
-func (*testBroker) Ready() bool                            { return true }
+func (b *testBroker) Ready() bool                          { return !b.notReady }
 func (*testBroker) Answer([]byte) []byte                   { return nil }
 func (*testBroker) SmallestQuorum(entry.GroupID) int       { return 0 }
 func (*testBroker) Use() map[topology.LimitOf]topology.Use { return nil }

@@ -297,7 +297,7 @@ func (m *Layout) UniqueID(n uint64) uint64 {
 	if m.number > founders {
 		return m.number<<joinedNumber | n
 	}
-	return n*founders + m.number - 1 // Matches release 0.1.0, which has only founders.
+	return n*founders + m.number - 1 // Must not collide with the ids of release 0.2.0.
 }
 
 // VolatileGroup is the group of a broker's in-memory queues.

@@ -118,6 +118,7 @@ func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
 		a := m.Applied()
 		c.applied.set(from, a.Index, a.Flushed, Phase(a.Phase))
 		c.peers.announce(from, a.FormatLevel, a.Groups)
+		c.checkRelease(from, a.FormatLevel, Phase(a.Phase))
 		if !c.peers.wiped(from) {
 			c.checkLayout(from, a.Copies, a.Groups)
 		}

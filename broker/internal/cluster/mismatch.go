@@ -20,11 +20,7 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 	}
 	err := fmt.Errorf("broker %s has %d copies of each queue in %d groups, this one %d in %d: give all brokers the same --copies and --groups",
 		name, copies, groups, own.Copies(), own.Groups())
-	c.mu.Lock()
-	reported := c.mu.mismatches[name]
-	c.mu.mismatches[name] = true
-	c.mu.Unlock()
-	if reported {
+	if !c.firstMismatch(name) {
 		return
 	}
 	c.Logger.Error("brokers differ", "err", err)
@@ -34,4 +30,29 @@ func (c *Cluster) checkLayout(name string, copies, groups int) {
 			c.Broker.Fail(err)
 		})
 	}
+}
+
+// checkRelease recognizes a broker of release 0.1.0, which announces neither a format level nor a
+// phase. If the cluster is still at level 0, a starting broker stops with an error, because it would
+// write entries that the other can't read.
+func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
+	if level > 0 || phase != PhaseUnknown || !c.firstMismatch(name) {
+		return
+	}
+	err := fmt.Errorf("broker %s runs release 0.1.0, which can't work beside this one: upgrade all brokers to 0.2.0 first, or stop all and start them with this release", name)
+	if c.Broker.Ready() || c.Layout.Members().Version > 0 {
+		c.Logger.Error("brokers differ", "err", err)
+	} else {
+		c.Broker.Fail(err)
+	}
+}
+
+// firstMismatch notes that a broker differs from this one. It reports whether that is new since the
+// broker connected.
+func (c *Cluster) firstMismatch(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reported := c.mu.mismatches[name]
+	c.mu.mismatches[name] = true
+	return !reported
 }

@@ -10,7 +10,7 @@ import (
 type Phase uint64
 
 const (
-	// PhaseUnknown means that the broker has announced no phase yet, or runs release 0.1.0.
+	// PhaseUnknown means that the broker has announced no phase yet.
 	PhaseUnknown Phase = iota
 	// PhaseStarts means that the broker has served no clients since it started.
 	PhaseStarts

@@ -20,15 +20,13 @@ const (
 	behindTicks = 4
 )
 
-// MayQuiesce, Quiesced and Roused implement raftgroup.Elections. Release 0.1.0 mistakes a quiescent
-// leader for a lost one. So groups quiesce only once the topology has members, which proves that no
-// broker runs that release.
+// MayQuiesce, Quiesced and Roused implement raftgroup.Elections.
 func (e *election) MayQuiesce(now time.Time) bool {
 	c := e.cluster
 	if c.Alone() {
 		return true
 	}
-	if !e.loop.Quiescent() && (c.Layout.Members().Version == 0 || !e.elector.MayQuiesce(now)) { // A quiescent loop has had no input since this check.
+	if !e.loop.Quiescent() && !e.elector.MayQuiesce(now) { // A quiescent loop has had no input since this check.
 		return false
 	}
 	if e.elector.Leads() {

@@ -198,15 +198,6 @@ func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.b
 
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 
-// isNew reports whether the plan uses features that release 0.1.0 can't read.
-func (p *plan) isNew() bool {
-	return len(p.policies) > 0 || p.rules.any() || p.options.Hash != "" ||
-		slices.ContainsFunc(p.newUsers, func(u topology.User) bool { return u.Hashing != topology.SHA256 }) ||
-		slices.ContainsFunc(p.permissions, func(one topology.Permission) bool {
-			return slices.ContainsFunc([]string{one.Configure, one.Write, one.Read}, topology.HasLookahead)
-		})
-}
-
 // checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too. In
 // the exported vhost, the queues may have existed before the limit was set.
 func (p *plan) checkRoom(*File) error {

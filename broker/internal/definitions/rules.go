@@ -16,8 +16,6 @@ type rules struct {
 	topics     []topology.TopicPermission
 }
 
-func (r *rules) any() bool { return len(r.limits)+len(r.lifted)+len(r.parameters)+len(r.topics) > 0 }
-
 // sets reports whether the definitions set the given limit.
 func (r *rules) sets(of topology.LimitOf, limit string) bool {
 	return slices.ContainsFunc(r.limits, func(l Limits) bool {

@@ -56,9 +56,6 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Im
 	if err != nil {
 		return done, err
 	}
-	if p.isNew() && s.Metadata.FormatLevel() < 1 {
-		return done, fmt.Errorf("%w: a broker of the cluster has yet to start, or is of release 0.1.0, which knows neither policies, limits and parameters nor topic permissions", httpapi.ErrRefused)
-	}
 	if err := topology.CheckPolicyLevel(s.Metadata.FormatLevel(), p.policies...); err != nil {
 		return done, fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	}

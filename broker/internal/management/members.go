@@ -69,7 +69,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	}
 	moved, err := s.Metadata.MoveQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
-	case errors.Is(err, metadata.ErrNotNow), errors.Is(err, metadata.ErrNoMembers):
+	case errors.Is(err, metadata.ErrNotNow):
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)
 	case err == nil && len(moved) == 0:
 		return fmt.Errorf("%w: queue %q was not moved: another request is moving or deleting it", httpapi.ErrRefused, name)

@@ -26,7 +26,7 @@ func (m *Store) Members() (members *topology.Members) {
 }
 
 // ErrNoMembers is returned before format level 1.
-var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker is of release 0.1.0, or has yet to start")
+var ErrNoMembers = errors.New("the cluster's members can't be changed while a broker has yet to start")
 
 // ChangeMembers replaces the members with the result of change. After a concurrent update it calls
 // change again. If change returns nil or an error, ChangeMembers changes nothing and returns that

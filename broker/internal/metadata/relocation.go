@@ -159,9 +159,6 @@ func (r *replica) releaseHeld() {
 // follow later. One call relocates queues from only one source group. It skips queues that are in
 // memory, already being relocated, or already at the destination.
 func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
-	if m.FormatLevel() < 1 {
-		return nil, ErrNoMembers
-	}
 	select {
 	case m.relocating <- struct{}{}:
 		defer func() { <-m.relocating }()

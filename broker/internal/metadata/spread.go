@@ -30,7 +30,7 @@ func (m *Store) Spread() {
 	for base.Sleep(m.Context, pause) == nil {
 		pause = spreadInterval
 		leader, _ := m.Gateways.Get(entry.Topology).Known()
-		if leader == m.Layout.Self() && m.FormatLevel() >= 1 && !m.spreadSome() {
+		if leader == m.Layout.Self() && !m.spreadSome() {
 			pause = spreadPause
 		}
 	}

@@ -20,7 +20,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 	var has bool
 	m.View(func(s *topology.State) { index, restarts, has = s.Applied(), s.Restarts(), s.HasTransient() })
 	switch {
-	case !has || m.FormatLevel() < 1:
+	case !has:
 	case m.Cluster.AllRestarting(ctx, index):
 		if _, err := m.Change(ctx, topology.AppendForgetTransient(raftgroup.TakeOps(), restarts)); err != nil {
 			return err
@@ -40,10 +40,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 
 // phase returns the startup phase to announce to the other brokers.
 func (r *replica) phase() cluster.Phase {
-	switch {
-	case r.formatLevel.Load() < 1:
-		return cluster.PhaseUnknown
-	case r.started.Load():
+	if r.started.Load() {
 		return cluster.PhaseServes
 	}
 	return cluster.PhaseStarts
