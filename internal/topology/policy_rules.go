@@ -125,10 +125,10 @@ func (p *Policy) FormatLevel() uint64 {
 }
 
 // CheckPolicyLevel returns an error for the first policy that needs a higher format level.
-// REQUIRES: level >= 1 if there are policies.
+// Level 0 counts as 1, which every supported release reads.
 func CheckPolicyLevel(level uint64, list ...Policy) error {
 	for i := range list {
-		if p := &list[i]; p.FormatLevel() > level {
+		if p := &list[i]; p.FormatLevel() > max(level, 1) {
 			return fmt.Errorf("policy %q in vhost %q: a broker of release 0.2.0 knows neither target-group-size nor a negative delivery-limit: upgrade all brokers first", p.Name, p.Vhost)
 		}
 	}

@@ -124,8 +124,8 @@ func TestOperatorPoliciesOfNewerRabbitMQs(t *testing.T) {
 		if problem := CheckPolicy(&p); problem != "" {
 			t.Errorf("%v: %s, want it accepted", c.definition, problem)
 		}
-		for _, level := range []uint64{1, 2} {
-			if err := CheckPolicyLevel(level, p); (err == nil) != (level >= c.level) {
+		for level := range uint64(FormatLevel + 1) {
+			if err := CheckPolicyLevel(level, p); (err == nil) != (max(level, 1) >= c.level) {
 				t.Errorf("%v at format level %d: %v, want it accepted from level %d on", c.definition, level, err, c.level)
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/pattern"
 )
@@ -112,11 +111,6 @@ var errPatternLength = fmt.Errorf("regular expression longer than %d bytes", max
 func CheckPattern(text string) error {
 	_, err := pattern.NewMatcher(text, maxPattern)
 	return err
-}
-
-// HasLookahead reports whether an expression has a lookahead, which release 0.1.0 can't compile.
-func HasLookahead(text string) bool {
-	return strings.Contains(text, "(?=") || strings.Contains(text, "(?!")
 }
 
 func newPermission(p Permission) (*permission, error) {
