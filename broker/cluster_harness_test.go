@@ -109,7 +109,7 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	b := c.Brokers[by]
 	q := b.Metadata().Queue("/", name)
 	c.Eventually("the brokers to pause their publishes", func() bool {
-		moved, err := b.Metadata().MoveQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
+		moved, err := b.Metadata().RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
 		if errors.Is(err, metadata.ErrNotNow) {
 			return false
 		}

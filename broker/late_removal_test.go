@@ -92,7 +92,7 @@ func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 	}
 	version := front.Version()
 	reachAll()
-	bt.Must(t, m.Learn(t.Context()))
+	bt.Must(t, m.CatchUp(t.Context()))
 	if n, _, err := front.QueueCounts(t.Context(), q); n != 1 || err != nil || front.Version() != version {
 		t.Errorf(bt.BrokenPromise+"the queue has %d messages, %v; the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
 	}

@@ -159,7 +159,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 
 func (b *Broker) newDeadLetters() *deadletter.Worker {
 	return deadletter.New(deadletter.Config{
-		View: b.metadata.View, Refresh: b.metadata.Learn, Gateway: b.gateways.Get,
+		View: b.metadata.View, Refresh: b.metadata.CatchUp, Gateway: b.gateways.Get,
 		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger,
 	})
 }
@@ -177,6 +177,6 @@ func (b *Broker) newRelocator() *relocation.Worker {
 			quorums := b.metadata.AckQuorums()
 			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // No publisher would resend a lost message.
 		},
-		IsSettled: b.metadata.IsSettled, Finish: b.metadata.FinishMove, Keep: keepRelocated, Logger: b.logger,
+		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: keepRelocated, Logger: b.logger,
 	})
 }

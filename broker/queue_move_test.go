@@ -76,7 +76,7 @@ func TestDeadLettersKeepTheOrderOfRejectionsInTwoGroups(t *testing.T) {
 	even := receive(0)
 	q := b.Metadata().Queue("/", "q")
 	cluster.Eventually("the queue to move", func() bool {
-		_, _ = b.Metadata().MoveQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses.
+		_, _ = b.Metadata().RelocateQueues(t.Context(), []entry.QueueID{q.ID}, 3-q.Group) // A busy broker refuses.
 		return b.Metadata().Queue("/", "q").Group != q.Group
 	})
 	for i, odd := range receive(1) {

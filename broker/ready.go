@@ -28,7 +28,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	b.life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
-	if err := retryOnTimeout(func() error { return b.metadata.Learn(ctx) }); err != nil {
+	if err := retryOnTimeout(func() error { return b.metadata.CatchUp(ctx) }); err != nil {
 		return err
 	}
 	// Groups may have been added or rebalanced while this broker was away.
@@ -158,7 +158,7 @@ func (b *Broker) awaitTopology(ctx context.Context) error {
 // without a majority. Otherwise clients would wait for bodies that are still being replicated.
 func (b *Broker) awaitMirrors(ctx context.Context) error {
 	for _, g := range b.groups.All() {
-		if g.Node() == nil || !b.cluster.HasWhole(g.ID()) {
+		if g.Node() == nil || !b.cluster.IsVoter(g.ID()) {
 			continue // A new copy reads missing bodies from other brokers.
 		}
 		quorate, cancel := b.cluster.UntilMinority(ctx, g.ID())

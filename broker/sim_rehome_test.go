@@ -20,7 +20,7 @@ func (s *simulation) rehome(by *simProcess) {
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 3*time.Second)
 		defer cancel()
-		moved, err := by.broker.metadata.MoveQueues(ctx, []entry.QueueID{q}, to)
+		moved, err := by.broker.metadata.RelocateQueues(ctx, []entry.QueueID{q}, to)
 		s.posted.post("rehomed "+by.of.name, func() {
 			s.counts.rehomed += len(moved)
 			s.tell("queue %d is in group %d: %v, %v", q, to, len(moved) > 0, err)

@@ -27,7 +27,7 @@ const replyQueues = "amq.rabbitmq.reply-to."
 //
 // Errors: httpapi.ErrNotFound, httpapi.ErrRefused, errors from w, and errors for unreachable brokers.
 func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Writer) error {
-	if err := s.learn(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
 	groups, err := s.groupsOf(selected)
@@ -48,7 +48,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	case err != nil:
 		return err
 	}
-	if err := s.learn(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
 	head := backup.Head{Created: time.Now().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}

@@ -42,7 +42,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ht
 	if err != nil {
 		return done, err
 	}
-	if err := s.learn(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return done, err
 	}
 	var p *plan

@@ -55,11 +55,11 @@ type Store struct{ Config }
 
 func New(c Config) *Store { return &Store{c} }
 
-// learn waits until every topology change committed so far is applied locally.
-func (s *Store) learn(ctx context.Context) error {
+// catchUp waits until every topology change committed so far is applied locally.
+func (s *Store) catchUp(ctx context.Context) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
-	err := s.Metadata.Learn(ctx)
+	err := s.Metadata.CatchUp(ctx)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -73,7 +73,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 
 // has reports whether bodies are read from this broker's copy of a group.
 func (s *Source) has(g entry.GroupID) bool {
-	return s.Groups.Get(g) != nil && (s.Peers == nil || s.Peers.HasWhole(g))
+	return s.Groups.Get(g) != nil && (s.Peers == nil || s.Peers.IsVoter(g))
 }
 
 // Expect announces the deliveries that will be read next, in roughly that order.
@@ -112,7 +112,7 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 	if group == nil {
 		return fmt.Errorf("no group %d on this broker", g)
 	}
-	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.Stays(g) {
+	if group.Applied() < index && r.source.Peers != nil && !r.source.Peers.KeepsCopy(g) {
 		return errIncompleteCopy
 	}
 	if group.Applied() < index {

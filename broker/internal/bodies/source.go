@@ -43,11 +43,11 @@ type Peers interface {
 	gateway.Remote
 	// ReachableCopies returns the reachable brokers that have a copy of a group.
 	ReachableCopies(entry.GroupID) []string
-	// HasWhole reports whether this broker's copy of a group is complete.
-	HasWhole(entry.GroupID) bool
-	// Stays reports whether this broker will keep its copy of a group. A copy that is being dropped
+	// IsVoter reports whether this broker's copy of a group is complete.
+	IsVoter(entry.GroupID) bool
+	// KeepsCopy reports whether this broker will keep its copy of a group. A copy that is being dropped
 	// gets no new entries.
-	Stays(entry.GroupID) bool
+	KeepsCopy(entry.GroupID) bool
 	// Trusted reports whether a broker is reachable and takes part in the cluster.
 	Trusted(name string) bool
 }

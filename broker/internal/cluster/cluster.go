@@ -147,9 +147,9 @@ type Broker interface {
 	// missed messages. OnPeerDown is called when a broker becomes unreachable.
 	OnPeerUp()
 	OnPeerDown(name string)
-	// OnSettled is called on the loop of a group led here, once the group is rebalanced. at holds the
+	// OnRebalanced is called on the loop of a group led here, once the group is rebalanced. at holds the
 	// numbers of its brokers.
-	OnSettled(g entry.GroupID, at []uint64)
+	OnRebalanced(g entry.GroupID, at []uint64)
 }
 
 // New makes a cluster that is not connected yet.

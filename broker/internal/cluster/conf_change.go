@@ -233,7 +233,7 @@ func (e *election) newCopiesCaughtUp(ids map[string]uint64) bool {
 	return true
 }
 
-// reportRebalanced calls OnSettled once a group's members match its new placement.
+// reportRebalanced calls OnRebalanced once a group's members match its new placement.
 func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 	p, rebalancing := e.cluster.Layout.placement(e.group)
 	if !rebalancing || now.Sub(e.reportedAt) < proposalTimeout || len(m.VotersOutgoing) > 0 {
@@ -249,7 +249,7 @@ func (e *election) reportRebalanced(now time.Time, m replicate.Members) {
 		}
 	}
 	e.reportedAt = now
-	e.cluster.Broker.OnSettled(e.group, p.Brokers)
+	e.cluster.Broker.OnRebalanced(e.group, p.Brokers)
 }
 
 // transferLeadership transfers leadership because this broker is losing its copy or is draining.

@@ -55,7 +55,7 @@ type election struct {
 	// has lagged behind a quiescent leader.
 	quiescentAt time.Time
 	behind      int
-	// transferredAt is when transferLeadership last tried to transfer leadership. reportedAt is when OnSettled was last
+	// transferredAt is when transferLeadership last tried to transfer leadership. reportedAt is when OnRebalanced was last
 	// called.
 	transferredAt, reportedAt time.Time
 }
@@ -236,8 +236,8 @@ func (c *Cluster) oldestWrite() time.Time {
 	return since.Add(max(0, min(slowWriteFactor*slowest, maxSlowWrite)-elect.DefaultHang))
 }
 
-// Stays reports whether this broker will keep its copy of a group. Any goroutine may call it.
-func (c *Cluster) Stays(g entry.GroupID) bool {
+// KeepsCopy reports whether this broker will keep its copy of a group. Any goroutine may call it.
+func (c *Cluster) KeepsCopy(g entry.GroupID) bool {
 	if g >= entry.Volatile || c.Layout.Members().Version == 0 {
 		return true
 	}
@@ -245,9 +245,9 @@ func (c *Cluster) Stays(g entry.GroupID) bool {
 	return stays
 }
 
-// HasWhole reports whether this broker's copy of a group is a voter. A new copy is not, until it
+// IsVoter reports whether this broker's copy of a group is a voter. A new copy is not, until it
 // has caught up. Any goroutine may call it.
-func (c *Cluster) HasWhole(g entry.GroupID) bool {
+func (c *Cluster) IsVoter(g entry.GroupID) bool {
 	e := c.elections.Get(g)
 	return g >= entry.Volatile || e != nil && e.votes.Load()
 }

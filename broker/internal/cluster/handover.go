@@ -77,7 +77,7 @@ func (c *Cluster) LacksMajority(g entry.GroupID) bool {
 // votersOf returns a group's voters. It uses raft's list if the local copy is and remains a voter.
 // Otherwise it uses the layout, leaving out joining brokers, which have no vote yet.
 func (c *Cluster) votersOf(g entry.GroupID) []string {
-	if c.HasWhole(g) && c.Stays(g) && g < entry.Volatile {
+	if c.IsVoter(g) && c.KeepsCopy(g) && g < entry.Volatile {
 		return *c.elections.Get(g).known.Load()
 	}
 	return slices.DeleteFunc(slices.Clone(c.Layout.BrokersOf(g)), c.Layout.joins)

@@ -83,7 +83,7 @@ func (*testBroker) SmallestQuorum(entry.GroupID) int       { return 0 }
 func (*testBroker) Use() map[topology.LimitOf]topology.Use { return nil }
 func (*testBroker) OnPeerUp()                              {}
 func (*testBroker) OnPeerDown(string)                      {}
-func (*testBroker) OnSettled(entry.GroupID, []uint64)      {}
+func (*testBroker) OnRebalanced(entry.GroupID, []uint64)   {}
 
 func (b *testBroker) Bounds(entry.GroupID) (first, last entry.Position, ok bool) {
 	return first, entry.Position{Term: 1, Index: b.logged}, b.logged > 0

@@ -76,7 +76,7 @@ func (c *Cluster) onElection(g entry.GroupID, f func(*election)) {
 // the local raft node can't name the leader: the local copy is absent, new, or being dropped.
 func (c *Cluster) observeLeader(from string, g entry.GroupID, term uint64) bool {
 	w := c.Gateways.Get(g)
-	if w == nil || c.HasWhole(g) && c.Layout.HasCopy(c.Layout.self, g) || !c.Trusted(from) || !w.IsNewTerm(term) {
+	if w == nil || c.IsVoter(g) && c.Layout.HasCopy(c.Layout.self, g) || !c.Trusted(from) || !w.IsNewTerm(term) {
 		return false
 	}
 	w.SetLeader(from, term)

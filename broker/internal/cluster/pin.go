@@ -12,11 +12,11 @@ import (
 // ErrNoGroup is returned for a queue group that does not exist.
 var ErrNoGroup = errors.New("the cluster has no queue group of that number")
 
-// Place pins a queue group to the named brokers, with the first as preferred leader. It returns the
+// Pin pins a queue group to the named brokers, with the first as preferred leader. It returns the
 // new members, or nil if nothing changes. A pinned group is not rebalanced to even out shares; an empty
 // list of names unpins it. A group that is being rebalanced gets a new destination. up reports
 // whether a broker is reachable.
-func Place(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {
+func Pin(m *topology.Members, g entry.GroupID, names []string, up func(number uint64) bool) (*topology.Members, error) {
 	if g == entry.Topology || int(g) >= len(m.Groups) {
 		return nil, ErrNoGroup
 	}

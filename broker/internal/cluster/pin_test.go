@@ -15,7 +15,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: five, Groups: 5}, 0).NextVersion()
 	m.Cluster = 1
 	for g := range entry.GroupID(5) { // All groups get the same brokers and leader.
-		next, err := Place(m, g+1, []string{"b3", "b1", "b2"}, everybody)
+		next, err := Pin(m, g+1, []string{"b3", "b1", "b2"}, everybody)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -27,10 +27,10 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	if after, moves := settle(t, m); moves > 0 {
 		t.Errorf("the pinned groups moved to %+v, want no change", after.Groups)
 	}
-	if again, err := Place(m, 2, []string{"b3", "b1", "b2"}, everybody); again != nil || err != nil {
+	if again, err := Pin(m, 2, []string{"b3", "b1", "b2"}, everybody); again != nil || err != nil {
 		t.Errorf("repeating Place = %+v, %v; want no change", again, err)
 	}
-	if led, err := Place(m, 2, []string{"b2", "b1", "b3"}, everybody); err != nil || len(led.Groups[2].Before) > 0 || led.Groups[2].Brokers[0] != 2 {
+	if led, err := Pin(m, 2, []string{"b2", "b1", "b3"}, everybody); err != nil || len(led.Groups[2].Before) > 0 || led.Groups[2].Brokers[0] != 2 {
 		t.Errorf("Place with another leader = %+v, %v; want b2 first and no copy moved", led, err)
 	}
 	// A leaving broker loses its copies even if they are pinned.
@@ -45,7 +45,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 		}
 	}
 	for g := range entry.GroupID(5) {
-		if m, err = Place(m, g+1, nil, everybody); err != nil {
+		if m, err = Pin(m, g+1, nil, everybody); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 		{1, "b1 b2 b5", "b5 is draining"},
 		{1, "b1 b2 b4", "b4 can't be reached"},
 	} {
-		if _, err := Place(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
+		if _, err := Pin(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("group %d to %s: Place returned %v, want an error with %q", c.group, c.to, err, c.says)
 		}
 	}
@@ -98,7 +98,7 @@ func TestAnOperatorEndsAMoveThatDoesNotFinish(t *testing.T) {
 		{"drain b4", accepted(Drain(m, "b4", false)), before},
 		{"remove b4", accepted(Drain(m, "b4", true)), before},
 		{"set copies 3", accepted(Resize(m, 3, 0, everybody)), before},
-		{"move group", accepted(Place(m, 1, []string{"b1", "b2", "b3", "b5"}, everybody)), []uint64{1, 2, 3, 5}},
+		{"move group", accepted(Pin(m, 1, []string{"b1", "b2", "b3", "b5"}, everybody)), []uint64{1, 2, 3, 5}},
 	} {
 		p := cmp.Or(Rebalance(c.after, everybody, func(uint64) bool { return false }), c.after).Groups[1]
 		if !slices.Equal(p.Brokers, c.want) || !slices.Equal(p.Before, before) {

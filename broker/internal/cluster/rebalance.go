@@ -127,9 +127,9 @@ func shouldReverse(m *topology.Members, p topology.Placement, lost func(number u
 	})
 }
 
-// Ahead returns the members as they will be after rebalancing, counting joining brokers as active.
+// PredictBalanced returns the members as they will be after rebalancing, counting joining brokers as active.
 // It also returns the number of steps that remain, including any in progress.
-func Ahead(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
+func PredictBalanced(m *topology.Members, up func(number uint64) bool) (then *topology.Members, steps int) {
 	next := m.NextVersion()
 	for i := range next.Brokers {
 		if b := &next.Brokers[i]; b.State == topology.Joining {

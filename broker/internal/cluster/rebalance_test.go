@@ -179,7 +179,7 @@ func TestWhoLeavesStaysWhileTheOthersHaveNoMajority(t *testing.T) {
 	}
 }
 
-// Ahead predicts the steps of Rebalance, and terminates whichever brokers are unreachable.
+// PredictBalanced predicts the steps of Rebalance, and terminates whichever brokers are unreachable.
 func TestMovesAheadAreCounted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
@@ -191,7 +191,7 @@ func TestMovesAheadAreCounted(t *testing.T) {
 		if next := Rebalance(m, up, nobody); next != nil && rapid.Bool().Draw(t, "under way") {
 			m = next
 		}
-		then, moves := Ahead(m, up)
+		then, moves := PredictBalanced(m, up)
 		if Rebalance(then, up, nobody) != nil {
 			t.Fatalf("the cluster is still unbalanced after the %d predicted group moves", moves)
 		}

@@ -57,7 +57,7 @@ func (s *Store) Load(ctx context.Context, life *lifecycle.State, f StartupConfig
 // objects are applied, since a restart removes them.
 func (s *Store) apply(ctx context.Context, f StartupConfig) error {
 	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
-	if err := s.Metadata.Learn(ctx); err != nil {
+	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
 	}
 	s.Metadata.View(func(t *topology.State) {

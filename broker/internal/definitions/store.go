@@ -48,7 +48,7 @@ type Options struct {
 // Import applies the definitions atomically. After an error other than httpapi.ErrInvalid or httpapi.ErrRefused,
 // the import may still take effect later.
 func (s *Store) Import(ctx context.Context, d *File, o Options) (done httpapi.Imported, err error) {
-	if err := s.Metadata.Learn(ctx); err != nil {
+	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
 	}
 	var p *plan

@@ -45,7 +45,7 @@ func (s *Source) Resize(ctx context.Context, copies, groups int) error {
 // Place implements admin.Source.
 func (s *Source) Place(ctx context.Context, group uint32, brokers []string) error {
 	return s.changeMembers(ctx, func(m *topology.Members) (*topology.Members, error) {
-		return cluster.Place(m, entry.GroupID(group), brokers, s.reaches(m))
+		return cluster.Pin(m, entry.GroupID(group), brokers, s.reaches(m))
 	})
 }
 
@@ -67,7 +67,7 @@ func (s *Source) RelocateQueue(ctx context.Context, vhost, name string, group ui
 	case !q.Home().IsSettled():
 		return fmt.Errorf("%w: queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", httpapi.ErrRefused, name, q.Former, q.Group)
 	}
-	moved, err := s.Metadata.MoveQueues(ctx, []entry.QueueID{q.ID}, to)
+	moved, err := s.Metadata.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
 	case errors.Is(err, metadata.ErrNotNow):
 		return fmt.Errorf("%w: %w", httpapi.ErrRefused, err)

@@ -19,7 +19,7 @@ func (s *Source) ClusterWithShares() httpapi.Cluster {
 	}
 	members := s.Layout.Members()
 	reaches := s.Membership.Reaches
-	then, steps := cluster.Ahead(members, reaches)
+	then, steps := cluster.PredictBalanced(members, reaches)
 	v.MovesLeft = steps
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {

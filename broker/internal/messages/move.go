@@ -54,7 +54,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if alarm := s.Alarm(); alarm != "" {
 		return done, fmt.Errorf("publishers have to wait: %s", alarm)
 	}
-	if err := s.Metadata.Learn(ctx); err != nil { // The local topology may be stale.
+	if err := s.Metadata.CatchUp(ctx); err != nil { // The local topology may be stale.
 		return done, err
 	}
 	j := &moveJob{Store: s, user: move.User}

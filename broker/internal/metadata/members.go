@@ -55,8 +55,8 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Settled records that a queue group led here has reached its new placement. at holds its brokers' numbers.
-func (m *Store) Settled(g entry.GroupID, at []uint64) {
+// Rebalanced records that a queue group led here has reached its new placement. at holds its brokers' numbers.
+func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)
 		defer cancel()
@@ -68,7 +68,7 @@ func (m *Store) Settled(g entry.GroupID, at []uint64) {
 			next.Groups[g].Before = nil
 			return next, nil
 		})
-		if err != nil { // The group's leader will call Settled again.
+		if err != nil { // The group's leader will call Rebalanced again.
 			m.Logger.Debug("can't record in the topology yet that a queue group has moved", "group", g, "err", err)
 		}
 	})

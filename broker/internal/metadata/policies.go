@@ -43,7 +43,7 @@ func (m *Store) TakeLead(g *queuegroup.Group) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 		defer cancel()
-		if m.Learn(ctx) != nil {
+		if m.CatchUp(ctx) != nil {
 			return // The next sweep does it.
 		}
 		var all []*topology.Queue

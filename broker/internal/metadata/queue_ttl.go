@@ -62,7 +62,7 @@ func (m *Store) finishExpiries(g *queuegroup.Group) {
 func (m *Store) finishExpiry(g entry.GroupID, id entry.QueueID) {
 	ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 	defer cancel()
-	if m.Learn(ctx) != nil {
+	if m.CatchUp(ctx) != nil {
 		return // The next sweep recreates the queue.
 	}
 	q := m.queueByID(id)

@@ -43,7 +43,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	// Catch up first. A queue that a stale local registry lacks may in fact be registered.
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
-	if err := m.Learn(ctx); err != nil {
+	if err := m.CatchUp(ctx); err != nil {
 		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
 	}
 	registered, elsewhere := make(map[entry.QueueID]*topology.Queue), make(map[entry.QueueID]bool)

@@ -155,17 +155,17 @@ func (r *replica) releaseHeld() {
 	}
 }
 
-// MoveQueues relocates queues to group to, and returns the ids of the queues it relocated. Their messages
+// RelocateQueues relocates queues to group to, and returns the ids of the queues it relocated. Their messages
 // follow later. One call relocates queues from only one source group. It skips queues that are in
 // memory, already being relocated, or already at the destination.
-func (m *Store) MoveQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
+func (m *Store) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
 	select {
 	case m.relocating <- struct{}{}:
 		defer func() { <-m.relocating }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if err := m.Learn(ctx); err != nil {
+	if err := m.CatchUp(ctx); err != nil {
 		return nil, err
 	}
 	if c := m.Cluster; !c.Alone() && len(c.Living()) < len(m.Layout.Names()) {
@@ -220,7 +220,7 @@ func (m *Store) setHome(ctx context.Context, ids []entry.QueueID, from, to topol
 	if err != nil {
 		return nil, 0, err // The change may still have been applied.
 	}
-	for i, r := range o.Topology { // Empty if an earlier leader applied the ops; MoveQueues then undoes the hold.
+	for i, r := range o.Topology { // Empty if an earlier leader applied the ops; RelocateQueues then undoes the hold.
 		if r.Code == topology.OK {
 			changed = append(changed, ids[i])
 		}
@@ -299,18 +299,18 @@ func (r *replica) awaitFlushed(ctx context.Context, index uint64) bool {
 	return false
 }
 
-// IsSettled reports whether no broker has a publish in flight that was routed before the entry at
+// IsFlushed reports whether no broker has a publish in flight that was routed before the entry at
 // index.
-func (m *Store) IsSettled(index uint64) bool {
+func (m *Store) IsFlushed(index uint64) bool {
 	if m.Cluster.Alone() {
 		return m.replica.awaitFlushed(m.Context, index)
 	}
 	return m.Cluster.FlushedEverywhere(index)
 }
 
-// FinishMove records that a queue's former group has none of its messages left and will get no
+// FinishRelocation records that a queue's former group has none of its messages left and will get no
 // more.
-func (m *Store) FinishMove(ctx context.Context, q *topology.Queue) error {
+func (m *Store) FinishRelocation(ctx context.Context, q *topology.Queue) error {
 	_, _, err := m.setHome(ctx, []entry.QueueID{q.ID}, q.Home(), topology.Home{Group: q.Group})
 	return err
 }

@@ -116,8 +116,8 @@ func (m *Store) Change(ctx context.Context, ops []byte) ([]topology.OpResult, er
 	return o.Topology, nil
 }
 
-// Learn waits until every topology change committed so far is applied locally.
-func (m *Store) Learn(ctx context.Context) error {
+// CatchUp waits until every topology change committed so far is applied locally.
+func (m *Store) CatchUp(ctx context.Context) error {
 	_, err := m.commit(ctx, raftgroup.TakeOps())
 	return err
 }

@@ -53,7 +53,7 @@ func (m *Store) spreadSome() bool {
 	}
 	ctx, cancel := context.WithTimeout(m.Context, 2*holdTime)
 	defer cancel()
-	relocated, err := m.MoveQueues(ctx, queues, to)
+	relocated, err := m.RelocateQueues(ctx, queues, to)
 	if err != nil {
 		m.Logger.Debug("can't move queues to another group yet", "group", to, "err", err)
 		return false

@@ -65,7 +65,7 @@ type Store struct {
 	removals  removals
 	// evenly is true after groups were added, until all groups have equally many queues.
 	evenly atomic.Bool
-	// relocating is a semaphore that allows one call of MoveQueues at a time.
+	// relocating is a semaphore that allows one call of RelocateQueues at a time.
 	relocating chan struct{}
 }
 

@@ -29,7 +29,7 @@ func (m *Store) ForgetTransient(ctx context.Context) error {
 	default:
 		// Another broker may have deleted the exchanges at its own start. Catch up, so that local
 		// clients don't see them.
-		if err := m.Learn(ctx); err != nil {
+		if err := m.CatchUp(ctx); err != nil {
 			return err
 		}
 	}

@@ -262,7 +262,7 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 		c.arrived = true
 		c.config.Logger.Info("a queue has moved", "queue", c.queue.Name, "vhost", c.queue.Vhost, "from", c.queue.Former, "to", c.queue.Group, "unacked", left.Unacked)
 	}
-	if left.Unacked > 0 || left.Consumers > 1 || time.Since(c.since) < c.config.Keep || !c.config.IsSettled(c.seen) {
+	if left.Unacked > 0 || left.Consumers > 1 || time.Since(c.since) < c.config.Keep || !c.config.IsFlushed(c.seen) {
 		return false, nil
 	}
 	if !c.finish(ctx) {

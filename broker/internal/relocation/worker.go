@@ -26,9 +26,9 @@ type Config struct {
 	Bodies func(context.Context) Bodies
 	// Quorum returns the ack quorum for a queue's carried messages.
 	Quorum func(*topology.Queue) replicate.Quorum
-	// IsSettled reports whether every broker has finished the publishes that it routed before the
+	// IsFlushed reports whether every broker has finished the publishes that it routed before the
 	// topology entry at index.
-	IsSettled func(index uint64) bool
+	IsFlushed func(index uint64) bool
 	// Finish records in the topology that a queue's former group has none of its messages.
 	Finish func(context.Context, *topology.Queue) error
 	// Keep is the minimum time for which a former group keeps a queue. It lets a broker's own
