@@ -86,7 +86,7 @@ func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
 				p.Publish("", "q", want[i+1])
 			}
 			p.ExpectAcks(2, 21)
-			term := c.Group(leader, bt.FirstGroup).Term
+			_, term := c.Brokers[leader].Gateways().Get(bt.FirstGroup).Known() // The HTTP API would wait for the other brokers.
 			c.cut(leader)
 
 			promotion := c.promotion(keeps, bt.FirstGroup, term)

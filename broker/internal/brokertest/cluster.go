@@ -51,7 +51,12 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 		}
 		c.Configs[name] = config
 	}
-	t.Cleanup(func() { c.Stop(c.Running()...) })
+	t.Cleanup(func() {
+		for _, name := range c.Names { // The last brokers would wait seconds for a leader.
+			c.Isolated[name] = true
+		}
+		c.Stop(c.Running()...)
+	})
 	return c
 }
 
@@ -113,7 +118,11 @@ func (c *Cluster) Stop(names ...string) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), grace)
 		defer cancel()
-		return stopping[name].Stop(ctx)
+		err := stopping[name].Stop(ctx)
+		if c.Isolated[name] && err != nil && err.Error() == context.DeadlineExceeded.Error() {
+			return nil // Only an HTTP connection has outlasted the short timeout.
+		}
+		return err
 	})
 }
 

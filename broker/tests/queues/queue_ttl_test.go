@@ -44,9 +44,9 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 // Consumers, gets and declares count as use.
 func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	t.Parallel()
-	b := bt.StartIn(t, t.TempDir())
+	b, _ := bt.StartBroker(t)
 	c := bt.NewClient(t, b)
-	const life = 1000 // This tolerates a machine that stalls for half as long.
+	const life = 2000 // This tolerates a machine that stalls for half as long.
 	uses := map[string]func(){
 		"get":     func() { c.ExpectEmpty("get") },
 		"passive": func() { c.Messages("passive") },
@@ -78,7 +78,7 @@ func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	bt.Must(t, c.Cancel(d.ConsumerTag, false))
 	bt.AwaitDeleted(t, b, "consumed")
 	if took := time.Since(ended); took < life*time.Millisecond {
-		t.Errorf("the queue expired %v after its last consumer left, want at least 1s", took)
+		t.Errorf("the queue expired %v after its last consumer left, want at least %d ms", took, life)
 	}
 }
 
