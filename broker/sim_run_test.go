@@ -62,7 +62,9 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 // As the table of quorums says, a message confirmed by the leader's disk alone can be lost with
 // that broker. Every run checks that nothing else is lost.
 func TestWhatTheLeaderAloneConfirmedCanBeLost(t *testing.T) {
-	for seed := range uint64(40) {
+	const likely = 9 // This seed is known to lose a message, so it saves the search.
+	for i := range uint64(40) {
+		seed := (likely + i) % 40
 		plan := drawPlan(seed)
 		plan.name, plan.crash, plan.quorums = "leaders killed", 2, []replicate.Quorum{replicate.QuorumLeader}
 		if s, _ := simulate(t, seed, plan, 60000); s.counts.forgotten > 0 {

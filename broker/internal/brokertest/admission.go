@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,14 +16,15 @@ var admission struct {
 
 // Admit waits until the process has processor time for another test with clusters, or runs no such
 // test. Brokers need time for heartbeats: too many of them would all lose their leaders. A fixed limit
-// would not suit both a quiet machine and a loaded one, or the race detector.
+// alone would not suit both a quiet machine and a loaded one, or the race detector.
 func Admit(t testing.TB) {
 	if _, admitted := admission.tests.LoadOrStore(t, true); admitted {
 		return
 	}
 	admission.turn.Lock()
 	defer admission.turn.Unlock()
-	for admission.running.Load() > 0 && !timersArePunctual() {
+	limit := int32(Size(2, 1) * runtime.GOMAXPROCS(0)) // Clusters grow after their admission.
+	for admission.running.Load() > 0 && (!timersArePunctual() || admission.running.Load() >= limit) {
 	}
 	admission.running.Add(1)
 	t.Cleanup(func() { admission.running.Add(-1) })
