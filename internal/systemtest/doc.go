@@ -14,6 +14,7 @@
 //	upgrade      the data that released brokers wrote            make released
 //	install      the program and the SDK, as users get them
 //	installed    the .deb, from its installation to its purge    make installed
+//	recheck      the rules by which CI repeats a failed test
 //	wine         the build for Windows, under Wine               make windows
 //
 // Each has its own directory. Package pods parses the Kubernetes manifests for them.

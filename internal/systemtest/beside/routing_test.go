@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var routingSeed = flag.Uint64("routing-seed", 0, "with -rabbitmq: the seed of the random topologies")
@@ -47,7 +49,7 @@ func reportMissing(t *testing.T, label string, lines, others []string) {
 		}
 	}
 	if len(missing) > 0 {
-		t.Errorf("%s has %d deliveries, want none. The first:\n%s", label, len(missing), strings.Join(missing[:min(len(missing), 10)], "\n"))
+		t.Errorf(systemtest.BrokenPromise+"%s has %d deliveries, want none. The first:\n%s", label, len(missing), strings.Join(missing[:min(len(missing), 10)], "\n"))
 	}
 }
 

@@ -176,7 +176,7 @@ func (b *bed) must(err error) {
 	for _, broker := range b.cluster.Brokers {
 		b.t.Logf("%s said last:\n%s", broker.Name, broker.Tail(4000))
 	}
-	b.t.Fatalf("%v\n%s", err, b.cluster.Timeline)
+	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
 
 // during changes the network, and fails if any client stalls within the given time afterwards.
@@ -211,7 +211,7 @@ func (b *bed) judge() {
 	counts, problems := b.cluster.Ledger.Judge()
 	b.t.Log(counts)
 	if counts.Returned > 0 && !b.restarted || counts.Unflagged+counts.Late > 0 {
-		problems = append(problems, "something came twice, or late without a flag")
+		problems = append(problems, systemtest.BrokenPromise+"something came twice, or late without a flag")
 	}
 	if problems = append(problems, b.cluster.Problems()...); len(problems) > 0 {
 		drained = append(drained, errors.New(strings.Join(problems, "\n")))

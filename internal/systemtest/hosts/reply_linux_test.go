@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // A reply queue exists only on its owner's broker. So no other broker can take it over when the
@@ -42,7 +43,7 @@ func TestRepliesArriveThoughTheLinkToTheirQueueIsCut(t *testing.T) {
 			case reply := <-replies:
 				got = string(reply.Body)
 			case <-ctx.Done():
-				return fmt.Errorf("reply %d did not arrive", n)
+				return fmt.Errorf(systemtest.BrokenPromise+"reply %d did not arrive", n)
 			}
 		}
 		if ok, err := confirmed.WaitContext(ctx); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	wire "github.com/mirrormq/mirrormq/internal/amqp"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // unreadExchange is a fanout to the queues from metered<firstUnread> on. Only the last queue's
@@ -157,7 +158,7 @@ func blockedDeaths(ctx context.Context, b *broker) (err error) {
 		return err
 	}
 	if err := await(ctx, func() (bool, error) { return hasReady(channel, queue, 0) }); err != nil {
-		return fmt.Errorf("not all messages were delivered: %w", err)
+		return fmt.Errorf(systemtest.BrokenPromise+"not all messages were delivered: %w", err)
 	}
 	if err := raiseAlarm(ctx, b); err != nil {
 		return err
@@ -177,7 +178,7 @@ func blockedDeaths(ctx context.Context, b *broker) (err error) {
 		c.Close()
 	}
 	if err := await(ctx, func() (bool, error) { return hasReady(channel, queue, clients) }); err != nil {
-		return fmt.Errorf("the messages of clients that died during an alarm are not ready again: %w", err)
+		return fmt.Errorf(systemtest.BrokenPromise+"the messages of clients that died during an alarm are not ready again: %w", err)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // In TestLargeTransactions, a client on each of three brokers commits 50 MiB at a time (6 MiB with
@@ -51,7 +52,7 @@ func TestLargeTransactions(t *testing.T) {
 			}
 			t.Logf("committed in %v", time.Since(began).Round(time.Millisecond))
 			if there, err := hasReady(channel, queue, messages); !there || err != nil {
-				return fmt.Errorf("not all messages of a transaction are there: %w", err)
+				return fmt.Errorf(systemtest.BrokenPromise+"not all messages of a transaction are there: %w", err)
 			}
 			if _, err := channel.QueuePurge(queue, false); err != nil {
 				return err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // large lists workloads of the size of real deployments. The broker must serve them in full.
@@ -141,7 +143,7 @@ func through(ctx context.Context, b *broker, closing *closers, queue string) err
 		return fmt.Errorf("not confirmed: %w", err)
 	}
 	if d, ok, err := channel.Get(queue, true); err != nil || !ok || string(d.Body) != "here" {
-		return fmt.Errorf("got %q from %s, want the published message: %w", d.Body, queue, err)
+		return fmt.Errorf(systemtest.BrokenPromise+"got %q from %s, want the published message: %w", d.Body, queue, err)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/backup"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // A backup that is read slowly holds all messages that were queued when it began, even if they are
@@ -67,7 +68,7 @@ func TestABackupHasWhatIsConsumedWhileItRuns(t *testing.T) {
 	summary, err := in.Summarize(func(uint64) {})
 	r.must(err)
 	if summary.Messages != messages {
-		r.fail(fmt.Errorf("the backup has %d messages, want %d", summary.Messages, messages))
+		r.fail(fmt.Errorf(systemtest.BrokenPromise+"the backup has %d messages, want %d", summary.Messages, messages))
 	}
 
 	other := startBrokers(t, directory(t), 1)
@@ -78,7 +79,7 @@ func TestABackupHasWhatIsConsumedWhileItRuns(t *testing.T) {
 	for i := range messages {
 		d, ok, err := restored.Get("saved", true)
 		if err != nil || !ok || len(d.Body) < size || string(d.Body[size:]) != fmt.Sprint(i) {
-			other.fail(fmt.Errorf("message %d is not there: %v, %v", i, ok, err))
+			other.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d is not there: %v, %v", i, ok, err))
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // exitDamaged is the exit status of a broker whose log is damaged.
@@ -89,7 +91,7 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	}, b, time.Second)
 	r.take(r.session(other), queue.Name, bodies, got)
 	if slices.Contains(got, false) {
-		r.fail(fmt.Errorf("message %d is lost", slices.Index(got, false)))
+		r.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d is lost", slices.Index(got, false)))
 	}
 	r.judge()
 }
@@ -118,7 +120,7 @@ func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 			}
 			var i int
 			if _, err := fmt.Sscanf(string(d.Body), "<body of message %d>", &i); err != nil || i >= len(got) || !bytes.Equal(d.Body, bodies[i]) {
-				r.fail(fmt.Errorf("a damaged message: %.50q (%v)", d.Body, err))
+				r.fail(fmt.Errorf(systemtest.BrokenPromise+"a damaged message: %.50q (%v)", d.Body, err))
 			}
 			// An ack that is lost with the connection does not count.
 			if d.Ack(false) == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // FloodConfig says what a Flood does with its queue.
@@ -254,9 +255,12 @@ func (f *Flood) Stop(ctx context.Context) error {
 	err := f.await(ctx, func() bool {
 		return f.Confirmed() == sent && (len(f.consumers) == 0 || f.Consumed() >= sent)
 	})
+	if err != nil && len(f.consumers) > 0 && f.Consumed() < f.Confirmed() {
+		err = fmt.Errorf(systemtest.BrokenPromise+"confirmed messages did not arrive: %w", err)
+	}
 	err = errors.Join(err, f.close())
 	if f.mu.doubled > 0 {
-		err = errors.Join(err, fmt.Errorf("testcluster: %d messages came twice", f.mu.doubled))
+		err = errors.Join(err, fmt.Errorf(systemtest.BrokenPromise+"testcluster: %d messages came twice", f.mu.doubled))
 	}
 	return err
 }

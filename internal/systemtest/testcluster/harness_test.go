@@ -142,7 +142,7 @@ func (r *run) fail(err error) {
 		r.t.Logf("%s said last:\n%s", b.Name, b.Tail(3000))
 	}
 	// The error comes last, since logs are often truncated to their end.
-	r.t.Fatalf("%s\n%s\n%v", strings.Join(r.cluster.Ledger.sofar(), "\n"), r.cluster.Timeline, err)
+	r.t.Fatalf("%s\n%s\n%v", strings.Join(r.cluster.Ledger.SoFar(), "\n"), r.cluster.Timeline, err)
 }
 
 // leader returns the broker that leads the clients' queue.

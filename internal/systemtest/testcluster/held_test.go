@@ -8,6 +8,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // Regression test: a leader that had lost all peers requeued the messages that their clients held.
@@ -35,10 +37,10 @@ func TestWhatClientsHaveStaysTheirsWhenAllLinksBreak(t *testing.T) {
 			select {
 			case d = <-deliveries:
 				if string(d.Body) != want || d.Redelivered {
-					r.fail(fmt.Errorf("received %q (redelivered %v), want %q", d.Body, d.Redelivered, want))
+					r.fail(fmt.Errorf(systemtest.BrokenPromise+"received %q (redelivered %v), want %q", d.Body, d.Redelivered, want))
 				}
 			case <-time.After(recoverTime):
-				r.fail(fmt.Errorf("%q is not delivered", want))
+				r.fail(fmt.Errorf(systemtest.BrokenPromise+"%q is not delivered", want))
 			}
 			return d
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // message identifies a message by its publisher and a sequence number from 1.
@@ -122,7 +124,11 @@ func (c Counts) bad() int {
 }
 
 func (c Counts) String() string {
-	return fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged, %d of them needlessly, %d late without a flag, %d late from before a fault, %d nacked; "+
+	var verdict string
+	if c.Lost+c.Doubled+c.Reordered+c.Damaged > 0 {
+		verdict = systemtest.BrokenPromise
+	}
+	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged, %d of them needlessly, %d late without a flag, %d late from before a fault, %d nacked; "+
 		"lost %d, doubled %d, reordered %d, damaged %d, nacked by living brokers %d, never confirmed %d",
 		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Unflagged, c.Late, c.Nacked,
 		c.Lost, c.Doubled, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
@@ -384,8 +390,8 @@ func (l *Ledger) Judge() (Counts, []string) {
 	return l.mu.counts, problems
 }
 
-// sofar returns the counts and problems found so far.
-func (l *Ledger) sofar() []string {
+// SoFar returns the counts and problems found so far.
+func (l *Ledger) SoFar() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]string{l.mu.counts.String()}, l.mu.problems...)

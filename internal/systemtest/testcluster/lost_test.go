@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 // Lost is a fault that deletes a broker's data. The broker restarts with an empty directory, and an
@@ -97,7 +98,7 @@ func TestABrokerLosesItsData(t *testing.T) {
 	}
 	r.take(r.session(victims[len(victims)-1]), queue.Name, bodies, got)
 	if slices.Contains(got, false) {
-		r.fail(fmt.Errorf("message %d is lost", slices.Index(got, false)))
+		r.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d is lost", slices.Index(got, false)))
 	}
 	r.judge()
 }

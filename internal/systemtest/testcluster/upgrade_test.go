@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/httpapi"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
 var released = flag.String("released", "", "upgrade a cluster of this release, a commit")
@@ -56,7 +57,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.publishOnce(b[1])
 	r.must(r.withChannel(b[2], func(ch *amqp.Channel) error {
 		if left, err := ch.QueuePurge("once", false); err != nil || left != 1 {
-			return fmt.Errorf("a publish that was retried after the upgrade is in the queue %d times, want once (%v)", left, err)
+			return fmt.Errorf(systemtest.BrokenPromise+"a publish that was retried after the upgrade is in the queue %d times, want once (%v)", left, err)
 		}
 		return nil
 	}))
@@ -171,7 +172,7 @@ func (r *run) changeQueues() {
 		r.must(r.withChannel(next, func(ch *amqp.Channel) error {
 			m, ok, err := ch.Get(name, true)
 			if err != nil || !ok || string(m.Body) != name {
-				return fmt.Errorf("%s has %q (%t, %v) in %s, want the queue's name as the body", next.Name, m.Body, ok, err, name)
+				return fmt.Errorf(systemtest.BrokenPromise+"%s has %q (%t, %v) in %s, want the queue's name as the body", next.Name, m.Body, ok, err, name)
 			}
 			_, err = ch.QueueDelete(name, true, true, false)
 			return err
