@@ -68,7 +68,7 @@ type Client struct {
 		send       func(*Message) bool // to the leader, unless disconnected
 		waiting    []*Message          // queued until the link has room for a submission
 		greetings  uint64              // sequence number of the last MsgHello
-		resumed    bool                // the leader has answered the last MsgResumed
+		checkedAt  time.Time           // when the pending checkSession began, or zero
 		greetedAt  time.Time
 		timeout    time.Duration // for the answer to MsgHello
 		epoch      uint32        // of Pause, when MsgHello was sent

@@ -39,7 +39,6 @@ func (c *Client) Receive(from string, m *Message) {
 		c.reassigned(m)
 		c.mu.Unlock()
 	case MsgResumed:
-		c.mu.resumed = true
 		news := !c.mu.ownerships.known(c.mu.epoch)
 		c.mu.ownerships.finish(c.mu.epoch)
 		c.mu.Unlock()

@@ -52,26 +52,28 @@ func (c *Client) LinkRestored(broker string) {
 	}
 }
 
-// Tick must be called regularly. It resumes if the leader has not answered MsgHello in time, or if
-// this process was paused. It fails overdue publishes with ErrPublishTimeout, and completes
+// Tick must be called regularly. It resumes if the leader has not answered MsgHello in time, and checks
+// the session after a pause. It fails overdue publishes with ErrPublishTimeout, and completes
 // requests to a group that was given up. It reports whether the Client is idle. An idle Client
 // needs only one Tick per second, until it calls Config.RequestTick.
 func (c *Client) Tick() (idle bool) {
 	c.mu.Lock()
 	now := c.Now()
-	// A pause does not interrupt a resume. A starved broker pauses more often than a leader can
-	// answer, and each greeting discards the results of the one before.
-	resuming := c.mu.state != disconnected && !c.mu.resumed && now.Sub(c.mu.greetedAt) < maxHelloTimeout
-	stale := c.Pause.Epoch() != c.mu.epoch
-	paused := stale && !resuming
-	if c.mu.err == nil && c.mu.leader != "" && (paused || c.mu.state != accepted && now.Sub(c.mu.greetedAt) >= c.mu.timeout) {
-		if c.mu.state != disconnected && !paused {
+	paused := c.Pause.Epoch() != c.mu.epoch
+	switch {
+	case c.mu.err != nil || c.mu.leader == "":
+	case c.mu.state == accepted:
+		if paused {
+			c.checkSession(now)
+		}
+	case now.Sub(c.mu.greetedAt) >= c.mu.timeout:
+		if c.mu.state == greeting {
 			c.mu.timeout = min(2*c.mu.timeout, maxHelloTimeout)
 		}
 		c.resume()
 	}
 	timedOut, gone, ends := c.takeTimedOut(now), c.mu.gone, c.takeDetachAndCloseCalls()
-	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !stale
+	idle = c.mu.err != nil || c.mu.state == accepted && len(c.mu.unconfirmed) == 0 && !gone && !paused
 	c.mu.Unlock()
 	for _, w := range ends {
 		w.answer(NewReply(nil))
@@ -120,7 +122,7 @@ func (c *Client) resume() {
 		c.disconnect()
 		return
 	}
-	c.mu.state, c.mu.resumed = greeting, false
+	c.mu.state, c.mu.checkedAt = greeting, time.Time{}
 	c.RequestTick()
 	c.mu.greetings++
 	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.

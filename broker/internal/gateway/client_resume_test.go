@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// newResumingClient returns a Client with one submission. Its leader has not finished the resume.
-func newResumingClient(t *testing.T) *clientUnderTest {
+// newPausableClient returns a Client with a session and one pending submission.
+func newPausableClient(t *testing.T) *clientUnderTest {
 	u := newClientUnderTest(t, 3)
 	u.Pause, u.OnOwnership = pause.New(u.Now), func() {}
 	u.ledBy("b2", 1)
@@ -23,22 +23,39 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 	u.Tick()
 }
 
-func TestPausesDoNotInterruptAResume(t *testing.T) {
-	u := newResumingClient(t)
-	for range 3 {
-		u.tickAfter(2 * pause.Threshold)
-		u.expect(nil)
+// answerCheck answers the last call, and checks whether that releases the held deliveries.
+func (u *clientUnderTest) answerCheck(want Ownership) {
+	u.t.Helper()
+	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.lastCall})
+	if got := u.OwnershipOf(OwnershipKey{}, 1, 0, u.Pause.Epoch()); got != want {
+		u.t.Errorf("the ownership of a delivery from before the pause is %d, want %d", got, want)
 	}
-	u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1, seq: 1})
-	if u.mu.ownerships.known(u.Pause.Epoch()) {
-		t.Error("the answer to a greeting from before the pauses released deliveries, want them held")
-	}
-	u.Tick()
-	u.expect([]uint64{1}) // One greeting covers all three pauses.
 }
 
-func TestAPauseInterruptsAResumeThatNeverEnds(t *testing.T) {
-	u := newResumingClient(t)
+func TestPausesDoNotRestartALiveSession(t *testing.T) {
+	u := newPausableClient(t)
+	for range 3 {
+		u.tickAfter(2 * pause.Threshold)
+	}
+	u.answerCheck(Unknown) // The question is older than the last pause.
+	u.Tick()
+	u.answerCheck(Owned)
+	u.expect(nil)
+}
+
+func TestASessionThatDidNotSurviveAPauseIsResumed(t *testing.T) {
+	u := newPausableClient(t)
+	u.tickAfter(2 * pause.Threshold)
+	u.Receive("b2", &Message{Kind: MsgNotLeader, Group: u.Group, Term: 1})
+	u.Tick()
+	u.expect([]uint64{1})
+	u.ledBy("b2", 1)
+	u.answerCheck(Unknown) // Only MsgResumed can release them now.
+}
+
+func TestAClientResumesIfItsCheckIsNeverAnswered(t *testing.T) {
+	u := newPausableClient(t)
+	u.tickAfter(2 * pause.Threshold)
 	u.tickAfter(maxHelloTimeout)
 	u.expect([]uint64{1})
 }

@@ -97,8 +97,9 @@
 //
 //  1. pause.Detector counts the pause: its Epoch rises. Connections hold back deliveries that they
 //     received in an earlier epoch and have not written.
-//  2. The Client sends MsgHello at once and resumes, and reports the pause in MsgResumed.
-//  3. The Server proposes an entry. Its commit shows that this broker still leads. Then it
+//  2. The Client asks whether its session has survived (client_pause.go). If not, it resumes, and
+//     reports the pause in MsgResumed.
+//  3. For such a resume the Server commits an entry, which shows that it still leads. Then it
 //     sends MsgReassigned for messages that the channels no longer own, and MsgResumed.
 //  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
 //     owned deliveries and drop the rest.

@@ -1,0 +1,40 @@
+package gateway
+
+import "time"
+
+// checkSession asks the leader whether the session has survived a pause of this process. If so,
+// the channels still own all their deliveries. If not, the leader answers MsgNotLeader, and the
+// Client resumes.
+//
+// Resuming after every pause would be simpler, but a resume discards the results in flight. A
+// starved broker pauses several times a second, and would confirm nothing. REQUIRES: mu held.
+func (c *Client) checkSession(now time.Time) {
+	if !c.mu.checkedAt.IsZero() {
+		if now.Sub(c.mu.checkedAt) >= maxHelloTimeout {
+			c.resume()
+		}
+		return
+	}
+	c.mu.checkedAt = now
+	epoch, greeting := c.Pause.Epoch(), c.mu.greetings
+	// The content of the answer does not matter. Every release answers this call only in a live
+	// session, and only after a majority has confirmed the leader.
+	c.callLocked(NewHasMember(0), func(answer *Message) {
+		if answer != nil && c.confirmSession(greeting, epoch) {
+			c.OnOwnership()
+		}
+	})
+}
+
+// confirmSession records that the session of a greeting was alive in an epoch. It returns false if
+// that session has ended since.
+func (c *Client) confirmSession(greeting uint64, epoch uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.state != accepted || c.mu.greetings != greeting {
+		return false
+	}
+	c.mu.epoch, c.mu.checkedAt = epoch, time.Time{}
+	c.mu.ownerships.finish(epoch)
+	return true
+}
