@@ -2,6 +2,8 @@
 # make. Other targets install their tools (as root), or skip and say why.
 
 GO ?= go
+# .ci/run sets this, so that it can repeat failed tests.
+GOTEST ?= $(GO) test
 BINARY := mirrormq
 # make run: the data directory, and extra flags (ARGS="--restart").
 DATA ?= data
@@ -61,9 +63,10 @@ run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…1567
 build: ## build the static binary ./mirrormq
 	CGO_ENABLED=0 $(GO) build -trimpath $(LDFLAGS) -o $(BINARY) .
 
-# The tests of broker take seven minutes, and longer beside other packages.
+# Most tests wait for timers or disks, so more of them run at once than there are cores.
+SIDE_BY_SIDE ?= -p 6 -parallel 8
 test: ## run the tests
-	$(GO) test -timeout 20m ./...
+	$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m ./...
 
 # The race detector needs cgo. These tests are skipped or shortened:
 # - crashtest, testcluster, install, installed and the long tests of bench run other processes,
@@ -72,7 +75,7 @@ test: ## run the tests
 # - The models of queue, log and replicate run on one goroutine, so a few seeds are enough.
 # - TestMessagesWaitWhileALinkIsFull has 24 MiB in flight. The detector checks each copied byte,
 #   so leaders time out before anything is confirmed.
-RACE := $(GO) test -race -timeout 20m
+RACE := $(GOTEST) -race -timeout 20m
 race: export CGO_ENABLED = 1
 race: ## run the tests under the race detector
 	$(RACE) $$($(GO) list ./... | grep -vE '/internal/systemtest/(crashtest|testcluster|install|installed)$$|/internal/lint(/systems)?$$|/(bench|elect|log|queue|replicate)$$') -skip '^TestMessagesWaitWhileALinkIsFull$$'
@@ -91,7 +94,7 @@ check: ## gofmt, vet, staticcheck and the rules of internal/lint
 	if [ -n "$$unformatted" ]; then echo "not formatted: $$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
-	$(GO) test -count=1 ./internal/lint
+	$(GOTEST) -count=1 ./internal/lint
 
 generate: ## regenerate the generated code
 	$(GO) generate ./...
@@ -103,7 +106,7 @@ apitools: build ## run RabbitMQ's management tools against RabbitMQ and our brok
 	BINARY=./$(BINARY) internal/systemtest/apitools/run
 
 dashboards: build ## check the queries of RabbitMQ's dashboards against our brokers, with Prometheus
-	$(GO) test -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
+	$(GOTEST) -count=1 -v ./internal/systemtest/dashboards -binary $(CURDIR)/$(BINARY)
 
 .PHONY: page page-checked page-scale
 page: ## build the operators' page, which is committed (needs npm)
@@ -117,7 +120,7 @@ page-checked: build ## type-check, lint and test the page in Chromium, and check
 page-scale: build ## measure the page with 50,000 queues and 5,000 connections (three minutes)
 	npm --prefix internal/page/web ci
 	cd internal/page/web && node build.mjs test
-	$(GO) test -count=1 -v -timeout 15m ./internal/systemtest/page -binary $(abspath $(BINARY))
+	$(GOTEST) -count=1 -v -timeout 15m ./internal/systemtest/page -binary $(abspath $(BINARY))
 
 smoke: build ## other client libraries against our broker
 	$(GO) run ./internal/launch/with -binary ./$(BINARY) -- internal/systemtest/smoke/run
@@ -131,63 +134,63 @@ histories: ## print a hash of the history of 50 seeds; moving code must not chan
 	echo "$$played" | grep -oE 'seed [0-9]+: history [0-9a-f]+' | sort -u -k 2n
 
 crash: ## kill a broker under load ROUNDS times, and check that nothing is lost
-	$(GO) test -count=1 -v -timeout 60m ./internal/systemtest/crashtest -rounds $(ROUNDS)
+	$(GOTEST) -count=1 -v -timeout 60m ./internal/systemtest/crashtest -rounds $(ROUNDS)
 
 limits: build ## overload a broker in 1 GiB, and check that it keeps working (PLAY=short for half a minute)
-	MIRRORMQ=$(abspath $(BINARY)) $(GO) test -count=1 -v -timeout 60m ./internal/systemtest/limits -play $(PLAY)
+	MIRRORMQ=$(abspath $(BINARY)) $(GOTEST) -count=1 -v -timeout 60m ./internal/systemtest/limits -play $(PLAY)
 
 .PHONY: vanish
 vanish: build ## break 10,000 connections at once, and measure how long others wait (MIRRORMQ=path for another binary)
-	MIRRORMQ=$(abspath $(or $(MIRRORMQ),$(BINARY))) $(GO) test -count=1 -v -timeout 60m ./internal/systemtest/limits -run ClientsVanish -play all
+	MIRRORMQ=$(abspath $(or $(MIRRORMQ),$(BINARY))) $(GOTEST) -count=1 -v -timeout 60m ./internal/systemtest/limits -run ClientsVanish -play all
 
 .PHONY: windows
 windows: ## vet for Windows, and try the build under Wine (Debian; root installs what is missing)
-	$(GO) test -count=1 -v -timeout 20m ./internal/systemtest/wine -play
+	$(GOTEST) -count=1 -v -timeout 20m ./internal/systemtest/wine -play
 	GOOS=windows $(GO) vet ./...
 
 .PHONY: storage
 storage: ## make a broker's disk fail under load, and compare its log with the device (Linux, root)
-	$(GO) test -count=1 -v -timeout 5m ./internal/systemtest/storagetest -rounds 2
+	$(GOTEST) -count=1 -v -timeout 5m ./internal/systemtest/storagetest -rounds 2
 
 chaos: ## inject random faults into three brokers for DURATION; check for lost, doubled or reordered messages
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run RandomFaults -chaos $(DURATION)
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run RandomFaults -chaos $(DURATION)
 
 faults: ## run the fault tests on real brokers at full length; FAULTS is a pattern
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -long -rounds 50 -run '$(FAULTS)'
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -long -rounds 50 -run '$(FAULTS)'
 
 hosts: ## cut single links between brokers on hosts of their own (as root); HOSTS= runs the short form
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/hosts -play $(HOSTS)
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/hosts -play $(HOSTS)
 
 .PHONY: members
 members: ## add and remove brokers under load, while others are killed
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'BrokersJoinUnderLoad|GrowsUnderLoad' $(MEMBERS)
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'BrokersJoinUnderLoad|GrowsUnderLoad' $(MEMBERS)
 
 joining: ## how long a broker takes to join, beside clients and up to 10 million waiting messages
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'MeasureJoining/$(BACKLOG)' -join-times
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run 'MeasureJoining/$(BACKLOG)' -join-times
 
 standstill: ## how long clients stand still when a broker of three is lost, TIMES times each
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureStandStills -measure $(TIMES)
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureStandStills -measure $(TIMES)
 
 .PHONY: starved
 starved: ## three brokers and 40 busy loops share 60 % of a core for a minute; fails at a pause over 2 s (Linux, root)
 	@[ "$$(uname)" = Linux ] || { echo "starved: it needs Linux for a CPU quota: skipped"; exit 0; }; \
-	$(GO) test -count=1 -v ./internal/systemtest/testcluster -run MeasureStarvedBrokers -starved 1m $(if $(OLD),-binary $(abspath $(OLD)))
+	$(GOTEST) -count=1 -v ./internal/systemtest/testcluster -run MeasureStarvedBrokers -starved 1m $(if $(OLD),-binary $(abspath $(OLD)))
 
 catchup: ## measure clients while a mirror catches up on MESSAGES messages
-	$(GO) test -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureCatchUp -catchup $(MESSAGES)
+	$(GOTEST) -count=1 -v -timeout 0 ./internal/systemtest/testcluster -run MeasureCatchUp -catchup $(MESSAGES)
 
 rolling: ## kill brokers in turn under the SDK's producers and consumers for DURATION
-	$(GO) test -count=1 -v -timeout 0 ./client -run RollingKill -args -rolling $(DURATION)
+	$(GOTEST) -count=1 -v -timeout 0 ./client -run RollingKill -args -rolling $(DURATION)
 
 upgrade: ## upgrade a cluster of the last release broker by broker, under load
-	$(GO) test -count=1 -v -timeout 10m ./internal/systemtest/testcluster -run BrokerByBroker -released $(LAST_RELEASE)
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/testcluster -run BrokerByBroker -released $(LAST_RELEASE)
 
 released: ## record test data with the BINARY of RELEASE, which every later version must open
-	$(GO) test -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run WriteDataSets -binary $(abspath $(BINARY)) -release '$(RELEASE)'
+	$(GOTEST) -count=1 -v -timeout 10m ./internal/systemtest/upgrade -run WriteDataSets -binary $(abspath $(BINARY)) -release '$(RELEASE)'
 
 rabbitmq: ## run the SDK and behaviour tests against RabbitMQ, if it is installed
 	@command -v rabbitmq-server >/dev/null || { echo "rabbitmq: no rabbitmq-server here (apt-get install rabbitmq-server): skipped"; exit 0; }; \
-	$(GO) test -count=1 ./client ./internal/systemtest/beside -args -rabbitmq
+	$(GOTEST) -count=1 ./client ./internal/systemtest/beside -args -rabbitmq
 
 fuzz: ## every fuzz target in turn, FUZZ_SECONDS in all
 	.ci/fuzz $(FUZZ_SECONDS)
@@ -214,10 +217,10 @@ packages: ## build the release files into dist: archives, .deb, .rpm, a containe
 
 packages-same: export CGO_ENABLED = 0
 packages-same: ## build packages twice, and compare their bytes
-	cd packaging && $(GO) vet . && $(GO) test -count=1 -v .
+	cd packaging && $(GO) vet . && $(GOTEST) -count=1 -v .
 
 installed: ## install, use, update and remove the .deb here (Debian, as root)
-	$(GO) test -count=1 -v -timeout 5m ./internal/systemtest/installed -released $(LAST_RELEASE)
+	$(GOTEST) -count=1 -v -timeout 5m ./internal/systemtest/installed -released $(LAST_RELEASE)
 
 clean: ## remove the binary, the data of make run and the packages
 	rm -rf $(BINARY) data dist
