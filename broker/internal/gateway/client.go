@@ -71,7 +71,7 @@ type Client struct {
 		checkedAt  time.Time           // when the pending checkSession began, or zero
 		greetedAt  time.Time
 		timeout    time.Duration // for the answer to MsgHello
-		epoch      uint32        // of Pause, when MsgHello was sent
+		epoch      uint32        // of Pause, at the last MsgHello or successful checkSession
 		ownerships ownerships
 
 		lastSeq uint64
