@@ -13,9 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/manage"
 	"github.com/mirrormq/mirrormq/cli/internal/messages"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitmqctl"
+	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/serve"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
 // Run executes one command line and returns its exit code. Cancelling ctx stops the command

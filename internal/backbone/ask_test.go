@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
 // answering makes brokers answer with their name and the request. n counts the answers.

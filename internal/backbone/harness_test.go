@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mirrormq/mirrormq/internal/freeport"
-	"github.com/mirrormq/mirrormq/internal/testdns"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
 )
 
 // dns resolves all names in this process.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
 // routeTo is a route connection that a test makes, without a server behind it.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/certificates"
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
 // certificatesOf returns a source with a new certificate for a broker on 127.0.0.1.

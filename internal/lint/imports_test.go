@@ -48,7 +48,7 @@ var arrows = []forbidden{
 var harness = []string{"internal/systemtest", "internal/lint"}
 
 // testHelpers are packages that only tests may import.
-var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testcert", "internal/testdns"}
+var testHelpers = []string{brokertest, "cli/internal/clitest", "internal/testsupport/testcert", "internal/testsupport/testdns"}
 
 // embedders run an in-process broker for the tests of SDK users. The rest of
 // client reaches brokers only over the network.

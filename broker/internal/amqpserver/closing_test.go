@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	"github.com/mirrormq/mirrormq/queue"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/amqp"
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
 // overBothTransports runs a test with a broker's plain port and with its TLS port;

@@ -13,10 +13,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 	"github.com/mirrormq/mirrormq/internal/machine"
-	"github.com/mirrormq/mirrormq/internal/redact"
 )
 
 // envName returns the environment variable for a flag of serve.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/memory"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/memory"
 	"github.com/mirrormq/mirrormq/internal/processors"
 	"github.com/mirrormq/mirrormq/log"
 )

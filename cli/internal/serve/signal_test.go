@@ -13,7 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/testcert"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 )
 
 // serveApart runs serve with a configuration file and without a terminal, as a supervisor does. The

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest/pods"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
-	"github.com/mirrormq/mirrormq/internal/testdns"
+	"github.com/mirrormq/mirrormq/internal/testsupport/testdns"
 )
 
 // enterPod is a script that runs a program as a pod would: unprivileged, with the cluster's DNS,
