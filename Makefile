@@ -64,7 +64,7 @@ build: ## build the static binary ./mirrormq
 	CGO_ENABLED=0 $(GO) build -trimpath $(LDFLAGS) -o $(BINARY) .
 
 # Most tests wait for timers or disks, so more of them run at once than there are cores.
-SIDE_BY_SIDE ?= -p 6 -parallel 8
+SIDE_BY_SIDE ?= -p 4 -parallel 4
 test: ## run the tests
 	$(GOTEST) $(SIDE_BY_SIDE) -timeout 20m ./...
 

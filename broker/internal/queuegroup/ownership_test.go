@@ -39,6 +39,9 @@ func TestALeaderSaysWhatABrokerThatWasStoppedHasNoMore(t *testing.T) {
 	judge(gateway.Unknown, gateway.Unknown, gateway.Unknown, gateway.Unknown)
 	b2.Tick()
 	u.run()
+	judge(gateway.Unknown, gateway.Unknown, gateway.Unknown, gateway.Unknown) // The session is gone.
+	b2.LinkRestored("b1")
+	u.run()
 	judge(gateway.Reassigned, gateway.Reassigned, gateway.Reassigned, gateway.Owned)
 	if judged != 1 {
 		t.Errorf("%d ownership notifications, want 1", judged)
