@@ -22,8 +22,8 @@ type roll struct {
 	first uint64 // segment.first
 }
 
-// add encodes a record, sets its size and offset, and returns the id of its segment. It makes the
-// only copy of the payload before the kernel's.
+// add encodes a record, sets its size and offset, and returns the id of its segment. The write path
+// copies the payload only here.
 func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	r.size = headerSize + int64(len(payload))
 	r.offset = b.offset + int64(prefixLen(r.size))

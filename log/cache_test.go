@@ -36,8 +36,7 @@ var failures = map[string]func(step, path string) bool{
 	},
 }
 
-// stoppedBy makes a log of entries 1 to last that has stopped because a step failed. The
-// entries after last were not acknowledged.
+// stoppedBy creates a log and stops it by failing a step. Only entries 1 to last were acknowledged.
 func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last uint64) {
 	t.Helper()
 	d = newDisk(t, t.TempDir())
@@ -79,7 +78,7 @@ func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 	}
 }
 
-// The disk or the power fails again, at each step of the next start in turn.
+// After a failed fsync, the test injects a second failure at each step of the next Open in turn.
 func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
 	t.Parallel()
 	for name, fails := range failures {
@@ -189,7 +188,7 @@ func TestTheClosingRecordIsNotTakenForDurable(t *testing.T) {
 	}
 	defer func() { mustClose(t, l) }()
 	if l.Stats().RepairedBytes != 0 {
-		t.Fatal("the log does not end with the record: the test misses its point")
+		t.Fatal("bad test setup: the log does not end with the closing record")
 	}
 	fill(t, l, 1, 1, 2, 3, 300)
 	lost := t.TempDir()
@@ -214,14 +213,14 @@ func TestASideIndexThatOpeningMakesComesAfterTheNextSegmentsName(t *testing.T) {
 	for await(l, Append{Group: 1, Entries: entries(1, 1, last+1, 1, 300)}) == nil {
 		last++
 	}
-	_ = l.Close() // It was killed.
+	_ = l.Close() // The simulated process is already dead.
 	d.mu.killed = false
 	named, made := false, 0
 	d.hook(func(step, path string) error {
 		named = named || step == "syncdir" && path == wal
 		if filepath.Dir(path) == index {
 			if made++; !named {
-				t.Errorf("%s %s: a power failure now leaves a log that misses a segment", step, path)
+				t.Errorf("%s %s: a power failure now leaves a log with a missing segment", step, path)
 			}
 		}
 		return nil

@@ -217,7 +217,7 @@ func (c *catalog) due(slack int64) bool {
 		return false
 	}
 	if c.segments[0].live == 0 {
-		return c.disk > c.live+slack/2 // nothing to copy: it costs an unlink
+		return c.disk > c.live+slack/2 // Nothing needs copying, so compaction is cheap.
 	}
 	return c.disk > c.live+c.live*3/4+slack*3/4
 }

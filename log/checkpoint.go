@@ -32,7 +32,7 @@ type checkpoint struct {
 	group    entry.GroupID
 	at       entry.Position
 	replaced []replacement
-	size     int64 // of the state
+	size     int64 // size of the state in bytes
 }
 
 func checkpointName(g entry.GroupID, at entry.Position) string {
@@ -128,8 +128,7 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 
 // replacementFor decides whether a checkpoint at a position continues the group's log. If not, the
 // last element of replaced describes the records that this checkpoint replaces. The other elements
-// are earlier replacements, which each checkpoint repeats for as long as a record that they cover
-// may be on disk.
+// are earlier replacements. Each checkpoint repeats them while their records may still be on disk.
 func (l *Log) replacementFor(id entry.GroupID, at entry.Position) (replaced []replacement, continues bool, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -212,7 +211,7 @@ func (c *checkpoint) encodeState(out *checksumWriter, write func(io.Writer) erro
 func (c *checkpoint) encodeTail(out *checksumWriter) error {
 	var b []byte
 	if len(c.replaced) == 0 {
-		b = make([]byte, replacementSize) // an empty one
+		b = make([]byte, replacementSize) // Zeros mean that nothing is replaced.
 	}
 	for _, r := range c.replaced {
 		b = binary.LittleEndian.AppendUint64(b, r.from)
@@ -237,7 +236,7 @@ type checksumWriter struct {
 	n     int64
 }
 
-// abandon removes the file. It returns the error why, joined with any cleanup errors.
+// abandon removes the file. It returns the given error, joined with any cleanup errors.
 func (w *checksumWriter) abandon(why error) error {
 	return errors.Join(why, w.file.Close(), w.files.remove(w.file.Name()))
 }
@@ -395,7 +394,7 @@ func (l *Log) OpenCheckpoint(id entry.GroupID) (at entry.Position, r io.ReadClos
 	}
 	c, f, err := openCheckpointFile(filepath.Join(l.dir, checkpointsName, checkpointName(id, floor)))
 	if errors.Is(err, fs.ErrNotExist) && l.Floor(id) != floor {
-		return l.OpenCheckpoint(id) // a newer one has just replaced it
+		return l.OpenCheckpoint(id) // A newer checkpoint has just replaced the file.
 	} else if err != nil {
 		return entry.Position{}, nil, fmt.Errorf("log: checkpoint of group %d: %w", id, err)
 	}

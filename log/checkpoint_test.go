@@ -31,7 +31,7 @@ func TestACheckpointRaisesTheFloor(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantCheckpoint(t, l, 1, 2, 12, "second")
-		wantEntry(t, l, 1, 1, 3, 30) // not released
+		wantEntry(t, l, 1, 1, 3, 30) // This entry was not released.
 		mustClose(t, l)
 		l = mustOpen(t, dir, Options{})
 	}
@@ -146,8 +146,8 @@ func TestWithoutItsCheckpointACompactedLogIsRefused(t *testing.T) {
 
 func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 	for name, to := range map[string]struct{ term, index uint64 }{
-		"beyond the last entry": {5, 50},
-		"at another term":       {5, 8},
+		"beyond the last entry":   {5, 50},
+		"with a conflicting term": {5, 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -165,7 +165,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 				t.Helper()
 				wantLast(t, l, 1, to.term, to.index)
 				wantCheckpoint(t, l, 1, to.term, to.index, "installed")
-				wantEntry(t, l, 1, 1, 4, 200) // committed, so it agrees with the installed checkpoint
+				wantEntry(t, l, 1, 1, 4, 200) // This entry is committed, so it is kept.
 				for i := uint64(5); i <= 20; i++ {
 					if _, err := l.Read(1, i, nil); !errors.Is(err, ErrNotFound) {
 						t.Fatalf("entry %d: %v, want ErrNotFound", i, err)

@@ -119,7 +119,7 @@ func (w *writer) publish() {
 		w.side.add(s.record)
 		rewritten := s.old.segment != 0
 		if rewritten && !mu.isAt(s.group, s.index, s.old) {
-			mu.grow(s.record) // it was released meanwhile
+			mu.grow(s.record) // The entry was released meanwhile.
 			continue
 		}
 		mu.apply(s.record)

@@ -17,9 +17,8 @@ const (
 	// pieceBytes is how much compaction copies with one group commit. It is small, so that it barely
 	// delays the appends in the same commit.
 	pieceBytes = 256 << 10
-	// nearBoundPieceBytes takes the place of pieceBytes while the disk is close to its
-	// bound. Batches of appends are then limited to nearBoundBatchBytes, so that
-	// compaction is faster than they are.
+	// nearBoundPieceBytes replaces pieceBytes while disk usage is close to its bound. Batches of
+	// appends are then limited to nearBoundBatchBytes, so that compaction outpaces the appends.
 	nearBoundPieceBytes = 2 << 20
 	// maxDrop bounds the segments that are dropped at once.
 	maxDrop = 64

@@ -21,7 +21,7 @@ type Summary struct {
 	Bytes int64 // on disk
 }
 
-// errStop ends an Inspect that has found what it looked for.
+// errStop ends an Inspect early.
 var errStop = errors.New("stop")
 
 // Describe summarizes the log in dir, if there is one, and changes nothing. It reads very little of

@@ -36,9 +36,9 @@ type disk struct {
 		// before is called before each step with its name and path. If it returns an error, the step
 		// fails; a failing sync still marks the pages clean.
 		before func(step, path string) error
-		cached map[string]*inode // by path, relative to dir
-		named  map[string]*inode // likewise, but only the durable names
-		names  []naming          // not synced yet
+		cached map[string]*inode // all files, keyed by their path relative to dir
+		named  map[string]*inode // like cached, but only the durable names
+		names  []naming          // directory changes that are not synced yet
 		room   room
 		random *rand.Rand // if set, triggers background writeback at random
 		killed bool       // the process is dead, so steps have no effect
@@ -49,7 +49,7 @@ type disk struct {
 type inode struct {
 	clean  []byte       // the content that the kernel regards as written
 	stored []byte       // the content on the disk
-	kept   int          // length of the prefix of stored that was not truncated since
+	kept   int          // how many bytes of stored have survived truncation
 	places map[int]bool // pages that are allocated on the disk
 	pages  map[int]page
 	failed error  // writeback error, reported by the next sync
@@ -82,7 +82,7 @@ type room struct {
 	thin bool
 }
 
-// naming is a change to a directory. An empty from is a new file, an empty to a removal.
+// naming is a change to a directory. from is empty for a creation, and to is empty for a removal.
 type naming struct {
 	from, to string
 	file     *inode
@@ -200,8 +200,8 @@ func (f *inode) dirty(b []byte) (pages []int) {
 	return pages
 }
 
-// flush writes a file's changed pages. An error loses them, or some of them. REQUIRES: mu
-// held.
+// flush writes a file's changed pages. On an error, some or all of these pages are lost. REQUIRES:
+// mu held.
 func (d *disk) flush(f *inode, failed error) error {
 	b := d.content(f)
 	stored := make([]byte, len(b))
@@ -362,7 +362,7 @@ func (w *cachedWriter) Write(b []byte) (int, error) {
 	return n, errors.Join(failed, err)
 }
 
-// WriteAt is the step "write" for the records of a segment, and "store" for anything else.
+// WriteAt runs as the step "write" for segment records, and as "store" for other data.
 func (w *cachedWriter) WriteAt(b []byte, at int64) (n int, err error) {
 	step := "store"
 	if strings.Contains(w.file.Name(), filepath.Join(segmentsName, "0")) && !bytes.HasPrefix(zeros[:], b) {
@@ -478,7 +478,7 @@ func (d *disk) namesLeft(random *rand.Rand) map[string]*inode {
 	return named
 }
 
-// tear returns what a power failure may leave of a file whose bytes in the cache are b.
+// tear returns a file's possible content after a power failure. b is its cached content.
 func (f *inode) tear(b []byte, random *rand.Rand) []byte {
 	left, dirty := slices.Clone(f.stored), f.dirty(b)
 	how := random.IntN(5)
@@ -505,7 +505,7 @@ func (f *inode) tear(b []byte, random *rand.Rand) []byte {
 	return left
 }
 
-// fastFiles is osFiles without the cost of fsync, for tests of much data.
+// fastFiles is osFiles without fsync, for tests that write a lot of data.
 type fastFiles struct{ osFiles }
 
 func (fastFiles) sync(*os.File) error    { return nil }

@@ -41,7 +41,7 @@ func TestAFailedWriteIsFinal(t *testing.T) {
 	fail := true
 	f.hook(func(step, _ string) error {
 		if step == "write" && fail {
-			fail = false // later ones would succeed
+			fail = false // Later writes would succeed.
 			return errInjected
 		}
 		return nil
@@ -81,8 +81,8 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 		"past the end":     entries(1, 1, 5, 1, 9),
 		"below the floor":  entries(1, 1, 2, 1, 9),
 		"index zero":       entries(1, 1, 0, 1, 9),
-		"not consecutive":  append(entries(1, 1, 4, 1, 9), entries(1, 1, 6, 1, 9)...),
-		"not in sequence":  append(entries(1, 1, 4, 2, 9), entries(1, 1, 4, 1, 9)...),
+		"skipped index":    append(entries(1, 1, 4, 1, 9), entries(1, 1, 6, 1, 9)...),
+		"repeated index":   append(entries(1, 1, 4, 2, 9), entries(1, 1, 4, 1, 9)...),
 		"a group's second": entries(2, 1, 2, 1, 9),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -199,12 +199,12 @@ func TestPendingTellsSinceWhenAHangingDiskHangs(t *testing.T) {
 	after := time.Now()
 	first, _, ok := l.Pending()
 	if !ok || first.Before(before) || first.After(after) {
-		t.Fatalf("pending since %v (%v), appended between %v and %v", first, ok, before, after)
+		t.Fatalf("pending since %v (%v), want a time between %v and %v", first, ok, before, after)
 	}
 	release <- struct{}{}
 	<-syncing // the second append's fsync
 	if second, _, ok := l.Pending(); !ok || second.Before(after) {
-		t.Fatalf("pending since %v (%v), the first was done after %v", second, ok, after)
+		t.Fatalf("pending since %v (%v), want no earlier than %v", second, ok, after)
 	}
 	close(release)
 	wg.Wait()
@@ -222,7 +222,7 @@ func TestTheQueueTellsSinceWhenTheWriterFinishesNothing(t *testing.T) {
 			t.Helper()
 			since, slow, ok := q.pending()
 			if ok != (seconds >= 0) || ok && (since.Sub(began) != time.Duration(seconds)*time.Second || slow != slowest) {
-				t.Fatalf("since %v (%v), slowest %v, want second %d, %v", since.Sub(began), ok, slow, seconds, slowest)
+				t.Fatalf("pending since %v (%v), slowest %v, want second %d, %v", since.Sub(began), ok, slow, seconds, slowest)
 			}
 		}
 		push := func() {
@@ -230,14 +230,14 @@ func TestTheQueueTellsSinceWhenTheWriterFinishesNothing(t *testing.T) {
 			<-time.After(time.Second)
 		}
 		want(-1, 0)
-		push() // at 0
+		push() // at second 0
 		push()
 		want(0, 0)
 		items, _ := q.take(nil)
 		want(0, 0)
-		push() // at 2
+		push() // at second 2
 		q.finished(1, 0)
-		want(3, maxSlowest) // The second append has waited since 1, but the writer made progress.
+		want(3, maxSlowest) // The writer's progress resets the stall time.
 		<-time.After(100 * time.Millisecond)
 		q.finished(1, 0)
 		_, _ = q.take(items[:0])
@@ -314,7 +314,7 @@ func TestAppendBlocksWhileTooMuchWaits(t *testing.T) {
 		}
 		huge := newQueue(100, 3)
 		if !huge.push(Append{Entries: entries(1, 1, 1, 1, 1000)}, false) {
-			t.Fatal("a large append never gets in")
+			t.Fatal("the empty queue refused an oversized append")
 		}
 	})
 }
@@ -391,7 +391,7 @@ func TestCompactionStopsTheLogAtDamage(t *testing.T) {
 	fill(t, l, 1, 1, 1, 1, 9)
 	first := segmentFiles(t, dir)[0]
 	b := mustRead(t, first)
-	b[len(bytes.TrimRight(b, "\x00"))-1] ^= 1 // the live entry 1
+	b[len(bytes.TrimRight(b, "\x00"))-1] ^= 1 // Damage entry 1, which is live.
 	mustWrite(t, first, b)
 	for i := uint64(2); l.Err() == nil && i < 1000; i += 5 {
 		if await(l, Append{Group: 1, Entries: entries(1, 1, i, 5, 1000)}) != nil {

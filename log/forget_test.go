@@ -20,7 +20,8 @@ func mustForget(t testing.TB, l *Log, g entry.GroupID) {
 	}
 }
 
-// wantForgotten checks that a group has only its term and vote left, and no entry up to upto.
+// wantForgotten checks that a group has only its term and vote left. Entries 1 to upto must be
+// gone.
 func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, upto uint64) {
 	t.Helper()
 	if first, last, ok := l.Bounds(g); ok || first != at(0, 0) || last != at(0, 0) || l.Floor(g) != at(0, 0) {
@@ -41,8 +42,8 @@ func wantForgotten(t testing.TB, l *Log, g entry.GroupID, promised HardState, up
 	}
 }
 
-// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, normal and
-// refilled entries both below and above it, a commit, and a conflict.
+// old creates group 1 with every kind of data: a checkpoint at index 6 of term 2, a commit and a
+// conflict. Normal and refilled entries lie on both sides of the checkpoint.
 func old(t testing.TB, l *Log) {
 	t.Helper()
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 4, 300), HardState: &HardState{Term: 2, Vote: 7, Commit: 2}})
@@ -276,7 +277,7 @@ func TestACheckpointOfBeforeThatComesBackIsNotTheNewest(t *testing.T) {
 	wantLast(t, l, 1, 2, 4)
 }
 
-// Nothing is written to the log in between.
+// No record is appended between the two calls of Forget.
 func TestACheckpointBetweenTwoForgettingsIsForgotten(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)
@@ -349,7 +350,7 @@ func TestAGroupOfWhichThereIsLittleIsForgotten(t *testing.T) {
 			mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 4, Vote: 2}})
 		}, 1},
 		"refilled entries": {func(t *testing.T, l *Log) { mustRefill(t, l, 1, some(1, 1, 30, 5)...) }, 1},
-		"entries that are yet to be written": {func(_ *testing.T, l *Log) {
+		"pending appends": {func(_ *testing.T, l *Log) {
 			l.Append(Append{Group: 1, Entries: entries(1, 1, 1, 5, 30)})
 		}, 1},
 	} {

@@ -23,14 +23,14 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 		record  record
 		payload []byte
 	}{
-		"entry":           {record{kind: kindEntry, group: 7, term: 3, index: 9}, []byte("body")},
-		"empty entry":     {record{kind: kindEntry, group: 1<<32 - 1, term: 1<<64 - 1, index: 1<<64 - 1}, nil},
-		"entry of a kind": {record{kind: kindEntry, entryKind: maxEntryKind, group: 7, term: 3, index: 9}, []byte("body")},
-		"refilled entry":  {record{kind: kindRefill, entryKind: 2, group: 7, term: 3, index: 9}, []byte("body")},
-		"rewritten entry": {record{kind: kindRewritten, term: 3, index: 9}, make([]byte, 5000)},
-		"hard state":      {record{kind: kindHardState, group: 7, term: 3, index: 9, vote: 1 << 63}, vote},
-		"synced record":   {record{kind: kindSynced}, nil},
-		"front record":    {record{kind: kindFront, index: 12}, nil},
+		"entry":                    {record{kind: kindEntry, group: 7, term: 3, index: 9}, []byte("body")},
+		"empty entry":              {record{kind: kindEntry, group: 1<<32 - 1, term: 1<<64 - 1, index: 1<<64 - 1}, nil},
+		"entry with an entry kind": {record{kind: kindEntry, entryKind: maxEntryKind, group: 7, term: 3, index: 9}, []byte("body")},
+		"refilled entry":           {record{kind: kindRefill, entryKind: 2, group: 7, term: 3, index: 9}, []byte("body")},
+		"rewritten entry":          {record{kind: kindRewritten, term: 3, index: 9}, make([]byte, 5000)},
+		"hard state":               {record{kind: kindHardState, group: 7, term: 3, index: 9, vote: 1 << 63}, vote},
+		"synced record":            {record{kind: kindSynced}, nil},
+		"front record":             {record{kind: kindFront, index: 12}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := encodeRecord(c.record, c.payload, 5, 77)
@@ -61,14 +61,14 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 
 func TestMalformedRecordsAreRefused(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"nothing":               nil,
-		"zeros":                 make([]byte, 64),
-		"short of a header":     encodeRecord(record{kind: kindEntry}, nil, 1, 0)[:headerSize-1],
-		"unknown kind":          encodeRecord(record{kind: 7}, nil, 1, 0),
-		"synced with a kind":    encodeRecord(record{kind: kindSynced, entryKind: 1}, nil, 1, 0),
-		"hard state, no vote":   encodeRecord(record{kind: kindHardState}, nil, 1, 0),
-		"hard state, long vote": encodeRecord(record{kind: kindHardState}, make([]byte, 9), 1, 0),
-		"synced with payload":   encodeRecord(record{kind: kindSynced}, make([]byte, 1), 1, 0),
+		"nothing":                nil,
+		"zeros":                  make([]byte, 64),
+		"truncated header":       encodeRecord(record{kind: kindEntry}, nil, 1, 0)[:headerSize-1],
+		"unknown kind":           encodeRecord(record{kind: 7}, nil, 1, 0),
+		"synced with entry kind": encodeRecord(record{kind: kindSynced, entryKind: 1}, nil, 1, 0),
+		"hard state, no vote":    encodeRecord(record{kind: kindHardState}, nil, 1, 0),
+		"hard state, long vote":  encodeRecord(record{kind: kindHardState}, make([]byte, 9), 1, 0),
+		"synced with payload":    encodeRecord(record{kind: kindSynced}, make([]byte, 1), 1, 0),
 	} {
 		if _, _, err := parseRecord(b, 1, 0); err == nil {
 			t.Errorf("%s: the malformed record was accepted", name)
@@ -84,7 +84,7 @@ func FuzzParseRecord(f *testing.F) {
 		r, payload, err := parseRecord(b, 1, 1)
 		if err == nil {
 			if again := encodeRecord(r, payload, 1, 1); !bytes.Equal(again, b) {
-				t.Fatalf("%x is encoded as %x", b, again)
+				t.Fatalf("%x is re-encoded as %x, want the same bytes", b, again)
 			}
 		}
 		// With the right checksum every well-formed record is accepted.
@@ -220,7 +220,7 @@ func TestTheIndexAgreesWithAMap(t *testing.T) {
 func TestTheTermsOfAGroupAgreeWithAList(t *testing.T) {
 	for seed := range uint64(50) {
 		random := newRandom(t, seed)
-		// Terms rise; entries are met in any order, as after compaction.
+		// Terms ascend with the index. The entries are added in random order, as after compaction.
 		terms := []uint64{0}
 		for range 60 {
 			terms = append(terms, max(1, terms[len(terms)-1]+uint64(random.IntN(6)/5)))

@@ -10,7 +10,7 @@ import (
 
 func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("mounting a small tmpfs takes root")
+		t.Skip("mounting a small tmpfs requires root")
 	}
 	mount := t.TempDir()
 	if err := syscall.Mount("tmpfs", mount, "tmpfs", 0, "size=192k"); err != nil {
@@ -57,7 +57,7 @@ func TestAFullDiskStopsTheLogAndLosesNothingAcknowledged(t *testing.T) {
 		wantEntry(t, l, 1, 1, i, 3000)
 	}
 	if l.Stats().RepairedBytes == 0 {
-		t.Fatal("no partial write was left: the test misses its point")
+		t.Fatal("bad test setup: the full disk left no partial write")
 	}
 	mustClose(t, l)
 }

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-const small = 4 << 10 // the smallest segment, so that few entries fill many
+const small = 4 << 10 // the minimum segment size, so that a few entries fill a segment
 
 func mustOpen(t testing.TB, dir string, o Options) *Log {
 	t.Helper()

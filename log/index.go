@@ -11,8 +11,8 @@ const (
 // place is the location of an entry's record. It takes 16 bytes; segment 0 means no record.
 type place struct {
 	segment  uint32 // segment.id
-	offset   uint32 // of the record; fits, since a segment ends with the record that fills it
-	size     uint32 // of the record
+	offset   uint32 // offset of the record; fits, since a segment ends with the record that fills it
+	size     uint32 // size of the record in bytes
 	released bool   // the state machine no longer needs the body
 }
 

@@ -12,14 +12,14 @@ import (
 // RecordInfo describes one record of a stopped log, for Inspect.
 type RecordInfo struct {
 	File        string // path of the segment
-	Offset      int64  // of the record in it
-	Sequence    uint64 // its ordinal in the log, from 1
+	Offset      int64  // offset of the record in File
+	Sequence    uint64 // the record's number in the log, from 1
 	Kind        string // entry, moved, hardstate, synced, front, refill
 	Group       entry.GroupID
 	Term, Index uint64
 	EntryKind   uint8     // Entry.Kind of a record with an entry
-	HardState   HardState // of a hardstate record
-	Size        int       // of the payload, in bytes
+	HardState   HardState // set for a hardstate record
+	Size        int       // payload size in bytes
 }
 
 // Report is the result of Verify.
@@ -28,10 +28,10 @@ type Report struct {
 	Segments    int
 	Records     int
 	Checkpoints int
-	Bytes       int64   // of the segments
+	Bytes       int64   // total size of the segments
 	LiveBytes   int64   // upper bound of the live part of Bytes
-	TornBytes   int64   // at the end of the newest segment; Open would cut them
-	Damaged     []error // a *DamagedError each
+	TornBytes   int64   // size of the torn tail, which Open would cut off
+	Damaged     []error // each error is a *DamagedError
 }
 
 // stoppedLog is a data directory that is opened for reading only.

@@ -8,8 +8,8 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// The public API of tidwall/wal reads every record of our segments, and writes the same files from
-// them.
+// The public API of tidwall/wal can read every record of our segments. Writing these records with
+// the library produces identical files.
 func TestTheLibraryReadsAndReproducesOurSegments(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})

@@ -52,7 +52,7 @@ type Log struct {
 	mu struct {
 		sync.RWMutex
 		*catalog
-		unsaved  []sideIndex // of sealed segments, to be written by the compactor
+		unsaved  []sideIndex // side indexes that the compactor has yet to write
 		repaired int64
 	}
 
@@ -299,7 +299,7 @@ func (l *Log) fail(err error) {
 // It returns the error that stopped the log, if any. Close is idempotent.
 func (l *Log) Close() error {
 	l.closing.Do(func() {
-		l.compactor.stop() // first: it hands work to the writer
+		l.compactor.stop() // Stop the compactor first: it hands work to the writer.
 		l.queue.close()
 		l.writer.join()
 		l.open.close()

@@ -201,7 +201,7 @@ func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
 		}
 	}
 	l.Release(1, 260, 999)
-	wantEntry(t, l, 1, 1, 260, 30) // above the floor it stays
+	wantEntry(t, l, 1, 1, 260, 30) // A released entry above the floor stays readable.
 	mustCheckpoint(t, l, 1, 1, 270, "later")
 	if _, err := l.Read(1, 260, nil); !errors.Is(err, ErrNotFound) {
 		t.Fatal(err)

@@ -24,18 +24,18 @@ type model struct {
 type modelGroup struct {
 	floor    entry.Position
 	tried    uint64                // index of a failed checkpoint that may still have reached the disk
-	entries  map[uint64]modelEntry // above the floor, and below it while not released
+	entries  map[uint64]modelEntry // all entries above the floor, and unreleased ones below it
 	last     uint64
 	hard     HardState
 	released map[uint64]bool
-	refilled map[uint64]modelEntry // above the floor, for a future checkpoint
+	refilled map[uint64]modelEntry // refilled entries that wait for a checkpoint
 	life     *life
 }
 
 // life records every entry written to a group since it was last forgotten. The player's goroutine
 // changes it.
 type life struct {
-	ordinal int // from 0
+	ordinal int // how many times the group was forgotten before
 	written map[uint64][]modelEntry
 	top     uint64 // the highest index that the group had in any life
 }
@@ -68,7 +68,7 @@ type modelEntry struct {
 	size int
 }
 
-// write is the change that one record makes, so a crash always falls between two writes.
+// write is the change that one record makes. It is atomic: a crash never applies part of it.
 type write struct {
 	group entry.GroupID
 	index uint64
@@ -76,8 +76,8 @@ type write struct {
 	hard  *HardState
 
 	refill  bool            // the entry comes from Refill
-	install *entry.Position // of a checkpoint that a leader has sent
-	forget  *life           // the life that this Forget begins
+	install *entry.Position // position of a checkpoint from a leader
+	forget  *life           // set by Forget: the group's new life
 }
 
 func newModel() *model { return &model{groups: map[entry.GroupID]*modelGroup{}} }
@@ -239,8 +239,8 @@ func (f *life) differs(l *Log, id entry.GroupID) string {
 	return ""
 }
 
-// player plays random operations on a log and its model, and power failures on
-// copies of its directory.
+// player runs random operations on a log and its model. It simulates power failures on copies of
+// the log's directory.
 type player struct {
 	t      *testing.T
 	random *rand.Rand
@@ -253,7 +253,7 @@ type player struct {
 	// it. files.mu guards them, since the crash hook reads them.
 	done    *model
 	pending []write
-	states  map[string]string // checkpoint state that may be found, by group/index
+	states  map[string]string // expected checkpoint contents, keyed by group/index
 
 	transfers map[entry.GroupID]*transfer
 	installed int
@@ -292,7 +292,7 @@ func (p *player) append() {
 	if p.random.IntN(6) == 0 {
 		term++
 	}
-	if p.random.IntN(8) == 0 && g.last > g.committed() { // a conflict, of a new term
+	if p.random.IntN(8) == 0 && g.last > g.committed() { // Simulate a conflict in a new term.
 		first = g.committed() + 1 + p.random.Uint64N(g.last-g.committed())
 		term++
 	}

@@ -104,8 +104,8 @@ func (l *Log) start(r *recovery) error {
 	return nil
 }
 
-// nextSequence opens the segments with tidwall/wal, and returns the sequence of the next record. So
-// the log only appends to files that the library accepts. It reads the newest segment.
+// nextSequence returns the sequence of the next record, as tidwall/wal reports it after reading the
+// newest segment. This ensures that the log only appends to files that the library accepts.
 //
 // REQUIRES: the newest segment has no torn tail.
 func nextSequence(dir string) (uint64, error) {

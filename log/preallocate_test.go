@@ -174,7 +174,7 @@ func TestASpareOfAnEarlierProcessBringsNothingBack(t *testing.T) {
 	wantLast(t, l, 1, 2, last.Index+1)
 }
 
-// Preallocated bytes that ReadRange has read ahead may be records when it gets there.
+// ReadRange reads ahead into preallocated bytes, which appends may overwrite during the call.
 func TestARangeIsReadWhileItsEndIsWritten(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 1 << 20})
 	fill(t, l, 1, 1, 1, 1, 40)
@@ -190,7 +190,7 @@ func TestARangeIsReadWhileItsEndIsWritten(t *testing.T) {
 	}
 }
 
-// dirSyncs is a files that calls a hook before each directory sync.
+// dirSyncs wraps files and calls a hook before each directory sync.
 type dirSyncs struct {
 	fastFiles
 	before atomic.Pointer[func(dir string)]
@@ -215,11 +215,11 @@ func TestASideIndexIsNotWrittenBeforeTheNextSegmentsNameIsDurable(t *testing.T) 
 			return
 		}
 		begun++
-		l.compactor.saveIndexes() // as when it is busy with compaction
+		l.compactor.saveIndexes() // A busy compactor could do this at any time.
 		segments := segmentFiles(t, dir)
 		sealed := filepath.Base(segments[len(segments)-2])
 		if _, err := os.Stat(filepath.Join(dir, indexesName, sealed)); err == nil {
-			t.Errorf("the side index of %s is there: a power failure now leaves a log that misses a segment", sealed)
+			t.Errorf("the side index of %s was written before the next segment's name was durable", sealed)
 		}
 	}
 	files.before.Store(&before)

@@ -17,7 +17,7 @@ type queue struct {
 		space   sync.Cond
 		waiting []item
 		taken   []item // appends that the writer has taken and not finished, oldest first
-		bytes   int    // of waiting and taken
+		bytes   int    // total size of the waiting and taken appends
 		count   int
 		closed  bool
 		// progress is when the writer last finished a batch, relative to created. slowest is the
@@ -86,7 +86,7 @@ func (q *queue) signal() {
 	}
 }
 
-// take returns all waiting appends, and keeps the slice empty to collect the next ones. closed
+// take returns all waiting appends. It reuses the given slice to collect later appends. closed
 // means that no more will come.
 func (q *queue) take(empty []item) (items []item, closed bool) {
 	q.mu.Lock()
@@ -120,8 +120,8 @@ func (q *queue) stalledSince() (since time.Duration, ok bool) {
 	return 0, false
 }
 
-// noteProgress records that the writer has just finished work that was pending from the time since.
-// REQUIRES: mu held.
+// noteProgress records that the writer has just finished some work. since is when the wait for it
+// began. REQUIRES: mu held.
 func (q *queue) noteProgress(now, since time.Duration) {
 	forgotten := min(1, float64(now-q.mu.progress)/float64(slowestMemory))
 	q.mu.slowest = max(now-since, q.mu.slowest-time.Duration(forgotten*float64(q.mu.slowest)))

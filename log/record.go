@@ -60,9 +60,9 @@ type record struct {
 	group     entry.GroupID
 	term      uint64
 	index     uint64
-	vote      uint64 // of a hard state
-	offset    int64  // of the record in its segment, after the length prefix
-	size      int64  // of header and payload
+	vote      uint64 // set for a hard state
+	offset    int64  // offset in the segment, after the length prefix
+	size      int64  // bytes of header and payload
 }
 
 // isEntry reports whether r has an entry as its payload.

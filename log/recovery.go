@@ -18,7 +18,7 @@ type recovery struct {
 	logger          *slog.Logger
 	limit           int64 // segment size in bytes
 	catalog         *catalog
-	side            sideIndex // of the newest segment
+	side            sideIndex // side index of the newest segment
 	syncedRecordDue bool      // the newest record is not a synced record, so one has to follow
 	repaired        int64
 	tailRewritten   bool // rewriteTail was called

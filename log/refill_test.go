@@ -39,7 +39,7 @@ func wantLive(t testing.TB, l *Log, g entry.GroupID, after, upto uint64, want ..
 	var got []uint64
 	l.LiveEntries(g, after, upto, func(i uint64) bool { got = append(got, i); return true })
 	if !slices.Equal(got, want) {
-		t.Fatalf("live: %v, want %v", got, want)
+		t.Fatalf("the live entries are %v, want %v", got, want)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestAnUnfinishedRefillSurvivesCompactionAndIsNothingToTheGroup(t *testing.T
 			t.Fatal("a group with only refilled entries counts as known")
 		}
 		wantLast(t, l, 1, 1, 3)
-		wantEntry(t, l, 1, 1, 2, 30) // the group's own
+		wantEntry(t, l, 1, 1, 2, 30) // Read prefers the group's own entry.
 		wantEntry(t, l, 1, 3, 20, 500)
 		for _, i := range []uint64{10, 90, 400} {
 			wantEntry(t, l, 7, 3, i, 500)
@@ -243,7 +243,7 @@ func TestARefillThatTheLogOvertakesIsDropped(t *testing.T) {
 	wantLive(t, l, 1, 2, 5, 3, 4, 5)
 }
 
-// The commit that the log knows of may lag behind the floor.
+// The stored commit index may lag behind the floor.
 func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SlackBytes: small})
@@ -261,8 +261,8 @@ func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
 	}
 }
 
-// The entries that the first checkpoint replaced have lower indexes than the second one replaces.
-// They were written after the first checkpoint's refilled entries.
+// Two checkpoints are installed in turn. The first replaces entries at lower indexes than the
+// second. Those entries were written after the first refill, and must not reappear.
 func TestAnInstalledCheckpointKeepsAwayWhatAnEarlierOneReplaced(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
@@ -357,8 +357,8 @@ func TestLiveEntriesAreThoseNotReleased(t *testing.T) {
 	}
 }
 
-// If compaction copied a conflicting entry while a checkpoint replaced it, the copy would be too
-// new for the replacement to cover.
+// A checkpoint replaces only records that were written before it. A conflicting entry would survive
+// if compaction copied it at the same time.
 func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)

@@ -52,7 +52,7 @@ func wantRepaired(t *testing.T, dir string, last uint64) {
 	mustClose(t, l)
 }
 
-// Without the repair tidwall/wal answers a torn tail with ErrCorrupt.
+// Without the repair, tidwall/wal returns ErrCorrupt for a torn tail.
 func TestATornTailOfAnyLengthIsCutAtTheLastValidRecord(t *testing.T) {
 	t.Parallel()
 	dir, tail, batch := tailed(t)
@@ -101,7 +101,7 @@ func TestWhatACrashLeavesAfterTheLastRecordIsCut(t *testing.T) {
 		}
 		wantRepaired(t, dir, 5)
 	})
-	t.Run("a segment of another place", func(t *testing.T) {
+	t.Run("records copied from another place", func(t *testing.T) {
 		// A record is valid only where it was written.
 		dir, tail, _ := tailed(t)
 		mustWrite(t, tailFile(t, dir), append(bytes.Clone(tail), tail...))
@@ -275,11 +275,11 @@ func TestSideIndexesAreBuiltAgain(t *testing.T) {
 	}
 	want := mustRead(t, indexes[1])
 	for name, damage := range map[string]func() error{
-		"absent":     func() error { return os.Remove(indexes[1]) },
-		"empty":      func() error { return os.Truncate(indexes[1], 0) },
-		"cut off":    func() error { return os.Truncate(indexes[1], int64(len(want)-1)) },
-		"flipped":    func() error { b := bytes.Clone(want); b[30] ^= 4; return os.WriteFile(indexes[1], b, filePerms) },
-		"of another": func() error { return os.WriteFile(indexes[1], mustRead(t, indexes[0]), filePerms) },
+		"absent":               func() error { return os.Remove(indexes[1]) },
+		"empty":                func() error { return os.Truncate(indexes[1], 0) },
+		"cut off":              func() error { return os.Truncate(indexes[1], int64(len(want)-1)) },
+		"flipped":              func() error { b := bytes.Clone(want); b[30] ^= 4; return os.WriteFile(indexes[1], b, filePerms) },
+		"from another segment": func() error { return os.WriteFile(indexes[1], mustRead(t, indexes[0]), filePerms) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := damage(); err != nil {

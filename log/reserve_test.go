@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// A process ends on a disk that is full to the last byte. The next one starts there, and has
-// room for acks.
+// A process exits while the disk is completely full. The reserve lets the next process open the log
+// and write acks.
 func TestALogStartsOnAFullDisk(t *testing.T) {
-	for name, reserved := range map[string]bool{"with its reserve": true, "without": false} {
+	for name, reserved := range map[string]bool{"with its reserve": true, "without a reserve": false} {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t, t.TempDir())
 			l := openOn(t, d, Options{})

@@ -15,7 +15,7 @@ const scanBuffer = 256 << 10
 
 // damage describes the first invalid record of a segment.
 type damage struct {
-	offset int64 // of the length prefix of the first bad record
+	offset int64 // offset of that record's length prefix
 	reason error
 }
 
@@ -60,7 +60,7 @@ func (d *damage) Error() string { return d.reason.Error() }
 type scanner struct {
 	in     *bufio.Reader
 	first  uint64
-	offset int64 // of the next record's prefix
+	offset int64 // offset of the next record's length prefix
 	size   int64
 	header [headerSize + voteSize]byte
 }
@@ -142,7 +142,7 @@ func (s *scanner) damaged(format string, arguments ...any) error {
 }
 
 // checkTorn returns nil if an invalid record in the newest segment is a torn tail. It returns a
-// *DamagedError if a valid synced record lies at any later byte: then the record was durable once.
+// *DamagedError if a valid synced record follows, which proves that the invalid record was durable.
 // No message body can contain a valid synced record, since its checksum covers its place. O(bytes).
 func checkTorn(path string, first uint64, bad *damage) error {
 	// The invalid record may itself be a synced record whose length prefix was lost with the previous

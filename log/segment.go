@@ -10,14 +10,14 @@ import (
 	"sync/atomic"
 )
 
-// segment is one file of tidwall/wal. Log.mu guards size, count and live.
+// segment is one file in tidwall/wal's format. Log.mu guards size, count and live.
 type segment struct {
 	id    uint32 // ordinal in this process, from 1; places refer to it
 	first uint64 // sequence of its first record, from 1, which names its file
 	path  string
 	size  int64
 	count uint64 // records
-	live  int64  // bytes of live entries, framed
+	live  int64  // bytes of live entries, including length prefixes
 
 	file atomic.Pointer[os.File] // for reading; owned by fileCache
 }

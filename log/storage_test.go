@@ -147,7 +147,7 @@ func (p *faulty) fault() string {
 	return kind
 }
 
-// end ends the process, perhaps with the machine, and starts the next one.
+// end stops the process, sometimes with a power failure, and starts the next process.
 func (p *faulty) end() {
 	var lost string
 	always := p.o.Fsync == Always // Otherwise acknowledged data may be lost with the cache.

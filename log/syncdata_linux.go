@@ -52,7 +52,7 @@ type aioContext struct {
 	context uintptr
 	number  uint32
 	ended   syscall.RawConn
-	eventfd *os.File // keeps ended open
+	eventfd *os.File // owns the descriptor in the field ended
 	request control
 	list    [1]*control
 	event   event
@@ -87,7 +87,7 @@ const (
 var idleContexts struct {
 	sync.Mutex
 	idle []*aioContext
-	none bool // the kernel has refused to make one
+	none bool // the kernel has refused to create a context
 }
 
 func takeContext() *aioContext {

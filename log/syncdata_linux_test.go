@@ -34,7 +34,7 @@ func TestSyncDataEndsWithWhatTheKernelSays(t *testing.T) {
 	}
 	syncing.Wait()
 	if a := takeContext(); a == nil {
-		t.Log("this kernel syncs nothing asynchronously")
+		t.Log("this kernel does not support asynchronous sync")
 	} else if a.put(); a.event.result != 0 {
 		t.Errorf("the completion's result is %d, want 0", a.event.result)
 	}
@@ -70,7 +70,7 @@ func TestSyncDataWorksInASandbox(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !idleContexts.none {
-			t.Error("the calls were not found to be forbidden")
+			t.Error("syncData did not detect that the calls are forbidden")
 		}
 		return
 	}

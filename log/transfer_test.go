@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// transfer is a checkpoint with its live entries in flight to the player's log. During a transfer
-// the group's own log may grow, but only in terms older than the leader's, and it commits nothing.
+// transfer simulates a leader that sends a checkpoint and its live entries to the player's log.
+// Meanwhile the group may append entries of older terms, but commits none.
 type transfer struct {
 	at      entry.Position
 	entries map[uint64]modelEntry // the leader's entries above the local commit

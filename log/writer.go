@@ -30,7 +30,7 @@ type writer struct {
 
 	checkpointing sync.Mutex // held by Log.Checkpoint, not used by the writer
 
-	side         sideIndex // of the newest segment
+	side         sideIndex // side index of the newest segment
 	batch        batch
 	staged       []staged
 	dirtyCommits []*group // groups with commitDirty set
@@ -47,7 +47,7 @@ type writer struct {
 type staged struct {
 	record
 	segment uint32
-	old     place // of a rewritten record: its previous place
+	old     place // previous place of a rewritten record
 }
 
 // task is work that the compactor or a checkpoint gives to the writer.
@@ -126,8 +126,8 @@ func (w *writer) run() {
 	}
 }
 
-// commitAll commits items in batches of bounded size, and t with the first of them. A
-// task with run comes last.
+// commitAll commits items in batches of bounded size. Task t joins the first batch, unless t.run is
+// set: then it runs after the last batch.
 func (w *writer) commitAll(items []item, t *task) {
 	for len(items) > 0 {
 		if t == nil {
@@ -345,8 +345,8 @@ func (w *writer) stageTask(t *task) {
 		}
 		w.add(record{kind: kindFront, index: t.front.first}, nil, place{})
 	}
-	// A rewritten entry must be durable before its old segment is dropped, and earlier
-	// appends before a checkpoint takes effect.
+	// A rewritten entry must be durable before its old segment is dropped. Earlier appends must be
+	// durable before a checkpoint takes effect.
 	w.mustSync = true
 }
 

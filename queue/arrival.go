@@ -30,7 +30,7 @@ type arrival struct {
 	number   uint64 // distinguishes it from an earlier queue with the same id
 	since    int64  // batch time of Adopt
 	complete bool   // Arrived was applied
-	// limits are the last ids that the queue had in the other group, by rank.
+	// limits holds the last id of each rank in the former group.
 	limits     []entry.MessageID
 	arrivedIDs idset.Set // former ids of the messages that have arrived
 	producers  []formerProducer
@@ -59,8 +59,8 @@ func (q *queueState) withheld(id uint64) bool {
 	return q.arriving() && (q.settings.SingleActive || id > uint64(q.arrival.limits[q.rankOf(id)]))
 }
 
-// mayDie reports whether a ready message may expire, or be dropped from the head, here and now. A withheld message
-// waits, so that its dead letter comes behind those of older messages.
+// mayDie reports whether a ready message may expire or be dropped from the head now. A withheld
+// message may not, because older messages must be dead-lettered first.
 func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
 
 // rankOf returns the rank of levelOf(id).

@@ -16,12 +16,12 @@ type move struct {
 	t        *testing.T
 	random   *rand.Rand
 	old, now *side
-	bodies   map[string]int // the number of each published body
+	bodies   map[string]int // maps each body to its position in publish order
 	plain    int            // the last number consumed without the redelivered flag
 	consumed int
 }
 
-// side is a group.
+// side is one of the two groups in a relocation.
 type side struct {
 	m        *Machine
 	d        *Dispatcher
@@ -59,7 +59,7 @@ func (s *side) apply(now time.Duration, ops []byte) *Effects {
 }
 
 func (s *side) dispatch() (given []Delivery) {
-	for range 2 { // Some messages wait for a higher mark.
+	for range 2 { // Some messages wait for the high-water mark to rise.
 		s.d.DispatchPending(func(d Delivery) { given = append(given, d) })
 		if ops := s.d.AppendReserves(nil); len(ops) > 0 {
 			s.apply(0, ops)
@@ -207,7 +207,7 @@ func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 	for id := ConsumerID(1); id <= 2; id++ {
 		must(old.d.Attach(Consumer{ID: id, Channel: client, Queue: relocatedQueue}))
 	}
-	old.d.Detach(1) // The second is active now.
+	old.d.Detach(1) // Consumer 2 is active now.
 	old.d.NewlyActive(func(ConsumerID) {})
 	must(old.d.Attach(Consumer{ID: 3, Channel: client, Queue: relocatedQueue}))
 	ops, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)

@@ -41,7 +41,7 @@ type backlogCursor struct {
 	queue  *queueImage
 	level  Level
 	chunks []*chunk[record]
-	slot   int // of the next message in chunks[0]
+	slot   int // position of the next message in chunks[0]
 	id     uint64
 	record record
 }
@@ -120,7 +120,7 @@ func (b *Backlog) expiry(c *backlogCursor) int64 {
 	return deadline(stamp, c.queue.settings.MessageTTL)
 }
 
-// next goes to the next message; false at the end.
+// next advances to the next message. It returns false at the end.
 func (c *backlogCursor) next() bool {
 	for len(c.chunks) > 0 {
 		at := c.chunks[0]

@@ -23,7 +23,7 @@ func backlog(m *Machine, now time.Duration, keep func(*Settings) bool) (all []Ba
 		all = append(all, one)
 	}
 	if uint64(len(all)) != b.Messages() {
-		panic(fmt.Sprintf("%d messages of %d", len(all), b.Messages()))
+		panic(fmt.Sprintf("the backlog returned %d messages, want %d", len(all), b.Messages()))
 	}
 	return all
 }
@@ -41,7 +41,7 @@ func TestABacklogHasEachMessageAsItsQueueHasIt(t *testing.T) {
 	for range 2 {
 		m.applyOps(3*time.Second, append(AppendEnqueue(nil, []entry.QueueID{3}, 1), 'c'))
 	}
-	// The first was requeued, the second is with a consumer, the third is gone.
+	// Message 1 was requeued, message 2 is unacked, and message 3 is gone.
 	ops = AppendRequeue(nil, 1, []entry.Range{{First: 1, Last: 1}})
 	ops = AppendReserve(AppendAddRecipient(ops, 9), 1, 2)
 	ops = AppendSettle(ops, 1, []entry.Range{{First: 3, Last: 3}})

@@ -9,8 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// fill applies batches as a leader does: n messages in entries of size each,
-// spread over queues, every one a plain enqueue with a content of 32 bytes.
+// fill enqueues n messages of 32 bytes, spread over the queues. Each log entry holds size messages.
 func fill(m *Machine, queues, n, size int) { fillRanked(m, queues, n, size, 0) }
 
 // fillRanked is like fill, but cycles through priorities 0 to highest.
@@ -148,7 +147,7 @@ func BenchmarkDispatch(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(got), "ns/delivery")
 }
 
-// BenchmarkExpire expires a backlog: removed, settled, and the Settle applied.
+// BenchmarkExpire measures the expiry of a backlog, including the Settle ops.
 func BenchmarkExpire(b *testing.B) {
 	const size = 100
 	for _, own := range []bool{false, true} {
@@ -245,8 +244,8 @@ func BenchmarkRestore1M(b *testing.B) {
 	}
 }
 
-// BenchmarkCloseChannel closes one of 100 channels that have 1,000,000 messages of a queue
-// together: the cost that CloseChannel documents.
+// BenchmarkCloseChannel measures the cost that CloseChannel documents. It closes one of 100
+// channels, which together hold 1,000,000 messages of one queue.
 func BenchmarkCloseChannel(b *testing.B) {
 	m := NewMachine()
 	fill(m, 1, 1_000_000, 10)

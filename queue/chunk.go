@@ -15,7 +15,7 @@ const (
 type chunk[V comparable] struct {
 	base uint64   // keys are stored as offsets from base
 	keys []uint32 // ascending. Invariant: cap(keys) == cap(vals) == the size of a class
-	vals []V      // of the same length; the zero value where a key was deleted
+	vals []V      // one value per key; zero if the key was deleted
 	live int      // keys not deleted. Invariant: > 0 while in a table
 	// Invariant: slot first is live, all before it are deleted.
 	first int

@@ -34,11 +34,11 @@ type consumer struct {
 	slot         uint32   // its number in dispatchQueue.owners
 	unacked      uint32   // unsettled deliveries, not counting NoAck
 	unwritten    uint32   // deliveries that wait for Credit
-	forGet       bool     // see above
+	forGet       bool     // it is the placeholder for Get
 	detached     bool     // it is gone, but its channel still has some of its deliveries
 	woken        bool     // it left channel.waiting and has received nothing since
 	pauses       uint32   // see Dispatcher.Pause
-	lostAnswers  []uint64 // with forGet: Get responses that were lost in transit
+	lostAnswers  []uint64 // if forGet is set: Get responses that were lost in transit
 	channelIndex int      // its place in channel.consumers
 	queueIndex   int      // its place in dispatchQueue.consumers
 
@@ -145,16 +145,16 @@ func (c *consumer) leaveList() {
 // a message is ready if it is in requeued, or if it is at or above the cursor and has no owner.
 type dispatchQueue struct {
 	state    *queueState
-	owners   table[uint32]   // of each message that is not ready: a slot, settling or requeuing
+	owners   table[uint32]   // owner of each message that is not ready: a slot, settling or requeuing
 	requeued table[uint8]    // requeued messages, which are ready again
 	top      dispatchLevel   // the highest priority
-	lower    []dispatchLevel // the other priorities, by rank from 1
+	lower    []dispatchLevel // the other priorities, highest first
 
 	// serviceQueue has the consumers that can receive: a list for each of their
 	// priorities, highest first.
 	serviceQueue []*consumerList
 	consumers    []*consumer // attached ones, and detached ones with unacked deliveries
-	attached     int         // how many are attached
+	attached     int         // number of attached consumers
 	exclusive    bool        // its only consumer is exclusive
 	active       *consumer   // the single active consumer, if any
 	woken        []*consumer // consumers that were woken since the last dispatch
@@ -164,7 +164,7 @@ type dispatchQueue struct {
 
 	// For a queue whose messages expire:
 	expiry      int64 // when Removable next checks the queue. Invariant: <= the first ready message's expiry
-	heapIndex   int   // in Dispatcher.expiries, from 1; 0: not there
+	heapIndex   int   // position in Dispatcher.expiries, from 1; 0 if absent
 	newExpiring bool  // in Dispatcher.newExpiring
 
 	// For a queue of limited length:

@@ -117,7 +117,7 @@ func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
 		s.apply(1, letter(Death{7, n, 1}, 0, 1))
 	}
 	s.apply(1, letter(Death{7, 90000, 1}, 89999, 1))
-	s.apply(1, letter(Death{7, 4, 1}, 0, 1)) // A former leader wakes up.
+	s.apply(1, letter(Death{7, 4, 1}, 0, 1)) // A late retry from a former leader.
 	if s.expectLiving(t, 1, "[2 4 6 90000]"); s.m.streamRuns != 1 {
 		t.Errorf("the stream has %d runs, want 1", s.m.streamRuns)
 	}
@@ -125,8 +125,8 @@ func TestSettledDeathsCloseTheGapsOfAStream(t *testing.T) {
 
 func TestADeadLetterOfAForgottenStreamIsRedelivered(t *testing.T) {
 	for name, forget := range map[string]func(*side){
-		"by age": func(s *side) { s.apply(streamMemory+streamSweep, nil) },
-		"by number": func(s *side) {
+		"stream too old": func(s *side) { s.apply(streamMemory+streamSweep, nil) },
+		"too many streams": func(s *side) {
 			var ops []byte
 			for n := range uint64(maxStreamRuns) {
 				ops = append(ops, letter(Death{8, 2*n + 1, 2}, 0, 2)...)
@@ -167,7 +167,7 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 
 		next.apply(1, AppendDepart(adopt, 1, 98)) // A stale Depart, from when the queue was last in this group.
 		next.fill("b")
-		next.expectRemoved(t, time.Minute, "") // It waits for the older message.
+		next.expectRemoved(t, time.Minute, "") // Nothing is removed until the older message arrives.
 		lifetime := map[bool]time.Duration{false: time.Hour}[settings.Expires]
 		moved := append(AppendEnqueueExpiring(AppendRelocated(nil, 1, 1, true), lifetime, []entry.QueueID{1}, 1), 'a')
 		next.apply(1, AppendArrived(moved, 1))

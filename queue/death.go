@@ -13,8 +13,8 @@ import (
 
 // Death identifies the death of a message, and so every copy of its dead letter.
 type Death struct {
-	// Stream is drawn at random, by each leader for each queue. A counter in the log would
-	// repeat itself in a group that has lost entries, and new dead letters would be dropped.
+	// Stream is a random number that each leader picks for each queue. A counter could repeat after a
+	// group has lost entries, and new dead letters would then be dropped as duplicates.
 	Stream uint64
 	// Sequence ascends from 1 in the order in which the queue's messages died. It is 0 if the
 	// death is not in the log.

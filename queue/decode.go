@@ -38,7 +38,7 @@ type Op struct {
 	Former   entry.MessageID // enqueues: the id in the queue's former group; 0 unless the message was relocated
 	Number   uint64          // Adopt, Depart, Abandon: see queueState.number
 	Cause    Cause           // Die
-	Death    Death           // Die: of the first message, without At; enqueues: Sequence is 0 unless it is a dead letter
+	Death    Death           // Die: the first message's death, without At; enqueues: Sequence is 0 unless it is a dead letter
 	settled  uint64          // dead letters: see AppendDeadLetter
 	settings []byte          // Create, Adopt, Configure
 	arrival  []byte          // Adopt
@@ -68,8 +68,8 @@ func (o *Op) Settings() (Settings, error) { return parseSettings(o.settings) }
 // returns.
 type Batch struct {
 	Now     int64           // the leader's time, nanoseconds of the Unix epoch
-	Session entry.SessionID // of the current submission
-	Seq     uint64          // of the current submission
+	Session entry.SessionID // the current submission's session
+	Seq     uint64          // the current submission's sequence
 
 	payload     []byte
 	submissions varint.Reader // the rest of the payload after the current submission

@@ -34,14 +34,14 @@ func TestADedupWindowTakesLittleMemory(t *testing.T) {
 		seen  []uint64
 		words int
 	}{
-		{"the first", []uint64{1}, 1},
+		{"only sequence 1", []uint64{1}, 1},
 		{"in order", upTo(1, 100_000), 1},
 		{"in order to the end of a word", upTo(1, 127), 0},
-		{"in order from anywhere", upTo(1_000_000_000, 1_000_001_000), 1},
-		{"one far above", append(upTo(1, 10), 1000), 16},
-		{"one beyond the window", append(upTo(1, 10), 20_000), ProducerWindow/64 + 1},
-		{"the highest there is", []uint64{maxSequence}, 0},
-		{"only each third", every(3, 100_000), ProducerWindow/64 + 1},
+		{"in order from a high start", upTo(1_000_000_000, 1_000_001_000), 1},
+		{"a jump within the window", append(upTo(1, 10), 1000), 16},
+		{"a jump beyond the window", append(upTo(1, 10), 20_000), ProducerWindow/64 + 1},
+		{"only maxSequence", []uint64{maxSequence}, 0},
+		{"every third sequence", every(3, 100_000), ProducerWindow/64 + 1},
 		{"a gap that is filled", slices.Concat(upTo(1, 10), upTo(1000, 2000), upTo(11, 999)), 1},
 		{"out of order", []uint64{64, 3, 63, 2, 1}, 2},
 	} {

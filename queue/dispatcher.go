@@ -16,8 +16,8 @@ var (
 	ErrConsumer = errors.New("queue: consumer id is in use")
 )
 
-// Dispatcher is the leader's memory of which channel was given which message, and decides
-// which consumer gets the next one. doc.go draws the states of a message.
+// Dispatcher tracks, on the leader, which channel holds which message. It also decides which
+// consumer gets the next message. doc.go draws the states of a message.
 //
 // It reads its Machine and never changes it. The caller proposes the ops that the methods
 // ask for, and calls Applied after each entry.
@@ -33,7 +33,7 @@ type Dispatcher struct {
 	queues    map[entry.QueueID]*dispatchQueue
 	channels  map[ChannelID]*channel
 	consumers map[ConsumerID]*consumer
-	slots     []*consumer // by slot - firstSlot; nil: free
+	slots     []*consumer // indexed by slot - firstSlot; nil for a free slot
 	freeSlots []uint32
 	lastUsed  *dispatchQueue // the queue looked up last
 
@@ -56,7 +56,7 @@ type Dispatcher struct {
 	// For queues with a single active consumer: see single.go.
 	recovered      bool         // Recovered was called
 	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
-	newlyActive    []ConsumerID // since the last call of NewlyActive
+	newlyActive    []ConsumerID // consumers activated since the last call of NewlyActive
 
 	now      int64
 	expiries expiryHeap

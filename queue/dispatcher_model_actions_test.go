@@ -50,7 +50,7 @@ func (w *dispatchModel) act(t *rapid.T) {
 	case 13:
 		want, got := w.close(ch), w.d.CloseChannel(ch)
 		if fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Fatalf("channel %d had %v, want %v", ch, got, want)
+			t.Fatalf("channel %d held the messages %v, want %v", ch, got, want)
 		}
 		for _, c := range got {
 			w.propose(AppendRequeue(nil, c.Queue, c.Ranges))
@@ -261,7 +261,7 @@ func (w *dispatchModel) breakLink(t *rapid.T, ch ChannelID) {
 		got = append(got, fmt.Sprint(d.Queue, d.Message, d.Consumer))
 	})
 	if !slices.Equal(got, again) {
-		t.Fatalf("channel %d gets %v again, want %v", ch, got, again)
+		t.Fatalf("channel %d: resent %v, want %v", ch, got, again)
 	}
 	if len(changes) != len(returned) {
 		t.Fatalf("requeued %v, want %v", changes, returned)
@@ -305,12 +305,12 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 		}
 		w.propose(AppendDeleteEmpty(nil, q, unready))
 	case 9, 10, 11:
-		w.write(t) // Else their gateways would have to settle them with the new leader.
+		w.write(t) // Complete the no-ack deliveries before the leader changes.
 		for len(w.proposed) > 0 {
 			w.commit()
 		}
 		w.d.NewlyActive(func(ConsumerID) {})
-		for id, c := range w.specs { // As their gateways would.
+		for id, c := range w.specs { // Act as the consumers' gateways would.
 			c.Precedence = w.d.Precedence(id)
 			w.specs[id] = c
 		}
@@ -354,7 +354,7 @@ func (w *dispatchModel) recovered() {
 // restoreUnacked reattaches the old leader's consumers and restores their unacked messages.
 func (w *dispatchModel) restoreUnacked(t *rapid.T, held map[entry.QueueID]map[entry.MessageID]*modelDelivery, specs map[ConsumerID]Consumer) {
 	ids := slices.Sorted(maps.Keys(specs))
-	for len(ids) > 0 { // In any order.
+	for len(ids) > 0 { // Reattach in random order.
 		at := die(t, len(ids))
 		id := ids[at]
 		ids = slices.Delete(ids, at, at+1)
@@ -369,7 +369,7 @@ func (w *dispatchModel) restoreUnacked(t *rapid.T, held map[entry.QueueID]map[en
 			if one.settling {
 				continue
 			}
-			if die(t, 8) == 1 { // It was lost on the way.
+			if die(t, 8) == 1 { // The delivery was lost in transit.
 				delete(w.firstTime[q], id)
 				continue
 			}
@@ -382,7 +382,7 @@ func (w *dispatchModel) restoreUnacked(t *rapid.T, held map[entry.QueueID]map[en
 	}
 }
 
-// drawUnacked picks some messages, mostly some that the channel has.
+// drawUnacked picks random messages, and prefers messages that the channel holds.
 func (w *dispatchModel) drawUnacked(t *rapid.T, ch ChannelID, q entry.QueueID) []entry.Range {
 	var ids []entry.MessageID
 	for id, one := range w.given[q] {
@@ -429,8 +429,8 @@ func (w *dispatchModel) settle(t *rapid.T, ch ChannelID, q entry.QueueID, ranges
 }
 
 // resubmit proposes an op that was already submitted to an earlier leader. A Requeue may name
-// messages that another channel now holds or has settled. A Settle may not, because it would have
-// been applied before they were redelivered.
+// messages that another channel now holds or has settled. A Settle never names such messages: it
+// would have been applied before their redelivery.
 func (w *dispatchModel) resubmit(t *rapid.T, q entry.QueueID) {
 	info, ok := w.m.Queue(q)
 	if !ok {

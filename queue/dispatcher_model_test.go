@@ -10,16 +10,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// dispatchModel is a slow model of the dispatcher: a map holds each message's owner, and
-// every question is answered by a search through everything. It drives a dispatcher as a
-// broker would: ops are proposed, and applied some time later, in order.
+// dispatchModel is a slow model of the dispatcher. It keeps each message's owner in a map, and uses
+// linear searches. It drives a dispatcher as a broker would: ops are proposed, and applied later in
+// the same order.
 type dispatchModel struct {
 	m              *Machine
 	d              *Dispatcher
 	fx             Effects
-	proposed       [][]byte // ops, one submission each
+	proposed       [][]byte // pending submissions, oldest first
 	given          map[entry.QueueID]map[entry.MessageID]*modelDelivery
-	firstTime      map[entry.QueueID]map[entry.MessageID]bool // delivered without the redelivered flag
+	firstTime      map[entry.QueueID]map[entry.MessageID]bool // messages delivered without the redelivered flag
 	specs          map[ConsumerID]Consumer
 	unwrittenCount map[ConsumerID]uint32
 	pauses         map[ConsumerID]int
@@ -29,24 +29,24 @@ type dispatchModel struct {
 	lostAnswers    map[ChannelID]map[entry.QueueID][]entry.MessageID // answers to Get that were lost
 	nextID         ConsumerID
 	now            int64
-	redeliverUpTo  map[entry.QueueID]map[entry.MessageID]entry.MessageID // by rank: see dispatchLevel.redeliverUpTo
-	checked        map[entry.QueueID]Info                                // as it was at the last Removable
-	removable      map[modelRemoval][]entry.MessageID                    // removed since the last Removable
+	redeliverUpTo  map[entry.QueueID]map[entry.MessageID]entry.MessageID // dispatchLevel.redeliverUpTo of each queue and rank
+	checked        map[entry.QueueID]Info                                // each queue's state at the last call of Removable
+	removable      map[modelRemoval][]entry.MessageID                    // messages removed since that call
 	claimed        map[entry.QueueID][]entry.Range
 }
 
-// modelRemoval is a cause for which messages leave a queue.
+// modelRemoval groups removed messages by queue and cause.
 type modelRemoval struct {
 	queue entry.QueueID
 	why   Cause
 }
 
 type modelDelivery struct {
-	consumer  ConsumerID // 0: Get
+	consumer  ConsumerID // 0 for a Get
 	channel   ChannelID
-	counts    bool // towards limits, while it is delivered
+	counts    bool // the delivery counts towards prefetch limits
 	settling  bool
-	requeuing bool // with settling: a Requeue of this leader is on its way
+	requeuing bool // this leader has proposed a Requeue; settling is set too
 }
 
 func newDispatchModel(m *Machine, priorities func() uint8) *dispatchModel {
@@ -232,8 +232,8 @@ func (w *dispatchModel) dispatch(t *rapid.T) {
 	}
 }
 
-// awaitsReserve reports whether a message lies above the high-water mark, and a higher one
-// is proposed or asked for.
+// awaitsReserve reports whether a message lies above the high-water mark while a Reserve is
+// proposed or requested.
 func (w *dispatchModel) awaitsReserve(q entry.QueueID, id entry.MessageID) bool {
 	info, _ := w.m.Queue(q)
 	mark := levelIn(info, id).HighWater
@@ -263,7 +263,7 @@ func levelIn(info Info, id entry.MessageID) Level {
 	return append([]Level{info.Level}, info.Lower...)[id>>54]
 }
 
-// settleRemovable settles the messages that are to leave.
+// settleRemovable settles the messages that Removable reports.
 func (w *dispatchModel) settleRemovable(t *rapid.T) {
 	got := map[modelRemoval][]entry.MessageID{}
 	w.d.Removable(func(q entry.QueueID, why Cause, ranges []entry.Range) {
@@ -274,14 +274,14 @@ func (w *dispatchModel) settleRemovable(t *rapid.T) {
 			}
 		}
 		slices.Sort(got[at])
-		if why == MaxLength && die(t, 2) == 1 { // Its dead letter takes a while.
+		if why == MaxLength && die(t, 2) == 1 { // Simulate slow dead-lettering.
 			w.propose(AppendDrop(nil, q, ranges))
 			return
 		}
 		w.propose(AppendSettle(nil, q, ranges))
 	})
 	for _, q := range w.m.Queues() {
-		// While messages wait for a higher mark, only a dispatch removes expired ones.
+		// While a queue waits for a Reserve, only a dispatch removes its expired messages.
 		dq := w.d.queues[q]
 		awaitsReserve := dq != nil && dq.awaitsReserve
 		late := got[modelRemoval{q, Expired}]
@@ -410,7 +410,7 @@ func (w *dispatchModel) compare(t *rapid.T) {
 		dq.owners.check(t.Fatalf)
 		dq.requeued.check(t.Fatalf)
 		if dq.owners.live != len(w.given[q]) {
-			t.Fatalf("queue %d: %d have an owner, want %d", q, dq.owners.live, len(w.given[q]))
+			t.Fatalf("queue %d: %d messages have an owner, want %d", q, dq.owners.live, len(w.given[q]))
 		}
 		upto, except := w.d.PurgeArguments(q)
 		purged := func(id entry.MessageID) bool { return id <= upto && !within(except, id) }
@@ -444,8 +444,8 @@ func TestDispatcherDoesWhatItsModelDoes(t *testing.T) {
 // limits are the values to choose from for consumer and channel limits.
 var limits = []uint32{0, 1, 2, 5, 40}
 
-// die throws a die. rapid's own integers are mostly small, which makes some choices nearly
-// impossible.
+// die returns a uniformly random number. rapid's own integers are mostly small, which makes some
+// choices nearly impossible.
 func die(t *rapid.T, sides int) int {
 	u := rapid.Uint32().Draw(t, "die") * 2654435761
 	return int(uint64(u) * uint64(sides) >> 32)

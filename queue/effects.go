@@ -46,7 +46,7 @@ type Result struct {
 	Session   entry.SessionID
 	Seq       uint64
 	Duplicate bool       // it was applied before, and nothing was done; Ops has only refused publishes
-	Ops       []OpResult // only of ops that have a result
+	Ops       []OpResult // omits ops that have no result
 }
 
 // OpResult is the outcome of one op that has a result.
@@ -95,7 +95,7 @@ type Purged struct {
 	Except []entry.Range
 }
 
-// OverflowedMessage is a message that a full queue refused, and that is in the queue only to be
+// OverflowedMessage is a message that a full queue refused. The queue keeps it only until it is
 // dead-lettered.
 type OverflowedMessage struct {
 	Queue   entry.QueueID
@@ -114,7 +114,7 @@ type UnackedChange struct {
 	Messages, Bytes int64
 }
 
-// SequencedPublish is a publish with its producer's sequence, and the producer's highest.
+// SequencedPublish describes a publish by its sequence and its producer's highest sequence.
 type SequencedPublish struct {
 	Vhost, Producer   string
 	Sequence, Highest uint64

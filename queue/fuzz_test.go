@@ -49,8 +49,8 @@ func sampleOps() []byte {
 	return ops
 }
 
-// appendSampleMove appends ops that move queue 6 here from a group where a producer published to
-// it.
+// appendSampleMove appends ops that relocate queue 6 to this group. The queue brings along the
+// state of one producer.
 func appendSampleMove(ops []byte) []byte {
 	old := newSide()
 	old.apply(1, append(AppendCreate(nil, 6, Settings{MaxPriority: 1}), publishes([]entry.QueueID{6}, "p", 1, 3)...))

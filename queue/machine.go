@@ -29,7 +29,7 @@ type Machine struct {
 	entryTimes table[int64]  // times of some entries, by their indexes: see noteTime
 	needsTime  bool          // the entry being applied has messages that expire by a queue's TTL
 	producers  producers
-	streamRuns int // in the streams of all queues: see maxStreamRuns
+	streamRuns int // number of dead-letter runs in all queues: see maxStreamRuns
 	deathPool  pool[loggedDeath]
 	records    pool[record]
 	counts     pool[uint32]
@@ -44,8 +44,8 @@ type queueState struct {
 	id       entry.QueueID
 	settings Settings
 	Level
-	lower        []Level       // the lower priorities, if any, by rank from 1
-	bytes        uint64        // of all contents
+	lower        []Level       // the lower priorities, if any, highest first
+	bytes        uint64        // total size of the messages' contents
 	messages     table[record] // key: the message's id
 	touched      uint64        // index of the last entry that touched it
 	lastExpiring uint64        // index of the last entry with a message that expires
@@ -69,7 +69,7 @@ type queueState struct {
 
 // session is the machine's record of a gateway's session.
 type session struct {
-	seq     uint64   // of its last submission
+	seq     uint64   // sequence of its last submission
 	seen    int64    // batch time of that submission
 	refused refusals // which of its publishes were refused
 }
@@ -108,12 +108,12 @@ func (r record) message(id uint64) Message {
 type Info struct {
 	ID       entry.QueueID
 	Settings Settings
-	Messages uint64  // unacked ones included
-	Bytes    uint64  // of their contents
-	Number   uint64  // of its arrival: see AppendAbandon
+	Messages uint64  // includes unacked messages
+	Bytes    uint64  // total size of the messages' contents
+	Number   uint64  // identifies the relocation that brought the queue here: see AppendAbandon
 	Arriving bool    // more messages will arrive from its former group
-	Level            // of its highest priority
-	Lower    []Level // of the others, descending
+	Level            // the highest priority
+	Lower    []Level // the other priorities, highest first
 }
 
 // Message is a message in a queue.

@@ -100,7 +100,7 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 	}{
 		{"version", []byte{2, 0}, "batch version"},
 		{"short head", []byte{1, 0}, "truncated"},
-		{"cut submission", sub(1, 2, 3)[:15], "truncated"},
+		{"truncated submission", sub(1, 2, 3)[:15], "truncated"},
 		{"submission longer than the batch", sub(1, 2, 3)[:20], "truncated"},
 		{"unknown kind", op(99), "kind of op"},
 		{"no queue", sub(byte(Settle), 1), "truncated"},
@@ -108,26 +108,26 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 		{"content longer than its ops", append(sub(byte(Enqueue), 0, 5, 'a'), "bcdef"...), "truncated"},
 		{"more ranges than bytes", op(Settle, 9, 1, 1), "truncated list"},
 		{"range beyond the last id", op(Settle, 1, 9, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1), "range"},
-		{"settings cut", op(Create, 9), "truncated"},
+		{"truncated settings", op(Create, 9), "truncated"},
 		{"settings with tags out of order", op(Create, 4, 2, 0, 1, 0), "settings at byte 3: tag"},
-		{"settings with a field cut", op(Create, 2, 2, 4), "settings at byte 2: truncated"},
-		{"delete cut", op(Delete), "truncated"},
-		{"delete empty without ranges", op(DeleteEmpty), "varint"},
+		{"settings with a truncated field", op(Create, 2, 2, 4), "settings at byte 2: truncated"},
+		{"truncated Delete", op(Delete), "truncated"},
+		{"DeleteEmpty without ranges", op(DeleteEmpty), "varint"},
 		{"kind that no release wrote", op(7, 1), "kind of op"},
-		{"reserve cut", op(Reserve, 0x80), "varint"},
-		{"session cut", sub(byte(AddRecipient), 1), "truncated"},
-		{"priority cut", sub(byte(Prioritized)), "truncated"},
-		{"a priority of nothing", sub(byte(Prioritized), 1), "truncated"},
-		{"a priority of a producer", sub(byte(Prioritized), 1, byte(ProducerSequence), 1, '/', 1, 'p', 1, byte(Enqueue), 0, 0), "no enqueue"},
+		{"truncated Reserve", op(Reserve, 0x80), "varint"},
+		{"truncated session", sub(byte(AddRecipient), 1), "truncated"},
+		{"truncated priority", sub(byte(Prioritized)), "truncated"},
+		{"priority without an enqueue", sub(byte(Prioritized), 1), "truncated"},
+		{"priority before the producer", sub(byte(Prioritized), 1, byte(ProducerSequence), 1, '/', 1, 'p', 1, byte(Enqueue), 0, 0), "no enqueue"},
 		{"two priorities", sub(byte(Prioritized), 1, byte(Prioritized), 1, byte(Enqueue), 0, 0), "no enqueue"},
 		{"no producer", sub(byte(ProducerSequence), 1, '/', 0, 1, byte(Enqueue), 0, 0), "producer"},
-		{"producer cut", sub(byte(ProducerSequence), 1, '/', 3, 'p'), "truncated"},
-		{"producer of too long a name", sub(append(append([]byte{byte(ProducerSequence), 0, 0x80, 2}, make([]byte, 256)...), 1, byte(Enqueue), 0, 0)...), "producer"},
+		{"truncated producer", sub(byte(ProducerSequence), 1, '/', 3, 'p'), "truncated"},
+		{"producer name too long", sub(append(append([]byte{byte(ProducerSequence), 0, 0x80, 2}, make([]byte, 256)...), 1, byte(Enqueue), 0, 0)...), "producer"},
 		{"no user", sub(byte(UserProducerSequence), 1, '/', 1, 'p', 0, 7, byte(Enqueue), 0, 0), "user of a producer"},
 		{"no sequence", sub(byte(ProducerSequence), 1, '/', 1, 'p', 0, byte(Enqueue), 0, 0), "sequence"},
 		{"sequence too high", sub(byte(ProducerSequence), 0, 1, 'p', 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, byte(Enqueue), 0, 0), "sequence"},
-		{"nothing once", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7), "truncated"},
-		{"what is no enqueue once", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7, byte(ProducerSequence), 0, 1, 'p', 7), "no enqueue"},
+		{"producer without an enqueue", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7), "truncated"},
+		{"two producers", sub(byte(ProducerSequence), 1, '/', 1, 'p', 7, byte(ProducerSequence), 0, 1, 'p', 7), "no enqueue"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := NewMachine().Apply(1, c.payload, &Effects{})
@@ -138,7 +138,7 @@ func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-// A checkpoint that was truncated anywhere, or has bytes behind its end, gives an error.
+// Restore fails if a checkpoint is truncated at any byte, or has trailing bytes.
 func TestRestoreRejectsTruncatedCheckpoints(t *testing.T) {
 	var b bytes.Buffer
 	must(sampleMachine().Checkpoint(&b))
@@ -153,7 +153,7 @@ func TestRestoreRejectsTruncatedCheckpoints(t *testing.T) {
 	}
 }
 
-// A field of settings that this version doesn't know is passed on.
+// An unknown settings field survives a checkpoint and a restore.
 func TestUnknownSettingsAreKept(t *testing.T) {
 	m := restored(t, sampleMachine())
 	info, ok := m.Queue(1)
@@ -201,8 +201,8 @@ func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 	}
 }
 
-// A snapshot is written on another goroutine while the machine goes on; run
-// with -race this also shows that they share nothing that changes.
+// One goroutine writes a snapshot while the machine applies more entries. With -race, the test also
+// shows that they share no mutable state.
 func TestSnapshotStaysWhileTheMachineGoesOn(t *testing.T) {
 	m := NewMachine()
 	fill(m, 3, 20_000, 7)

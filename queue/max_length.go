@@ -84,8 +84,7 @@ func (d *Dispatcher) dropHeads() {
 	d.overLength = kept
 }
 
-// removeOverflowed removes messages that a full queue refused and that are in it only to be
-// dead-lettered.
+// removeOverflowed removes the messages that a full queue refused but kept for dead-lettering.
 func (d *Dispatcher) removeOverflowed(fx *Effects) {
 	for _, overflowed := range fx.Overflowed {
 		dq, id := d.open(overflowed.Queue), uint64(overflowed.Message)

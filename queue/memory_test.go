@@ -28,24 +28,24 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 		queues, size int
 		highest      uint8
 	}{
-		{"100 messages an entry", 1, 100, 0},
-		{"one message an entry", 1, 1, 0},
-		{"one message an entry, 100 queues", 100, 1, 0},
-		{"100 messages an entry, 10 priorities", 1, 100, 9},
+		{"100 messages per entry", 1, 100, 0},
+		{"one message per entry", 1, 1, 0},
+		{"one message per entry, 100 queues", 100, 1, 0},
+		{"100 messages per entry, 10 priorities", 1, 100, 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := heapInUse()
 			m := NewMachine()
 			fillRanked(m, c.queues, n, c.size, c.highest)
 			each := float64(heapInUse()-before) / n
-			t.Logf("%.1f bytes a message", each)
+			t.Logf("%.1f bytes per message", each)
 			if each > 40 {
 				t.Errorf("%.1f bytes per message, want at most 40", each)
 			}
 
 			m = restored(t, m)
 			each = float64(heapInUse()-before) / n
-			t.Logf("%.1f bytes a message when restored", each)
+			t.Logf("%.1f bytes per message when restored", each)
 			if each > 40 {
 				t.Errorf("%.1f bytes per message after Restore, want at most 40", each)
 			}
@@ -57,7 +57,7 @@ func TestAWaitingMessageTakesAtMost40Bytes(t *testing.T) {
 			}
 			d.DispatchPending(func(Delivery) { given++ })
 			each = float64(heapInUse()-before) / n
-			t.Logf("%.1f bytes a message when all are given out", each)
+			t.Logf("%.1f bytes per message when all are delivered", each)
 			if given != n || each > 44 { // includes 8 bytes per unacked message
 				t.Errorf("%.1f bytes per message with %d delivered, want at most 44 with all delivered", each, given)
 			}
@@ -74,10 +74,10 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 		size     int
 		ttl, own bool
 	}{
-		{"TTL, 100 messages an entry", 100, true, false},
-		{"TTL, one message an entry", 1, true, false},
-		{"expirations, one message an entry", 1, false, true},
-		{"both, one message an entry", 1, true, true},
+		{"TTL, 100 messages per entry", 100, true, false},
+		{"TTL, one message per entry", 1, true, false},
+		{"expirations, one message per entry", 1, false, true},
+		{"TTL and expirations, one message per entry", 1, true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := heapInUse()
@@ -99,7 +99,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 				must(m.Apply(m.Applied()+1, payload, &fx))
 			}
 			each := float64(heapInUse()-before) / n
-			t.Logf("%.1f bytes a message", each)
+			t.Logf("%.1f bytes per message", each)
 			if each > 29+16 { // TestAWaitingMessageTakesAtMost40Bytes measures 29
 				t.Errorf("%.1f bytes per message, want at most 45", each)
 			}
@@ -121,8 +121,7 @@ func TestAMessageThatExpiresTakesAtMost16BytesMore(t *testing.T) {
 	}
 }
 
-// One message of a thousand is left, in every queue and entry: the memory of the others must
-// be free.
+// The test settles 999 of every 1,000 messages. The memory of the settled messages must be freed.
 func TestOldMessagesKeepLittleMemory(t *testing.T) {
 	const n, keep = 1_000_000, 1000
 	before := heapInUse()

@@ -39,7 +39,7 @@ func (q *modelQueue) bodySize(m Message) uint64 {
 	return uint64(m.Ref.Size)
 }
 
-// subtractUnacked counts unacked messages that are settled, each once.
+// subtractUnacked subtracts each settled message from the unacked count once.
 func (q *modelQueue) subtractUnacked(ranges []entry.Range, settled bool) {
 	for _, m := range q.messages {
 		if within(ranges, m.ID) && settled {

@@ -48,8 +48,8 @@ func (w *model) touch(p *modelProducer) {
 	}
 }
 
-// isNew reports whether an enqueue's sequence is new, both to its producer and to the userless
-// producer of the same name.
+// isNew reports whether an enqueue's sequence is new. It looks the producer up both with and
+// without its user.
 func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 	if o.sequence == 0 {
 		return true
@@ -134,7 +134,7 @@ func (w *model) compareProducers(fail func(string, ...any), m *Machine) {
 	p := m.producers.oldest
 	for _, model := range w.producers {
 		if p.seen != model.seen || p.window.highest != model.highest() {
-			fail("producer %s: seen %d up to %d, want %d up to %d", model.name, p.seen, p.window.highest, model.seen, model.highest())
+			fail("producer %s: last seen at %d with highest sequence %d, want %d and %d", model.name, p.seen, p.window.highest, model.seen, model.highest())
 		}
 		for n := range model.sequences {
 			if !p.window.below(n) && !p.window.has(n) {

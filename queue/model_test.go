@@ -17,7 +17,7 @@ type model struct {
 	now        int64
 	came       map[uint64]int64 // the time of each entry
 	sessions   map[entry.SessionID]uint64
-	refused    map[string]bool // by session, sequence and op
+	refused    map[string]bool // refused publishes, keyed by session, sequence and op
 	recipients map[entry.SessionID]bool
 	queues     map[entry.QueueID]*modelQueue
 	// producers are in the order in which they will be forgotten.
@@ -26,8 +26,8 @@ type model struct {
 
 type modelQueue struct {
 	settings Settings
-	levels   []Level   // by rank
-	messages []Message // by id
+	levels   []Level   // one level per priority, highest first
+	messages []Message // sorted by id
 	expiry   map[entry.MessageID]int64
 	unacked  totals
 	capacity uint64
@@ -74,8 +74,8 @@ type modelOp struct {
 	settings Settings
 	session  entry.SessionID
 	lifetime time.Duration
-	producer string // of an enqueue with a sequence
-	user     string // the producer's
+	producer string // set for an enqueue with a sequence
+	user     string // the producer's user
 	sequence uint64
 	messages int64
 	bytes    int64
@@ -151,7 +151,7 @@ type modelSubmission struct {
 	ops     []modelOp
 }
 
-// encode returns the batch, and where each content lies, in order.
+// encode returns the encoded batch and the location of each message's content.
 func encode(now int64, subs []modelSubmission) (payload []byte, contents []entry.Ref) {
 	payload = AppendBatch(nil, now)
 	for _, s := range subs {
@@ -364,7 +364,7 @@ func (fx *Effects) print() string {
 // compare compares the machine's state with the model's.
 func (w *model) compare(fail func(string, ...any), m *Machine) {
 	if m.Applied() != w.applied || m.Now() != w.now {
-		fail("applied %d at %d, want %d at %d", m.Applied(), m.Now(), w.applied, w.now)
+		fail("applied entry %d at time %d, want %d at %d", m.Applied(), m.Now(), w.applied, w.now)
 	}
 	if got, want := slices.Sorted(maps.Keys(m.sessions)), slices.Sorted(maps.Keys(w.sessions)); !slices.Equal(got, want) {
 		fail("sessions %v, want %v", got, want)
@@ -374,7 +374,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	}
 	for id, seq := range w.sessions {
 		if got, _, _ := m.Session(id); got != seq {
-			fail("session %d at %d, want %d", id, got, seq)
+			fail("session %d is at sequence %d, want %d", id, got, seq)
 		}
 	}
 	if got, want := m.Queues(), slices.Sorted(maps.Keys(w.queues)); !slices.Equal(got, want) {
@@ -400,7 +400,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 				fail("message %v, want %v", got, msg)
 			}
 			if came, at := w.came[msg.Ref.Index], m.EnqueuedAt(msg); came >= ageStep && (at > came || came-at >= ageStep) {
-				fail("queue %d: message %d came at %d, want %d", id, msg.ID, at, came)
+				fail("queue %d: message %d was enqueued at %d, want %d", id, msg.ID, at, came)
 			}
 			at, expires := m.Expiry(id, msg.ID)
 			if want, ok := q.expiry[msg.ID]; ok != expires || ok && at != want {
@@ -435,7 +435,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 // lifetimes are the message TTLs to choose from.
 var lifetimes = []time.Duration{0, time.Millisecond, 2 * time.Millisecond, 2 * time.Millisecond, 7 * time.Millisecond, time.Hour}
 
-// check checks the invariants of its tables.
+// check checks the invariants of the machine's tables.
 func (q *queueState) check(fail func(string, ...any)) {
 	q.messages.check(fail)
 	if q.bodySizes != nil {

@@ -7,10 +7,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// This file is the last step of a policy's way to a queue, which begins in
-// internal/topology/policy.go. The group's leader (package queuegroup) proposes the new settings as
-// a Configure. Machine.configure applies it on every copy, and then Dispatcher.configured on the
-// leader.
+// This file applies a policy to a queue; internal/topology/policy.go lists the earlier steps. The
+// group's leader (package queuegroup) proposes the new settings as a Configure. Machine.configure
+// applies that op on every copy. Then Dispatcher.configured updates the leader's dispatcher.
 
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. MaxPriority
 // and SingleActive keep their original values. Brokers read the op from format level 1 on.

@@ -24,7 +24,7 @@ func TestWhatWasDroppedStaysSoWithoutALimit(t *testing.T) {
 			}
 		})
 		if dropped != 2 || d.Ready(1) != 1 {
-			t.Errorf("%d are removed, %d ready, want 2 and 1", dropped, d.Ready(1))
+			t.Errorf("%d messages are removed and %d are ready, want 2 and 1", dropped, d.Ready(1))
 		}
 	}
 }

@@ -19,7 +19,7 @@ func (ps *producers) check(fail func(string, ...any)) {
 			fail("producer %q breaks an invariant: %+v", p.key, p)
 		}
 		if n++; n > len(ps.byKey) {
-			fail("more producers in the list than %d", len(ps.byKey))
+			fail("the list has more producers than the map, which has %d", len(ps.byKey))
 		}
 		size += producerBytes + len(p.key) + 8*len(p.window.words)
 		prev = p
@@ -66,7 +66,7 @@ func (p *producerTest) expect(first, second uint64, dropped int) {
 	a, _ := p.m.Queue(1)
 	b, _ := p.m.Queue(2)
 	if a.Messages != first || b.Messages != second || p.fx.Duplicates != dropped {
-		p.Errorf("%d and %d messages, %d dropped, want %d and %d, %d", a.Messages, b.Messages, p.fx.Duplicates, first, second, dropped)
+		p.Errorf("the queues have %d and %d messages, with %d duplicates; want %d, %d and %d", a.Messages, b.Messages, p.fx.Duplicates, first, second, dropped)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestAPublishThatComesAgainAfterTheUpgradeIsDropped(t *testing.T) {
 	}
 }
 
-// An expiration makes no difference.
+// Publishes with an expiration are deduplicated too.
 func TestAnExpiringPublishIsEnqueuedOnce(t *testing.T) {
 	p := newProducerTest(t)
 	for range 2 {
@@ -189,7 +189,7 @@ func TestAPublishWithoutAQueueIsNotRemembered(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{3, 4}, "p", 1))
 	if len(p.m.producers.byKey) != 0 {
-		t.Error("a producer is remembered that never had a message enqueued")
+		t.Error("the producer is remembered although none of its messages was enqueued")
 	}
 	p.apply(1, publishes([]entry.QueueID{3, 1}, "p", 1))
 	p.expect(1, 0, 0)
@@ -203,7 +203,7 @@ func TestAPublishIsRememberedWhenItsMessageIsGone(t *testing.T) {
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 1))
 	p.expect(0, 0, 1)
 	if !slices.Equal(p.fx.Released, []uint64{p.m.Applied()}) {
-		t.Errorf("the entry of a message that was dropped is kept: released %v", p.fx.Released)
+		t.Errorf("the released entries are %v, want the duplicate's entry", p.fx.Released)
 	}
 }
 

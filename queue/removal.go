@@ -14,7 +14,7 @@ type Cause uint8
 const (
 	Expired       Cause           = iota // its time to live is over
 	DeliveryLimit                        // it was requeued more often than the queue allows
-	MaxLength                            // the queue has more ready messages, or bytes, than it may
+	MaxLength                            // the queue exceeds its limit on ready messages or bytes
 	Rejected                             // a consumer rejected it
 	causeCount    = int(Rejected)        // the causes that Removable reports
 )

@@ -87,8 +87,8 @@ func (m *Machine) restoreQueue(in *blockReader, id entry.QueueID, version uint64
 	q.restoreLevels(in)
 
 	count := in.uvarint()
-	var message, index uint64 // of the previous message
-	var run uint32            // messages of entry index not yet counted
+	var message, index uint64 // id and entry index of the previous message
+	var run uint32            // messages in that entry that are not retained yet
 	for range count {
 		r := in.next()
 		next, at := message+r.Uvarint(), q.indexAfter(index, r.Uvarint())
@@ -253,7 +253,7 @@ const maxField = maxSettings + binary.MaxVarintLen64
 // blockReader feeds a varint.Reader from a stream, so that a checkpoint is never in memory as a
 // whole.
 type blockReader struct {
-	fields  varint.Reader // over the current block
+	fields  varint.Reader // decodes the current block
 	source  *bufio.Reader // nil once fields has the last block
 	start   int64         // offset of the current block in the stream
 	readErr error

@@ -13,13 +13,13 @@ import (
 )
 
 // script runs testdata/*.txt. Each directive is one broker action on a machine and its dispatcher.
-// Proposed ops stay pending until `commit` applies all of them, or the first few, in one entry with
-// one submission each.
+// Proposals stay pending until `commit` applies all of them, or the first few. They form one entry,
+// with one submission per proposal.
 type script struct {
 	m        *Machine
 	d        *Dispatcher
 	fx       Effects
-	now      int64 // set by clock
+	now      int64 // set by the directive `clock`
 	proposed []modelSubmission
 	raw      [][]byte // the encoded ops of each proposal
 	out      strings.Builder
@@ -28,7 +28,7 @@ type script struct {
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if filepath.Ext(path) != ".txt" {
-			return // rapid keeps failures here.
+			return // rapid stores its failing cases in this directory.
 		}
 		m := NewMachine()
 		s := &script{m: m, d: NewDispatcher(m)}
@@ -90,7 +90,7 @@ func (a args) ids(name string) []entry.Range {
 	return ranges
 }
 
-// id parses the output of named.
+// id parses a message id in the form number or rank:number.
 func (a args) id(text string) entry.MessageID {
 	rank, number, ranked := strings.Cut(text, ":")
 	if !ranked {
@@ -131,7 +131,7 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 			Overflow: Overflow(a.number("overflow")), MaxPriority: uint8(a.number("priorities")), SingleActive: a.flag("single"),
 		})
 		if !a.flag("unreserved") {
-			for rank := range a.number("priorities") + 1 { // Most scripts test other things.
+			for rank := range a.number("priorities") + 1 { // Reserve ahead: most scripts don't test the high-water mark.
 				ops = AppendReserve(ops, a.queue(), entry.MessageID(baseOf(int(rank))+1000))
 			}
 		}

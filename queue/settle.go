@@ -16,8 +16,7 @@ func (d *Dispatcher) Settle(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 	return n
 }
 
-// Requeue is Settle for messages that a channel requeues. They are requeuing: the caller
-// proposes their Requeue.
+// Requeue is like Settle, but marks the messages as requeuing. The caller proposes their Requeue.
 func (d *Dispatcher) Requeue(ch ChannelID, q entry.QueueID, ranges []entry.Range) (n uint64) {
 	d.takeFrom(ch, q, ranges, requeuing, func(uint64) { n++ })
 	return n

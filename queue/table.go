@@ -9,10 +9,9 @@ import (
 // counts of entries, the owners of deliveries. It consists of B+ tree leaves (chunks) in a plain
 // slice (the spine).
 //
-// A key costs 4 bytes beside its value while the table is dense; there is no map entry,
-// pointer or allocation per key. Chunks shrink and merge as keys go: if one key of a
-// thousand is left, the table takes a few times what the keys need, not a thousand times. So
-// a few old messages keep little memory.
+// In a dense table, a key costs 4 bytes plus its value. There is no map entry, pointer or
+// allocation per key. Chunks shrink and merge as keys are deleted, so a sparse table takes only a
+// few times the size of its remaining keys. A few old messages therefore keep little memory.
 //
 // Ids are mostly added and removed in order. Then put, get, next and deleteRange are O(1) per key:
 // the table caches the positions of two interleaved scans (acks at the front, deliveries further
@@ -251,8 +250,7 @@ func (t *table[V]) insertChunk(i, class int, key uint64, v V) {
 	t.live++
 }
 
-// makeRoom drops the deleted keys of a full chunk, or gives it the next class,
-// or splits it.
+// makeRoom frees a slot in a full chunk: it drops the deleted keys, grows the chunk, or splits it.
 func (t *table[V]) makeRoom(i int) {
 	c := t.chunks[i]
 	if c.live <= maxChunk/2 {

@@ -59,7 +59,7 @@ func chunkContent(chunks []*chunk[uint32]) map[uint64]uint32 {
 	return all
 }
 
-// A table is compared with a map, while snapshots are taken that must not change.
+// The test compares a table with a map, and checks that earlier snapshots don't change.
 func TestTableIsASortedMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		spread := rapid.SampledFrom([]uint64{1, 1, 3, 1000, 1 << 31, 1 << 40}).Draw(t, "spread")

@@ -89,7 +89,7 @@ func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
 			t.Fatalf("step %d: the set has %v, want %v", step, s.Ranges(), model.list())
 		}
 	}
-	for step := range 2 * ids { // Some ids come twice.
+	for step := range 2 * ids { // Some ids are drawn twice.
 		id := entry.MessageID(1 + r.IntN(ids))
 		s.Add(id)
 		model.add(id)
@@ -98,7 +98,7 @@ func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
 	for step, i := range r.Perm(ids) {
 		some := entry.Range{First: entry.MessageID(i + 1), Last: entry.MessageID(i + 1)}
 		if step%5000 == 0 {
-			some.Last += ids / 10 // Several blocks.
+			some.Last += ids / 10 // The range spans several blocks.
 		}
 		s.Remove(some)
 		model.remove(some)

@@ -27,7 +27,7 @@ func (r *Reader) Offset() int { return r.at }
 // Rest returns the unread bytes, and leaves them unread.
 func (r *Reader) Rest() []byte { return r.b[r.at:] }
 
-// Fail ends decoding because a field is invalid. REQUIRES: what is not empty.
+// Fail ends decoding because a field is invalid. REQUIRES: the description is not empty.
 func (r *Reader) Fail(what string) {
 	if r.failure == "" {
 		r.b, r.failure = r.b[:r.at], what
