@@ -9,7 +9,7 @@ type Budget struct {
 	// idleBytes is how many bytes the ring of a quiet group keeps, so that a briefly absent mirror is
 	// served from memory.
 	idleBytes int64
-	held      atomic.Int64 // by all rings
+	held      atomic.Int64 // bytes held by all rings
 	rings     atomic.Int64 // number of rings that hold more than idleBytes
 }
 

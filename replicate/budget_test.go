@@ -4,13 +4,13 @@ import "testing"
 
 func TestTheShareOfARing(t *testing.T) {
 	for name, c := range map[string]struct{ held, rings, own, want int64 }{
-		"alone":                              {0, 0, 0, 1000},
-		"alone, and full":                    {1000, 1, 1000, 1000},
-		"another holds a little":             {700, 1, 600, 900},
-		"another holds all":                  {1000, 1, 0, 500},
-		"others hold all":                    {1000, 4, 10, 250},
-		"others have taken some of its room": {1300, 4, 1000, 700},
-		"others have taken all of it":        {1750, 4, 1000, 250},
+		"alone":                               {0, 0, 0, 1000},
+		"the only ring is full":               {1000, 1, 1000, 1000},
+		"another ring holds a little":         {700, 1, 600, 900},
+		"another ring holds the whole budget": {1000, 1, 0, 500},
+		"other rings hold nearly everything":  {1000, 4, 10, 250},
+		"other rings exceed the budget":       {1300, 4, 1000, 700},
+		"other rings use their full shares":   {1750, 4, 1000, 250},
 	} {
 		b := NewBudget(1000, 1000)
 		b.held.Store(c.held)
@@ -35,17 +35,17 @@ func TestAQuietRingMakesRoomForABusyOne(t *testing.T) {
 		do            func()
 		first, second int64 // entries that each ring holds afterwards
 	}{
-		{"one is busy", func() { fill(first, 200) }, 100, 0},
-		{"so is the other", func() { fill(second, 200) }, 100, 50},
-		{"the first goes on", func() { fill(first, 1) }, 50, 50},
-		{"a moment passes in which it was busy", func() { first.forget(first.next) }, 50, 50},
-		{"the first gets some more", func() { fill(first, 5) }, 50, 50},
-		{"a moment passes", func() { first.forget(first.next) }, 5, 50},
-		{"the second has the room", func() { fill(second, 200) }, 5, 95},
-		{"the first is quiet, but has not applied all", func() { first.forget(first.next - 4) }, 3, 95},
-		{"it has", func() { first.forget(first.next) }, 0, 95},
-		{"the second has all", func() { fill(second, 200) }, 0, 100},
-		{"the second ends", func() { second.Release() }, 0, 0},
+		{"ring 1 gets 200 entries", func() { fill(first, 200) }, 100, 0},
+		{"ring 2 gets 200 entries", func() { fill(second, 200) }, 100, 50},
+		{"ring 1 shrinks on its next append", func() { fill(first, 1) }, 50, 50},
+		{"ring 1 evicts nothing while busy", func() { first.forget(first.next) }, 50, 50},
+		{"ring 1 gets 5 entries", func() { fill(first, 5) }, 50, 50},
+		{"ring 1 evicts its old entries", func() { first.forget(first.next) }, 5, 50},
+		{"ring 2 uses the freed space", func() { fill(second, 200) }, 5, 95},
+		{"ring 1 keeps unapplied entries", func() { first.forget(first.next - 4) }, 3, 95},
+		{"ring 1 evicts all applied entries", func() { first.forget(first.next) }, 0, 95},
+		{"ring 2 uses the whole budget", func() { fill(second, 200) }, 0, 100},
+		{"ring 2 is released", func() { second.Release() }, 0, 0},
 	} {
 		step.do()
 		if first.Bytes() != step.first*size || second.Bytes() != step.second*size || budget.held.Load() != (step.first+step.second)*size {

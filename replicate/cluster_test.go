@@ -113,7 +113,7 @@ func TestALeaderCountsItsOwnDiskOnlyWhenItIsWritten(t *testing.T) {
 	for _, m := range c[1:] {
 		_ = m.node.ForgetLeader()
 	}
-	if err := second.advance(); err != nil { // handed over, never synced
+	if err := second.advance(); err != nil { // The log gets the write, but never syncs it.
 		t.Fatal(err)
 	}
 	if err := second.node.Campaign(); err != nil {
@@ -255,21 +255,21 @@ func TestTheLogIsRetainedForMirrorsWithinBounds(t *testing.T) {
 		}
 	}
 	write(4)
-	check("all have all", leader, 5)
+	check("all members are up to date", leader, 5)
 	check("a short log is kept by a mirror", c[1], 0)
 	write(4, 1, 2)
 	check("3 lags", leader, 5)
 	write(12, 1, 2)
 	leader.node.ticks += electionTick
 	leader.node.contacts[2] = contact{tick: leader.node.ticks, term: 1}
-	check("3 is away for long", leader, 21-8)
+	check("member 3 is unreachable", leader, 21-8)
 	check("a mirror keeps a tail", c[1], 21-4)
 	leader.node.contacts[3] = contact{tick: leader.node.ticks, term: 1}
-	check("3 is heard again", leader, 5)
+	check("member 3 responds again", leader, 5)
 	leader.node.SnapshotStarted(3, entry.Position{Term: 1, Index: 10})
-	check("3 is sent a checkpoint", leader, 10)
+	check("member 3 is sent a checkpoint", leader, 10)
 	leader.node.SnapshotEnded(3)
-	check("3 lags still", leader, 5)
+	check("member 3 still lags", leader, 5)
 }
 
 // A learner that was just added gets a checkpoint, is made a voter, and then counts towards quorums.

@@ -40,7 +40,7 @@
 //
 // # Messages to mirrors
 //
-// codec.go has their encoding. Group combines identical messages to several mirrors.
+// codec.go has their encoding. Coalesce combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
 // calls ReportUnreachable; otherwise the next heartbeat reveals it. Three techniques
 // save messages when publishes come one at a time:

@@ -36,7 +36,7 @@ type fakeAppend struct {
 	done    func(error)
 }
 
-// checkpoint is a state at a position, as an owner keeps and sends it.
+// checkpoint is the state machine's state at a log position.
 type checkpoint struct {
 	at      entry.Position
 	machine []Entry
@@ -101,7 +101,8 @@ func (l *fakeLog) sync(n int) {
 	}
 }
 
-// crash persists the oldest kept pending appends without calling back, and loses the rest.
+// crash loses all pending appends except the oldest ones; kept is their number. It calls no
+// callbacks.
 func (l *fakeLog) crash(kept int) {
 	for ; kept > 0 && len(l.waiting) > 0; kept-- {
 		l.persist()

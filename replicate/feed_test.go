@@ -10,7 +10,7 @@ import (
 type testFeeder struct {
 	asked  [][3]uint64
 	spends func(uint64) bool
-	served int // entries
+	served int // number of entries served
 }
 
 func (f *testFeeder) Fetch(lo, hi, maxBytes uint64) {

@@ -26,7 +26,7 @@ func (s *script) put(payload string) {
 }
 
 func TestDelayedAppendsKeepTheirOrderWhenATickSendsThem(t *testing.T) {
-	for name, told := range map[string]bool{"by a large entry": false, "once the mirror has consumers": true} {
+	for name, told := range map[string]bool{"a large entry follows": false, "the mirror has consumers": true} {
 		t.Run(name, func(t *testing.T) {
 			s, leader := lazyGroup(t)
 			next := strings.Repeat("x", lazyBytes)

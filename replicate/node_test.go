@@ -232,7 +232,7 @@ func TestStepRefusesWhatNoMemberSends(t *testing.T) {
 		return appendOf(2, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 2, Index: 3})
 	}
 	for name, spoil := range map[string]func(*raftpb.Message){
-		"for another":        func(m *raftpb.Message) { m.To = new(uint64(3)) },
+		"for another member": func(m *raftpb.Message) { m.To = new(uint64(3)) },
 		"without a sender":   func(m *raftpb.Message) { m.From = nil },
 		"from itself":        func(m *raftpb.Message) { m.From = m.To },
 		"without a term":     func(m *raftpb.Message) { m.Term = nil },
@@ -245,7 +245,7 @@ func TestStepRefusesWhatNoMemberSends(t *testing.T) {
 		"a term too high":    func(m *raftpb.Message) { m.Term = new(uint64(1)) },
 		"an unknown kind":    func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(3).Enum() },
 		"a negative kind":    func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(-1).Enum() },
-		"the end of indexes": func(m *raftpb.Message) { m.Index, m.Entries = new(^uint64(0)), nil },
+		"the maximum index":  func(m *raftpb.Message) { m.Index, m.Entries = new(^uint64(0)), nil },
 	} {
 		message := good()
 		spoil(message)

@@ -13,12 +13,12 @@ func TestALeaderHoldsItsLeaseWhileAMajorityAnswers(t *testing.T) {
 	}
 	expect("elected", true)
 	leader.node.PeerDown(2)
-	expect("one is lost", true)
+	expect("one mirror is down", true)
 	leader.node.PeerDown(3)
-	expect("all are lost", false)
+	expect("all mirrors are down", false)
 	leader.node.Tick()
 	c.exchange(t, 1, 3)
-	expect("one answered again", true)
+	expect("one mirror answered again", true)
 	for range leaseTicks {
 		leader.node.Tick()
 	}

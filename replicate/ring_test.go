@@ -28,8 +28,8 @@ func TestTheRingIsBoundedAndDropsTheOldest(t *testing.T) {
 	}
 }
 
-// TestTheRingHoldsWhatAListOfNewestEntriesWould puts entries at random indexes,
-// as conflicts and restarts do, evicts old entries, and compares with a slice.
+// The test puts entries at random indexes, as conflicts and restarts do. It evicts old entries, and
+// compares the ring with a slice.
 func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -17,7 +17,7 @@ import (
 //	campaign|tick|advance|complete|crash|restart|status|log id=1
 //	propose id=1 [lines]          one entry a line
 //	sync id=1 [n=2]               the n oldest writes are durable, all by default
-//	crash id=1 [keep=1]           keep writes got to the disk, unreported
+//	crash id=1 [keep=1]           keep is how many pending writes survive
 //	fail id=1                     the disk breaks
 //	checkpoint id=1 index=3       raises the log's floor
 //	deliver [to=2] [n=1]          messages reach their receivers, which then advance

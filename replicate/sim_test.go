@@ -47,7 +47,7 @@ type simMember struct {
 	up       bool
 	term     uint64 // the term in which the pending entries were proposed
 	pending  []confirmed
-	suspects bool // it misses its leader, rightly or not
+	suspects bool // the member believes that its leader is lost
 	feeder   *testFeeder
 }
 
@@ -190,7 +190,7 @@ func (s *simulation) step() {
 			m.node.SendDelayed()
 		}
 		s.advance(m)
-	case n < 420: // the oldest, mostly
+	case n < 420: // Usually deliver the oldest message.
 		s.deliver(min(s.random.IntN(8), s.random.IntN(len(s.network)+1)))
 	case !m.up:
 	case n < 430:

@@ -161,8 +161,8 @@ func (s *simulation) reaches(a, b *simMember) bool {
 	return a == b || !s.cut[[2]uint64{a.config.ID, b.config.ID}] && !s.cut[[2]uint64{b.config.ID, a.config.ID}]
 }
 
-// round simulates a round of package elect in one step. The members that m reaches and that miss
-// their leader fence it off, and the best of them campaigns.
+// round simulates a round of package elect in one step. A member takes part if m reaches it and it
+// suspects its leader. These members fence the leader off, and the best one campaigns.
 func (s *simulation) round(m *simMember) {
 	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
 		return

@@ -62,8 +62,8 @@ func TestTwoDisksOfFiveKeepWhatWasConfirmedIfRoundsWaitAndFence(t *testing.T) {
 // confirmed entry. (A script shows the same for fences.)
 func TestTwoDisksOfFiveLoseConfirmedEntries(t *testing.T) {
 	for name, spoil := range map[string]func(*plan){
-		"when rounds wait for a majority":   func(p *plan) { p.impatient = true },
-		"when raft elects at its own times": func(p *plan) { p.held = false },
+		"when rounds wait only for a majority": func(p *plan) { p.impatient = true },
+		"when raft's timeout starts elections": func(p *plan) { p.held = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := smallQuorum()

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// TestTermsKnowWhatATableWould appends, discards and raises the floor at
-// random, and compares with a table of one term per entry. It then reads the runs back.
+// The test appends, discards and raises the floor at random, and compares the result with a table
+// of one term per entry. It then reads the runs back.
 func TestTermsKnowWhatATableWould(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -11,8 +11,8 @@ import (
 const (
 	// sharedSlots is how many entries sharedEntries remembers.
 	sharedSlots = 1024
-	// maxSharedMessage is the size of the largest message whose entry is shared. An entry holds too
-	// few larger messages for sharing to pay.
+	// maxSharedMessage is the size of the largest message whose entry is shared. With larger messages
+	// an entry has few readers, so sharing saves little.
 	maxSharedMessage = 64 << 10
 )
 

@@ -22,7 +22,7 @@ type Source struct {
 	lastCall atomic.Uint64
 	mu       struct {
 		sync.Mutex
-		answers map[uint64]*answer // by gateway.Message.Call
+		answers map[uint64]*answer // keyed by gateway.Message.Call
 		served  map[servedKey]*served
 	}
 	shared sharedEntries
@@ -34,7 +34,7 @@ type Config struct {
 	// Groups holds this broker's copies, and Gateways its gateways to all groups.
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
-	// Peers is nil for a broker alone.
+	// Peers is nil for a single broker.
 	Peers Peers
 }
 

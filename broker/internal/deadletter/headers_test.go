@@ -51,7 +51,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 		want       []string // after each death
 	}{
 		{
-			name:       "once, twice, and once more where it was",
+			name:       "dies in two queues, then again in the first",
 			headers:    amqp.Table{"h": int32(1), "CC": []any{"c1", "c2"}, "BCC": []any{"b1"}},
 			expiration: "60000",
 			rekeyed:    true,
@@ -81,7 +81,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 			},
 		},
 		{
-			name:    "without a key of the queue's, CC stays",
+			name:    "CC stays if the queue sets no routing key",
 			headers: amqp.Table{"CC": []any{"c1", "c2"}},
 			deaths:  []death{rejectedIn("cc", "x", "kc")},
 			want: []string{
@@ -162,8 +162,8 @@ func TestBehaviour23OnlyCompleteDeathsOfAClientAreKept(t *testing.T) {
 		{"the Java client's old tables", []any{copied("old", nil, "count", "time"), copied("old", nil, "count", "time")}, "q:1"},
 		{"no count", []any{copied("old", nil, "count"), copied("old", nil, "count")}, "q:1"},
 		{"no time", []any{copied("q", int64(7), "time")}, "q:1"},
-		{"a count that is no number", []any{copied("q", "x")}, "q:1"},
-		{"a count of another width", []any{copied("q", int32(7))}, "q:8"},
+		{"a non-numeric count", []any{copied("q", "x")}, "q:1"},
+		{"a 32-bit count", []any{copied("q", int32(7))}, "q:8"},
 		{"another death first", []any{copied("other", int64(2)), copied("q", int64(7))}, "q:8 other:2"},
 		{"the same death twice", []any{copied("q", int64(3)), copied("q", int64(5))}, "q:4"},
 	} {

@@ -65,13 +65,13 @@ type Client struct {
 		term       uint64
 		state      clientState
 		gone       bool                // set by GiveUp; Invariant: only while disconnected
-		send       func(*Message) bool // to the leader, unless disconnected
+		send       func(*Message) bool // sends to the leader; invalid while disconnected
 		waiting    []*Message          // queued until the link has room for a submission
 		greetings  uint64              // sequence number of the last MsgHello
 		checkedAt  time.Time           // when the pending checkSession began, or zero
 		greetedAt  time.Time
-		timeout    time.Duration // for the answer to MsgHello
-		epoch      uint32        // of Pause, at the last MsgHello or successful checkSession
+		timeout    time.Duration // how long to wait for the answer to MsgHello
+		epoch      uint32        // Pause.Epoch at the last MsgHello or successful checkSession
 		ownerships ownerships
 
 		lastSeq uint64
@@ -88,7 +88,7 @@ type Client struct {
 		channels     map[queue.ChannelID]*channel
 		inlineBodies inlineBodies
 	}
-	hasBodies atomic.Bool // mu.inlineBodies may have some
+	hasBodies atomic.Bool // set while mu.inlineBodies may hold bodies
 	accepted  sync.Cond   // signalled when a leader answers MsgHello
 }
 

@@ -24,7 +24,7 @@ type Receiver struct {
 type GetReply struct {
 	Found     bool
 	Delivery  queue.Delivery
-	Epoch     uint32 // of Config.Pause, when the reply arrived
+	Epoch     uint32 // Config.Pause's epoch when the reply arrived
 	Remaining uint64
 	Err       error
 	// Written is set for a no-ack get, and settles the message. Call it once get-ok is written to the
@@ -150,9 +150,8 @@ func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 	})
 }
 
-// DeadLetter takes messages that a channel has rejected, of a queue with a dead-letter
-// exchange. done is called when their dead letters are in their queues, or the broker
-// stops.
+// DeadLetter dead-letters messages that a channel has rejected. Their queue must have a dead-letter
+// exchange. done is called when the dead letters are enqueued, or the broker stops.
 func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
 	c.Call(NewDeadLetter(id, q.ID, ranges), func(*Message) {
 		c.mu.Lock()

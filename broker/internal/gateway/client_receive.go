@@ -15,8 +15,7 @@ func (c *Client) Receive(from string, m *Message) {
 		// and repeats the call, so the leader answers twice. If the first answer ended the call, the
 		// message in the second would reach no client.
 		//
-		// Results remain valid. A broker that is starved of CPU greets after each pause, and would
-		// confirm nothing for seconds if it dropped them.
+		// Results remain valid. Dropping them would delay their confirms until the resume ends.
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)
 		return

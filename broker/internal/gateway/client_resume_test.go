@@ -37,7 +37,7 @@ func TestPausesDoNotRestartALiveSession(t *testing.T) {
 	for range 3 {
 		u.tickAfter(2 * pause.Threshold)
 	}
-	u.answerCheck(Unknown) // The question is older than the last pause.
+	u.answerCheck(Unknown) // The check was sent before the last pause.
 	u.Tick()
 	u.answerCheck(Owned)
 	u.expect(nil)
@@ -50,7 +50,7 @@ func TestASessionThatDidNotSurviveAPauseIsResumed(t *testing.T) {
 	u.Tick()
 	u.expect([]uint64{1})
 	u.ledBy("b2", 1)
-	u.answerCheck(Unknown) // Only MsgResumed can release them now.
+	u.answerCheck(Unknown) // Only MsgResumed can release the deliveries now.
 }
 
 func TestAClientResumesIfItsCheckIsNeverAnswered(t *testing.T) {

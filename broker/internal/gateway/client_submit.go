@@ -28,7 +28,7 @@ type Submission struct {
 	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
 	// must be nacked at the timeout, even with NoTimeout.
 	NoTimeout, WantsConfirm bool
-	// MayLinger and MayWait let the leader delay the entry: see Submission.
+	// MayLinger and MayWait let the leader delay the entry: see raftgroup.Submission.
 	MayLinger, MayWait bool
 
 	// weak is set if Quorum needs fewer copies than a commit.

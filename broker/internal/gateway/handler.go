@@ -10,9 +10,8 @@ type Handler interface {
 	// NoteSettled removes the messages that a submission settles from their channels. It is called
 	// before the loop gets the submission.
 	NoteSettled(*Session, *Message)
-	// AwaitRequeued makes the consumers that requeue messages in a submission wait for those
-	// messages.
-	// It is called once the loop has the submission.
+	// AwaitRequeued pauses the consumers that requeue messages in a submission, until the requeue is
+	// applied. It is called once the loop has the submission.
 	AwaitRequeued(*Message)
 
 	// Suspend stops deliveries to a session. The session keeps its unacked messages.

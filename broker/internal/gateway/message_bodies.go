@@ -74,14 +74,14 @@ func NewFailedPiece(request *Message, err error) *Message {
 	return m
 }
 
-// NewBacklogSize answers the first MsgCopy with the messages and bytes to come.
+// NewBacklogSize answers the first MsgCopy with the backlog's number of messages and bytes.
 func NewBacklogSize(request *Message, messages, bytes uint64) *Message {
 	m := NewPiece(request, 0, 0, nil)
 	m.numbers = []uint64{messages, bytes}
 	return m
 }
 
-// BacklogSize reads that answer. Errors: ErrMalformed.
+// BacklogSize reads the answer to the first MsgCopy. Errors: ErrMalformed.
 func (m *Message) BacklogSize() (messages, bytes uint64, err error) {
 	if len(m.numbers) != 2 {
 		return 0, 0, ErrMalformed

@@ -145,7 +145,7 @@ func (m *Message) hasMember() bool        { return m.flag(0) }
 // NewNeeded asks for the members that the group can't do without.
 func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 
-// NewNeededReply lists their raft ids.
+// NewNeededReply answers a MsgNeeded with the members' raft ids.
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
@@ -154,11 +154,11 @@ func NewAdopt(queues []entry.QueueID, number uint64) *Message {
 	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
 }
 
-// Queues reads a MsgCount or MsgAdopt, and AdoptNumber a MsgAdopt.
+// Queues reads a MsgCount or MsgAdopt. AdoptNumber reads a MsgAdopt.
 func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
 func (m *Message) AdoptNumber() uint64     { return m.m }
 
-// NewAdoptReply carries those ops, and lists the queues that are gone.
+// NewAdoptReply carries the ops that a MsgAdopt asked for, and lists the queues that are gone.
 func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
 	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
 }

@@ -25,7 +25,7 @@ func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }
 
-// greeting reads a MsgHello or MsgResumed, and paused a MsgResumed.
+// greeting reads a MsgHello or MsgResumed. paused reads a MsgResumed.
 func (m *Message) greeting() uint64 { return m.seq }
 func (m *Message) paused() bool     { return m.n != 0 }
 

@@ -20,7 +20,7 @@ const (
 
 // recovery tracks the sessions that a new leader still waits for.
 type recovery struct {
-	awaited map[string]bool // brokers
+	awaited map[string]bool // names of the brokers whose sessions have not resumed
 	// neverReached lists the awaited brokers that this broker had not yet reached when it became leader.
 	neverReached []string
 	until        time.Time // when silent brokers are no longer awaited

@@ -170,7 +170,7 @@ func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
 func TestAClientWhoseBacklogIsFullIsTold(t *testing.T) {
 	l := newTestLoop(time.Now)
 	l.Round()
-	l.Submit(&raftgroup.Submission{}) // So that nothing completes.
+	l.Submit(&raftgroup.Submission{}) // This keeps later submissions from completing.
 	srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
 	refused := 0
 	answer := func(m *Message) bool {

@@ -26,14 +26,14 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // of the MsgResumed to answer
+	greeting uint64     // the greeting number for the answer to MsgResumed
 	backlog  []*Message // received while applying or contesting
 	// claims holds a resuming session's deferred Messages: its first claim to possibly reassigned
 	// deliveries, and the Messages for the Handler that follow.
 	claims []*Message
 	// refused are the answers to claims that were turned down, sent when the session is ready.
 	refused []*Message
-	results []Result // of this round
+	results []Result // results to send at the end of this round
 	data    any
 }
 

@@ -20,9 +20,9 @@ func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
 		size         int
 		along, tells bool
 	}{
-		{"few", true, 100, true, false},
-		{"much", true, maxInlineToCopy, false, true},
-		{"few, to the leader's own broker", false, 100, false, true},
+		{"small body", true, 100, true, false},
+		{"large body", true, maxInlineToCopy, false, true},
+		{"small body, to the leader's own broker", false, 100, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1")

@@ -16,12 +16,12 @@ func TestAGroupsTimeIsTheTimeThatPasses(t *testing.T) {
 		sets []int64 // times of the entries from a leader, one a second
 		want int64   // the group's time when this broker leads, a second later
 	}{
-		{"all were stopped for an hour", 2 * hour, hour, nil, 2*hour + 1},
-		{"all were stopped, and the wall clock is behind", hour, 2 * hour, nil, 2 * hour},
+		{"all brokers were stopped for an hour", 2 * hour, hour, nil, 2*hour + 1},
+		{"all brokers were stopped, and the wall clock is behind", hour, 2 * hour, nil, 2 * hour},
 		{"a mirror whose wall clock is ahead", 9 * hour, hour, []int64{hour, hour + 1}, hour + 2},
 		{"a mirror whose wall clock is behind", 0, hour, []int64{hour}, hour + 1},
 		{"the newest entry was late", 0, hour, []int64{hour, hour + 1, hour}, hour + 3},
-		{"a leader before was ahead", hour, hour, []int64{hour, 3 * hour}, 3*hour + 1},
+		{"an earlier leader's clock was ahead", hour, hour, []int64{hour, 3 * hour}, 3*hour + 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			now := time.Unix(12345, 0)

@@ -17,8 +17,8 @@ type sessionChannels struct {
 	gateway *gateway.Session
 	pending []queue.Delivery // sent at the end of the round
 	open    map[queue.ChannelID]struct{}
-	// resuming maps the channels that were open when the session began to resume to the gateway's
-	// reports about them. It is nil at other times.
+	// resuming holds the gateway's report for each channel that was open when the resume began. It is
+	// nil unless the session is resuming.
 	resuming map[queue.ChannelID]*resumingChannel
 }
 

@@ -36,8 +36,8 @@ func TestARejectionThatIsAskedAgainIsOfWhatItsHolderHas(t *testing.T) {
 	if taken := worker.taken; len(taken) != 1 || len(taken[0].Ranges) != 1 || taken[0].Ranges[0] != (entry.Range{First: 2, Last: 3}) {
 		t.Errorf("the worker got %d jobs, want one with messages 2 and 3", len(taken))
 	}
-	// b2 reports the messages as unacked until they are dead. It keeps all except the one that b1
-	// has.
+	// b2 reports the messages as unacked until they are dead-lettered. It loses only the message that
+	// b1 now holds.
 	b2.resets()
 	b2.returns()
 	if !b2.Unacked(b2.holder, linkQueue).Has(3) || b2.Unacked(b2.holder, linkQueue).Has(1) {
@@ -137,7 +137,7 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 		}
 		return u, order
 	}
-	t.Run("the leader leads", func(t *testing.T) {
+	t.Run("the leader stays", func(t *testing.T) {
 		u, order := begin(t)
 		order.stalled = false
 		u.Wake()
@@ -147,7 +147,7 @@ func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
 			t.Errorf("the worker got %v, want one maxlen job with one message", all)
 		}
 	})
-	t.Run("another leads", func(t *testing.T) {
+	t.Run("the leader is deposed", func(t *testing.T) {
 		u, order := begin(t)
 		order.deposed = true
 		u.Wake()

@@ -29,9 +29,9 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 		consumed   error
 		deleted    error
 	}{
-		{"a queue that is unused goes", conditions{ifUnused: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
-		{"an empty queue goes", conditions{ifEmpty: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
-		{"a message was on its way", conditions{ifUnused: true, ifEmpty: true}, func(u *leaderUnderTest) { u.publish(1) }, nil, gateway.ErrNotEmpty},
+		{"an unused queue is deleted", conditions{ifUnused: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
+		{"an empty queue is deleted", conditions{ifEmpty: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
+		{"a publish is in flight", conditions{ifUnused: true, ifEmpty: true}, func(u *leaderUnderTest) { u.publish(1) }, nil, gateway.ErrNotEmpty},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")
@@ -64,7 +64,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 				b2.expect("1")
 			}
 			if !slices.Equal(*again, []error{want}) {
-				t.Errorf("delete behind the consumer: %v, want %d", *again, want)
+				t.Errorf("the delete after the consume returned %v, want %d", *again, want)
 			}
 		})
 	}
@@ -90,7 +90,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	order.deposed = true
 	u.Wake()
 	u.run()
-	order.deposed, order.stalled = false, false // From here it plays the next leader.
+	order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 	u.Wake()
 	u.run()
 	b2.LinkRestored("leader")

@@ -227,8 +227,8 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget makes the leader drop a peer without seeing the acks or requeues made by settle. To that
-// peer it then looks like a new leader.
+// forget drops a peer at the leader, which misses the acks or requeues made by settle. The peer
+// then sees the same state as with a new leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()

@@ -44,15 +44,15 @@ func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
 		order.proposed, wakes = 0, nil
 	}
 	u.publish(1)
-	expect("after a pause", 1)
+	expect("first publish after idle time", 1)
 	u.clock = u.clock.Add(400 * time.Microsecond)
 	u.publish(2)
-	expect("soon after", 0, 600*time.Microsecond)
+	expect("publish within the delay", 0, 600*time.Microsecond)
 	u.clock = u.clock.Add(600 * time.Microsecond)
 	u.Wake()
-	expect("in time", 1)
+	expect("the delay has passed", 1)
 	u.publish(many - 1)
-	expect("not yet many", 0, time.Millisecond)
+	expect("the batch is not full", 0, time.Millisecond)
 	u.publish(1)
 	expect("many", 1)
 	u.publish(1)
@@ -60,7 +60,7 @@ func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
 	expect("a request waits", 1, time.Millisecond)
 	u.publish(1)
 	u.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
-	expect("the group's own", 1, time.Millisecond)
+	expect("internal submission", 1, time.Millisecond)
 	u.expectLeft(3+many+2, 0)
 }
 
@@ -82,11 +82,11 @@ func TestNobodyNoticesThatAcksWait(t *testing.T) {
 		{"transfer", func(p *peerUnderTest) {
 			p.Client.Call(gateway.NewTransfer("b2"), func(*gateway.Message) {})
 		}},
-		{"begin anew", func(p *peerUnderTest) {
+		{"resume", func(p *peerUnderTest) {
 			p.resets()
 			p.returns()
 		}},
-		{"be gone", func(p *peerUnderTest) { p.leader.BrokerLost(p.name) }},
+		{"broker lost", func(p *peerUnderTest) { p.leader.BrokerLost(p.name) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u := newConfiguredLeader(t, raftgroup.Config{AckLinger: raftgroup.AckLinger}, "b1")

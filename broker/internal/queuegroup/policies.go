@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is the step of a policy between the two logs. Before it, metadata/policies.go finds the
-// queues whose policy has changed in the topology. After it, queue/policy.go applies the new settings
-// on every copy. docs/architecture.md lists all steps.
+// This file carries policy changes from the topology's log to a group's log. First
+// metadata/policies.go finds the queues whose policy has changed. Later queue/policy.go applies the
+// new settings on every copy. docs/architecture.md lists all steps.
 
 // maxConfigured limits the queues that are checked in one call on the loop.
 const maxConfigured = 1000

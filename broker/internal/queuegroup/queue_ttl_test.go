@@ -39,7 +39,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		}
 		return u, order, b2
 	}
-	t.Run("the leader leads", func(t *testing.T) {
+	t.Run("the leader stays", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		order.stalled = false
 		u.Wake()
@@ -48,12 +48,12 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 			t.Errorf("the consumer was cancelled %d times, want 1", b2.cancels)
 		}
 	})
-	t.Run("another leads", func(t *testing.T) {
+	t.Run("the leader is deposed", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		order.deposed = true
 		u.Wake()
 		u.run()
-		order.deposed, order.stalled = false, false // From here it plays the next leader.
+		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 		u.Wake()
 		u.run()
 		b2.LinkRestored("leader")

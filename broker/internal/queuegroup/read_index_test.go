@@ -31,7 +31,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u.setConsensus(order)
 		return u, order, u.peers[1]
 	}
-	t.Run("the queue comes", func(t *testing.T) {
+	t.Run("the queue is created", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
 		answers := consume(b2)
@@ -44,7 +44,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 			t.Errorf("%d consumers, want 1", n)
 		}
 	})
-	t.Run("there is none", func(t *testing.T) {
+	t.Run("the queue does not exist", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		answers := consume(b2)
 		expect(t, *answers)
@@ -53,14 +53,14 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 		u.run()
 		expect(t, *answers, queue.ErrNoQueue)
 	})
-	t.Run("another leads", func(t *testing.T) {
+	t.Run("the leader is deposed", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		answers := consume(b2)
 		order.deposed = true
 		u.Wake()
 		u.run()
 		expect(t, *answers)
-		order.deposed, order.stalled = false, false // From here it plays the next leader.
+		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].Submit(&gateway.Submission{Ops: create(newQueue)})
@@ -117,20 +117,20 @@ func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 		b2.ask()
 		return u, order, b2.expect
 	}
-	t.Run("the leader leads", func(t *testing.T) {
+	t.Run("the leader stays", func(t *testing.T) {
 		u, order, told := begin(t)
 		told("now 0")
 		order.stalled = false
 		u.Wake()
 		told("ready 0 empty")
 	})
-	t.Run("another leads", func(t *testing.T) {
+	t.Run("the leader is deposed", func(t *testing.T) {
 		u, order, told := begin(t)
 		told("now 0")
 		order.deposed = true
 		u.Wake()
 		told("")
-		order.deposed, order.stalled = false, false // From here it plays the next leader.
+		order.deposed, order.stalled = false, false // The same group now acts as the next leader.
 		u.Wake()
 		u.run()
 		u.peers[0].LinkRestored("leader")
@@ -138,7 +138,7 @@ func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
 		u.peers[1].LinkRestored("leader")
 		told("ready 1 1")
 	})
-	t.Run("something is proposed", func(t *testing.T) {
+	t.Run("a proposal is pending", func(t *testing.T) {
 		u, order, told := begin(t)
 		u.publish(1)
 		order.stalled = false

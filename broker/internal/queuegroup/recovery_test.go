@@ -159,12 +159,12 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 // leader. Other clients had since received and acked them, yet the broker delivered them again.
 func TestWhatOthersGotSinceABrokerWasGivenUpIsTheirs(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
-		"tells once": func(*leaderUnderTest, *peerUnderTest) {},
-		"tells again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
+		"reports once": func(*leaderUnderTest, *peerUnderTest) {},
+		"reports again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
 			b2.LinkBroken("leader")
 			b2.LinkRestored("leader")
 		},
-		"tells again since the answer was lost": func(u *leaderUnderTest, b2 *peerUnderTest) {
+		"reports again because the answer was lost": func(u *leaderUnderTest, b2 *peerUnderTest) {
 			b2.deaf = true
 			u.run()
 			b2.resets()

@@ -50,7 +50,7 @@ func TestWhatWasLostOnALinkComesAgainToWhomItWasSent(t *testing.T) {
 	u.publish(2)
 	b1.expect("7 8")
 	b2.returns()
-	b2.expect("4 6") // In their order, and not marked.
+	b2.expect("4 6") // They arrive in order, and are not marked as redelivered.
 	b1.expect("")
 	b2.settle(false, 2, 4, 6)
 	b1.settle(false, 7, 8)
@@ -155,9 +155,9 @@ func TestWhatACancelledConsumerWithoutAcksLostGoesToOthers(t *testing.T) {
 
 func TestWhatABrokerThatIsGoneHeldComesAgainMarked(t *testing.T) {
 	for name, goes := range map[string]func(*leaderUnderTest, *peerUnderTest){
-		"it is lost":     func(u *leaderUnderTest, p *peerUnderTest) { u.BrokerLost(p.name) },
-		"it was another": func(_ *leaderUnderTest, p *peerUnderTest) { p.start(99) },
-		"it never comes": func(u *leaderUnderTest, _ *peerUnderTest) { u.clock = u.clock.Add(gateway.SuspendTimeout); u.Wake() },
+		"the broker is lost":   func(u *leaderUnderTest, p *peerUnderTest) { u.BrokerLost(p.name) },
+		"the broker restarts":  func(_ *leaderUnderTest, p *peerUnderTest) { p.start(99) },
+		"the resume times out": func(u *leaderUnderTest, _ *peerUnderTest) { u.clock = u.clock.Add(gateway.SuspendTimeout); u.Wake() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")

@@ -9,8 +9,8 @@ import (
 // An ack, or a nack with requeue, comes as a submission with the ops that change the queue.
 // Its Settlements say which channel has the messages, for the dispatcher:
 //
-//	NoteSettled     frees their places in the channel's prefetch, before the submission
-//	AwaitRequeued   pauses the channel's consumers until a requeue is applied, after it
+//	NoteSettled     runs before the submission, and frees the channel's prefetch
+//	AwaitRequeued   runs after it, and pauses the channel's consumers until a requeue is applied
 //
 // A rejected message of a queue with a dead-letter exchange comes as a request instead: see
 // reject.

@@ -36,7 +36,7 @@ func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
 	u.Wake()
 	u.run()
 	u.broker.living = []string{"b1", "b2"}
-	order.deposed = false // From here it plays the next leader.
+	order.deposed = false // The same group now acts as the next leader.
 	u.Wake()
 	u.run()
 	b1.LinkRestored("leader")

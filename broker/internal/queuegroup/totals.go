@@ -23,7 +23,7 @@ type Totals struct {
 
 // total is the record of one queue.
 type total struct {
-	epoch     uint64 // of the last reading
+	epoch     uint64 // the Epoch of the last reading
 	published uint64
 	traffic   gateway.QueueTraffic
 	// offset is added to the leader's numbers: it may have started below the totals that this broker has shown.

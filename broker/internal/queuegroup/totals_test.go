@@ -16,14 +16,14 @@ func TestTotalsNeverFall(t *testing.T) {
 		term, acked, want uint64
 	}{
 		{"the first reading", 1, 1, 100, 100},
-		{"an overtaken reading", 1, 1, 90, 100},
+		{"an older reading arrives late", 1, 1, 90, 100},
 		{"no leader answers", 1, 0, 0, 100},
 		{"the same leader answers again", 1, 1, 120, 120},
 		{"a new leader starts from zero", 1, 2, 5, 120},
-		{"it counts on", 1, 2, 15, 130},
-		{"a new leader knows more", 1, 3, 140, 140},
+		{"the new leader counts 10 more", 1, 2, 15, 130},
+		{"a new leader starts from a higher total", 1, 3, 140, 140},
 		{"another group has the same term", 2, 3, 0, 140},
-		{"that group counts on", 2, 3, 7, 147},
+		{"the new group counts 7 more", 2, 3, 7, 147},
 	} {
 		c := gateway.QueueCounts{Published: step.acked, QueueTraffic: gateway.QueueTraffic{Acked: step.acked}}
 		if totals.Record(1, Epoch(step.group, step.term, &c), &c); c.Acked != step.want {

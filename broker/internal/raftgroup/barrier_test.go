@@ -45,8 +45,8 @@ func TestNothingIsConfirmedAfterAPauseWithinARound(t *testing.T) {
 	u.expect("1 not leader")
 }
 
-// A leader that was paused may be deposed without knowing: nothing is delivered, and no
-// weak confirm given, before a majority has followed it again.
+// A paused leader may have been deposed without knowing. It must not deliver or give weak confirms
+// until a majority confirms its leadership.
 func TestALeaderSubmitsABarrierAfterAPause(t *testing.T) {
 	u := newLoopUnderTest(t, Config{Clustered: true})
 	u.submit(1, atLeader, true)

@@ -31,7 +31,7 @@ func TestAcksLinger(t *testing.T) {
 		{"a publish comes", func(l *Loop, _ *time.Time) { l.SubmitInternal(&Submission{Ops: TakeOps()}) }, 1},
 		{"a caller waits for earlier submissions", func(l *Loop, _ *time.Time) { l.After(func() {}) }, 1},
 		{"leadership is handed over", func(l *Loop, _ *time.Time) { l.Flush() }, 1},
-		{"they are many", func(l *Loop, _ *time.Time) {
+		{"many acks are pending", func(l *Loop, _ *time.Time) {
 			for range maxLingering {
 				l.SubmitInternal(ack())
 			}

@@ -69,14 +69,14 @@ type Loop struct {
 	quit    chan struct{}
 	done    chan struct{}
 
-	term       uint64    // in which this broker leads; 0 for none
+	term       uint64    // the term in which this broker leads, or 0
 	err        error     // why the loop has ended
 	lastRound  time.Time // when the loop was last known to run
 	barrier    *Submission
 	reads      reads
 	quiescence quiescence
 
-	pending    []*Submission // for the next batches
+	pending    []*Submission // submissions that are not proposed yet
 	flush      bool          // propose pending without lingering
 	lingerEnd  time.Time     // linger deadline, unless flush is set
 	proposedAt time.Time     // when the last entry was proposed
@@ -87,7 +87,7 @@ type Loop struct {
 
 	proposals    proposals
 	quorumWaits  quorumWaits
-	completed    int       // submissions in this round
+	completed    int       // number of submissions completed in this round
 	delayedSince time.Time // when the consensus began to delay appends; zero if it doesn't
 }
 

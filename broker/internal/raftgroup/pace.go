@@ -47,7 +47,7 @@ type entryPace struct {
 	since       time.Time
 	took        time.Duration // from proposal to apply, capped at maxPublishLinger
 	latency     time.Duration // the same without the cap
-	submissions float64       // per entry
+	submissions float64       // average number of submissions per entry
 }
 
 func (p *entryPace) proposed(index uint64, submissions int, now time.Time) {

@@ -11,7 +11,7 @@ func TestPublishesLingerAsEntriesTake(t *testing.T) {
 		submissions int
 		took, want  time.Duration
 	}{
-		{"few share an entry", 1, 3 * time.Millisecond, time.Millisecond},
+		{"one submission per entry", 1, 3 * time.Millisecond, time.Millisecond},
 		{"entries are quick", 4, 300 * time.Microsecond, time.Millisecond},
 		{"entries take long", 4, 2 * time.Millisecond, 4 * time.Millisecond},
 		{"the disk hangs", 4, time.Minute, 5 * time.Millisecond},
@@ -38,10 +38,10 @@ func TestAPublisherWithAFullWindowIsNotPipelining(t *testing.T) {
 		atLeast int      // bounds on how often IsPipelining is true in 100 publishes
 		atMost  int
 	}{
-		"waits for each confirm":           {waiting: []uint64{1}},
-		"keeps its window full":            {waiting: []uint64{10}},
-		"fills its window at once":         {waiting: []uint64{500, 420, 500, 470}},
-		"publishes when something happens": {waiting: []uint64{1, 2, 2, 1, 4, 3, 1, 2}, atLeast: 50, atMost: 90},
+		"waits for each confirm":       {waiting: []uint64{1}},
+		"keeps its window full":        {waiting: []uint64{10}},
+		"fills its window at once":     {waiting: []uint64{500, 420, 500, 470}},
+		"publishes at irregular times": {waiting: []uint64{1, 2, 2, 1, 4, 3, 1, 2}, atLeast: 50, atMost: 90},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p PublisherPace

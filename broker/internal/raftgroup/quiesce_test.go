@@ -58,7 +58,7 @@ func TestWhatKeepsALoopTicking(t *testing.T) {
 	for name, begin := range map[string]func(*loopUnderTest, *calmElections){
 		"a submission without its quorum": func(u *loopUnderTest, _ *calmElections) { u.submit(1, atMajority, false) },
 		"an election":                     func(_ *loopUnderTest, e *calmElections) { e.busy = true },
-		"what is due soon":                func(u *loopUnderTest, _ *calmElections) { u.machine.(*completingMachine).due = u.clock },
+		"a timer that is due":             func(u *loopUnderTest, _ *calmElections) { u.machine.(*completingMachine).due = u.clock },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := newLoopUnderTest(t, Config{Clustered: true})

@@ -43,7 +43,7 @@ type message struct {
 	id    uint64
 	group entry.GroupID
 	rest  []byte
-	size  int // of the whole message
+	size  int // size of the whole message in bytes
 }
 
 func appendHead(dst []byte, kind messageKind, id uint64, g entry.GroupID) []byte {

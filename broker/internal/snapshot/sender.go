@@ -33,8 +33,8 @@ type sender struct {
 	group     entry.GroupID
 	id        uint64
 	term      uint64
-	mirror    uint64 // its raft id
-	name      string // of the mirror's broker
+	mirror    uint64 // the mirror's raft id
+	name      string // the name of the mirror's broker
 	at        entry.Position
 	state     func(io.Writer) error // nil once it is sent
 
@@ -44,7 +44,7 @@ type sender struct {
 	writable chan struct{} // has a token when the link may have room again
 
 	started   time.Time
-	bodyBytes uint64 // sent
+	bodyBytes uint64 // body bytes sent so far
 }
 
 // newSender captures the group's current state. Called on the group's loop.

@@ -27,7 +27,7 @@ func TestACheckpointThatReadsOtherwiseFromTheDiskIsRefused(t *testing.T) {
 		}
 		return io.ReadAll(content)
 	}
-	for range 2 { // For the state machine, and for the log.
+	for range 2 { // The receiver reads it twice: for the state machine and for the log.
 		if b, err := read(); err != nil || !bytes.Equal(b, came) {
 			t.Fatalf("read %d bytes, want the %d written bytes unchanged (error %v)", len(b), len(came), err)
 		}

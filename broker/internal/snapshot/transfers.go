@@ -43,7 +43,7 @@ type Transfers struct {
 	mu struct {
 		sync.Mutex
 		stopped   bool
-		senders   map[uint64]*sender          // by the transfer's id
+		senders   map[uint64]*sender          // keyed by transfer id
 		receivers map[entry.GroupID]*receiver // at most one for each group
 	}
 }
