@@ -43,7 +43,7 @@ func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
 	c.Eventually("the alarm in b3's status", func() bool { return shown() == "low on disk" })
 	c.Brokers["b1"].Alarmed("")
 	expect(false, "")
-	c.Eventually("its end in b3's status", func() bool { return shown() == "" })
+	c.Eventually("the alarm to clear in b3's status", func() bool { return shown() == "" })
 
 	// A stopped broker's alarm blocks no publisher. A broker that starts learns of active alarms.
 	c.Brokers["b3"].Alarmed("low on memory")

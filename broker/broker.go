@@ -55,8 +55,8 @@ type Broker struct {
 	earlyTick chan struct{}    // wakes tickGateways
 	raft      replicate.Config // the settings that all durable groups share
 
-	gateways base.Table[entry.GroupID, *gateway.Client]   // to every group, local or remote
-	servers  base.Table[entry.GroupID, *gateway.Server]   // of the local groups
+	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
+	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
 	groups   base.Table[entry.GroupID, *queuegroup.Group] // the local queue groups
 
 	// The parts, in the order in which start creates them.
@@ -130,8 +130,8 @@ func (b *Broker) CheckProgress(ctx context.Context) error {
 	return b.watchdog.Check(ctx, loops...)
 }
 
-// loops yields the loop and the checkpointer of each open group, the topology's last. An in-memory
-// group has no checkpointer.
+// loops yields the loop and the checkpointer of each open group. The topology comes last. An
+// in-memory group has no checkpointer.
 func (b *Broker) loops(yield func(*raftgroup.Loop, *raftgroup.Checkpointer) bool) {
 	for _, g := range b.groups.All() {
 		if !yield(g.Loop(), g.Checkpoints()) {

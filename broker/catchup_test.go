@@ -19,7 +19,7 @@ type catchupTest struct {
 	*testCluster
 	leader, away, third string
 	waiting             [][]byte
-	passingMB           int // more than the log retains for a mirror that is away
+	passingMB           int // megabytes to publish; more than the log retains for an absent mirror
 }
 
 // newCatchupTest starts the cluster. With a short log, the test needs far less data.
@@ -130,7 +130,7 @@ func (c *catchupTest) pass(missed uint64) {
 	if _, err := channel.QueuePurge("passing", false); err != nil {
 		c.T.Fatal(err)
 	}
-	c.Eventually("the floor", func() bool {
+	c.Eventually("the log to drop the missed entries", func() bool {
 		return c.Brokers[c.leader].Log().Floor(1).Index > missed && c.Brokers[c.third].Log().Floor(1).Index > missed
 	})
 }
@@ -144,7 +144,7 @@ func (c *catchupTest) last() uint64 {
 // arriving waits until a checkpoint is on its way to the mirror.
 func (c *catchupTest) arriving() {
 	c.T.Helper()
-	// Eventually could miss the transfer in one of its pauses.
+	// Spin, because Eventually could miss the transfer between two polls.
 	for began := time.Now(); !c.Brokers[c.away].Cluster().Transfers().Receiving(1); <-time.After(time.Millisecond) {
 		if time.Since(began) > 5*bt.Timeout {
 			c.T.Fatal("timed out waiting for a transfer")

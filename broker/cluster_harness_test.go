@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// testCluster adds the faults and observations that need a broker's insides.
+// testCluster adds fault injection and checks that need access to a broker's internals.
 type testCluster struct{ *bt.Cluster }
 
 func startCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
@@ -57,7 +57,7 @@ func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 	c.T.Helper()
 	index := c.Brokers[from].Groups().Get(g).Applied()
-	c.Eventually("the mirrors", func() bool {
+	c.Eventually("the mirrors to catch up", func() bool {
 		return !slices.ContainsFunc(names, func(name string) bool { return c.Brokers[name].Groups().Get(g).Applied() < index })
 	})
 }
@@ -67,7 +67,7 @@ func (c *testCluster) applied(g entry.GroupID, from string, names ...string) {
 func (c *testCluster) promotion(name string, g entry.GroupID, term uint64) (first elect.Promotion) {
 	c.T.Helper()
 	cluster := c.Brokers[name].Cluster()
-	c.Eventually("the account of a promotion", func() bool {
+	c.Eventually("the record of the promotion", func() bool {
 		promotions, _, _ := cluster.Promotions()
 		for _, p := range promotions {
 			if p.Group == g && p.Term > term && (first.Term == 0 || p.Term < first.Term) {

@@ -106,7 +106,7 @@ func TestAcksBeforeAChannelErrorCount(t *testing.T) {
 		c.Declare("q" + c.Socket.LocalAddr().String())
 		c.Publish("", "q"+c.Socket.LocalAddr().String(), "body")
 		c.Get("")
-		// Both in one read: the error must not overtake the ack.
+		// The broker reads both methods at once. The error must not overtake the ack.
 		c.Send(1, &amqp.BasicAck{DeliveryTag: 1}, second)
 		bt.Receive[*amqp.ChannelClose](c, 1)
 		if first := <-calls; first != "settled" {
@@ -297,8 +297,8 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 	}
 }
 
-// A gateway resumes when its leader was slow to answer or a message was lost. Regression: that
-// requeued and redelivered all its unacked messages, and deleted auto-delete queues.
+// A gateway resumes when its leader was slow to answer or a message was lost. Regression: resuming
+// redelivered all the gateway's unacked messages, and deleted auto-delete queues.
 func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -318,7 +318,7 @@ func TestAGatewayThatResumesKeepsItsUnackedMessages(t *testing.T) {
 			w.LinkRestored(b.Config().Name)
 		}
 	}
-	// Two consumers take turns: each gets one of the next two.
+	// The two consumers take turns, so each gets one of the next two messages.
 	for i := range 2 {
 		c.Publish("", "q", fmt.Sprint(held+i))
 	}
@@ -351,7 +351,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 	c.Delivery()
 	lost := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})
 	lost.Socket.Close()
-	left := bt.OpenRaw(t, address, bt.RawOptions{}) // It keeps its socket.
+	left := bt.OpenRaw(t, address, bt.RawOptions{}) // This client keeps its socket open.
 	left.Send(0, &amqp.ConnectionClose{ReplyCode: 200})
 	bt.Receive[*amqp.ConnectionCloseOk](left, 0)
 	bt.DialRaw(t, address)
@@ -404,7 +404,7 @@ func TestClosedConnectionHoldsNothing(t *testing.T) {
 	b := broker.StartInMemory(t, 1)
 	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.MaxConnections = 1 })
 	for range 20 {
-		c := bt.OpenChannelRaw(t, address) // The limit has room for it.
+		c := bt.OpenChannelRaw(t, address) // The previous connection no longer counts towards the limit.
 		c.Declare("exclusive")
 		c.Send(0, &amqp.ConnectionClose{ReplyCode: 200})
 		bt.Receive[*amqp.ConnectionCloseOk](c, 0)
@@ -412,7 +412,7 @@ func TestClosedConnectionHoldsNothing(t *testing.T) {
 			t.Errorf("%d connections are listed, want 0", n)
 		}
 		if b.Metadata().Queue("/", "exclusive") != nil {
-			t.Error("its exclusive queue is still there")
+			t.Error("the closed connection's exclusive queue still exists")
 		}
 	}
 }

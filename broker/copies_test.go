@@ -96,7 +96,7 @@ func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	const publishes = 40
 	for i := range publishes {
 		p.Publish("", "q", body(i))
-		p.ExpectAcks(uint64(i+1), uint64(i+1)) // Each has an entry of its own.
+		p.ExpectAcks(uint64(i+1), uint64(i+1)) // Waiting gives each message its own entry.
 	}
 	bt.Call[*amqp.BasicConsumeOk](p, &amqp.BasicConsume{Queue: "q", ConsumerTag: "all"})
 	expectAll(p, publishes, body)

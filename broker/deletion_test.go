@@ -19,11 +19,11 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// deleteWatcher watches for entries that delete queues. It calls before ahead of applying one, and
-// after with the number of deleted messages.
+// deleteWatcher watches for entries that delete queues. The hook "before" runs before such an entry
+// is applied. The hook "after" receives the number of deleted messages.
 type deleteWatcher struct {
 	raftgroup.StateMachine
-	model  *queue.Machine // with the same entries applied
+	model  *queue.Machine // a second state machine that applies the same entries
 	before func()
 	after  func(messages uint64)
 }
@@ -174,7 +174,7 @@ func TestADeletionWhoseClientIsGoneIsFinished(t *testing.T) {
 		t.Error(err)
 	}
 	close(left)
-	bt.Within(t, 2*bt.Timeout, "it is registered no more", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }
 
 // Regression: cancelling an auto-delete queue's last consumer waited for the queue's dead letters
@@ -236,8 +236,8 @@ func TestADeletionIsFinished(t *testing.T) {
 	bt.AwaitDeleted(t, b, "inherited")
 }
 
-// A group's leader that can't reach the topology's leader doesn't know the newest queues. They may
-// be registered and hold confirmed messages, so it must not remove them.
+// A group's leader doesn't know the newest queues while it can't reach the topology's leader. It
+// must not remove unknown queues then, because they may hold confirmed messages.
 func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)

@@ -53,5 +53,5 @@ func TestDirectReplyToInACluster(t *testing.T) {
 		}
 		return n
 	}
-	c.Eventually("the queue of answers to go", func() bool { return left() == 3 })
+	c.Eventually("the reply queue to be deleted", func() bool { return left() == 3 })
 }

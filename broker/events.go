@@ -9,9 +9,9 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// events handles the calls that go up from one part of the broker to the parts built on it. It
-// implements cluster.Broker and metadata.Observer, which describe the methods. It is a type of its
-// own so that they stay out of Broker's API.
+// events routes callbacks from lower parts of the broker to higher parts. It implements
+// cluster.Broker and metadata.Observer, which document the methods. A separate type keeps these
+// methods out of Broker's public API.
 //
 // The AMQP server receives events only while the broker is ready.
 type events struct{ *Broker }
@@ -68,7 +68,7 @@ func (b events) OnDeleted(users, vhosts []string) {
 	}
 }
 
-// OnMembers passes new members on. From then on, queues may be in new groups.
+// OnMembers applies a change of the cluster's members, which may add queue groups.
 func (b events) OnMembers(m *topology.Members) {
 	b.openGateways(m) // The gateways must exist before the layout shows the new groups.
 	b.member.SetMembers(m)

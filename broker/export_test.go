@@ -27,8 +27,8 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// This file is the only way in for the tests of package broker_test. They can't be in package broker,
-// because brokertest imports it. A test that needs nothing from here belongs in broker/tests.
+// This file exports internals to the tests of package broker_test. Those tests can't be in package
+// broker, because brokertest imports it. A test that needs no internals belongs in broker/tests.
 
 func init() { keepRelocated = 50 * time.Millisecond }
 

@@ -30,7 +30,7 @@ func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
 	consumer.Declare("auto-delete", func(m *amqp.QueueDeclare) { m.Exclusive, m.AutoDelete = false, true })
 	bt.Call[*amqp.BasicConsumeOk](consumer, &amqp.BasicConsume{Queue: "auto-delete"})
 	c.Stop("b2", "b3")
-	c.Eventually("the last broker to lead no more", func() bool { // Otherwise its proposals would commit later.
+	c.Eventually("the last broker to step down", func() bool { // Otherwise its proposals would commit later.
 		loop := c.Brokers["b1"].Metadata().Loop()
 		leads, err := raftgroup.Ask(t.Context(), loop, func() bool { return loop.Term() != 0 })
 		return err == nil && !leads
@@ -44,7 +44,7 @@ func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
 	})
 	<-time.After(10 * timeout)
 	c.Start("b2", "b3")
-	c.Eventually("the queues to go", func() bool {
+	c.Eventually("the queues to be deleted", func() bool {
 		metadata := c.Brokers["b2"].Metadata()
 		return metadata.Queue("/", "exclusive") == nil && metadata.Queue("/", "auto-delete") == nil
 	})
@@ -69,7 +69,7 @@ func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
 	c.Declare("q", bt.DurableQueue)
 	c.Publish("", "q", "kept")
 	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata())
-	bt.Eventually(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
+	bt.Eventually(t, "1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q); return n == 1 })
 	reachAll := cutOffFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -140,9 +140,9 @@ func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
 	bt.Must(t, err)
 	c.Publish("", "made again", "kept")
-	bt.Eventually(t, "the message is there", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
+	bt.Eventually(t, "1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again); return n == 1 })
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the other queue is registered no more", func() bool { return m.Queue("/", "gone") == nil })
+	bt.Within(t, 2*bt.Timeout, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {
 		t.Error(bt.BrokenPromise + "the queue is gone with its message")
 	}
@@ -170,7 +170,7 @@ func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
 		t.Errorf("%d submissions are pending, want at most 1", submissions)
 	}
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the queue is registered no more", func() bool { return m.Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return m.Queue("/", "q") == nil })
 }
 
 // Regression: a broker that was cut off right after deleting a queue left it registered for a
@@ -182,5 +182,5 @@ func TestTheLeaderFinishesTheDeletionOfABrokerThatIsCutOff(t *testing.T) {
 	bt.Must(t, err)
 	_, err = b.Gateways().Get(q.Group).Delete(t.Context(), q.ID, false, false)
 	bt.Must(t, err)
-	bt.Within(t, 2*bt.Timeout, "the queue is registered no more", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "the queue to be unregistered", func() bool { return b.Metadata().Queue("/", "q") == nil })
 }

@@ -80,7 +80,7 @@ func (w *stopping) Write(b []byte) (int, error) {
 	return w.Buffer.Write(b)
 }
 
-// A backup that reads from another broker fails when that broker stops, and the error names it.
+// A backup fails if it reads from another broker and that broker stops. The error names the broker.
 func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 1, 1 })
@@ -144,7 +144,7 @@ func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 	<-time.After(20 * time.Millisecond)
 	c.cut(leader)
 	<-imported
-	c.Eventually("it is whole, or nothing", func() bool {
+	c.Eventually("all or none of the imported objects", func() bool {
 		count, vhost := 0, false
 		at.Metadata().View(func(s *topology.State) {
 			count = len(s.Queues("new"))
@@ -181,7 +181,7 @@ func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
 			_, _ = source.MoveMessages(ctx, messages.Move{Vhost: "/", From: "from", To: "to"}) // The last call can't complete.
 		}
 	}()
-	c.Eventually("the first of them", func() bool {
+	c.Eventually("the first moved messages", func() bool {
 		return !strings.Contains(bt.Request(t, b, bt.Guest, "GET", "queues/%2f/to", "", 200), `"messages":0,`)
 	})
 	c.cut(leader)

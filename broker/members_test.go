@@ -59,10 +59,10 @@ func TestClientsAreToldTheClustersAddresses(t *testing.T) {
 	// After a restart the broker listens on another port, and the old port is no longer advertised.
 	gone := c.Address("b3")
 	c.Stop("b3")
-	c.Eventually("b3 comes last", func() bool { return told("b1")[2] == "amqp://"+gone })
+	c.Eventually("b3 to be listed last", func() bool { return told("b1")[2] == "amqp://"+gone })
 	c.Start("b3")
 	for _, name := range c.Names {
-		c.Eventually("what "+name+" tells now", all(name))
+		c.Eventually(name+" to advertise the current addresses", all(name))
 	}
 	// Loopback addresses are useless to a remote client.
 	if urls := c.Brokers["b1"].Cluster().ClientAddresses(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}); len(urls) > 0 {
@@ -109,7 +109,7 @@ func TestTheClustersMembersComeBeforeTheFlags(t *testing.T) {
 	if names := b.Layout().Names(); !slices.Equal(names, c.Names) || b.Layout().Copies() != 3 || b.Config().Cluster["b2"] != c.Configs["b2"].Cluster["b2"] {
 		t.Errorf("brokers %q at %v, %d copies; want the stored members and 3 copies", names, b.Config().Cluster, b.Layout().Copies())
 	}
-	c.Eventually("the members again", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
+	c.Eventually("the stored members to be restored", func() bool { m := b.Metadata().Members(); return m != nil && m.Cluster == before.Cluster })
 	for i, m := range b.Metadata().Members().Brokers {
 		if m.Number != uint64(i+1) || m.State != topology.Active || m.RaftID() != c.Brokers[m.Name].Layout().ID() || len(m.AMQP) == 0 {
 			t.Errorf("the member is %+v, want it active, with its number, raft id and AMQP address", m)

@@ -5,9 +5,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/machine"
 )
 
-// memoryPerMessage is how many times the size of its largest message a broker needs in memory. A
-// message is in memory up to seven times on its way to the log and to a consumer. That must fit
-// above the default watermark of 40 %.
+// memoryPerMessage is the memory that a broker needs, as a multiple of its largest message. A
+// message is in memory up to seven times on its way to the log and to a consumer. These copies must
+// fit in the memory above the default watermark of 40 %.
 const memoryPerMessage = 16
 
 // largestMessage returns the largest body that a broker accepts, given its bytes of memory. 0 means

@@ -35,7 +35,7 @@ func (b *Broker) loopConfig(g entry.GroupID, name string) raftgroup.Config {
 	if g != entry.Topology {
 		c.ConfirmTimeout = b.config.PublishTimeout
 	}
-	if g < entry.Volatile { // It has a log, and mirrors.
+	if g < entry.Volatile { // The group has a log and mirrors.
 		c.Clustered, c.AckLinger = true, raftgroup.AckLinger
 	}
 	if g != entry.Topology && g < entry.Volatile {

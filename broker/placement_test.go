@@ -66,8 +66,9 @@ func (c *moveTest) allThere(name string) {
 	bt.Confirming(c.T, c.Address(name)).ExpectQueue("q", bt.Numbers(int(c.sent))...)
 }
 
-// A broker is away while the group's copies move. It comes back with its stale copy while the group
-// has no majority and another former member starts an empty copy. The two must not elect a leader.
+// A broker is away while the group's copies move, and comes back with a stale copy. By then the
+// group has no majority, and another former member starts an empty copy. These two brokers must not
+// elect a leader.
 func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 5, 3)
@@ -85,7 +86,7 @@ func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 	c.Stop(brokerName(v), brokerName(w))
 	c.Start(brokerName(z))
 	c.place(x, y, v)
-	c.Eventually("the copy that begins anew", func() bool { return c.Brokers[brokerName(y)].Groups().Get(bt.FirstGroup) != nil })
+	c.Eventually("the empty copy to be opened", func() bool { return c.Brokers[brokerName(y)].Groups().Get(bt.FirstGroup) != nil })
 	over, look := time.After(3*time.Second), time.NewTicker(10*time.Millisecond)
 	defer look.Stop()
 	for looks := true; looks; {

@@ -48,7 +48,7 @@ func TestAMessageThatArrivesWhileItsQueueMovesGoesThere(t *testing.T) {
 		c.Write(frames[:half])
 		other := bt.OpenChannelRaw(t, c.address)
 		other.Publish("", "q", "between")
-		bt.Eventually(c.T, "what came between", func() bool { return c.ready() == 1 })
+		bt.Eventually(c.T, "the other client's message", func() bool { return c.ready() == 1 })
 		c.move()
 		c.Write(frames[half:])
 		bt.Receive[*amqp.BasicAck](c.Raw, 1)
@@ -64,7 +64,7 @@ func (c *twoGroups) ready() uint64 {
 // finish waits until the queue's former group has dropped the queue.
 func (c *twoGroups) finish() {
 	c.T.Helper()
-	bt.Eventually(c.T, "the end of the move", func() bool { return c.broker.Metadata().Queue("/", "q").Home().IsSettled() })
+	bt.Eventually(c.T, "the relocation to finish", func() bool { return c.broker.Metadata().Queue("/", "q").Home().IsSettled() })
 }
 
 func TestATransactionFollowsItsQueue(t *testing.T) {
@@ -183,7 +183,7 @@ func TestMessagesKeepTheirPriorityAndTheirTimeToLive(t *testing.T) {
 	c.ExpectAcks(1, 5)
 	c.move()
 	c.finish()
-	bt.Eventually(c.T, "the end of a message", func() bool { return c.ready() == 4 })
+	bt.Eventually(c.T, "one message to expire", func() bool { return c.ready() == 4 })
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "3", "2", "1", "0")
 }
 
@@ -202,9 +202,9 @@ func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
 	c.move()
 	c.Publish("", "q", "4")
 	c.ExpectAck(5)
-	bt.Eventually(c.T, "all but what a client has", func() bool { return c.ready() == 3 })
+	bt.Eventually(c.T, "3 ready messages", func() bool { return c.ready() == 3 })
 	view := c.broker.Source()
-	bt.Eventually(c.T, "the same over HTTP, where what is carried is unacked for a moment", func() bool {
+	bt.Eventually(c.T, "3 ready and 2 unacked messages in the HTTP API", func() bool { // Messages in transit count as unacked.
 		q, _, err := view.Queue("/", "q")
 		return err == nil && q.Ready == 3 && q.Unacked == 2
 	})

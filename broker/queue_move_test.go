@@ -110,7 +110,8 @@ func (l *moveLoad) problem(format string, args ...any) {
 	}
 }
 
-// ways are how publishers reach the queue: by its name, by headers, and by a further key.
+// ways lists the routes from publishers to the queue: its name, headers, and an additional routing
+// key.
 var ways = map[string]struct {
 	exchange, key string
 	headers       amqp091.Table

@@ -48,7 +48,7 @@ func TestTheLeadersQuorumEndsWithItsMajority(t *testing.T) {
 	c.dropRaftFrom(leader, mirrors...)
 	c.dropRaftFrom(mirrors[0], mirrors[1]) // Otherwise they would elect a leader, which would confirm.
 	c.dropRaftFrom(mirrors[1], mirrors[0])
-	c.Eventually("the leader to miss its mirrors", func() bool {
+	c.Eventually("the leader to notice that its mirrors are lost", func() bool {
 		hears := make(chan bool, 1)
 		g := c.Brokers[leader].Groups().Get(bt.FirstGroup)
 		g.Loop().Call(func() { hears <- g.Node().HeardFromMajority() })
@@ -144,7 +144,7 @@ func TestPublishesThatWaitForAllAreNackedAfterTheTimeout(t *testing.T) {
 		}
 	}
 	g := c.Brokers[leader].Groups().Get(bt.FirstGroup)
-	c.Eventually("the leader to give up", func() bool {
+	c.Eventually("the leader to stop waiting for the quorum", func() bool {
 		state, err := raftgroup.Ask(t.Context(), g.Loop(), g.Loop().String)
 		return err == nil && strings.HasSuffix(state, " 0 waiting for a quorum")
 	})
@@ -165,7 +165,7 @@ func TestAPausedLeaderStepsDownBeforeItHandlesRequests(t *testing.T) {
 	l := g.Loop()
 	l.Call(func() {
 		<-time.After(time.Second + 50*time.Millisecond) // As if stopped for longer than raft's election timeout.
-		// In the next round it steps down.
+		// The leader steps down in its loop's next round.
 		l.Call(func() { l.Call(func() { roles <- g.Node().Status().Role }) })
 	})
 	if role := <-roles; role == replicate.Leader {

@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// An admitted broker never starts. Other brokers can still be removed, and the last one has all
-// data when it restarts with its old flags.
+// An admitted broker never starts. Other brokers can still be removed. The last remaining broker
+// has all data when it restarts with its old flags.
 func TestTheLastBrokerGoesOnWithoutOneThatNeverCame(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
@@ -97,7 +97,7 @@ func TestACopyThatWasLeftBehindIsGivenUp(t *testing.T) {
 	})
 	c.Stop(c.Names...)
 	c.Start(c.Names...)
-	c.Eventually("the others to forget theirs", func() bool {
+	c.Eventually("the other brokers to drop their copies", func() bool {
 		logs := 0
 		for _, b := range c.Brokers {
 			if slices.Contains(b.Log().Groups(), bt.FirstGroup) {
@@ -155,7 +155,7 @@ func TestACopyIsGivenUpThoughTheDiskFailsOnce(t *testing.T) {
 		})
 	}
 	c.changeMembers("b1", func(m *topology.Members) { m.Copies = 1 })
-	c.Eventually("the others to forget theirs", func() bool {
+	c.Eventually("the other brokers to drop their copies", func() bool {
 		logs := 0
 		for _, b := range c.Brokers {
 			if slices.Contains(b.Log().Groups(), bt.FirstGroup) {

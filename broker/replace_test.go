@@ -33,7 +33,7 @@ func (c *catchupTest) loseData() <-chan error {
 	}()
 	for _, name := range []string{c.leader, c.third} {
 		seen := c.Brokers[name].Cluster()
-		c.Eventually("a replacement that waits", func() bool { return cluster.IsReplacement(seen.Incarnation(c.away)) && !seen.Trusted(c.away) })
+		c.Eventually("the replacement to await approval", func() bool { return cluster.IsReplacement(seen.Incarnation(c.away)) && !seen.Trusted(c.away) })
 	}
 	return started
 }
@@ -112,7 +112,8 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 		c.Stop(c.away)
 		c.wait(30, 100)
 		c.replace(c.loseData())
-		// The replacement records the others, because one of them may lose its data before they meet again.
+		// The replacement must record its peers now, because a peer may lose its data before they
+		// reconnect.
 		c.Eventually("the replacement to know the others", func() bool {
 			var incarnations map[string]uint64
 			content, _ := os.ReadFile(filepath.Join(c.Configs[c.away].Data, "peers.json"))
@@ -124,7 +125,7 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 	c.serve()
 }
 
-// An empty directory does not know how many copies and groups its cluster has.
+// A broker with an empty directory does not know how many copies and groups its cluster has.
 func TestAReplacementTakesItsClustersCopiesAndGroups(t *testing.T) {
 	t.Parallel()
 	c := &catchupTest{testCluster: startCluster(t, 5, func(c *broker.Config) { c.Copies, c.Groups = 5, 2 })}
@@ -140,7 +141,7 @@ func TestAReplacementTakesItsClustersCopiesAndGroups(t *testing.T) {
 	if m := c.Brokers[c.away].Layout(); m.Copies() != 5 || m.Groups() != 2 {
 		t.Errorf("%d copies, %d groups; want 5 and 2", m.Copies(), m.Groups())
 	}
-	// It restarts with its original flags, which are now ignored.
+	// The replacement restarts with its original flags, which are now ignored.
 	c.Stop(c.away)
 	c.Start(c.away)
 }

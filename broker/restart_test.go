@@ -122,7 +122,7 @@ func TestExpiryOutlivesARestart(t *testing.T) {
 	if again := expiries(t, b, "ttl"); !slices.Equal(again, ttl) {
 		t.Errorf("after the restart the messages expire at %v, want %v", again, ttl)
 	}
-	bt.Eventually(t, "the first has expired", func() bool { return bt.Queue(t, b, "soon").Messages == 1 })
+	bt.Eventually(t, "the first message to expire", func() bool { return bt.Queue(t, b, "soon").Messages == 1 })
 	if time.Now().UnixNano() < soon[0] {
 		t.Error("the message expired too early")
 	}
@@ -187,7 +187,7 @@ func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
 	}
 }
 
-// Otherwise the log would keep every declare and delete for ever.
+// Topology entries must be freed, or the log would keep every declare and delete for ever.
 func TestTheLogKeepsNoChangesOfTheTopologyBelowItsCheckpoint(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()

@@ -33,17 +33,17 @@ type simBroker struct {
 	// the processor.
 	directories []string
 	disk        *simDisk
-	members     *topology.Members // as its last process knew them, nil before format level 1
-	// founder marks an initial member, and joins a broker that joins the running cluster. asks is
-	// true while its join request is pending.
+	members     *topology.Members // the members known to its last process; nil before format level 1
+	// founder is true for an initial member. joins is true for a broker that joins the running
+	// cluster, and asks is true while its join request is pending.
 	founder, joins, asks bool
 	promises             *cluster.Promises
 	process              *simProcess // nil while it is down
 	// upgraded is true if the broker reads newer formats than the previous release.
 	upgraded bool
-	// disturbed is the last time when other brokers had reason to reassign this broker's deliveries:
-	// it was lost, paused or cut off. bumpy is the last time when a link lost a message, which must
-	// be harmless while the leader stays.
+	// disturbed is when this broker was last lost, paused or cut off, which lets other brokers
+	// reassign its deliveries. bumpy is when a link last lost a message. Such a loss must be harmless
+	// unless the leader changes.
 	disturbed, bumpy time.Duration
 }
 
@@ -56,14 +56,14 @@ type simProcess struct {
 	epoch, incarnation  uint64
 	started             time.Duration
 	broker              *Broker
-	groups              map[entry.GroupID]*queuegroup.Group // of replicated queues
+	groups              map[entry.GroupID]*queuegroup.Group // the replicated queue groups
 	bodies              map[entry.GroupID]*simBodies
 	backbone            *simBackbone
 	loops               []*simLoop
 
-	up    map[string]bool          // peers
-	heard map[string]uint64        // their epochs
-	last  map[string]time.Duration // when each was last heard
+	up    map[string]bool          // whether each peer is reachable
+	heard map[string]uint64        // each peer's last known epoch
+	last  map[string]time.Duration // when each peer was last heard
 
 	paused, stopping, ready, dead bool
 	since, went                   time.Duration // start and end of its last pause

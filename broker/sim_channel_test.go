@@ -184,7 +184,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 			s.fatalf("%s gets %d/%d for consumer %d, which is not its consumer", ch, d.Queue, d.Message, d.Consumer)
 		}
 		_, term := ch.p.broker.gateways.Get(from).Known()
-		if round == ch.p.broker.pause.Epoch() { // Else its ownership is checked.
+		if round == ch.p.broker.pause.Epoch() { // Otherwise the delivery's ownership is checked.
 			s.model.given(ch.p, from, &d, term)
 		}
 		ch.unwritten = append(ch.unwritten, simDelivery{d, from, term, round})
@@ -257,7 +257,7 @@ func (ch *simChannel) check(d simDelivery) {
 		var err error
 		if payload, err = bodies.Read(d.Ref.Index, nil); err != nil {
 			if message.gone && (!message.settled || ch.disturbed(0) || len(message.holds) > 1) {
-				return // It was purged, or also delivered to another consumer.
+				return // The message was purged, or also delivered to another consumer.
 			}
 			s.fatalf("%s can't read %d/%d %s in entry %d: %v", ch, d.Queue, d.Message, message.content, d.Ref.Index, err)
 		}
@@ -341,7 +341,7 @@ func (ch *simChannel) get() {
 		}
 		s.counts.got++
 		if ch.closed {
-			return // The closed channel requeues it.
+			return // Closing the channel requeues the message.
 		}
 		_, term := ch.p.broker.gateways.Get(group).Known()
 		d := simDelivery{r.Delivery, group, term, r.Epoch}

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// Each broker's wall clock is either right or off by an hour. That must not affect a group, unless
-// a new leader has no other broker from which to learn the group's time.
+// Each broker's wall clock is either right or off by an hour. A wrong clock may affect a group only
+// if a new leader can't learn the group's time from another broker.
 
 // simClock tracks the offset of the time in a group's entries from the true time.
 type simClock struct {

@@ -84,7 +84,7 @@ func (ch *simChannel) reject(d simDelivery) bool {
 type simDeaths struct {
 	byContent map[string]*simDeath
 	events    int            // a counter that orders rejections, deaths and dead letters
-	reached   map[string]int // for each order, the last turn whose dead letter has arrived
+	reached   map[string]int // for each ordering, the position of the latest dead letter to arrive
 }
 
 // simDeath is the death of one message.

@@ -20,8 +20,8 @@ type simDisk struct {
 	durable map[entry.GroupID]*simLog
 	seen    map[entry.GroupID]*simLog // the running process's view; nil while the broker is down
 
-	waiting []simAppend // not synced, in order
-	syncing int         // how many of waiting are being synced
+	waiting []simAppend // the unsynced appends, oldest first
+	syncing int         // the number of waiting appends that the current sync covers
 	stalled time.Duration
 	broken  bool
 }
@@ -36,7 +36,7 @@ type simLog struct {
 	// bodies holds the entries at or below the floor. refilled holds the entries that wait for their
 	// checkpoint.
 	bodies, refilled map[uint64]replicate.Entry
-	// released are the entries that no message needs; forgotten by a restart.
+	// released holds the entries that no message needs. A restart clears it.
 	released map[uint64]bool
 }
 

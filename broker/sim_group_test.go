@@ -15,8 +15,8 @@ type simModelGroup struct {
 	s        *simulation
 	model    *simModel
 	id       entry.GroupID
-	log      []simRecord       // by index - 1
-	states   map[uint64]uint64 // hash of the machine by index
+	log      []simRecord       // log[i] is the entry with index i+1
+	states   map[uint64]uint64 // the state machine's hash at each index
 	sessions map[entry.SessionID]uint64
 	time     int64  // time of the batch being applied
 	newest   uint64 // latest term in which the group had a leader

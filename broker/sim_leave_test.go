@@ -43,7 +43,7 @@ func countActive(m *topology.Members) (n int) {
 	return n
 }
 
-// removed ends a process that was told that its broker was removed.
+// removed ends a process after it learns of its broker's removal.
 func (b *simBroker) removed() {
 	b.s.tell("%s was removed", b.name)
 	b.end()

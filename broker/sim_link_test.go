@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// simLinkKey is a class of links to, or from, a broker.
+// simLinkKey identifies a link by its peer and its traffic class.
 type simLinkKey struct {
 	class backbone.Class
 	name  string

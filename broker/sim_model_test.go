@@ -20,9 +20,9 @@ type simModel struct {
 	s        *simulation
 	groups   map[entry.GroupID]*simModelGroup
 	queues   map[simPlace]*simQueue
-	enqueued map[string]int      // by content: the number of queues that got it
-	where    map[string]simEntry // by content: the entry of the first enqueue
-	numbered map[string]bool     // publishes of producers
+	enqueued map[string]int      // maps a message's content to the number of queues that got it
+	where    map[string]simEntry // maps a message's content to the entry that first enqueued it
+	numbered map[string]bool     // the set of publishes that came from producers
 	confirms []*simConfirm
 	deaths   simDeaths
 	led      map[entry.GroupID]map[uint64]string
@@ -49,7 +49,7 @@ func (m *simModel) entries() (n int) {
 }
 
 type simQueue struct {
-	last     []entry.MessageID // by rank: see queue.Level
+	last     []entry.MessageID // the last message id of each priority level: see queue.Level
 	newest   uint64            // number of messages enqueued
 	active   *simActive        // the single active consumer that got the last message
 	live     int
@@ -67,8 +67,8 @@ type simMessage struct {
 	settled bool
 	// settledAt is when the settle was committed.
 	settledAt time.Duration
-	seen      bool // a client had it
-	acked     bool // by a client
+	seen      bool // a client has received the message
+	acked     bool // a client has acked the message
 	// deadLettered is true once every leader must dead-letter the message.
 	deadLettered bool
 	// carried is true if the message was transferred to the queue's next group.
@@ -336,7 +336,7 @@ func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery
 		return
 	}
 	publisher, number, _ := strings.Cut(message.content, "/")
-	if m.s.isDead(d.Queue) { // Dead letters count as one publisher's.
+	if m.s.isDead(d.Queue) { // All dead letters count as coming from one publisher.
 		death := m.deaths.of(message.content)
 		if !death.promised {
 			return

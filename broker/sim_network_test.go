@@ -14,7 +14,7 @@ import (
 // Handler document.
 type simNetwork struct {
 	s   *simulation
-	cut map[[2]string]bool // from, to
+	cut map[[2]string]bool // the cut routes, keyed by sender and receiver
 }
 
 func newSimNetwork(s *simulation) *simNetwork {
@@ -193,7 +193,7 @@ func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 		b.up(from)
 	case heard != p.epoch && p.up[name]:
 		b.down(name, "it lost us")
-		p.heard[name] = from.epoch // Otherwise the two could keep losing each other in turn.
+		p.heard[name] = from.epoch // Otherwise the two brokers could keep declaring each other lost.
 	}
 }
 

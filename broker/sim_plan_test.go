@@ -16,7 +16,7 @@ import (
 type simPlan struct {
 	name    string
 	brokers int
-	copies  int // of each group
+	copies  int // the number of copies of each group
 	// founders is the number of initial brokers. The others join later.
 	founders int
 	queues   int
@@ -62,7 +62,7 @@ type simPlan struct {
 // simWork is how long a quick client works on a message at most.
 const simWork = 10 * time.Millisecond
 
-// simPlans are the kinds of runs: each seed draws one.
+// simPlans lists the kinds of runs. The seed selects one.
 var simPlans = []simPlan{
 	{name: "kills", crash: 3},
 	{name: "pauses", pause: 3},

@@ -37,8 +37,8 @@ func (m *simModel) confirmed(c *simConfirm) {
 	}
 }
 
-// replaced reports whether a new leader was elected after the one that confirmed. The new leader's
-// first entry may truncate the confirmed one, even before that broker starts to lead.
+// replaced reports whether a new leader was elected after the confirming leader. The new leader's
+// first entry may overwrite the confirmed entry, even before that broker starts to lead.
 func (m *simModel) replaced(c *simConfirm) bool {
 	_, term := c.by.broker.gateways.Get(c.group).Known()
 	return term < m.groups[c.group].elected

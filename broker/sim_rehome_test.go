@@ -65,7 +65,7 @@ func (ch *simChannel) follow(c *simConsumer) {
 		ch.attach(c)
 	}
 	ch.calls++
-	if ch.p.s.isSingle(c.Queue) { // As connections do.
+	if ch.p.s.isSingle(c.Queue) { // Real connections do the same.
 		c.former = append(c.former, id)
 		c.onAttached = func() {
 			was.Leave(id, func() {
@@ -93,7 +93,7 @@ type simMove struct {
 	fresh  bool // the state machine has not applied the adoption yet
 	number uint64
 	from   *simQueue
-	limits []entry.MessageID // by rank
+	limits []entry.MessageID // the last message id of each priority level at the adoption
 	came   map[entry.MessageID]bool
 }
 

@@ -75,7 +75,7 @@ type simulation struct {
 	random *rand.Rand
 	plan   simPlan
 
-	now    time.Duration // since epoch
+	now    time.Duration // virtual time since simStart
 	events simEvents
 	next   uint64 // counter for event numbers
 
@@ -286,8 +286,8 @@ func (s *simulation) tell(format string, args ...any) {
 	}
 }
 
-// fatalf ends the run. Every failure has the text of brokertest.BrokenPromise: load can't cause one, so
-// CI must not retry it.
+// fatalf ends the run. Every failure includes the text of brokertest.BrokenPromise, so that CI
+// doesn't retry it. Machine load can't make a simulation fail.
 func (s *simulation) fatalf(format string, args ...any) {
 	s.t.Helper()
 	s.processor.end()

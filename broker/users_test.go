@@ -38,7 +38,7 @@ func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
 	}
 }
 
-// A vhost's queues lie in groups that different brokers lead.
+// The vhost's queues are in several groups with different leaders.
 func TestAVhostIsDeletedInAllGroups(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(config *broker.Config) { config.Groups = 3 })
@@ -78,7 +78,7 @@ func TestAVhostIsDeletedInAllGroups(t *testing.T) {
 		t.Fatalf("there were %d queues, want 12", len(queues))
 	}
 	for _, q := range queues {
-		c.Eventually("queue "+q.Name+" to go", func() bool { return left(q.ID) == 0 })
+		c.Eventually("queue "+q.Name+" to be deleted", func() bool { return left(q.ID) == 0 })
 	}
 }
 
@@ -102,7 +102,7 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 		goes.Publish("", "q", fmt.Sprint(i))
 		bt.Receive[*amqp.BasicAck](goes, 1)
 	}
-	goes.Get("q") // One is unacked.
+	goes.Get("q") // Leave one message unacked.
 	q := b.Metadata().Queue("v", "q")
 
 	bt.Request(t, b, bt.Guest, "DELETE", "vhosts/v", "", 204)

@@ -26,18 +26,18 @@ func TestTheVersionIsWhatWasBuilt(t *testing.T) {
 		info              debug.BuildInfo
 		version, revision string
 	}{
-		"a release":                         {installed("v0.2.0"), "0.2.0", ""},
-		"a release candidate":               {installed("v0.2.0-rc.1"), "0.2.0-rc.1", ""},
-		"a commit, by go install":           {installed("v0.2.1-0.20261220101636-86c43418ed5e"), Version + "+86c43418ed5e", "86c43418ed5e"},
-		"a checkout of a release":           {checkout("v0.2.0", "false"), "0.2.0", "86c43418ed5e"},
-		"a checkout":                        {checkout("v0.0.0-20261220101636-86c43418ed5e", "false"), Version + "+86c43418ed5e", "86c43418ed5e"},
-		"a changed checkout":                {checkout("v0.0.0-20261220101636-86c43418ed5e+dirty", "true"), Version + "+86c43418ed5e.dirty", "86c43418ed5e"},
-		"a changed checkout of a release":   {checkout("v0.2.0+dirty", "true"), Version + "+86c43418ed5e.dirty", "86c43418ed5e"},
-		"a build without its repository":    {installed("(devel)"), Version, ""},
-		"a program with a release":          {within(debug.Module{Path: modulePath, Version: "v0.2.0"}), "0.2.0", ""},
-		"a program with a commit":           {within(debug.Module{Path: modulePath, Version: "v0.0.0-20261220101636-86c43418ed5e"}), Version + "+86c43418ed5e", "86c43418ed5e"},
-		"a program with a copy of ours":     {within(debug.Module{Path: modulePath, Version: "v0.2.0", Replace: &debug.Module{Path: "../mirrormq"}}), Version, ""},
-		"a program with another one's fork": {within(debug.Module{Path: modulePath, Version: "v0.1.0", Replace: &debug.Module{Path: "example.com/fork", Version: "v0.2.1"}}), "0.2.1", ""},
+		"a release":                          {installed("v0.2.0"), "0.2.0", ""},
+		"a release candidate":                {installed("v0.2.0-rc.1"), "0.2.0-rc.1", ""},
+		"a commit, by go install":            {installed("v0.2.1-0.20261220101636-86c43418ed5e"), Version + "+86c43418ed5e", "86c43418ed5e"},
+		"a checkout of a release":            {checkout("v0.2.0", "false"), "0.2.0", "86c43418ed5e"},
+		"a checkout":                         {checkout("v0.0.0-20261220101636-86c43418ed5e", "false"), Version + "+86c43418ed5e", "86c43418ed5e"},
+		"a changed checkout":                 {checkout("v0.0.0-20261220101636-86c43418ed5e+dirty", "true"), Version + "+86c43418ed5e.dirty", "86c43418ed5e"},
+		"a changed checkout of a release":    {checkout("v0.2.0+dirty", "true"), Version + "+86c43418ed5e.dirty", "86c43418ed5e"},
+		"a build without its repository":     {installed("(devel)"), Version, ""},
+		"a program with a release":           {within(debug.Module{Path: modulePath, Version: "v0.2.0"}), "0.2.0", ""},
+		"a program with a commit":            {within(debug.Module{Path: modulePath, Version: "v0.0.0-20261220101636-86c43418ed5e"}), Version + "+86c43418ed5e", "86c43418ed5e"},
+		"a program with a local replacement": {within(debug.Module{Path: modulePath, Version: "v0.2.0", Replace: &debug.Module{Path: "../mirrormq"}}), Version, ""},
+		"a program with a fork":              {within(debug.Module{Path: modulePath, Version: "v0.1.0", Replace: &debug.Module{Path: "example.com/fork", Version: "v0.2.1"}}), "0.2.1", ""},
 	} {
 		if version, revision := buildVersion(&c.info, true); version != c.version || revision != c.revision {
 			t.Errorf("%s: %q and %q, want %q and %q", name, version, revision, c.version, c.revision)

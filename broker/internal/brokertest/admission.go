@@ -11,12 +11,12 @@ import (
 var admission struct {
 	turn    sync.Mutex   // held by the test that is admitted next
 	tests   sync.Map     // the admitted tests
-	running atomic.Int32 // how many of them have not ended
+	running atomic.Int32 // the number of admitted tests that are still running
 }
 
-// Admit waits until the process has processor time for another test with clusters, or runs no such
-// test. Brokers need time for heartbeats: too many of them would all lose their leaders. A fixed limit
-// alone would not suit both a quiet machine and a loaded one, or the race detector.
+// Admit delays a cluster test until there is spare CPU time, or no other cluster test is running.
+// Too many brokers at once would miss heartbeats and lose their leaders. A fixed limit is not
+// enough, because capacity depends on the machine's load and on the race detector.
 func Admit(t testing.TB) {
 	if _, admitted := admission.tests.LoadOrStore(t, true); admitted {
 		return

@@ -57,9 +57,9 @@ func StopBroker(t testing.TB, b *broker.Broker) {
 	}
 }
 
-// FreeAddress returns a loopback address that is reserved until the test ends, even while its broker
-// is stopped. The UDP port with the same number is the lock between tests, and between their
-// processes. The range is below the ephemeral ports and the range of package freeport.
+// FreeAddress returns a loopback address that is reserved until the test ends, even while its
+// broker is stopped. It binds the UDP port with the same number as a lock against other tests and
+// processes. Its ports are lower than both the ephemeral ports and package freeport's ports.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	const lowest, count = 7000, 3000

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// Client is a channel whose every step must succeed.
+// Client wraps a channel. Its helper methods fail the test on any error.
 type Client struct {
 	*amqp091.Channel
 	T *testing.T

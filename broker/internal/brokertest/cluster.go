@@ -45,7 +45,7 @@ func NewCluster(t testing.TB, n int, change ...func(*broker.Config)) *Cluster {
 	for _, name := range c.Names {
 		config := newConfig(t, name)
 		config.Groups, config.Cluster, config.ClusterSecret = 1, addresses, "of this test"
-		config.PublishTimeout = 20 * Timeout // A busy machine is no reason to nack.
+		config.PublishTimeout = 20 * Timeout // Avoid nacks on a busy machine.
 		for _, f := range change {
 			f(&config)
 		}

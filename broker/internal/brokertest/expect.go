@@ -47,13 +47,13 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Eventually waits until a condition holds. what names the condition if the wait times out.
+// Eventually waits until a condition holds. The label "what" appears in the timeout message.
 func Eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	Within(t, longTimeout, what, holds)
 }
 
-// Within is Eventually for a test that is about the time limit.
+// Within is like Eventually, but with an explicit time limit.
 func Within(t testing.TB, limit time.Duration, what string, holds func() bool) {
 	t.Helper()
 	if !poll(limit, holds) {
@@ -96,7 +96,8 @@ func Numbers(n int) (bodies []string) {
 	return bodies
 }
 
-// Size returns full, or short under -short, which the run with the race detector uses.
+// Size returns short if the -short flag is set, and full otherwise. Race detector runs set that
+// flag.
 func Size(full, short int) int {
 	if testing.Short() {
 		return short

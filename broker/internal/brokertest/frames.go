@@ -62,8 +62,8 @@ func PublishFrames(count int, queue, body string) (frames []byte) {
 	return frames
 }
 
-// ManyPublishes returns more than the broker reads at a time, so some bytes are unread when it
-// stops reading.
+// ManyPublishes returns more publish frames than fit in one read, so some bytes are still unread
+// when the broker stops reading.
 func ManyPublishes() []byte { return PublishFrames(1000, "q", strings.Repeat("x", 1000)) }
 
 // ExpectEOF expects the end of the stream, and no reset.
@@ -96,7 +96,7 @@ func Confirming(t testing.TB, address string) *Raw {
 	return c
 }
 
-// AsUser opens a connection as a user whose password is the name.
+// AsUser opens a connection as the given user. The password equals the user name.
 func AsUser(t testing.TB, address, user, vhost string) *Raw {
 	t.Helper()
 	c := OpenRaw(t, address, RawOptions{User: user, Password: user, Vhost: vhost})
@@ -104,7 +104,7 @@ func AsUser(t testing.TB, address, user, vhost string) *Raw {
 	return c
 }
 
-// ExpectVhostRefused expects that a user whose password is the name cannot open a vhost.
+// ExpectVhostRefused checks that a user cannot open a vhost. The password equals the user name.
 func ExpectVhostRefused(t testing.TB, address, user, vhost, text string) {
 	t.Helper()
 	c := DialRaw(t, address)

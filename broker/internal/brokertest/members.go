@@ -28,7 +28,7 @@ func (c *Cluster) Member(at, name string) httpapi.Broker {
 	return httpapi.Broker{}
 }
 
-// Reaches reports whether the broker "at" is connected to another and lets it take part.
+// Reaches reports whether the broker "at" is connected to another broker and trusts it.
 func (c *Cluster) Reaches(at, name string) bool {
 	c.T.Helper()
 	m := c.Member(at, name)
@@ -56,8 +56,8 @@ func (c *Cluster) HasCopy(name string, g entry.GroupID) bool {
 	return c.Group(name, g).Role != httpapi.RoleNone
 }
 
-// Leader waits until all running brokers agree on a group's leader, and returns it. The brokers in
-// but are neither asked nor accepted as the leader.
+// Leader waits until all running brokers agree on a group's leader, and returns it. Brokers listed
+// in "but" are neither asked nor accepted as the leader.
 func (c *Cluster) Leader(g entry.GroupID, but ...string) (leader string) {
 	c.T.Helper()
 	names := c.Others(but...)

@@ -21,7 +21,7 @@ func PublishConfirmed(t testing.TB, ch *amqp091.Channel, queue string, body []by
 	}
 }
 
-// Next is the next delivery of a consumer.
+// Next waits for a consumer's next delivery and returns it.
 func Next(t *testing.T, deliveries <-chan amqp091.Delivery) amqp091.Delivery {
 	t.Helper()
 	select {

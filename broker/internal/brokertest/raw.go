@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Raw speaks AMQP frame by frame, so that a test can say what no client
-// library would, and see exactly what comes back in which order.
+// Raw is an AMQP client that works frame by frame. It lets a test send frames that no client
+// library would, and check the exact order of the replies.
 type Raw struct {
 	T      testing.TB
 	Socket *progressConn

@@ -160,8 +160,8 @@ func (s *Set) Advertised(backbone string) []string {
 	return append(s.advertised(AMQP, plain, backbone), s.advertised(AMQPS, secure, backbone)...)
 }
 
-// advertised returns at most one URL. It uses wanted (HOST or HOST:PORT), the listener's address or
-// the backbone's host, whichever is the first that clients can connect to.
+// advertised returns at most one URL. It uses the first of these that is not a wildcard: wanted
+// (HOST or HOST:PORT), the listener's address, the backbone's host.
 func (s *Set) advertised(kind Kind, wanted, backbone string) []string {
 	if s.Addr(kind) == nil || wanted == "-" {
 		return nil

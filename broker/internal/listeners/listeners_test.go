@@ -23,13 +23,13 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 		config flags
 		want   string
 	}{
-		{"as it listens", flags{AMQP: "10.0.0.1:1"}, "amqp://10.0.0.1:5"},
-		{"by the name that it listens at", flags{AMQP: "queue.example:1", AMQPS: "[::1]:0"}, "amqp://queue.example:5 amqps://[::1]:6"},
-		{"everywhere, as its backbone", flags{AMQP: "0.0.0.0:1", AMQPS: ":2"}, "amqp://b1.example:5 amqps://b1.example:6"},
-		{"everywhere", flags{AMQP: "[::]:1", Backbone: "0.0.0.0:6222"}, ""},
-		{"as it is told", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example"}, "amqp://outside.example:5 amqps://outside.example:6"},
-		{"another port", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example:99"}, "amqp://outside.example:99 amqps://outside.example:6"},
-		{"both", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "::1", AdvertiseAMQPS: "[::2]:9"}, "amqp://[::1]:5 amqps://[::2]:9"},
+		{"listening on an IP address", flags{AMQP: "10.0.0.1:1"}, "amqp://10.0.0.1:5"},
+		{"listening on a host name", flags{AMQP: "queue.example:1", AMQPS: "[::1]:0"}, "amqp://queue.example:5 amqps://[::1]:6"},
+		{"wildcard listeners use the backbone's host", flags{AMQP: "0.0.0.0:1", AMQPS: ":2"}, "amqp://b1.example:5 amqps://b1.example:6"},
+		{"wildcard listener and wildcard backbone", flags{AMQP: "[::]:1", Backbone: "0.0.0.0:6222"}, ""},
+		{"configured host", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example"}, "amqp://outside.example:5 amqps://outside.example:6"},
+		{"configured host and port", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example:99"}, "amqp://outside.example:99 amqps://outside.example:6"},
+		{"both addresses configured", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "::1", AdvertiseAMQPS: "[::2]:9"}, "amqp://[::1]:5 amqps://[::2]:9"},
 		{"TLS alone", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
 		{"none", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
 	} {

@@ -115,7 +115,7 @@ func (m *Member) Open(ctx context.Context, o httpapi.Opening, clients []string) 
 func (m *Member) AnnounceAddress(ctx context.Context) {
 	at := m.Link.Config().Peers[m.name]
 	if address.IsWildcard(at) {
-		return // The broker is alone, or only the others' flags say where it is.
+		return // The broker is standalone, or its address is only in the other brokers' flags.
 	}
 	announce := func(ctx context.Context) bool {
 		return m.Metadata.FormatLevel() >= 2 && m.change(ctx, func(members *topology.Members) (*topology.Members, error) {

@@ -66,8 +66,8 @@ func (m *Member) Wake() {
 	}
 }
 
-// errParting postpones persisting the members, which would make a removed broker unreachable after
-// a restart.
+// errParting means that the members can't be persisted yet. Persisting them now would make a
+// removed broker unreachable after a restart.
 var errParting = errors.New("the vote of a broker that was removed may still be needed")
 
 // persistMembers persists the members for the next start. It keeps the old list while a removed

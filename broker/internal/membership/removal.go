@@ -18,10 +18,10 @@ import (
 // during its removal doesn't know about it, and the others no longer talk to it.
 const removalInterval = 3 * time.Second
 
-// WatchRemoval ends this broker once it learns that it was removed from its cluster while it was
-// away. It first asks right at the start, because a majority of an abandoned cluster could come
-// back together and serve clients again. ask passes a request to Answer on another broker, and
-// returns nil if none replies.
+// WatchRemoval ends this broker if it was removed from its cluster while it was away. The first
+// check runs immediately, because a majority of an abandoned cluster could come back together and
+// serve clients again. ask passes a request to Answer on another broker, and returns nil if no
+// broker replies.
 func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: m.Layout.ID()}) // A joinRequest always encodes.
 	for starts := true; starts || base.Sleep(m.Life.Context(), removalInterval) == nil; starts = false {

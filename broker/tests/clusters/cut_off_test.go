@@ -61,7 +61,7 @@ func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
 		b, err := broker.Start(t.Context(), config)
 		started <- result{b, err}
 	}()
-	c.Eventually("b1 to say what it waits for", func() bool {
+	c.Eventually("b1 to report the missing majority", func() bool {
 		code, text := get("nobody", "/readyz")
 		return code == 503 && text == missing+"\n"
 	})

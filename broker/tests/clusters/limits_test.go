@@ -53,12 +53,12 @@ func TestLimitsCountWhatIsAtAllBrokers(t *testing.T) {
 	if err := kept.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c.Eventually("a channel less", func() bool {
+	c.Eventually("the closed channel to stop counting", func() bool {
 		_, err := bt.Dial(t, c.Address("b2")).Channel()
 		return err == nil
 	})
 
 	limit("vhost-limits/%2f/max-connections")
 	c.Stop("b1") // Its connections don't count any more.
-	c.Eventually("room at b3", func() bool { return enters("b3") })
+	c.Eventually("b3 to accept a connection", func() bool { return enters("b3") })
 }

@@ -10,7 +10,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// A broker whose backbone address is taken once waited for loops that never ran.
+// Regression: if the backbone address was in use, Start waited for loops that never ran.
 func TestAStartWhoseBackboneAddressIsTakenSaysSo(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -119,8 +119,8 @@ func TestWhoIsNoSurvivorIsToldWhy(t *testing.T) {
 	}
 }
 
-// The members in the data directory lag behind the topology, by seconds while a removed broker may
-// still vote.
+// The members in the data directory lag behind the topology. The lag can be seconds while a removed
+// broker may still vote.
 func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

@@ -161,7 +161,7 @@ func TestARestoreChangesNothingWhereSomethingIsDifferent(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1).Brokers["b1"]
 	for _, b := range []*broker.Broker{from, to} {
-		bt.Request(t, b, bt.Guest, "PUT", "users/u", `{"password":"u","tags":""}`, 201) // With another salt.
+		bt.Request(t, b, bt.Guest, "PUT", "users/u", `{"password":"u","tags":""}`, 201) // The same password gets a different salt.
 		bt.Request(t, b, bt.Guest, "PUT", "exchanges/%2f/same", `{"type":"topic","durable":true}`, 201)
 	}
 	bt.Request(t, from, bt.Guest, "PUT", "exchanges/%2f/x", `{"type":"topic","durable":true}`, 201)
@@ -229,7 +229,7 @@ func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
 	}
 	var clients sync.WaitGroup
 	stop := make(chan struct{})
-	published := make(chan int, 1) // How many are confirmed.
+	published := make(chan int, 1) // the number of confirmed publishes
 	published <- 0
 	publisher := bt.OpenChannel(t, bt.Dial(t, c.Address("b2")))
 	if err := publisher.Confirm(false); err != nil {
@@ -267,7 +267,7 @@ func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
 		queues := numbersIn(t, bt.BackupOf(t, c.Brokers[c.Names[round%3]], ""))
 		taken, kept := queues["taken"], queues["kept"]
 		if len(kept) < atLeast || len(kept) < last || len(kept) > 0 && kept[0] != 0 {
-			t.Errorf(bt.BrokenPromise+"kept has %d messages, and %d were confirmed before", len(kept), atLeast)
+			t.Errorf(bt.BrokenPromise+"queue kept has %d messages, want at least the %d confirmed before the backup", len(kept), atLeast)
 		}
 		if len(taken) > 0 && taken[len(taken)-1] != len(kept)-1 {
 			t.Errorf(bt.BrokenPromise+"one queue ends with %d, the other with %d", taken[len(taken)-1], len(kept)-1)

@@ -150,7 +150,7 @@ func TestDeadLettersGoBack(t *testing.T) {
 	}
 }
 
-// Any publisher can write an x-death, so it must not give more rights than publishing does.
+// Any publisher can forge an x-death header, so a retry must require the right to publish.
 func TestRetryingNeedsTheRightToPublish(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
@@ -184,7 +184,8 @@ func TestRetryingNeedsTheRightToPublish(t *testing.T) {
 	}
 }
 
-// A message that its target refuses stays in its queue, and is not duplicated.
+// If the target queue refuses a message, the message stays in its source queue and is not
+// duplicated.
 func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 1)
@@ -238,7 +239,7 @@ func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
 	go func() { moved <- bt.MoveAll(t, c.Brokers["b1"], "from", "to") }()
 	for i := range 12 { // Keep changing the leaders of both groups.
 		for group := range 2 {
-			bt.Try(t, c.Brokers["b1"], bt.Guest, "POST", "cluster/transfer", fmt.Sprintf(`{"group":%d,"to":%q}`, group+1, c.Names[(i+group)%3])) // It may lead already.
+			bt.Try(t, c.Brokers["b1"], bt.Guest, "POST", "cluster/transfer", fmt.Sprintf(`{"group":%d,"to":%q}`, group+1, c.Names[(i+group)%3])) // The target may already be the leader.
 		}
 	}
 	<-moved

@@ -177,7 +177,7 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 			t.Errorf("%s is not in %s", want, exported)
 		}
 	}
-	// Import again, and then into another vhost that no object names.
+	// Repeat the import. Then import into a vhost that the definitions don't mention.
 	bt.Request(t, b, guest, "POST", "definitions", exported, 204)
 	bt.Request(t, b, guest, "PUT", "vhosts/copy", "", 201)
 	shop := bt.Request(t, b, guest, "GET", "definitions/shop", "", 200)
@@ -258,7 +258,7 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 		bt.Request(t, at, bt.Guest, "DELETE", path, "", 204)
 	}
 	bt.Request(t, at, bt.Guest, "GET", "connections/none", "", 404)
-	c.Eventually("they are closed", func() bool {
+	c.Eventually("the connections to close", func() bool {
 		read("connections", &connections)
 		return len(connections) == 0
 	})

@@ -24,7 +24,7 @@ func TestMetricsUnderRabbitMQsNames(t *testing.T) {
 	if _, err := ch.QueueDeclare("a \"b\" \\c", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	for _, size := range []int{100, 101, 300_000} { // The last is assembled from frames.
+	for _, size := range []int{100, 101, 300_000} { // The largest body spans several frames.
 		bt.PublishConfirmed(t, ch, "a \"b\" \\c", make([]byte, size))
 	}
 	get := func(path string) string {

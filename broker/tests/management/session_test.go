@@ -47,10 +47,10 @@ func TestASessionIsGoodAtEveryBroker(t *testing.T) {
 	exported := bt.Request(t, b1, bt.Guest, "GET", "definitions", "", 200)
 	for how, end := range map[string]func(){
 		"signing out": func() { request(b2, "DELETE", "login", "", session...) },
-		"another password": func() {
+		"changing the password": func() {
 			bt.Request(t, b1, bt.Guest, "PUT", "users/anna", `{"password":"after","tags":"management"}`, 204)
 		},
-		"other tags": func() {
+		"changing the tags": func() {
 			bt.Request(t, b1, bt.Guest, "POST", "definitions", strings.Replace(exported, `"management"`, `"none"`, 1), 204)
 		},
 		"deleting the user": func() { bt.Request(t, b1, bt.Guest, "DELETE", "users/anna", "", 204) },

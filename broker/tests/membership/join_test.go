@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// Two brokers join three under publishers and consumers, get their share of the queues, and come back
-// after a restart.
+// Two brokers join a cluster of three while clients publish and consume. The new brokers get their
+// share of the queues, and reconnect after a restart.
 func TestBrokersJoinWhileClientsGoOn(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
@@ -75,7 +75,7 @@ func TestWhoCanNotJoinIsToldWhy(t *testing.T) {
 	}{
 		{"another secret", func(c *broker.Config) { c.ClusterSecret = "of another" }, "secret"},
 		{"the name of a running broker", func(c *broker.Config) { c.Name, c.Groups = "b2", 0 }, "has a broker called b2"},
-		{"both ways", func(c *broker.Config) { c.Cluster = map[string]string{"b4": bt.FreeAddress(t)} }, "give one"},
+		{"both Cluster and Join", func(c *broker.Config) { c.Cluster = map[string]string{"b4": bt.FreeAddress(t)} }, "give one"},
 	} {
 		config := c.Configs["b1"]
 		config.Name, config.Data, config.Cluster = "b4", t.TempDir(), nil

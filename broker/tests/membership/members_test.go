@@ -24,7 +24,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	c.Start("b1")
 	c.Eventually("the groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
 	p := bt.Confirming(t, c.Address("b2"))
-	c.Leader(bt.FirstGroup + 3) // New queues wait for it.
+	c.Leader(bt.FirstGroup + 3) // New queues need the group to have a leader.
 	for n := range 8 {
 		p.Declare(fmt.Sprint(n), bt.DurableQueue)
 		p.Publish("", fmt.Sprint(n), "1")
@@ -91,7 +91,7 @@ func TestCopiesMoveUnderLoad(t *testing.T) {
 	}
 	sent := 0
 	for round := range rounds {
-		copies := 3 - (round+1)%2*2 // 1 and 3
+		copies := 3 - (round+1)%2*2 // alternates between 1 and 3
 		c.Post(c.Names[round%3], "settings", httpapi.ClusterSettings{Copies: copies}, 200)
 		for n := range each {
 			for _, name := range c.Names {

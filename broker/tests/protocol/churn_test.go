@@ -193,7 +193,7 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 			return endConsumer(c, ch, random)
 		}
 		switch random.IntN(12) {
-		case 0: // All so far.
+		case 0: // Ack all deliveries so far.
 			for i := range held {
 				l.ack(&held[i])
 			}

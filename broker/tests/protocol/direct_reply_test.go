@@ -49,7 +49,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	server.Content()
 	server.ExpectAck(2)
 
-	// When the requester cancels, its name is gone; it may consume again.
+	// Cancelling removes the requester's reply name. The requester may then consume again.
 	bt.Call[*amqp.BasicCancelOk](client, &amqp.BasicCancel{ConsumerTag: "answers"})
 	nobodyWaits(t, address, name)
 	server.Publish("", name, "late", bt.Mandatory)
@@ -131,7 +131,7 @@ func TestBehaviour22WhatIsRefused(t *testing.T) {
 	bt.Call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: bt.ReplyTo})
 	bt.Call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: name})
 	other.Publish("", name, "answer")
-	bt.ExpectReply(client, "answer", name) // It was not deleted.
+	bt.ExpectReply(client, "answer", name) // The reply queue was not deleted.
 	client.Send(1, &amqp.BasicConsume{Queue: bt.ReplyTo, ConsumerTag: "two", NoAck: true})
 	client.ExpectChannelError(406, "PRECONDITION_FAILED - reply consumer already set")
 	client = bt.Requester(t, address)

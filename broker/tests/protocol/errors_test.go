@@ -11,7 +11,7 @@ import (
 // Each test named TestBehaviourNN… checks the behaviour with that number in docs/compatibility.md.
 // The expected texts come from RabbitMQ 3.10.8.
 
-// refusal is one thing that a client does and the error that it gets.
+// refusal is a client's action and the error that it should cause.
 type refusal struct {
 	name string
 	// do leaves the client waiting for the error.
@@ -109,9 +109,9 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 	})
 	c := bt.OpenChannelRaw(t, address)
 	for name, arguments := range map[string]amqp.Table{
-		"another width":       {"x-expires": int64(60000)},
-		"the default type":    {"x-expires": int32(60000), "x-queue-type": "classic"},
-		"an unknown argument": {"x-expires": int32(60000), "x-nobody-knows": "it"},
+		"a wider integer type": {"x-expires": int64(60000)},
+		"the default type":     {"x-expires": int32(60000), "x-queue-type": "classic"},
+		"an unknown argument":  {"x-expires": int32(60000), "x-nobody-knows": "it"},
 	} {
 		c.Send(1, &amqp.QueueDeclare{Queue: "q", Durable: true, Arguments: arguments})
 		if _, m := c.Method(); m.ID() != amqp.IDQueueDeclareOk {
@@ -222,8 +222,8 @@ func TestBehaviour14ConfirmAndTxExcludeOneAnother(t *testing.T) {
 			bt.Call[*amqp.TxSelectOk](c, &amqp.TxSelect{})
 			c.Send(1, &amqp.ConfirmSelect{})
 		}, 406, failed + "cannot switch from tx to confirm mode"},
-		{"commit outside", sends(&amqp.TxCommit{}), 406, failed + "channel is not transactional"},
-		{"rollback outside", sends(&amqp.TxRollback{}), 406, failed + "channel is not transactional"},
+		{"commit without tx.select", sends(&amqp.TxCommit{}), 406, failed + "channel is not transactional"},
+		{"rollback without tx.select", sends(&amqp.TxRollback{}), 406, failed + "channel is not transactional"},
 	})
 	c := bt.OpenChannelRaw(t, address)
 	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})

@@ -81,7 +81,7 @@ func TestPublishToQueuesOfSeveralGroupsIsConfirmedOnce(t *testing.T) {
 		name := fmt.Sprint("q", i)
 		change := bt.DurableQueue
 		if i == 0 {
-			change = func(*amqp.QueueDeclare) {} // One in memory.
+			change = func(*amqp.QueueDeclare) {} // This queue is in memory.
 		}
 		c.Declare(name, change)
 		bt.Call[*amqp.QueueBindOk](c, &amqp.QueueBind{Queue: name, Exchange: "x"})

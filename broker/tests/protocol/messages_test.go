@@ -23,7 +23,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 	}
 	for _, test := range []struct {
 		do   amqp.Method // nil: publish to an exchange
-		text string      // "" where it is allowed
+		text string      // the expected error; "" if the method is allowed
 	}{
 		{&amqp.QueueDeclare{Queue: "c2"}, ""},
 		{&amqp.QueueDeclare{Queue: "z"}, refused("configure", "queue", "z")},
@@ -158,8 +158,8 @@ func TestBehaviour11UnknownDeliveryTag(t *testing.T) {
 		{"nack", sends(&amqp.BasicNack{DeliveryTag: 5}), 406, text + "5"},
 		{"reject", sends(&amqp.BasicReject{DeliveryTag: 5}), 406, text + "5"},
 		{"twice", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2}), 406, text + "2"},
-		{"multiple of a settled one", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}), 406, text + "2"},
-		{"multiple beyond the last", held(&amqp.BasicAck{DeliveryTag: 9, Multiple: true}), 406, text + "9"},
+		{"multiple ack of a settled tag", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}), 406, text + "2"},
+		{"multiple ack beyond the last tag", held(&amqp.BasicAck{DeliveryTag: 9, Multiple: true}), 406, text + "9"},
 	})
 	c := bt.OpenChannelRaw(t, address)
 	c.Send(1, &amqp.BasicAck{Multiple: true}, &amqp.BasicNack{Multiple: true}) // Settling all is valid with nothing unacked.
@@ -228,7 +228,7 @@ func TestBehaviour15ReturnComesBeforeItsConfirm(t *testing.T) {
 			t.Fatalf("round %d: got %+v, want the confirm of the second publish", i, ack)
 		}
 	}
-	// A message of several frames that goes nowhere.
+	// Publish an unroutable message that spans several frames.
 	large := strings.Repeat("x", 20_000)
 	c.Publish("", "nowhere", large, bt.Mandatory)
 	bt.Receive[*amqp.BasicReturn](c, 1)

@@ -115,7 +115,7 @@ func TestBehaviour18Tune(t *testing.T) {
 	}
 	for _, test := range []struct {
 		ok   amqp.ConnectionTuneOk
-		text string // "" where it is accepted
+		text string // the expected error; "" if tune-ok is accepted
 	}{
 		{amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4096, Heartbeat: 1}, ""},
 		{amqp.ConnectionTuneOk{ChannelMax: 1, FrameMax: 4095}, "NOT_ALLOWED - negotiated frame_max = 4095 is lower than the minimum allowed value (4096)"},

@@ -38,7 +38,7 @@ func TestBehaviourAWaitingConsumerIsBeforeAGet(t *testing.T) {
 		c.Publish("", "q", "m")
 		c.Send(1, &amqp.BasicGet{Queue: "q"})
 		bt.Receive[*amqp.BasicConsumeOk](c, 1)
-		// They may come in either order.
+		// The delivery and get-empty may arrive in either order.
 		delivered, empty := false, false
 		for !delivered || !empty {
 			switch _, m := c.Method(); m.(type) {
@@ -84,7 +84,7 @@ func TestBehaviourConsumeArguments(t *testing.T) {
 	_, address := bt.StartBroker(t)
 	for _, c := range []struct {
 		arguments amqp.Table
-		text      string // after "… - invalid arg '"; "" if they are accepted
+		text      string // the error after "invalid arg '"; "" if the arguments are accepted
 	}{
 		{amqp.Table{"x-priority": int16(3), "x-credit": amqp.Table{}, "x-cancel-on-ha-failover": true}, ""},
 		{amqp.Table{"x-priority": "high"}, `x-priority' for queue 'q' in vhost '/': "expected integer, got longstr"`},

@@ -198,7 +198,7 @@ func TestBehaviour23DeadLetterThatGoesNowhereIsDropped(t *testing.T) {
 	}
 }
 
-// A message that is rejected may go round as often as consumers reject it.
+// A message may cycle between queues as often as consumers reject it.
 func TestBehaviour23RejectedMessagesMayCycle(t *testing.T) {
 	t.Parallel()
 	c := bt.NewClient(t, bt.StartIn(t, t.TempDir()))

@@ -47,7 +47,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want behind, not redelivered", d.Body, d.Redelivered)
 	}
 
-	// Without a dead-letter exchange it is dropped.
+	// Without a dead-letter exchange the message is dropped.
 	bt.Must(t, bt.Next(t, c.Subscribe("plain")).Nack(false, true))
 	bt.AwaitEmpty(t, b, "plain")
 }

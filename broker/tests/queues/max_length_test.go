@@ -61,7 +61,7 @@ func TestBehaviourMaxLengthCountsWhatIsReady(t *testing.T) {
 	// A requeued message counts as ready again, and is the oldest.
 	bt.Must(t, c.Cancel(first.ConsumerTag, false))
 	bt.Must(t, second.Nack(false, true))
-	bt.Eventually(t, "it has left", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
+	bt.Eventually(t, "the requeued message to be dropped", func() bool { return bt.Queue(t, b, "q").Messages == 2 })
 	bt.Must(t, first.Ack(false))
 	c.ExpectQueue("q", "4")
 }
@@ -84,7 +84,7 @@ func TestBehaviourRejectPublish(t *testing.T) {
 			t.Errorf("%s: acked %v, want only the first", q, acked)
 		}
 		bt.Must(t, d.Nack(false, true))
-		bt.Eventually(t, "it is there again", func() bool { return c.Messages(q) == 3 })
+		bt.Eventually(t, "the message to be requeued", func() bool { return c.Messages(q) == 3 })
 		if acked := c.PublishAll("", q, bt.Texts("ggg")...); fmt.Sprint(acked) != "[false]" {
 			t.Errorf("%s: acked %v, want a nack", q, acked)
 		}
@@ -96,7 +96,8 @@ func TestBehaviourRejectPublish(t *testing.T) {
 	}
 }
 
-// One of several queues refuses a message: the others get it, and it is nacked.
+// If one of several queues refuses a message, the other queues still get it, but the publish is
+// nacked.
 func TestBehaviourRejectPublishOfOneQueue(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

@@ -35,7 +35,7 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 	bt.Must(t, err)
 	published := time.Now()
 	c.PublishConfirmed("memory", amqp091.Publishing{Body: []byte("ttl")})
-	bt.Eventually(t, "the time has passed", func() bool { return time.Since(published) > 2*ttl })
+	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(published) > 2*ttl })
 	c.ExpectEmpty("memory")
 }
 
@@ -49,7 +49,7 @@ func TestMessagesExpireBehindAConsumer(t *testing.T) {
 	deliveries := c.Subscribe("q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("held")}, amqp091.Publishing{Body: []byte("late")}, bt.Expiring("later", "20"))
 	held := bt.Next(t, deliveries)
-	bt.Eventually(t, "only what is held is left", func() bool { return bt.Queue(t, b, "q").Messages == 1 })
+	bt.Eventually(t, "only the unacked message to remain", func() bool { return bt.Queue(t, b, "q").Messages == 1 })
 	if c.Messages("q") != 0 {
 		t.Errorf("%d messages are ready, want 0", c.Messages("q"))
 	}
@@ -67,7 +67,7 @@ func TestMessagesExpireFromTheHead(t *testing.T) {
 	c.Declare("q", nil)
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("first")}, bt.Expiring("second", "1"), bt.Expiring("third", "60000"))
 	confirmed := time.Now()
-	bt.Eventually(t, "the time has passed", func() bool { return time.Since(confirmed) > 100*time.Millisecond })
+	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(confirmed) > 100*time.Millisecond })
 	if n := c.Messages("q"); n != 3 {
 		t.Errorf("%d messages, want 3: messages expire only at the head", n)
 	}
@@ -95,7 +95,7 @@ func TestMessagesReturnedAfterTheirTimeAreGone(t *testing.T) {
 	c.PublishConfirmed("q", bt.Expiring("back", "1000"))
 	d := bt.Next(t, deliveries)
 	delivered := time.Now()
-	bt.Eventually(t, "the time has passed", func() bool { return time.Since(delivered) > time.Second })
+	bt.Eventually(t, "the TTL to pass", func() bool { return time.Since(delivered) > time.Second })
 	bt.Must(t, d.Nack(false, true))
 	bt.AwaitEmpty(t, b, "q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
@@ -153,8 +153,8 @@ func TestBehaviour23ExpiredMessagesAreDeadLettered(t *testing.T) {
 	}
 }
 
-// A rejected message waits in a retry queue and comes back, as often as it is rejected. A message
-// that only expires goes round once.
+// A rejected message waits in a retry queue and comes back, as often as it is rejected. A cycle
+// that consists only of expiries ends after one round.
 func TestBehaviour23ExpiredMessagesDontCycle(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())

@@ -67,7 +67,7 @@ func TestBehaviourPriorities(t *testing.T) {
 		}
 	}
 
-	// One publish to several queues: each has its own order.
+	// When publishes go to several queues, each queue orders them by its own priorities.
 	c.DeclareExchange("all", "fanout")
 	for _, queue := range []string{"plain", "zero", "most"} {
 		c.Bind(queue, "", "all")
@@ -119,7 +119,7 @@ func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 		"x-max-priority": int32(3), "x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 	})
 	c.PublishConfirmed("q", bt.Prioritized(0, 2, 1, 2)...)
-	bt.Eventually(t, "they expire", func() bool { return c.Messages("dead") == 4 })
+	bt.Eventually(t, "4 dead letters", func() bool { return c.Messages("dead") == 4 })
 	if got := c.Take("dead", 4); got != "2-1 2-3 1-2 0-0" {
 		t.Errorf(bt.BrokenPromise+"got %s, want 2-1 2-3 1-2 0-0", got)
 	}

@@ -36,7 +36,7 @@ func TestBehaviourUnusedQueuesExpire(t *testing.T) {
 	// An expired queue's messages are not dead-lettered.
 	c.ExpectEmpty("dead")
 	c.ExpectQueue("never", "lost")
-	// It may be declared again, and is empty.
+	// The expired queue can be declared again, and is then empty.
 	c.Declare("classic", bt.ExpiresAfter(60000))
 	c.ExpectEmpty("classic")
 }
@@ -99,7 +99,7 @@ func TestAQueueIsNotDeletedUnderItsUsers(t *testing.T) {
 		cancelled := c.NotifyCancel(make(chan string, 1))
 		c.Declare(name, bt.ExpiresAfter(10))
 		declared := time.Now()
-		bt.Eventually(t, "it is time", func() bool { return time.Since(declared) > time.Duration(2*i)*time.Millisecond })
+		bt.Eventually(t, "this round's delay to pass", func() bool { return time.Since(declared) > time.Duration(2*i)*time.Millisecond })
 		deliveries, err := c.Consume(name, "", true, false, false, false, nil)
 		if err != nil {
 			if !strings.Contains(err.Error(), "no queue '"+name+"'") {

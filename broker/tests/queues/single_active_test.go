@@ -33,7 +33,8 @@ func TestBehaviourSingleActiveConsumer(t *testing.T) {
 			c.PublishRange(name, 10, 16)
 			bt.ExpectRange(t, next2, 10, 13)
 
-			// Its connection dies with messages unacked: they come first, in order.
+			// The active consumer's connection dies. Its unacked messages are redelivered first, in
+			// order.
 			bt.Next(t, next2)
 			bt.Must(t, connection.Close())
 			bt.ExpectRange(t, third, 13, 16)
