@@ -85,10 +85,10 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 	}{
 		{"another secret", nil, "", func(c *Config) { c.Secret = "another" }, "has a different secret"},
 		{"another cluster", nil, "", func(c *Config) { c.Cluster = "other" }, `the cluster "mirrormq", not "other"`},
-		{"a certificate where none is wanted", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "tls:"},
+		{"TLS to a cluster without TLS", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "tls:"},
 		{"a good certificate", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, ""},
-		{"a stranger's certificate", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, stranger, "new") }, "certificate"},
-		{"a host that they don't know", ours, "b1.test", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "remote error: tls: bad certificate"},
+		{"a certificate from another authority", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, stranger, "new") }, "certificate"},
+		{"a certificate for an unknown host", ours, "b1.test", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "remote error: tls: bad certificate"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c := newCluster(t, 1, func(c *Config) {
@@ -132,7 +132,7 @@ func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 		t.Errorf("Ask returned %v, want an error about the silent listener", err)
 	}
 
-	// A broker that answers starts while Ask retries.
+	// While Ask retries, start a broker that accepts join requests.
 	var answered atomic.Int64
 	b2 := c.configs["b2"]
 	answering(&answered)(&b2)

@@ -22,7 +22,7 @@ type Backbone struct {
 	joining   sync.Mutex // held while the roster changes
 
 	running  atomic.Pointer[embedded] // see embedded
-	watching sync.WaitGroup           // watchRoutes
+	watching sync.WaitGroup           // waits for watchRoutes and watchDials
 	answers  answers
 	conns    [classes]*conn
 	members  *membership

@@ -84,7 +84,8 @@ type Config struct {
 	Transit int
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// Release 0.1.0 ignores hellos that offer detours, so it is recognized only while this is false.
+	// Release 0.1.0 ignores hellos that offer detours. A broker of that release can be detected only
+	// while Detours returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.

@@ -18,13 +18,13 @@ func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 	const noHello = noDetour + 1
 	for name, steps := range map[string][]step{
 		"a start without hellos":     {{500, noHello, false, noDetour}, {1900, 2, false, noDetour}},
-		"it works":                   {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
+		"the direct route works":     {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
 		"cut, without a relay":       {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
 		"cut":                        {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
-		"the peer stood still":       {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
+		"the peer was paused":        {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
 		"cut in one direction":       {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
 		"the relay is lost too":      {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
-		"back, but only for a while": {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
+		"the route recovers briefly": {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
 		"back": {
 			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2690, 3, true, 3}, {2750, noDetour, true, 3}, {2980, 3, true, 3}, {3000, noDetour, true, 3}, {3250, 3, true, 3},
 			{3290, noDetour, true, 3}, {3501, noDetour, true, noDetour},
@@ -61,7 +61,7 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 			b2.awaitDetour(t, "b1")
 			b1.awaitOpen(t, Gateway, "b2")
 			b2.awaitOpen(t, Gateway, "b1")
-			t.Logf("goes on after %v", time.Since(cut))
+			t.Logf("traffic resumed after %v", time.Since(cut))
 
 			// Send a message larger than one frame to both peers at once.
 			large := bytes.Repeat([]byte("0123456789abcdef"), 100<<10/16)
@@ -76,7 +76,7 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 			b2.sendAll(t, []string{"b1"}, []byte("back"))
 			b2.awaitArrival(t, b1, 1, broken1)
 			if got := b1.count("down", "b2"); got != downs || b1.b.Heard("b2").Before(cut) {
-				t.Errorf("b2 was down %d times, then %d, and heard last %v after the cut; want it to stay up and be heard", downs, got, b1.b.Heard("b2").Sub(cut))
+				t.Errorf("PeerDown calls for b2 went from %d to %d, and b2 was last heard %v after the cut; want no new call, and b2 heard since the cut", downs, got, b1.b.Heard("b2").Sub(cut))
 			}
 
 			w.between("b1", "b2", wirePasses)
@@ -90,7 +90,7 @@ func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
 	}
 }
 
-// sendAll sends a message to several brokers, to each as soon as the link to it has room.
+// sendAll sends a message to several brokers. It retries each link until the link has room.
 func (r *recorder) sendAll(t testing.TB, to []string, message ...[]byte) {
 	t.Helper()
 	ticker := time.NewTicker(time.Millisecond)

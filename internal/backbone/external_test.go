@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// externalServer is the nats-server of the module that we embed, in a process of its own.
+// externalServer runs the embedded version of nats-server as a separate process.
 type externalServer struct {
 	t       *testing.T
 	address string

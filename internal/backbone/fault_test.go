@@ -197,7 +197,7 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 func TestALostFrameIsFound(t *testing.T) {
 	t.Parallel()
 	for _, lastOne := range []bool{false, true} {
-		t.Run(fmt.Sprintf("the last one %t", lastOne), func(t *testing.T) {
+		t.Run(fmt.Sprintf("last frame lost=%t", lastOne), func(t *testing.T) {
 			c := newCluster(t, 2, nil)
 			c.startAll()
 			b1, b2 := c.live["b1"], c.live["b2"]
@@ -209,7 +209,7 @@ func TestALostFrameIsFound(t *testing.T) {
 			}
 			number(1)
 			b2.awaitCount(t, "message", "b1", 1)
-			// A frame that is numbered and never published.
+			// Assign a number to a frame, but never publish the frame.
 			out.mu.Lock()
 			l := &out.mu.links[b1.b.roster().numbers["b2"]]
 			l.accepted++
@@ -222,7 +222,7 @@ func TestALostFrameIsFound(t *testing.T) {
 			}
 			began := time.Now()
 			b1.awaitCount(t, "broken", "b2", 1)
-			t.Logf("found after %v", time.Since(began))
+			t.Logf("the loss was detected after %v", time.Since(began))
 			b2.awaitCount(t, "reset", "b1", 1)
 			b1.awaitOpen(t, Gateway, "b2")
 			number(4)

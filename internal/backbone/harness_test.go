@@ -52,13 +52,13 @@ type happening struct {
 // recorder is a Handler that records its calls and lets tests wait for a condition.
 type recorder struct {
 	b        *Backbone
-	take     bool // calls Consumed for every message immediately
-	forget   bool // keeps no payloads
+	take     bool // if set, Consumed is called immediately for every message
+	forget   bool // if set, payloads are not recorded
 	onArrive func(c Class, from string, payload []byte)
 	watch    func(h happening)
 	drop     func(i item) bool // reports whether to drop a published item
 	echo     chan struct{}     // if set, datagrams are echoed and replies are signaled here
-	frames   atomic.Int64      // data frames written; one for several peers counts once
+	frames   atomic.Int64      // number of data frames written; a frame for several peers counts once
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -197,7 +197,8 @@ func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
 	r.await(t, fmt.Sprintf("%d × %s %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
 }
 
-// usedPorts holds the addresses that tests have got. A stopped broker's port is free, but in use.
+// usedPorts holds the addresses given to tests, so that no other test takes a stopped broker's
+// port.
 var usedPorts sync.Map
 
 // freePorts returns addresses that were free a moment ago, and that no other test has.
@@ -220,7 +221,7 @@ type cluster struct {
 	t       testing.TB
 	configs map[string]Config
 	live    map[string]*recorder
-	joining map[string]Config // the configurations from before the call of late
+	joining map[string]Config // the original configurations, saved by cluster.late
 }
 
 // newCluster configures brokers b1…bn without starting them.

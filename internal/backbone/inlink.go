@@ -6,7 +6,7 @@ import (
 
 // inLink is the receiving end of a link.
 type inLink struct {
-	epoch      uint64 // the sender's
+	epoch      uint64 // the sender's epoch
 	generation uint32 // 0: none yet
 
 	// State of the current generation:
@@ -20,8 +20,8 @@ type inLink struct {
 
 	// Across generations: messages delivered to the owner and not yet consumed.
 	sizes      fifo[uint32]
-	unconsumed int64 // their cost
-	taken      int   // bytes consumed of the oldest one
+	unconsumed int64 // total cost of these messages
+	taken      int   // bytes already consumed from the oldest message
 }
 
 // incoming has the receiving ends of one class's links. Frames come on one goroutine,

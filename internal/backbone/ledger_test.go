@@ -20,8 +20,8 @@ type ledger struct {
 	mu      sync.Mutex
 	next    map[way]uint64
 	last    map[way]uint64          // last number that arrived
-	missing map[way]map[uint64]bool // accepted, above last; true: its loss is explained
-	skipped map[way]map[uint64]bool // accepted, below last, loss not explained
+	missing map[way]map[uint64]bool // accepted numbers above last; true if a loss was reported
+	skipped map[way]map[uint64]bool // accepted numbers below last that were lost without a report
 	mayGap  map[way]bool            // the receiver got a LinkReset, or has just started
 
 	faults                             []string
@@ -108,7 +108,7 @@ func (l *ledger) arrive(w way, number uint64) {
 			continue
 		}
 		if !l.mayGap[w] {
-			l.faults = append(l.faults, fmt.Sprintf("%v: %d came without %d, and no reset before it", w, number, skipped))
+			l.faults = append(l.faults, fmt.Sprintf("%v: message %d arrived, but %d was skipped without a LinkReset", w, number, skipped))
 		}
 		if !explained {
 			if l.skipped[w] == nil {
@@ -121,7 +121,7 @@ func (l *ledger) arrive(w way, number uint64) {
 	l.last[w], l.mayGap[w] = number, false
 }
 
-// excuse records that the sender was told that its messages so far may be lost.
+// excuse marks the messages sent so far as possibly lost, because the sender was notified.
 func (l *ledger) excuse(w way) {
 	l.excused += len(l.skipped[w])
 	delete(l.skipped, w)
@@ -155,7 +155,7 @@ func (l *ledger) died(name string) {
 	}
 }
 
-// unexplained names messages that neither arrived nor were reported.
+// unexplained describes messages that neither arrived nor were reported as lost.
 func (l *ledger) unexplained() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

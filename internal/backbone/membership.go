@@ -71,8 +71,8 @@ func (m *membership) path(n uint8) *peerPath {
 	return m.paths[n]
 }
 
-// post queues an event, or drops it if the queue is full. Its sender repeats it, or the
-// peer's silence has the same effect.
+// post queues an event, or drops it if the queue is full. Dropping is safe: either the event is
+// repeated, or the peer times out with the same effect.
 func (m *membership) post(e event) {
 	select {
 	case m.events <- e:
@@ -103,8 +103,7 @@ func (m *membership) run() {
 			m.remove(r.name)
 			close(r.forgotten)
 		case <-ticker.C:
-			// Not the ticker's time, which is when it fired: after a pause of this
-			// process that is long ago.
+			// Don't use the ticker's timestamp: it is stale after a pause of this process.
 			now := time.Now()
 			late := now.Sub(last) - interval
 			if late < lateAfter {

@@ -29,7 +29,7 @@ func newNamedCluster(t *testing.T, n int) (c *cluster, domain string) {
 	}), domain
 }
 
-// named gives each of the names b1.DOMAIN and so on an address, "" for none.
+// named makes b1.DOMAIN, b2.DOMAIN and so on resolve to the addresses. "" leaves a name unresolved.
 func named(t *testing.T, domain string, addresses ...string) {
 	t.Helper()
 	for i, address := range addresses {
@@ -69,8 +69,8 @@ func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
 		name  string
 		stale []string
 	}{
-		{"to itself", []string{"127.0.0.2", "127.0.0.1"}},
-		{"to a third one", []string{"127.0.0.3", "127.0.0.3", "127.0.0.3"}},
+		{"resolves to the dialing broker", []string{"127.0.0.2", "127.0.0.1"}},
+		{"resolves to a third broker", []string{"127.0.0.3", "127.0.0.3", "127.0.0.3"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()

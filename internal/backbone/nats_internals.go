@@ -23,8 +23,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
-// This file holds all that relies on nats-server beyond its public API, as of version 2.15. The
-// tests run the real server, and fail if another version words or does these things differently.
+// This file holds all code that relies on internals of nats-server 2.15. The tests run the real
+// server, and fail if another version changes these log texts or behaviors.
 //
 //  1. serverLogger reads log texts. No callback or event reports a closed or refused route. Without
 //     the text, a killed leader would be noticed only with the next hello, up to 100 ms later.
@@ -45,7 +45,7 @@ type serverLogger struct {
 
 	mu struct {
 		sync.Mutex
-		reason string // the last reason that refused logged
+		reason string // the most recently logged reason for a failed login
 		warned time.Time
 	}
 }
@@ -175,7 +175,8 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 		return nil // It never fails.
 	}
 	for _, r := range routes.Routes {
-		// Skip the default account's routes, which are unused, and Ask's, whose names are never reused.
+		// Skip the default account's routes, which are unused. Skip Ask's routes too: their names are
+		// never reused.
 		if r.IP == "" && r.Account != "" && !strings.HasPrefix(r.RemoteName, askerName) {
 			dead = append(dead, r)
 		}

@@ -71,7 +71,7 @@ func (r *routeTo) connect(b *Backbone, id string) {
 	r.await("PONG")
 }
 
-// register makes the other end register the connection as a class's route to the server id.
+// register asks the other end to register the connection as a route of one class to server id.
 func (r *routeTo) register(b *Backbone, id string, class Class) {
 	r.t.Helper()
 	r.send("INFO", server.Info{
@@ -125,7 +125,7 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	// A panic, because the server may be blocked in the logger and could not be stopped.
+	// Panic on a timeout, because a server that is blocked in the logger can't be stopped.
 	defer time.AfterFunc(patience, func() { panic("the server no longer logs the lines that this test waits for") }).Stop()
 	var routes [3]*routeTo
 	for i := range routes {
@@ -160,7 +160,8 @@ func closeUnregistered(t *testing.T, b *Backbone, id string, class Class) {
 	b.embedded().SetLoggerV2(l, true, false, false)
 	first.register(b, first.name(), Transfer)
 	<-has[0]
-	// Both wait for the lock twice: to read, and to register. The last to arrive reads first.
+	// Both goroutines take the lock twice: to read, then to register. The later goroutine reads
+	// first.
 	dead.register(b, id, class)
 	awaitGoroutines("(*Server).ClusterName(", 1)
 	second.register(b, second.name(), Transfer)
@@ -197,7 +198,7 @@ func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
 			w.between("b1", "b2", wireHeld)
 			b1, b2 := c.start("b1"), c.start("b2")
 			leaveDeadRoute(t, b1.b, b2.b.embedded().ID(), class)
-			t.Parallel() // Only now: leaveDeadRoute needs the process for itself.
+			t.Parallel() // Call Parallel late, because no other test may run during leaveDeadRoute.
 			w.between("b1", "b2", wirePasses)
 			c.awaitMesh()
 			if err := b1.b.SendLink(Replication, []string{"b2"}, []byte("again")); err != nil {

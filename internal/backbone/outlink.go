@@ -17,7 +17,7 @@ const (
 type outLink struct {
 	state        linkState
 	awaitsReopen bool      // the link broke, and the owner has not called Reopen yet
-	epoch        uint64    // the peer's, while it is up
+	epoch        uint64    // the peer's epoch, while the peer is up
 	closed       time.Time // when the link entered linkOpening; kept across failed generations
 
 	// State of the current generation:
@@ -27,7 +27,7 @@ type outLink struct {
 	written    uint64 // number of the last frame that went to the writer
 	sent       uint64 // payload bytes that went to the writer
 	received   uint64 // payload bytes that have arrived. Invariant: received <= sent
-	cost       int64  // of messages accepted
+	cost       int64  // total cost of the accepted messages
 	consumed   int64  // cost of messages consumed; negative while earlier generations have unconsumed messages
 	queue      fifo[*frame]
 
@@ -45,7 +45,7 @@ type outgoing struct {
 	mu         struct {
 		sync.Mutex
 		links      []outLink // by broker number
-		generation uint32    // the last one used
+		generation uint32    // the most recently assigned generation
 	}
 }
 
@@ -330,10 +330,10 @@ func (o *outgoing) takeWritable(l *outLink) bool {
 
 // Timeouts of the sender.
 const (
-	probeAfter  = 60 * time.Millisecond  // without progress in the acks; receivers ack each tick
-	creditAfter = 500 * time.Millisecond // without any ack while credit is outstanding: an ack may be lost
-	idleAfter   = 2 * time.Second        // without any ack: an idle link may be dead too
-	lostAfter   = 2 * time.Second        // of probing without an ack
+	probeAfter  = 60 * time.Millisecond  // probe if acks show no progress for this long; receivers ack each tick
+	creditAfter = 500 * time.Millisecond // probe if credit is outstanding and no ack arrives for this long
+	idleAfter   = 2 * time.Second        // probe an idle link after this long, because it may be dead
+	lostAfter   = 2 * time.Second        // end the generation if probes go unanswered for this long
 )
 
 // tick repeats opens, probes receivers that do not ack, and ends the generation after lostAfter.

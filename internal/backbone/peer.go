@@ -2,13 +2,12 @@ package backbone
 
 import "time"
 
-// retireFor is how long an epoch that has ended is ignored. Frames of a dead process
-// may still come out of a buffer after its successor was heard. It is bounded so that a
-// mistake does not last.
+// retireFor is how long an ended epoch is ignored. Buffered frames of a dead process may still
+// arrive after its successor's. The time is limited in case a live epoch was retired by mistake.
 const retireFor = 5 * time.Second
 
-// busySilenceFactor stretches Config.Silence while this process has paused twice within busyFor.
-// On a busy machine, a peer that counts as down costs more time than its silence does.
+// busySilenceFactor multiplies Config.Silence if this process has paused twice within busyFor. On a
+// busy machine, waiting for a slow peer is cheaper than marking it as down.
 const busySilenceFactor = 3
 
 // peer tracks the liveness of another broker's process. It is pure: time is an argument, and each

@@ -19,43 +19,43 @@ func TestAPeersLifeIsJudgedByItsHellos(t *testing.T) {
 		return func(p *peer, at func(int) time.Time) change { return p.tick(at(ms), late, silence) }
 	}
 	cases := map[string][]step{
-		"both ways make it up, one way does not": {
-			{"it does not hear us", hello(0, 7, false), change{answer: true}},
-			{"it does", hello(100, 7, true), change{up: true, answer: true}},
+		"a peer is up only if both directions work": {
+			{"the peer does not hear us", hello(0, 7, false), change{answer: true}},
+			{"the peer hears us", hello(100, 7, true), change{up: true, answer: true}},
 			{"still", hello(200, 7, true), change{}},
-			{"it lost us", hello(300, 7, false), change{down: true, answer: true}},
-			{"and is back", hello(400, 7, true), change{up: true, answer: true}},
+			{"the peer no longer hears us", hello(300, 7, false), change{down: true, answer: true}},
+			{"the peer hears us again", hello(400, 7, true), change{up: true, answer: true}},
 		},
 		"silence": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"not long enough", tick(1000, 0), change{}},
-			{"too long", tick(1001, 0), change{down: true}},
-			{"only once", tick(2000, 0), change{}},
+			{"silence at the limit", tick(1000, 0), change{}},
+			{"silence beyond the limit", tick(1001, 0), change{down: true}},
+			{"down is reported only once", tick(2000, 0), change{}},
 			{"up", hello(2100, 7, true), change{up: true, answer: true}},
 		},
-		"our own sleep is not its silence": {
+		"a local pause does not count as silence": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"we slept", tick(60_000, 59_500*time.Millisecond), change{}},
-			{"and it says nothing", tick(60_600, 0), change{down: true}},
+			{"this process was paused", tick(60_000, 59_500*time.Millisecond), change{}},
+			{"the peer stays silent", tick(60_600, 0), change{down: true}},
 		},
 		"a restart is a new epoch": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"the new one alone proves nothing", hello(100, 8, false), change{answer: true}},
-			{"it hears us", hello(110, 8, true), change{down: true, up: true, answer: true}},
-			{"what the old one said late", hello(120, 7, true), change{}},
-			{"the mistake would not last", hello(120+5001, 7, true), change{down: true, up: true, answer: true}},
+			{"the new epoch does not hear us yet", hello(100, 8, false), change{answer: true}},
+			{"the new epoch hears us", hello(110, 8, true), change{down: true, up: true, answer: true}},
+			{"a late hello from the old epoch", hello(120, 7, true), change{}},
+			{"the old epoch is accepted after retireFor", hello(120+5001, 7, true), change{down: true, up: true, answer: true}},
 		},
 		"a leave": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"of another epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 6) }, change{}},
-			{"its own", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 7) }, change{down: true}},
+			{"a leave from another epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 6) }, change{}},
+			{"a leave from the current epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 7) }, change{down: true}},
 			{"a late hello", hello(60, 7, true), change{}},
 		},
-		"nobody there": {
+		"an unreachable peer": {
 			{"not up yet", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{}},
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
 			{"gone", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{down: true}},
-			{"the same one again", hello(60, 7, true), change{up: true, answer: true}},
+			{"the same epoch comes back", hello(60, 7, true), change{up: true, answer: true}},
 		},
 	}
 	for name, steps := range cases {
@@ -85,7 +85,7 @@ func TestThePeerIsToldWhomWeHear(t *testing.T) {
 	p.hello(now, 7, 1, true)
 	p.hello(now, 8, 1, false)
 	if p.heardEpoch() != 7 {
-		t.Error("heardEpoch changed from 7, which is up, to an epoch that is not")
+		t.Error("heardEpoch changed although epoch 7 is still up")
 	}
 	p.tick(now.Add(2*time.Second), 0, time.Second)
 	if p.heardEpoch() != 0 {

@@ -45,7 +45,7 @@ func TestRandomTrafficThroughFaultsLosesNothingSilently(t *testing.T) {
 	x.finish()
 }
 
-// chaos drives the run.
+// chaos holds the state of one randomized run.
 type chaos struct {
 	t       *testing.T
 	random  *rand.Rand

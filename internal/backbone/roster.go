@@ -13,8 +13,8 @@ import (
 // roster is an immutable snapshot of the cluster's brokers. A join or removal creates a new one, so
 // senders and receivers can look up peers without a lock.
 type roster struct {
-	numbers map[string]uint8 // of all brokers
-	others  []uint8          // all but this one, in order
+	numbers map[string]uint8 // every broker's number, by name
+	others  []uint8          // the peers' numbers, in order
 	set     uint64           // others, as a bit set
 	// names, addresses and pairs are indexed by number. A removed broker's entries stay until its
 	// number is reused, because handler calls in progress may need them.

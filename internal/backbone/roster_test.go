@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// late takes the last brokers out of a cluster that has not started: they join it later.
+// late removes the last brokers from the founders, so that they can join later. Call it before the
+// cluster starts.
 func (c *cluster) late(names ...string) {
 	c.joining = map[string]Config{}
 	founders := slices.DeleteFunc(slices.Sorted(maps.Keys(c.configs)), func(name string) bool { return slices.Contains(names, name) })
@@ -159,7 +160,7 @@ func joinAndLeave(t *testing.T) (lost int) {
 	x.report(t)
 	c.eachPair(func(name string, r *recorder, peer string) {
 		if n := r.count("broken", peer) + r.count("reset", peer) + r.count("down", peer); n != 0 {
-			t.Logf("%s was told %d times that something from or to %s is lost", name, n, peer)
+			t.Logf("%s got %d reports of lost messages on its links with %s", name, n, peer)
 			lost += n
 		}
 	})
@@ -358,13 +359,13 @@ func TestSlotsThatCannotBeAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, change := range map[string]func(c *Config){
-		"unsorted founders":      func(c *Config) { c.Founders = []string{"c", "a"} },
-		"a founder twice":        func(c *Config) { c.Founders = []string{"a", "a"} },
-		"no slot":                func(c *Config) { c.Slots = nil },
-		"a founder's slot":       func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
-		"a slot beyond the last": func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
-		"a founder that joined":  func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
-		"one slot for two": func(c *Config) {
+		"unsorted founders":         func(c *Config) { c.Founders = []string{"c", "a"} },
+		"a founder twice":           func(c *Config) { c.Founders = []string{"a", "a"} },
+		"no slot":                   func(c *Config) { c.Slots = nil },
+		"a founder's slot":          func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
+		"a slot beyond the last":    func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
+		"a founder listed in Slots": func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
+		"two brokers in one slot": func(c *Config) {
 			c.Peers = map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0", "d": "127.0.0.1:0"}
 			c.Slots = map[string]uint8{"b": 2, "d": 2}
 		},

@@ -60,7 +60,7 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 	refused.await(t)
 	for _, r := range []*recorder{b1, b2} {
 		if r.count("up", "b3") != 0 {
-			t.Error("a broker with a stranger's certificate came up")
+			t.Error("a broker with a certificate from another authority came up")
 		}
 		r.b.RemovePeer("b3")
 		r.awaitNoDials(t, "b3")
@@ -165,7 +165,7 @@ func TestTheNextSecretLetsBrokersIn(t *testing.T) {
 }
 
 func TestThePasswordOfARouteStaysAsItWas(t *testing.T) {
-	// Brokers of an earlier version log in with it.
+	// Brokers of earlier releases log in with this password.
 	if got, want := routePassword("mirrormq", "secret"), "9d8b3b1935076599b7de69acc625a0b442b44eabdf411fdfa8a88c8b53a16dd8"; got != want {
 		t.Errorf("routePassword = %s, want %s", got, want)
 	}

@@ -19,7 +19,7 @@ func matches(subscription, subject string) bool {
 	return len(want) == len(got)
 }
 
-// Brokers of an earlier version use these.
+// Brokers of earlier releases use these subjects.
 func TestTheSubjectsOfFoundersStayAsTheyWere(t *testing.T) {
 	s := newSubjects("c", []string{"a", "b", "d"}, 1, 0x2a)
 	for got, want := range map[string]string{

@@ -20,13 +20,12 @@ type item struct {
 	datagram       bool
 }
 
-// writer publishes one class's messages on a goroutine of its own. A publish into the
-// embedded server may wait for the server to read, which callers of Send and SendLink
-// must not do. Control frames overtake data, so that a full link does not delay the
-// credit of the other direction.
+// writer publishes one class's messages on its own goroutine, because a publish may block on the
+// embedded server, and Send and SendLink must never block. Control frames overtake data, so that a
+// full link does not delay credit for the other direction.
 type writer struct {
 	publish func(item)
-	flush   func() // after a burst of publish
+	flush   func() // called after each burst of publishes
 	wake    chan struct{}
 	done    chan struct{}
 	mu      struct {

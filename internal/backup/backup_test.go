@@ -133,9 +133,9 @@ func TestDamageIsFoundWhereverItIs(t *testing.T) {
 		}
 		check(fmt.Sprintf("the first %d bytes", i), good[:i], ErrCut, ErrNoBackup)
 	}
-	check("more behind its end", append(bytes.Clone(good), 0), ErrDamaged)
+	check("a byte after the end mark", append(bytes.Clone(good), 0), ErrDamaged)
 	check("two", append(bytes.Clone(good), good...), ErrDamaged)
-	check("one that its broker gave up", sample(t, func(w *Writer) { w.Break(errors.New("no disk")) }), ErrBroken)
+	check("an aborted backup", sample(t, func(w *Writer) { w.Break(errors.New("no disk")) }), ErrBroken)
 }
 
 func TestAnErrorOfTheReaderIsNoDamage(t *testing.T) {

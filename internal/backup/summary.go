@@ -12,7 +12,7 @@ import (
 // Summary describes the contents of a backup.
 type Summary struct {
 	Head
-	Size      int64   `json:"size"` // of the stream, in bytes
+	Size      int64   `json:"size"` // the stream's length in bytes
 	Vhosts    int     `json:"vhosts"`
 	Exchanges int     `json:"exchanges"`
 	Bindings  int     `json:"bindings"`

@@ -53,7 +53,7 @@ type enqueuer struct {
 	relocations uint64        // value of Metadata.Relocations when targets was last updated
 
 	mu  sync.Mutex
-	err error // of the first submission that failed
+	err error // the error of the first failed submission
 }
 
 // enqueue enqueues all remaining messages of a backup.

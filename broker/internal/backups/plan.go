@@ -86,8 +86,8 @@ func compare(wanted, now *topology.State, by string) *plan {
 	return p
 }
 
-// missing returns the wanted objects that don't exist now. An existing object counts as kept,
-// unless it differs and conflict returns a text for it.
+// missing returns the wanted objects that don't exist now. For an object that exists but differs,
+// it records conflict's text, unless that is empty. All other objects count as kept.
 func missing[T topology.Keyed](p *plan, wanted, now []T, conflict func(T) string) (list []T) {
 	index := topology.ByKey(now)
 	for _, one := range wanted {
@@ -170,7 +170,8 @@ func (p *plan) compareUsers(wanted, now *topology.State, by string) {
 // concurrency is how many queues are declared or counted concurrently.
 const concurrency = 32
 
-// eachConcurrently calls f for each element of list, concurrency at a time, and returns the first error.
+// eachConcurrently calls f for each element of list and returns the first error. The constant
+// concurrency limits the parallel calls.
 func eachConcurrently[T any](ctx context.Context, list []T, f func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

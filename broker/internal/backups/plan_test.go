@@ -32,16 +32,16 @@ func TestUsersComeBackAsTheyWere(t *testing.T) {
 		what        string
 		wanted, now []byte
 		by          string
-		users       string // the users that the plan should put, in order
+		users       string // names of the users that the plan should write, in order
 		dropsGuest  bool
 		conflict    string
 	}{
 		{what: "only guest", by: "guest"},
-		{what: "guest manages nothing any more", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
+		{what: "guest is no longer an administrator", wanted: topology.AppendPutUser(topology.AppendPutUser(nil, root), guest), by: "guest", users: "root guest"},
 		{what: "guest was deleted", wanted: topology.AppendDeleteUser(topology.AppendPutUser(nil, root), "guest"), by: "guest", users: "root", dropsGuest: true},
 		{what: "the restoring user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "root"},
 		{what: "another user has another salt", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("root", "3", topology.Administrator)), by: "guest", conflict: `user "root"`},
-		{what: "guest was changed here", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
+		{what: "guest was changed in the target cluster", wanted: topology.AppendPutUser(nil, root), now: topology.AppendPutUser(nil, user("guest", "4", topology.Administrator)), by: "other", users: "root", conflict: `user "guest"`},
 	} {
 		now := withUsers(t, r.now)
 		p := compare(withUsers(t, r.wanted), now, r.by)
@@ -84,7 +84,7 @@ func TestRulesComeBackAsTheyWere(t *testing.T) {
 		new, kept int
 		conflicts int
 	}{
-		{what: "none of it", new: 5},
+		{what: "no rule exists yet", new: 5},
 		{what: "all", now: backup, kept: 5},
 		{
 			what: "others", conflicts: 3, new: 2,

@@ -213,7 +213,7 @@ type changes struct {
 	context context.Context
 	ops     []byte
 	count   int
-	err     error // the first
+	err     error // the first error
 }
 
 const (

@@ -20,7 +20,7 @@ type appliedIndexes struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	byName  map[string]uint64
-	phases  map[string]Phase // of the other brokers, since they last connected
+	phases  map[string]Phase // the phase that each peer has announced since it last connected
 	// flushed holds a topology index per broker. For queues that changed groups up to that index, the
 	// broker has no publish in flight to the former group.
 	flushed map[string]uint64

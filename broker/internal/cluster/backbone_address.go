@@ -10,8 +10,8 @@ import (
 // maxAnnounced is how many of a broker's addresses the members keep.
 const maxAnnounced = 8
 
-// WithAddress returns the members with address announced as the backbone address of the broker with
-// raft id id. It returns nil if nothing changes, and ErrNoMember for an unknown id.
+// WithAddress returns the members with a new backbone address for the broker that has the given
+// raft id. It returns nil if nothing changes, and ErrNoMember for an unknown id.
 //
 // REQUIRES: format level 2. A leader of release 0.2.0 would overwrite the address with the one from
 // its own flags.

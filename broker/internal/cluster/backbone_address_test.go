@@ -16,13 +16,13 @@ func TestAGivenAddressCountsUnlessItsBrokerHasLeftIt(t *testing.T) {
 		}
 	}
 	if again, err := WithAddress(m, m.Brokers[0].RaftID(), "new"); again != nil || err != nil {
-		t.Errorf("the same address again gives %+v, %v, want no change", again, err)
+		t.Errorf("announcing the same address again returned %+v, %v, want no change", again, err)
 	}
 	for _, c := range []struct{ what, own, given, want string }{
 		{"no list", "", "", "new"},
 		{"an outdated list", "new", "old", "new"},
 		{"a tunnel", "new", "tunnel", "tunnel"},
-		{"both have moved back", "old", "old", "old"},
+		{"both brokers are back at their old addresses", "old", "old", "old"},
 	} {
 		b1, err := New(Config{
 			Runtime: base.Runtime{Context: t.Context()}, Layout: NewLayout(config, m, 1), Data: t.TempDir(), Given: map[string]string{"b1": c.own, "b2": c.given},

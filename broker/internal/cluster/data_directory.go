@@ -22,8 +22,8 @@ const (
 	// line for each broker's name (or "alone"), and the numbers of copies and groups. It is ignored
 	// once stateFile exists.
 	membersFile = "members"
-	// replacementFile, in the data directory, says that this broker replaces one of its
-	// name that lost its data, and so has a replacement id.
+	// replacementFile, in the data directory, marks this broker as the replacement for a broker of
+	// the same name that lost its data. This broker then uses its replacement id.
 	replacementFile = "newcomer"
 )
 

@@ -175,7 +175,8 @@ func (e *election) reportState(now time.Time) {
 }
 
 // rejects reports whether a message comes from a leader that this mirror has just agreed to
-// replace. Without that the heartbeats of a leader whose disk hangs would end every election.
+// replace. If such messages were accepted, a leader with a hung disk would cancel every election
+// with its heartbeats.
 func (e *election) rejects(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:

@@ -21,8 +21,8 @@ func TestEveryBrokerIsToldOfThoseThatItHasNotMet(t *testing.T) {
 	}
 }
 
-// A broker that first met a peer after the peer's data loss mistakes it for a new broker. When the
-// peer comes back as a replacement, the broker must still see that it is not a member yet.
+// b1 first meets a peer after the peer has lost its data, and mistakes it for a new broker. When
+// the peer comes back as a replacement, b1 must not trust it before it is admitted.
 func TestAReplacementIsNotTrustedByABrokerThatMetItAfterItsLoss(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout

@@ -45,7 +45,7 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 			}
 			p := backboneSlot(m, b)
 			if at[p] != "" || p >= slots || (p < 3) != (b.Name[0] == 'b') {
-				t.Fatalf("%s has place %d (held by %q), want a free place, below 3 only for founders", b.Name, p, at[p])
+				t.Fatalf("%s has slot %d (held by %q), want a free slot, below 3 only for founders", b.Name, p, at[p])
 			}
 			at[p] = b.Name
 		}
@@ -55,7 +55,7 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 		m, err = Join(m, fmt.Sprint("m", n), "h:1", uint64(1000+n))
 	}
 	if err == nil {
-		t.Error("more brokers have joined than there are places")
+		t.Error("more brokers have joined than there are slots")
 	}
 }
 
@@ -147,14 +147,14 @@ func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
 	}
 	b1.SetMembers(joined)
 	if _, ends := b1.finishDisconnect(before); !ends || len(b1.forgotten) > 0 {
-		t.Errorf("parted = %v and dropped the peers %v, want true and none", ends, b1.forgotten)
+		t.Errorf("finishDisconnect = %v and dropped the peers %v, want true and none", ends, b1.forgotten)
 	}
 	b1.SetMembers(removed(joined, "b3"))
 	if next, ends := b1.finishDisconnect(before); ends || next.Number != 4 || len(b1.forgotten) > 0 {
-		t.Errorf("with the successor removed too, parted = %v with broker %d and dropped %v; want false, 4 and none", ends, next.Number, b1.forgotten)
+		t.Errorf("with the successor removed too, finishDisconnect = %v with broker %d and dropped %v; want false, 4 and none", ends, next.Number, b1.forgotten)
 	}
 	if _, ends := b1.finishDisconnect(*joined.Member(4)); !ends || !slices.Equal(b1.forgotten, []string{"b3"}) {
-		t.Errorf("the last parted = %v and dropped the peers %v, want true and b3", ends, b1.forgotten)
+		t.Errorf("the last finishDisconnect = %v and dropped the peers %v, want true and b3", ends, b1.forgotten)
 	}
 }
 

@@ -16,7 +16,7 @@ const (
 	// caches its recent entries, so fewer groups are cheaper when few queues are busy. A standalone
 	// broker has one group: more would only split its batches.
 	defaultGroups = 3
-	// defaultCopies survive the loss of one broker, as RabbitMQ's quorum queues do.
+	// defaultCopies lets a queue survive the loss of one broker, like RabbitMQ's quorum queues.
 	defaultCopies = 3
 	// MaxGroups is how many queue groups there can be.
 	MaxGroups = 256
@@ -69,9 +69,9 @@ type view struct {
 	names    []string
 	number   map[string]uint64
 	byNumber map[uint64][]string
-	// owners has the names by raft id.
+	// owners maps raft ids to broker names.
 	owners map[uint64]string
-	// placed has the brokers of each group by id, the topology's first.
+	// placed lists each group's brokers, indexed by group id. The topology comes first.
 	placed [][]string
 }
 
@@ -204,8 +204,8 @@ func (m *Layout) Groups() int { return len(m.Members().Groups) - 1 }
 // ID is this broker's raft id.
 func (m *Layout) ID() uint64 { return m.id }
 
-// Name returns the name of the broker with a raft id, "" for none. A broker that was
-// replaced and the one in its place have the same name.
+// Name returns the name of the broker with a raft id, or "". A broker and its replacement have the
+// same name.
 func (m *Layout) Name(id uint64) string {
 	v := m.at.Load()
 	if name, known := v.owners[id]; known || !IsReplacement(id) {

@@ -41,7 +41,7 @@ func TestABrokerThatWasRemovedMakesItsOwnIDs(t *testing.T) {
 	}
 	first.Update(next)
 	if got := first.UniqueID(7); got != id || first.VolatileGroup("b1") != group {
-		t.Errorf("its ids become %d and %d, want %d and %d", got, first.VolatileGroup("b1"), id, group)
+		t.Errorf("after its removal, the broker's ids are %d and %d, want %d and %d", got, first.VolatileGroup("b1"), id, group)
 	}
 }
 
@@ -96,19 +96,19 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		refusal, ignored string
 	}{
 		{what: "a new directory", config: LayoutConfig{Cluster: five}, logged: -1, groups: defaultGroups, copies: 3},
-		{what: "a new one of two brokers", config: LayoutConfig{Cluster: []string{"b1", "b2"}}, logged: -1, groups: defaultGroups, copies: 2},
-		{what: "a new one alone", logged: -1, groups: 1, copies: 1},
-		{what: "as asked for", config: LayoutConfig{Cluster: five, Groups: 4, Copies: 5}, logged: -1, groups: 4, copies: 5},
-		{what: "as it was", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, copies: 2},
-		{what: "an earlier version's", file: "b1\nb2\nb3\nb4\nb5\n", config: LayoutConfig{Cluster: five}, logged: 4, groups: 4, copies: 5},
-		{what: "an earlier version's, alone", file: "alone\n", logged: 0, groups: 1, copies: 1},
+		{what: "a new directory, two brokers", config: LayoutConfig{Cluster: []string{"b1", "b2"}}, logged: -1, groups: defaultGroups, copies: 2},
+		{what: "a new directory, standalone", logged: -1, groups: 1, copies: 1},
+		{what: "explicit groups and copies", config: LayoutConfig{Cluster: five, Groups: 4, Copies: 5}, logged: -1, groups: 4, copies: 5},
+		{what: "stored groups and copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 2\ngroups 6\n", config: LayoutConfig{Cluster: five}, logged: 6, groups: 6, copies: 2},
+		{what: "old file format", file: "b1\nb2\nb3\nb4\nb5\n", config: LayoutConfig{Cluster: five}, logged: 4, groups: 4, copies: 5},
+		{what: "old file format, standalone", file: "alone\n", logged: 0, groups: 1, copies: 1},
 		{what: "more groups, which the topology adds", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 5}, logged: 2, groups: 2, copies: 1},
-		{what: "another wish before anything was written", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5, Groups: 2}, logged: -1, groups: 2, copies: 5},
+		{what: "flags changed while the log is empty", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5, Groups: 2}, logged: -1, groups: 2, copies: 5},
 		{what: "fewer groups", file: "alone\ncopies 1\ngroups 2\n", config: LayoutConfig{Groups: 1}, logged: 2, groups: 2, copies: 1, ignored: "flag=--groups given=1 \"in force\"=2"},
-		{what: "other copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5}, logged: 6, groups: 6, copies: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
+		{what: "a different number of copies", file: "b1\nb2\nb3\nb4\nb5\ncopies 3\ngroups 6\n", config: LayoutConfig{Cluster: five, Copies: 5}, logged: 6, groups: 6, copies: 3, ignored: "flag=--copies given=5 \"in force\"=3"},
 		{what: "other brokers", file: "b1\nb2\ncopies 2\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "a cluster of b1, b2, not to one of b1, b2, b3, b4, b5: start the broker with the --cluster that it had"},
-		{what: "a cluster instead of one alone", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
-		{what: "alone instead of a cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
+		{what: "standalone data started with --cluster", file: "alone\ncopies 1\ngroups 1\n", config: LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
+		{what: "cluster data started without --cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
 	} {
 		data := t.TempDir()
 		c.config.Self = "b1"
@@ -167,7 +167,7 @@ func TestAReplacementIDNamesItsBroker(t *testing.T) {
 	}
 }
 
-// ledBelow returns a predicate by which only the groups below id have a leader.
+// ledBelow returns a function that reports a leader only for the groups below id.
 func ledBelow(id entry.GroupID) func(entry.GroupID) bool {
 	return func(g entry.GroupID) bool { return g < id }
 }
@@ -177,7 +177,7 @@ func TestAQueueGoesWhereItsLocatorSays(t *testing.T) {
 	config := LayoutConfig{Self: "b2", Cluster: []string{"b1", "b2", "b3"}, Groups: 5}
 	m := NewLayout(config, nil, 0) // b2 is the preferred leader of groups 1 and 4.
 	for _, c := range []struct {
-		queues                [5]int // by group
+		queues                [5]int // number of queues in each group
 		none, local, balanced entry.GroupID
 	}{
 		{[5]int{}, 1, 1, 1},

@@ -110,7 +110,7 @@ func Resize(m *topology.Members, copies, groups int, up func(number uint64) bool
 	return next.NextVersion(), nil
 }
 
-// checkGroups returns an error unless the number of queue groups may change to groups, or that is 0.
+// checkGroups validates a change in the number of queue groups. If groups is 0, the number stays.
 func checkGroups(have, groups int) error {
 	if groups != 0 && (groups < have || groups > MaxGroups) {
 		return fmt.Errorf("%d queue groups: must be from the current %d to %d", groups, have, MaxGroups)

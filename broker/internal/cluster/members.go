@@ -138,7 +138,7 @@ type MembersKeeper struct {
 	data string
 
 	mu   sync.Mutex
-	kept uint64 // version
+	kept uint64 // the version of the stored members
 }
 
 // NewMembersKeeper returns the keeper of the directory that a layout was read from.

@@ -59,7 +59,7 @@ func TestTheLeaderBringsTheMembersInLine(t *testing.T) {
 		t.Errorf("b3 is %+v, want its second replacement id", m.Member(3))
 	}
 	told.Backbones["b2"], amqp["b2"] = "new", []string{"amqp://new"}
-	if m = change("b2 has moved", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
+	if m = change("b2 has a new address", 3); m.Member(2).Backbone != "h2" || !slices.Equal(m.Member(2).AMQP, amqp["b2"]) {
 		t.Errorf("b2 is %+v, want its new URL, and a backbone address that the leader's flags haven't changed", m.Member(2))
 	}
 	// Check the layout that a broker builds from these members at its next start.
@@ -118,14 +118,14 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 	}
 	for _, c := range []struct {
 		what        string
-		asked, want string // names
+		asked, want string // broker names, separated by spaces
 		warned      bool
 	}{
-		{"the same", "b1 b2 b3", "b1 b2 b3", false},
-		{"one is missing", "b1 b3", "b1 b2 b3", true},
-		{"one is new", "b1 b2 b4", "b1 b2 b3", true},
+		{"the same brokers", "b1 b2 b3", "b1 b2 b3", false},
+		{"a broker is missing", "b1 b3", "b1 b2 b3", true},
+		{"a broker is new", "b1 b2 b4", "b1 b2 b3", true},
 		{"another cluster", "b1 c2 c3", "b1 c2 c3", false}, // OpenLayout refuses it.
-		{"a broker alone", "", "", false},
+		{"a standalone broker", "", "", false},
 	} {
 		asked := make(map[string]string)
 		for _, name := range strings.Fields(c.asked) {

@@ -47,8 +47,8 @@ func (c *Cluster) checkRelease(name string, level uint64, phase Phase) {
 	}
 }
 
-// firstMismatch notes that a broker differs from this one. It reports whether that is new since the
-// broker connected.
+// firstMismatch records that a peer's release or flags differ from this broker's. It returns true
+// only for the first call since the peer connected.
 func (c *Cluster) firstMismatch(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -31,8 +31,8 @@ const (
 	// pauseThreshold is the gap between two ticks that indicates a pause of this process. After a pause,
 	// the silence of other brokers proves nothing.
 	pauseThreshold = 5 * elect.BeatInterval
-	// busyFor is how long after a standstill this broker misses only brokers that are down. On a busy
-	// machine a short silence is usual, and a change of leaders would only add a pause.
+	// For busyFor after a pause, this broker misses only brokers that are down, not silent ones.
+	// Short silences are normal on a busy machine, and changing leaders would only add delay.
 	busyFor = 10 * time.Second
 )
 

@@ -23,7 +23,7 @@ func (n testNetwork) want(t *testing.T, missed map[string]int) {
 	t.Helper()
 	for name, b := range n {
 		if got := b.Missed(); !maps.Equal(got, missed) {
-			t.Errorf("%s says that these are missed: %v, want %v", name, got, missed)
+			t.Errorf("%s reports the missed brokers %v, want %v", name, got, missed)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
 			n["b1"].Tick()
 			for name, b := range n {
 				if missed := b.Missed(); missed["b1"]+missed["b2"] > 0 {
-					t.Fatalf("%s says that these are missed: %v, want neither b1 nor b2", name, missed)
+					t.Fatalf("%s reports the missed brokers %v, want neither b1 nor b2", name, missed)
 				}
 			}
 			n["b2"].Tick()
@@ -162,11 +162,11 @@ func TestABusyBrokerMissesOnlyBrokersThatAreDown(t *testing.T) {
 		<-time.After(2 * pauseThreshold)
 		n.tick(2 * missAfter)
 		if silent, down := b.misses(time.Now(), "b2"), b.misses(time.Now(), "b3"); silent || !down {
-			t.Errorf("the silent broker is missed: %v, the one that is down: %v; want only the second", silent, down)
+			t.Errorf("misses = %v for a silent broker and %v for a broker that is down, want false and true", silent, down)
 		}
 		n.tick(busyFor)
 		if !b.misses(time.Now(), "b2") {
-			t.Error("the silent broker is not missed long after the standstill, want it missed")
+			t.Error("the silent broker is still not missed long after the pause")
 		}
 	})
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// Needed returns the raft ids of the members that a group led here can't do without. The group doesn't count on
-// brokers that drain: an operator may stop them at any moment. Called on its loop.
+// Needed returns the raft ids of the members that must keep running for a group led here. Draining
+// brokers don't count as up to date, because an operator may stop them at any moment. Called on the
+// group's loop.
 func (e *election) Needed() []uint64 {
 	last, layout := e.node.Status().Last.Index, e.cluster.Layout
 	upToDate := []uint64{layout.id}

@@ -11,12 +11,12 @@ func TestWhomAGroupCanNotDoWithout(t *testing.T) {
 		voters, upToDate []uint64
 		needed           []uint64
 	}{
-		{"all are well", []uint64{1, 2, 3}, []uint64{1, 2, 3}, []uint64{1}},
-		{"one is away", []uint64{1, 2, 3}, []uint64{1, 3}, []uint64{1, 3}},
+		{"all voters are up to date", []uint64{1, 2, 3}, []uint64{1, 2, 3}, []uint64{1}},
+		{"one of three voters is down", []uint64{1, 2, 3}, []uint64{1, 3}, []uint64{1, 3}},
 		{"two copies", []uint64{1, 2}, []uint64{1, 2}, []uint64{1, 2}},
 		{"four", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3, 4}, []uint64{1}},
-		{"four, one is away", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3}, []uint64{1, 2, 3}},
-		{"the leader alone", []uint64{1}, []uint64{1}, []uint64{1}},
+		{"one of four voters is down", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3}, []uint64{1, 2, 3}},
+		{"the leader is the only voter", []uint64{1}, []uint64{1}, []uint64{1}},
 		{"no majority", []uint64{1, 2, 3}, []uint64{1}, []uint64{1, 2, 3}},
 	} {
 		if got := neededOf(1, c.voters, c.upToDate); !slices.Equal(got, c.needed) {

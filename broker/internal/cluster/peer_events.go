@@ -84,12 +84,12 @@ func (c *Cluster) PeerDown(name string) {
 	c.Broker.OnPeerDown(name)
 }
 
-// linksBreakWithin is how far apart links may break and still count as broken at once. The first
-// may be back before the last one breaks.
+// Links that break within linksBreakWithin of each other count as breaking simultaneously, even if
+// the first link recovers before the last one breaks.
 const linksBreakWithin = time.Second
 
-// allLinksBroke reports whether no link to another broker has been up for linksBreakWithin. That is
-// the only sign a virtual machine gets that it was paused.
+// allLinksBroke reports whether every link to another broker was down within the last
+// linksBreakWithin. A virtual machine has no other sign that it was paused.
 func (c *Cluster) allLinksBroke() bool {
 	return !slices.ContainsFunc(c.others(), func(name string) bool {
 		return time.Since(c.peers.get(name).since) > linksBreakWithin

@@ -16,12 +16,12 @@ func TestAllBrokersStart(t *testing.T) {
 		patience bool
 		want     bool
 	}{
-		"all have said so":             {map[string]peer{"b": {7, PhaseStarts}, "c": {8, PhaseStarts}}, true, true},
-		"one serves":                   {map[string]peer{"b": {7, PhaseStarts}, "c": {3, PhaseServes}}, true, false},
-		"one can't be reached":         {map[string]peer{"b": {7, PhaseStarts}}, false, false},
-		"one may serve by now":         {map[string]peer{"b": {6, PhaseStarts}}, false, false},
-		"one is of an earlier release": {map[string]peer{"b": {7, PhaseUnknown}}, false, false},
-		"none can be reached":          {nil, false, false},
+		"all peers are starting":    {map[string]peer{"b": {7, PhaseStarts}, "c": {8, PhaseStarts}}, true, true},
+		"a peer serves clients":     {map[string]peer{"b": {7, PhaseStarts}, "c": {3, PhaseServes}}, true, false},
+		"a peer is unreachable":     {map[string]peer{"b": {7, PhaseStarts}}, false, false},
+		"an announcement is stale":  {map[string]peer{"b": {6, PhaseStarts}}, false, false},
+		"a peer announces no phase": {map[string]peer{"b": {7, PhaseUnknown}}, false, false},
+		"no peer is reachable":      {nil, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())

@@ -20,7 +20,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m = next; !m.Valid() {
-			t.Fatalf("Place returned invalid members: %+v", m)
+			t.Fatalf("Pin returned invalid members: %+v", m)
 		}
 		m.Groups[g+1].Before = nil
 	}
@@ -28,10 +28,10 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 		t.Errorf("the pinned groups moved to %+v, want no change", after.Groups)
 	}
 	if again, err := Pin(m, 2, []string{"b3", "b1", "b2"}, everybody); again != nil || err != nil {
-		t.Errorf("repeating Place = %+v, %v; want no change", again, err)
+		t.Errorf("repeating Pin = %+v, %v; want no change", again, err)
 	}
 	if led, err := Pin(m, 2, []string{"b2", "b1", "b3"}, everybody); err != nil || len(led.Groups[2].Before) > 0 || led.Groups[2].Brokers[0] != 2 {
-		t.Errorf("Place with another leader = %+v, %v; want b2 first and no copy moved", led, err)
+		t.Errorf("Pin with another leader = %+v, %v; want b2 first and no copy moved", led, err)
 	}
 	// A leaving broker loses its copies even if they are pinned.
 	next, err := Drain(m, "b1", true)
@@ -72,7 +72,7 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 		{1, "b1 b2 b4", "b4 can't be reached"},
 	} {
 		if _, err := Pin(m, c.group, strings.Fields(c.to), away); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("group %d to %s: Place returned %v, want an error with %q", c.group, c.to, err, c.says)
+			t.Errorf("group %d to %s: Pin returned %v, want an error with %q", c.group, c.to, err, c.says)
 		}
 	}
 }

@@ -5,11 +5,10 @@ import (
 	"slices"
 )
 
-// placeGroups decides which brokers have a copy of each queue group, the preferred
-// leader first. Each broker in turn is the preferred leader of a group. The other copies
-// go to the brokers that have the fewest so far and, of several, to the one that will be
-// preferred leader last. So copies and leaders are spread evenly, and a group stays where
-// it is when groups are added. O(groups · brokers · log brokers).
+// placeGroups returns the brokers of each queue group, the preferred leader first. The brokers take
+// turns as preferred leader. The other copies go to the brokers with the fewest copies so far. A
+// tie goes to the broker whose turn as leader is furthest away. This spreads copies and leaders
+// evenly, and adding groups does not affect existing ones. O(groups · brokers · log brokers).
 func placeGroups[T any](brokers []T, copies, groups int) [][]T {
 	has := make([]int, len(brokers)) // copies so far, by broker
 	placed := make([][]T, groups)

@@ -21,7 +21,7 @@ var errNoAnswer = errors.New("no answer from the other broker: the answer is too
 type questions struct {
 	mu      sync.Mutex
 	next    uint64
-	waiting map[uint64]chan<- []byte // for answers, by gateway.Message.Call; cap 1
+	waiting map[uint64]chan<- []byte // answer channels of capacity 1, by gateway.Message.Call
 	served  int
 }
 

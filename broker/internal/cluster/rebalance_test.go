@@ -34,7 +34,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 				t.Fatalf("group %d moves from %v to %v in one step, want at most one copy changed", g, p.Before, p.Brokers)
 			}
 			if Rebalance(next, everybody, nobody) != nil {
-				t.Fatalf("another group moves while %d does", g)
+				t.Fatalf("a second group is rebalanced before group %d has finished", g)
 			}
 			p.Before = nil
 		}
@@ -75,11 +75,11 @@ func TestAllBrokersGetTheirShare(t *testing.T) {
 					if b := m.Member(number); b.State == topology.Active {
 						has++
 					} else if b.Leaves {
-						t.Fatalf("group %d stays on %s, which leaves", g+1, b.Name)
+						t.Fatalf("group %d stays on %s, although that broker is leaving", g+1, b.Name)
 					}
 				}
 				if has != min(int(m.Copies), len(active)) || len(p.Brokers) > int(m.Copies) {
-					t.Fatalf("group %d is on %v, want %d copies, as far as there are active brokers in %+v", g+1, p.Brokers, m.Copies, m.Brokers)
+					t.Fatalf("group %d is on %v, want %d copies, capped at the number of active brokers in %+v", g+1, p.Brokers, m.Copies, m.Brokers)
 				}
 			}
 			for _, b := range m.Brokers {
@@ -128,7 +128,7 @@ func TestABrokerThatIsAwayGivesUpItsCopiesFirst(t *testing.T) {
 	for range m.Groups[1:] {
 		next := Rebalance(m, func(number uint64) bool { return number != 2 }, nobody)
 		if next == nil {
-			t.Fatalf("there are more copies than wanted, and none is given up: %+v", m)
+			t.Fatalf("Rebalance drops no copy although there are too many: %+v", m)
 		}
 		for g := range next.Groups {
 			next.Groups[g].Before = nil
@@ -206,7 +206,7 @@ func TestMovesAheadAreCounted(t *testing.T) {
 			next := Rebalance(m, up, nobody)
 			if next == nil {
 				if made != moves {
-					t.Fatalf("%d groups moved, but Ahead predicted %d", made, moves)
+					t.Fatalf("%d groups moved, but PredictBalanced predicted %d", made, moves)
 				}
 				return
 			}

@@ -29,7 +29,8 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 	}
 }
 
-// A broker that comes back without its data is told so, and takes part again when it is a member.
+// A broker that comes back without its data gets MsgWiped. It is not trusted until it is
+// readmitted.
 func TestAWipedBrokerIsToldAndKeptOut(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2 := n["b1"], n["b2"]

@@ -44,8 +44,8 @@ func (m *Store) Add(ctx context.Context, ops []byte) ([]topology.OpResult, error
 	return m.Change(ctx, ops)
 }
 
-// awaitRoom waits until the topology may grow by more bytes, or returns an error. Growth is limited
-// because every broker keeps the whole topology in memory.
+// awaitRoom waits until the topology may grow by the given number of bytes, or returns an error.
+// Growth is limited because every broker keeps the whole topology in memory.
 func (m *Store) awaitRoom(ctx context.Context, more int64) error {
 	size := int64(0)
 	if m.MaxTopology > 0 {

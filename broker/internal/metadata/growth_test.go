@@ -24,8 +24,7 @@ func TestNothingIsAddedToAFullTopology(t *testing.T) {
 	}
 }
 
-// Most memory alarms are short, and a client that declares its queues meanwhile has done
-// nothing wrong.
+// Most memory alarms are short, so a declare waits for the alarm to end instead of failing.
 func TestWhatIsNewWaitsForAMemoryAlarmToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := New(Config{}, topology.New())

@@ -83,16 +83,16 @@ func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
 		name    string
 		guesses int
 		user    func(int) string
-		wait    time.Duration // at most
+		wait    time.Duration // the longest acceptable wait
 		want    error
 	}{
 		{"fewer guesses than turns", maxGuesses - 1, guest, 0, nil},
-		{"60 for the same user", 60, guest, guessPause, nil},
-		{"400 for the same user", 400, guest, 12 * guessPause, nil},
-		{"400 for many users", 400, strconv.Itoa, 12 * guessPause, nil},
-		{"any number for another user", 2000, app, 2 * guessPause, nil},
-		{"more than may wait for the user", 2000, guest, 0, base.ErrLoginUnchecked},
-		{"more than may wait at the address", 2000, strconv.Itoa, 0, base.ErrLoginUnchecked},
+		{"60 guesses for the same user", 60, guest, guessPause, nil},
+		{"400 guesses for the same user", 400, guest, 12 * guessPause, nil},
+		{"400 guesses for many users", 400, strconv.Itoa, 12 * guessPause, nil},
+		{"2000 guesses for another user", 2000, app, 2 * guessPause, nil},
+		{"too many waiting logins for the user", 2000, guest, 0, base.ErrLoginUnchecked},
+		{"too many waiting logins from the address", 2000, strconv.Itoa, 0, base.ErrLoginUnchecked},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m, _ := loginStore(t)

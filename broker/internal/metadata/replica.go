@@ -43,7 +43,7 @@ type replica struct {
 	effects     topology.Effects
 	quorums     smallestQuorums
 	relocations relocations
-	formatLevel atomic.Uint64 // of state
+	formatLevel atomic.Uint64 // the state's format level, readable without mu
 	// members is the value last passed to OnMembers. aligned is when alignMembers last checked it.
 	members *topology.Members
 	aligned time.Time
