@@ -9,9 +9,9 @@ type Counters struct {
 	ReturnUnroutable uint64 // mandatory messages returned
 	DropUnroutable   uint64 // unroutable messages that were not mandatory
 	Deliver          uint64 // deliveries to consumers that acknowledge
-	DeliverNoAck     uint64 // deliveries to consumers that do not
+	DeliverNoAck     uint64 // deliveries to no-ack consumers
 	Get              uint64 // basic.get with acknowledgement
-	GetNoAck         uint64 // basic.get without
+	GetNoAck         uint64 // basic.get without acknowledgement
 	GetEmpty         uint64 // basic.get that found nothing
 	Redeliver        uint64 // redeliveries among Deliver and Get
 	Ack              uint64 // messages acknowledged
@@ -41,9 +41,9 @@ var MessageSizes = [...]int64{100, 1e3, 1e4, 1e5, 1e6, 1e7, 5e7, 1e8}
 
 // Published holds details about the messages in Counters.Publish.
 type Published struct {
-	Confirmable uint64 // on channels with confirms
-	Routed      uint64 // queues that messages went to
-	Bytes       uint64 // of bodies
+	Confirmable uint64 // messages published on channels in confirm mode
+	Routed      uint64 // messages routed, counted once per target queue
+	Bytes       uint64 // total size of the bodies
 	Sizes       [len(MessageSizes) + 1]uint64
 }
 
@@ -61,7 +61,7 @@ func (p *Published) Add(other *Published) {
 type Totals struct {
 	Counters
 	Published
-	BytesIn, BytesOut uint64 // of all connections, including closed ones
+	BytesIn, BytesOut uint64 // traffic of all connections, including closed ones
 
 	Duplicates uint64 // publishes recognised as duplicates
 	TooOld     uint64 // publishes refused because their sequence was too far below the producer's highest

@@ -7,7 +7,7 @@ import (
 
 // Cluster is the responding broker's view of the cluster.
 type Cluster struct {
-	Name      string `json:"name"` // of the broker that answers
+	Name      string `json:"name"` // the responding broker's name
 	AckQuorum string `json:"ack_quorum"`
 
 	Brokers    []Broker       `json:"brokers"`
@@ -16,7 +16,7 @@ type Cluster struct {
 
 	// Copies is how many brokers should have each queue group. Releases before 0.3.0 leave it out.
 	Copies int `json:"copies,omitempty"`
-	// MovesLeft counts the moves of queue group copies that remain until every broker has its share.
+	// MovesLeft counts the queue group copies that must still move to balance the cluster.
 	MovesLeft int `json:"moves_left"`
 	// QueuesMoving counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
@@ -55,8 +55,8 @@ type Broker struct {
 	MayStop bool `json:"may_stop"`
 	// DataLost is set if the broker came back without its data and is kept out.
 	DataLost bool `json:"data_lost,omitempty"`
-	// DeadLink names a link from the responding broker that stays closed: "beats", "replication",
-	// "gateway" or "transfer". Running is then false, although the broker is alive.
+	// DeadLink names a link to this broker that the responding broker can't open: "beats",
+	// "replication", "gateway" or "transfer". Running is then false, although this broker is alive.
 	DeadLink string `json:"dead_link,omitempty"`
 	// Detour names the broker that relays messages while the direct path from the responding broker
 	// is cut.
@@ -91,10 +91,10 @@ type Move struct {
 // Mirror is the leader's view of another copy of a group.
 type Mirror struct {
 	Name   string `json:"name"`
-	Match  uint64 `json:"match"` // index up to which its disk has the leader's log
+	Match  uint64 `json:"match"` // the last index of the leader's log that the mirror has on disk
 	Lag    uint64 `json:"lag"`
-	Heard  bool   `json:"heard"`  // it responded recently
-	Behind bool   `json:"behind"` // it needs entries that are no longer kept, and waits for a checkpoint
+	Heard  bool   `json:"heard"`  // the mirror responded recently
+	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
 }
 
 // Promotion is one change of a group's leader.
@@ -115,8 +115,8 @@ type Position struct {
 	Broker  string `json:"broker"`
 	Term    uint64 `json:"term"`
 	Index   uint64 `json:"index"`
-	Promise bool   `json:"promise"` // it accepts nothing more from older leaders
-	Unfit   bool   `json:"unfit"`   // its log hung, or it was being stopped
+	Promise bool   `json:"promise"` // the broker accepts no more entries from older leaders
+	Unfit   bool   `json:"unfit"`   // the broker was stopping, or its log was stalled
 }
 
 // Transferred is the response to POST /api/cluster/transfer. It names the new leader.

@@ -54,7 +54,7 @@ type Channel struct {
 	AcksPending    uint64            `json:"acks_uncommitted"`
 	MessageStats   *MessageStats     `json:"message_stats"`
 	Connection     ConnectionDetails `json:"connection_details"`
-	Details        *[]Consumer       `json:"consumer_details,omitempty"` // of a single channel
+	Details        *[]Consumer       `json:"consumer_details,omitempty"` // omitted in the general lists of channels
 
 	figures.Counters `json:"-"`
 }

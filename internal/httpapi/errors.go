@@ -19,7 +19,7 @@ var (
 	ErrNotReady = errors.New("not ready")
 )
 
-// Reason returns the text of err without the prefix of the error above that it wraps.
+// Reason returns the text of err without its sentinel prefix, such as "invalid: ".
 func Reason(err error) string {
 	for _, known := range []error{ErrInvalid, ErrForbidden, ErrNotFound, ErrRefused, ErrNotReady} {
 		if errors.Is(err, known) {

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/figures"
 )
 
-// Queue is a queue with its counts. The large parts that the HTTP server adds are pointers, because
-// a broker lists all queues for each sample of rates.
+// Queue is a queue with its counts. A broker lists all queues whenever it samples rates, so the
+// struct must stay small. The large fields that only responses need are therefore pointers.
 type Queue struct {
 	Name       string         `json:"name"`
 	Vhost      string         `json:"vhost"`
@@ -70,7 +70,7 @@ func (q *Queue) Key() QueueName { return QueueName{Vhost: q.Vhost, Name: q.Name}
 
 // QueueStorage counts a queue's messages that are only in memory, and those on disk.
 type QueueStorage struct {
-	Memory             uint64 `json:"memory"` // of the queue, in bytes
+	Memory             uint64 `json:"memory"` // the queue's memory use, in bytes
 	MessagesRAM        uint64 `json:"messages_ram"`
 	ReadyRAM           uint64 `json:"messages_ready_ram"`
 	UnackedRAM         uint64 `json:"messages_unacknowledged_ram"`
@@ -114,7 +114,7 @@ type ChannelDetails struct {
 type Holder struct {
 	Channel  ChannelDetails `json:"channel_details"`
 	Messages uint64         `json:"messages"`
-	Age      int64          `json:"age"` // of the oldest delivery, in ms
+	Age      int64          `json:"age"` // age of the oldest unacked delivery, in ms
 }
 
 // QueueName names a queue or an exchange.
@@ -128,7 +128,7 @@ func (n QueueName) Compare(other QueueName) int {
 	return cmp.Or(cmp.Compare(n.Vhost, other.Vhost), cmp.Compare(n.Name, other.Name))
 }
 
-// OrNull returns nil for "", which JSON prints as null.
+// OrNull returns a pointer to the string, or nil (JSON null) if the string is empty.
 func OrNull(s string) *string {
 	if s == "" {
 		return nil

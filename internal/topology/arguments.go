@@ -19,7 +19,8 @@ type argumentRule struct {
 	check           func(v any, arguments amqp.Table) string
 }
 
-// argumentRules are in the order in which RabbitMQ checks them, ours last.
+// argumentRules lists the rules in the order in which RabbitMQ checks them. MirrorMQ's extensions
+// come last.
 var argumentRules = []argumentRule{
 	{"x-expires", true, true, checkExpires},
 	{"x-message-ttl", true, true, checkTTL},

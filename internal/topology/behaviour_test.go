@@ -110,7 +110,7 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 		{nil, T{"x-max-priority": int32(-4)}, "x-max-priority", "received the value '-4' of type 'signedint' but current is none"},
 		{T{"x-expires": int32(10000), "x-message-ttl": int32(1)}, T{"x-expires": int32(10001), "x-message-ttl": int32(2)},
 			"x-expires", "received '10001' but current is '10000'"},
-		{nil, T{"x-ack-quorum": "all"}, "x-ack-quorum", "received the value 'all' of type 'longstr' but current is none"}, // ours
+		{nil, T{"x-ack-quorum": "all"}, "x-ack-quorum", "received the value 'all' of type 'longstr' but current is none"}, // a MirrorMQ extension
 	} {
 		text := ""
 		if c.text != "" {
@@ -168,7 +168,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 	quorum := func(name string, v any) T { return T{"x-queue-type": "quorum", name: v} }
 	for _, c := range []struct {
 		arguments T
-		text      string // after "… - invalid arg '", with @ for "' for queue 'q' in vhost '/'"
+		text      string // the error text after "invalid arg '"; @ stands for "' for queue 'q' in vhost '/'"
 	}{
 		{T{"x-message-ttl": int32(-1)}, "x-message-ttl@: {value_negative,-1}"},
 		{quorum("x-message-ttl", int32(-1)), "x-message-ttl@: {value_negative,-1}"},
@@ -202,7 +202,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 		{quorum("x-queue-mode", "lazy"), "x-queue-mode@ of queue type rabbit_quorum_queue"},
 		{T{"x-queue-type": "zz"}, `x-queue-type@: "unsupported queue type 'zz'"`},
 		{T{"x-queue-type": int32(1)}, "x-queue-type@: {unacceptable_type,signedint}"},
-		{T{"x-queue-type": "stream"}, `x-queue-type@: "unsupported queue type 'stream'"`}, // ours: RabbitMQ has streams
+		{T{"x-queue-type": "stream"}, `x-queue-type@: "unsupported queue type 'stream'"`}, // Only MirrorMQ refuses this; RabbitMQ has streams.
 		{T{"x-overflow": "zz"}, "x-overflow@: invalid_overflow"},
 		{T{"x-overflow": true}, "x-overflow@: {unacceptable_type,bool}"},
 		{quorum("x-overflow", "reject-publish-dlx"), ""},
@@ -217,7 +217,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 		{quorum("x-quorum-initial-group-size", int32(0)), "x-quorum-initial-group-size@: {value_zero,0}"},
 		{quorum("x-queue-leader-locator", "zz"), "x-queue-leader-locator@: invalid_queue_locator_arg"},
 		{T{"x-queue-type": "quorum", "x-queue-mode": "lazy", "x-message-ttl": int32(-1)}, "x-message-ttl@: {value_negative,-1}"},
-		{T{"x-ack-quorum": "some"}, "x-ack-quorum@: invalid_ack_quorum"}, // ours
+		{T{"x-ack-quorum": "some"}, "x-ack-quorum@: invalid_ack_quorum"}, // a MirrorMQ extension
 		{T{"x-ack-quorum": "2"}, ""},
 		{T{"x-unknown": "zz"}, ""},
 	} {
@@ -254,8 +254,8 @@ func TestBehaviour04LockedQueues(t *testing.T) {
 	const text = "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue 'q' in vhost '/'. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration."
 	mine := &Queue{Vhost: "/", Name: "q", Exclusive: true, Owner: "c1"}
 	shared := &Queue{Vhost: "/", Name: "q"}
-	wantRefusal(t, "exclusive vs not", CheckQueueEquivalent(mine, shared), 405, channelFatal, text)
-	wantRefusal(t, "not vs exclusive", CheckQueueEquivalent(shared, mine), 405, channelFatal, text)
+	wantRefusal(t, "exclusive queue redeclared as shared", CheckQueueEquivalent(mine, shared), 405, channelFatal, text)
+	wantRefusal(t, "shared queue redeclared as exclusive", CheckQueueEquivalent(shared, mine), 405, channelFatal, text)
 	wantRefusal(t, "another's", CheckQueueEquivalent(mine, &Queue{Exclusive: true, Owner: "c2"}), 405, channelFatal, text)
 	wantRefusal(t, "another's passively", CheckQueueOwner(mine, "c2"), 405, channelFatal, text)
 	wantRefusal(t, "one's own", CheckQueueOwner(mine, "c1"), 0, false, "")

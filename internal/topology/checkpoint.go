@@ -26,8 +26,8 @@ const (
 type checkpointWriter struct {
 	w       *bufio.Writer
 	records uint64
-	head    []byte // scratch
-	err     error  // the first; sticky
+	head    []byte // scratch buffer for a record's header
+	err     error  // the first error; never cleared
 }
 
 // record writes an encoded op, which starts with its code, as a record.

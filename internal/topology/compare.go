@@ -32,7 +32,7 @@ func (u *User) SameHash(other *User) bool {
 	return u.Hashing == other.Hashing && bytes.Equal(u.PasswordHash, other.PasswordHash)
 }
 
-// QueueCountsWith returns how many queues the vhosts of the added queues would have, by vhost.
+// QueueCountsWith returns each affected vhost's queue count, including the added queues.
 func (s *State) QueueCountsWith(added []*Queue) map[string]int {
 	counts := make(map[string]int)
 	for _, q := range added {

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// driver plays the broker: it wraps ops in batches and applies them.
+// driver wraps ops in batches and applies them, as a broker does.
 type driver struct {
 	t        testing.TB
 	state    *State

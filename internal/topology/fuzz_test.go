@@ -124,7 +124,7 @@ func FuzzTopic(f *testing.F) {
 func TestEveryCutOfABatchIsRefusedOrWhole(t *testing.T) {
 	whole := AppendSubmission(AppendBatch(nil, 1), 1, 1, append(sampleOps(t), sampleEnd(t)...))
 	for n := 1; n < len(whole); n++ {
-		if err := New().Apply(1, whole[:n], new(Effects)); err == nil && n != 9 { // 9: a batch without submissions
+		if err := New().Apply(1, whole[:n], new(Effects)); err == nil && n != 9 { // The first 9 bytes are a valid empty batch.
 			t.Errorf("the first %d of %d bytes are accepted as a batch, want an error", n, len(whole))
 		}
 	}
@@ -142,7 +142,7 @@ func TestLengthsThatLieTakeNoMemory(t *testing.T) {
 		AppendSubmission(batch, 1, 1, append([]byte{byte(opDeleteUser)}, huge...)),
 		AppendSubmission(batch, 1, 1, append([]byte{byte(opPutUser), 1, 'u', 0}, huge...)),
 		append(head, append([]byte{byte(opBind)}, huge...)...),
-		append(head, byte(opBind), 0xff, 0xff, 0xff, 0x07), // just below the bound
+		append(head, byte(opBind), 0xff, 0xff, 0xff, 0x07), // a length just below the limit
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -20,8 +20,8 @@ import (
 //   - "all" bindings that are filed under one of their pairs. Their other pairs are
 //     then compared.
 //
-// So a message costs one or two look-ups for each of its headers, however many bindings
-// there are, unless their pairs are the same.
+// A message therefore costs one or two look-ups per header. The number of bindings matters only if
+// they share the same pairs.
 type headersTable struct {
 	always  leaf // "all" bindings without pairs: they match every message
 	buckets map[string]*headersBucket
@@ -37,7 +37,7 @@ type headersMatch struct {
 	binding *binding
 	any     bool
 	pairs   []headersPair
-	// An "all" binding is in the bucket with the key under, at the index at.
+	// These fields locate an "all" binding: "under" is its bucket's key, and "at" its index there.
 	under string
 	at    int
 }
@@ -94,9 +94,9 @@ func appendValue(dst []byte, v any) []byte {
 	return append(append(dst, otherTag), encodeValue(v)...)
 }
 
-// encodeValue encodes decimals, tables and arrays. The encoding includes the types of
-// their fields, which Erlang's comparison also distinguishes. It does not append to a
-// given slice, which would then have to be on the heap.
+// encodeValue encodes decimals, tables and arrays. The encoding includes the types of their fields,
+// because Erlang's comparison distinguishes them. It returns a new slice, so that the caller's
+// buffer can stay on the stack.
 func encodeValue(v any) []byte {
 	b, err := amqp.AppendTable(nil, amqp.Table{"": v})
 	if err != nil { // no parsed table has such a value
@@ -116,9 +116,8 @@ func appendFloat(dst []byte, f float64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, numberTag, '.'), math.Float64bits(f))
 }
 
-// newHeadersMatch parses a binding's arguments. x-match is "all" unless it is any,
-// all-with-x or any-with-x. Other arguments that begin with "x-" only count with the
-// last two.
+// newHeadersMatch parses a binding's arguments. x-match defaults to "all". Other arguments that
+// begin with "x-" are ignored, unless x-match is "all-with-x" or "any-with-x".
 func newHeadersMatch(b *binding) *headersMatch {
 	mode, _ := b.table["x-match"].(string)
 	m := &headersMatch{binding: b, any: strings.HasPrefix(mode, "any")}

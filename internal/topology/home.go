@@ -87,8 +87,7 @@ func parseHome(r *varint.Reader) Home {
 	}
 }
 
-// AppendRelocateQueue changes a queue's Home, provided that it still equals from. It needs format level
-// 1.
+// AppendRelocateQueue changes a queue's Home with a compare-and-swap.
 func AppendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opRelocateQueue)), uint64(id))
 	for _, at := range [...]Home{from, to} {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// drawMove draws one step of relocating a queue to another group, usually for an existing queue.
+// drawMove returns a random step of a queue's relocation. The queue usually exists.
 func drawMove(t *rapid.T, m *model) step {
 	group, next := rapid.SampledFrom([]entry.GroupID{0, 1, 2, entry.Volatile}), rapid.SampledFrom([]entry.GroupID{0, 1})
 	id, from := entry.QueueID(1), Home{}

@@ -12,14 +12,14 @@ import (
 // These are the names of the limits of vhosts and users. A negative value means no limit.
 const (
 	MaxConnections = "max-connections"
-	MaxQueues      = "max-queues"   // of vhosts
-	MaxChannels    = "max-channels" // of users
+	MaxQueues      = "max-queues"   // applies to vhosts only
+	MaxChannels    = "max-channels" // applies to users only
 )
 
 // Limits holds the limits of a vhost or a user, by name.
 type Limits map[string]int64
 
-// Of returns a limit; false if there is none.
+// Of returns the named limit, or false if it is not set.
 func (l Limits) Of(name string) (int, bool) {
 	n, limited := l[name]
 	return int(n), limited && n >= 0
@@ -34,7 +34,7 @@ func (l Limits) OfClients() bool {
 
 // LimitOf identifies the vhost or user that limits apply to.
 type LimitOf struct {
-	User bool // else it is a vhost
+	User bool // true for a user, false for a vhost
 	Name string
 }
 
@@ -112,12 +112,12 @@ func parseLimit(r *varint.Reader) op {
 	return o
 }
 
-// AppendPutLimit sets a limit. It needs format level 1.
+// AppendPutLimit sets a limit.
 func AppendPutLimit(dst []byte, of LimitOf, name string, value int64) []byte {
 	return appendLimit(dst, of, name, value, false)
 }
 
-// AppendDeleteLimit removes a limit. It needs format level 1.
+// AppendDeleteLimit removes a limit.
 func AppendDeleteLimit(dst []byte, of LimitOf, name string) []byte {
 	return appendLimit(dst, of, name, 0, true)
 }

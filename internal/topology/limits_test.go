@@ -73,7 +73,7 @@ func TestTopicPermissions(t *testing.T) {
 	}{
 		{Write, "amq.topic", "guest.x", nil, true},
 		{Write, "amq.topic", "root.x", nil, false},
-		{Write, "amq.topic", "guest.x", []string{"guest.y", "root.x"}, false}, // CC
+		{Write, "amq.topic", "guest.x", []string{"guest.y", "root.x"}, false}, // The extra keys come from a CC header.
 		{Read, "amq.topic", "guest.x", nil, false},
 		{Read, "amq.topic", "", nil, true},
 		{Write, "amq.direct", "root.x", nil, true},

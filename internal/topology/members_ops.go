@@ -22,8 +22,8 @@ func (o putMembers) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// follow reports whether m is a valid successor of before: no number or raft id is reassigned, and
-// no group is gone.
+// follow reports whether m is a valid successor of the given members. A successor must not reassign
+// a number or a raft id, or drop a group.
 func (m *Members) follow(before *Members) bool {
 	if m.Cluster != before.Cluster || m.Next < before.Next || len(m.Groups) < len(before.Groups) {
 		return false

@@ -18,7 +18,7 @@ func sampleMembers(cluster uint64) *Members {
 	}
 }
 
-// altered returns an op that puts the next version of m, with change applied.
+// altered applies change to the next version of m, and returns an op that stores the result.
 func altered(m *Members, change func(*Members)) []byte {
 	next := m.NextVersion()
 	change(next)
@@ -34,7 +34,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		want Code
 	}{
 		{"the first members", func(*Members) []byte { return AppendPutMembers(nil, first) }, OK},
-		{"concurrently created first members", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
+		{"a competing first version", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
 		{"a new raft id", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
 		}, OK},
@@ -42,22 +42,22 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		{"an earlier raft id is forgotten", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{13} })
 		}, Invalid},
-		{"another cluster", func(m *Members) []byte { return altered(m, func(m *Members) { m.Cluster = 9 }) }, Invalid},
-		{"other founders", func(m *Members) []byte { return altered(m, func(m *Members) { m.Founders = []string{"b1"} }) }, Invalid},
+		{"the cluster id changes", func(m *Members) []byte { return altered(m, func(m *Members) { m.Cluster = 9 }) }, Invalid},
+		{"the cluster's founders change", func(m *Members) []byte { return altered(m, func(m *Members) { m.Founders = []string{"b1"} }) }, Invalid},
 		{"a group's founders change", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Groups[1].Founders = []uint64{11} })
 		}, Invalid},
 		{"a group is gone", func(m *Members) []byte { return altered(m, func(m *Members) { m.Groups = m.Groups[:1] }) }, Invalid},
-		{"another broker", func(m *Members) []byte {
+		{"b3 joins", func(m *Members) []byte {
 			return altered(m, func(m *Members) {
 				m.Brokers, m.Next = append(m.Brokers, Member{Number: 3, Name: "b3", State: Joining, RaftIDs: []uint64{14}}), 4
 			})
 		}, OK},
-		{"its number would be reused", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers, m.Next = m.Brokers[:2], 3 }) }, Invalid},
-		{"it is forgotten", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers = m.Brokers[:2] }) }, Invalid},
-		{"it is removed", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Removed }) }, OK},
-		{"it comes back", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Active }) }, Invalid},
-		{"a new broker reuses its name", func(m *Members) []byte {
+		{"b3's number would be reused", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers, m.Next = m.Brokers[:2], 3 }) }, Invalid},
+		{"b3 is dropped from the list", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers = m.Brokers[:2] }) }, Invalid},
+		{"b3 is marked as removed", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Removed }) }, OK},
+		{"b3 becomes active again", func(m *Members) []byte { return altered(m, func(m *Members) { m.Brokers[2].State = Active }) }, Invalid},
+		{"a new broker reuses b3's name", func(m *Members) []byte {
 			return altered(m, func(m *Members) {
 				m.Brokers, m.Next = append(m.Brokers, Member{Number: 4, Name: "b3", State: Joining, RaftIDs: []uint64{15}}), 5
 			})
@@ -109,7 +109,7 @@ func TestMembersThatMakeNoSenseAreInvalid(t *testing.T) {
 	m.Brokers[0].State, m.Brokers[1].Name = Removed, "b1"
 	m.Groups[0].Brokers, m.Groups[1].Brokers = []uint64{2}, []uint64{2}
 	if !m.Valid() {
-		t.Error("a broker can't come back under its name")
+		t.Error("reusing a removed broker's name is refused, want it accepted")
 	}
 }
 

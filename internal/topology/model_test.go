@@ -15,7 +15,7 @@ import (
 // any index.
 type model struct {
 	vhosts      []string
-	exchanges   []Exchange // predeclared ones too
+	exchanges   []Exchange // includes the predeclared exchanges
 	queues      []Queue
 	bindings    []Binding
 	users       []string
@@ -87,8 +87,8 @@ func (m *model) declareQueue(q Queue) Code {
 	return OK
 }
 
-// removeBindings removes the bindings that gone selects. It then recursively removes auto-delete
-// exchanges that have lost their last binding.
+// removeBindings removes each binding for which gone returns true. It then recursively removes
+// auto-delete exchanges that have lost their last binding.
 func (m *model) removeBindings(gone func(Binding) bool) {
 	removed := false
 	var emptied []Exchange
@@ -319,7 +319,7 @@ func dumpState(s *State) string {
 	return m.dump()
 }
 
-// step is a random op: its bytes, and what it does to a model.
+// step holds an encoded random op and the equivalent change to the model.
 type step struct {
 	ops   []byte
 	apply func(*model) Code
@@ -490,7 +490,7 @@ func (w *twins) furnish(t *rapid.T) {
 	w.model.sessions[9] = 1
 }
 
-// batch applies a random batch to all three and compares the results.
+// batch applies a random batch to both states and the model, and compares the results.
 func (w *twins) batch(t *rapid.T) {
 	payload := AppendBatch(nil, 1)
 	type expectation struct {

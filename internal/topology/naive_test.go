@@ -8,10 +8,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// This file reimplements the matching rules as plainly as possible. Tests compare the indexes with
-// it.
+// This file reimplements the matching rules as plainly as possible, as a reference for testing the
+// routing indexes.
 
-// naiveMatch reports whether a binding from an exchange of a kind matches.
+// naiveMatch reports whether a binding matches a message, for the given kind of exchange.
 func naiveMatch(kind string, b Binding, key string, headers amqp.Table) bool {
 	switch kind {
 	case "direct":

@@ -8,12 +8,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// opCode is an op's first byte. The numbers are in logs: never change one. No release wrote
-// the missing numbers.
+// opCode is an op's first byte. The numbers are stored in logs, so never change one. The gaps are
+// numbers that no release has written.
 type opCode byte
 
 const (
-	opEnd                opCode = 0 // only in checkpoints: their end
+	opEnd                opCode = 0 // only in checkpoints: marks the end
 	opPutVhost           opCode = 1
 	opDeleteVhost        opCode = 2
 	opPutUser            opCode = 3
@@ -44,7 +44,7 @@ const (
 	opNoteDefinitions    opCode = 32
 	opKeepSessionKey     opCode = 33
 	opRaiseSessionEpoch  opCode = 34
-	opRequireFormatLevel opCode = 36 // opRaiseFormatLevel from level 2 on
+	opRequireFormatLevel opCode = 36 // replaces opRaiseFormatLevel from level 2 on
 )
 
 // op is one change, decoded.
@@ -173,7 +173,7 @@ func AppendDeleteVhost(dst []byte, name string) []byte {
 }
 
 // AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused
-// if no administrator would be left. A Hashing other than SHA256 needs format level 1.
+// if no administrator would be left.
 func AppendPutUser(dst []byte, u User) []byte {
 	if u.Hashing != SHA256 {
 		return varint.AppendBytes(appendUser(dst, opPutHashedUser, u), string(u.Hashing))

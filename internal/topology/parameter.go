@@ -12,7 +12,7 @@ import (
 
 // Parameter is a value that RabbitMQ's tools and plugins store. The broker does not act on it.
 type Parameter struct {
-	Vhost, Component, Name string // Vhost and Component are "" for a global one
+	Vhost, Component, Name string // Vhost and Component are "" for a global parameter
 	Value                  string // JSON
 }
 
@@ -65,8 +65,7 @@ func (o putParameter) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendPutParameter stores a parameter, or deletes it if the value is empty. It needs format level
-// 1.
+// AppendPutParameter stores a parameter, or deletes it if the value is empty.
 func AppendPutParameter(dst []byte, p Parameter) []byte {
 	dst = append(dst, byte(opPutParameter))
 	for _, field := range []string{p.Vhost, p.Component, p.Name, p.Value} {

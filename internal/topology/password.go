@@ -27,7 +27,7 @@ const (
 	MD5    Hashing = "md5"
 )
 
-// new returns the hash, nil if it is not known.
+// new returns a hash for the algorithm, or nil if the algorithm is unknown.
 func (h Hashing) new() hash.Hash {
 	switch h {
 	case SHA256:

@@ -36,7 +36,7 @@ type Policy struct {
 
 // Applied describes the policies that apply to a queue or an exchange.
 type Applied struct {
-	Policy, Operator string     // their names, "" for none
+	Policy, Operator string     // the policies' names, "" for none
 	Definition       amqp.Table // both policies merged
 	of               [2]*policy
 }
@@ -89,7 +89,7 @@ type policies struct {
 	merged map[[2]*policy]*Applied // cache of merge, by policy and operator policy
 }
 
-// put adds a policy, or replaces the one of that name, which it returns.
+// put adds a policy. It returns the replaced policy of the same name, if any.
 func (ps *policies) put(p *policy) (replaced *policy) {
 	replaced = ps.remove(p.key())
 	if ps.byKey == nil {
@@ -282,7 +282,7 @@ func parsePolicy(r *varint.Reader) Policy {
 	return p
 }
 
-// AppendPutPolicy creates or replaces a policy. It needs format level 1, and fails like
+// AppendPutPolicy creates or replaces a policy; see CheckPolicyLevel. It fails like
 // AppendDeclareExchange.
 func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
 	d := varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opPutPolicy)), p.Vhost), p.Name), p.Operator)
@@ -290,7 +290,7 @@ func AppendPutPolicy(dst []byte, p *Policy) ([]byte, error) {
 	return appendTable(dst, d, p.Definition)
 }
 
-// AppendDeletePolicy deletes a policy. It needs format level 1.
+// AppendDeletePolicy deletes a policy.
 func AppendDeletePolicy(dst []byte, vhost, name string, operator bool) []byte {
 	return varint.AppendFlags(varint.AppendBytes(varint.AppendBytes(append(dst, byte(opDeletePolicy)), vhost), name), operator)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// BenchmarkPolicies applies 1,000 policies and 10,000 queues. Policies come first at a start,
-// and last when they are imported into a running broker.
+// BenchmarkPolicies applies 1,000 policies and 10,000 queues, in both orders. A starting broker
+// loads the policies first. An import into a running broker adds them after the queues.
 func BenchmarkPolicies(b *testing.B) {
 	for _, pattern := range [][2]string{{"prefix", `^team%d\.`}, {"anywhere", `m%d\.q`}} {
 		d := newDriver(b)

@@ -21,13 +21,13 @@ type policyIndex struct {
 	lengths   [maxLiteral + 1]int  // how many policies have a literal of each length
 }
 
-// comparePolicies orders policies so that the one that wins comes first.
+// comparePolicies orders policies by precedence, highest first.
 func comparePolicies(a, b *policy) int {
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), strings.Compare(a.Name, b.Name))
 }
 
-// literalOf returns the text under which a pattern is filed. It keeps the end of a long one,
-// because names often begin alike.
+// literalOf returns a pattern's index key. It keeps only the end of a long literal, because names
+// often share a prefix.
 func literalOf(m *pattern.Matcher) string {
 	text := m.Literal()
 	return text[max(0, len(text)-maxLiteral):]
@@ -68,8 +68,8 @@ func (x *policyIndex) candidates(name string, visit func(*policy)) {
 	}
 }
 
-// find returns the policy and the operator policy that win for a queue of a type, or for an
-// exchange if the type is "". Either may be nil.
+// find returns the policy and the operator policy that apply to a queue. For an exchange, pass the
+// type "". Either result may be nil.
 func (x *policyIndex) find(queueType, name string) (found [2]*policy) {
 	x.candidates(name, func(p *policy) {
 		at := boolInt(p.Operator)
@@ -80,7 +80,7 @@ func (x *policyIndex) find(queueType, name string) (found [2]*policy) {
 	return found
 }
 
-// matches reports whether find finds a policy.
+// matches reports whether any policy in the index applies to the queue or exchange.
 func (x *policyIndex) matches(queueType, name string) bool {
 	return x.find(queueType, name) != [2]*policy{}
 }

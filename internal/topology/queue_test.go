@@ -18,11 +18,11 @@ func TestAQueueWithoutATypeGetsItsVhosts(t *testing.T) {
 		{"a durable queue", Queue{Durable: true, Arguments: asked}, quorum, nil, "quorum"},
 		{"no arguments at all", Queue{Durable: true}, quorum, nil, "quorum"},
 		{"no default", Queue{Durable: true}, Vhost{}, nil, "classic"},
-		{"a type of its own", Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "classic"}}, quorum, nil, "classic"},
+		{"an explicit type", Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "classic"}}, quorum, nil, "classic"},
 		{"an exclusive queue", Queue{Durable: true, Exclusive: true}, quorum, nil, "classic"},
 		{"an auto-delete queue", Queue{Durable: true, AutoDelete: true}, quorum, nil, "classic"},
 		{"a transient queue", Queue{}, quorum, nil, "classic"},
-		{"a queue older than the default", Queue{Durable: true}, quorum, &Queue{Durable: true}, "classic"},
+		{"a queue created before the default was set", Queue{Durable: true}, quorum, &Queue{Durable: true}, "classic"},
 		{"a queue created with the default", Queue{Durable: true}, quorum, &Queue{Durable: true, Arguments: amqp.Table{"x-queue-type": "quorum"}}, "quorum"},
 	} {
 		c.queue.Type = QueueType(c.queue.Arguments)

@@ -42,8 +42,8 @@ func (w *walk) headersTable() amqp.Table {
 // reached; nil means no headers. The error is a NoSuchExchange. For a publish call
 // CheckPublish too.
 //
-// more are the keys of the message's CC and BCC headers. At every exchange on the way, a
-// binding matches if any of the message's keys matches it.
+// The argument more holds the keys of the message's CC and BCC headers. At every exchange on the
+// way, a binding matches if any of the message's keys matches it.
 //
 // Nothing is allocated if dst has enough capacity and the message has one key, reaches few
 // exchanges and has no long header.

@@ -19,11 +19,11 @@ func TestEveryExchangeMatchesAnyKeyOfAMessage(t *testing.T) {
 	}
 	for _, c := range []struct{ name, exchange, keys, want string }{
 		{"one key for each exchange", "first", "k1 k2", "far"},
-		{"the same in reverse", "first", "k2 k1", "far"},
+		{"the same keys in reverse order", "first", "k2 k1", "far"},
 		{"one key is bound", "first", "none k3", "near"},
 		{"no key is bound", "first", "none k2", "unrouted"},
-		{"a binding that leads nowhere counts", "first", "none k1", ""},
-		{"each queue once", "first", "k2.a k3 k1 k3 k2.b", "near far"},
+		{"a match without a queue skips the alternate exchange", "first", "none k1", ""},
+		{"several keys match the same queue", "first", "k2.a k3 k1 k3 k2.b", "near far"},
 		{"the default exchange", "", "far none near far", "near far"},
 	} {
 		keys := strings.Fields(c.keys)
@@ -37,6 +37,6 @@ func TestEveryExchangeMatchesAnyKeyOfAMessage(t *testing.T) {
 		}
 	}
 	if queues, _ := d.state.Route("/", []byte("second"), nil, nil, nil, slices.Repeat([]string{"k2"}, 1000)...); cap(queues) > 8 {
-		t.Errorf("1000 keys for one queue took room for %d queues, want room for about one", cap(queues))
+		t.Errorf("1000 keys for one queue grew the result to capacity %d, want about 1", cap(queues))
 	}
 }

@@ -36,8 +36,10 @@ func (o raiseSessionEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendRaiseSessionEpoch ends a user's sessions of lower epochs. REQUIRES: the format level is SessionEpochLevel or
-// higher, and epoch is at most one above the user's, so that it never passes the index of the entry.
+// AppendRaiseSessionEpoch ends the user's sessions that have a lower epoch.
+//
+// REQUIRES: the format level is at least SessionEpochLevel. epoch is at most the user's current
+// epoch plus one, so that it never exceeds the log entry's index.
 func AppendRaiseSessionEpoch(dst []byte, user string, epoch uint64) []byte {
 	return binary.AppendUvarint(varint.AppendBytes(append(dst, byte(opRaiseSessionEpoch)), user), epoch)
 }

@@ -13,12 +13,12 @@ func TestASessionEpochOnlyRises(t *testing.T) {
 		rises bool
 	}{
 		{"a new user at level 1", put(AppendRaiseFormatLevel(nil, 1), "p"), false},
-		{"level 2", AppendRaiseFormatLevel(nil, 2), false},
+		{"raising the format level to 2", AppendRaiseFormatLevel(nil, 2), false},
 		{"signing out", AppendRaiseSessionEpoch(nil, "u", 1), true},
-		{"the same user again", put(nil, "p"), false},
-		{"other tags and back", put(put(nil, "p", "management"), "p"), true},
-		{"another password and back", put(put(nil, "other"), "p"), true},
-		{"deleted and made again", put(AppendDeleteUser(nil, "u"), "p"), true},
+		{"putting the user unchanged", put(nil, "p"), false},
+		{"changing and restoring the tags", put(put(nil, "p", "management"), "p"), true},
+		{"changing and restoring the password", put(put(nil, "other"), "p"), true},
+		{"deleting and recreating the user", put(AppendDeleteUser(nil, "u"), "p"), true},
 		{"signing out of an old session", AppendRaiseSessionEpoch(nil, "u", 2), false},
 	} {
 		before := d.state.SessionEpoch("u")

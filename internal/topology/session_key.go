@@ -17,7 +17,7 @@ func (o keepSessionKey) apply(s *State, _ *Effects) OpResult {
 }
 
 // AppendKeepSessionKey stores the key unless one exists, because several brokers may generate one
-// concurrently. It needs format level 1.
+// concurrently.
 func AppendKeepSessionKey(dst []byte, key string) []byte {
 	return varint.AppendBytes(append(dst, byte(opKeepSessionKey)), key)
 }

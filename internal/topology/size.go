@@ -14,7 +14,7 @@ const (
 	exchangeSize = 512
 	policySize   = 4096
 	bindingSize  = 768
-	fieldSize    = 96 // of a table or an array
+	fieldSize    = 96 // per field of a table or an array
 )
 
 // Size estimates the memory of all vhosts and their contents, in bytes. O(vhosts + policies +

@@ -32,7 +32,7 @@ type State struct {
 	formatLevel uint64
 	restarts    uint64
 	hadPolicies bool
-	parameters  map[parameterKey]string // global ones
+	parameters  map[parameterKey]string // the global parameters
 	members     *Members
 	definitions string // see Definitions
 	sessionKey  string // see SessionKey

@@ -18,7 +18,7 @@ func TestNewStateHasGuest(t *testing.T) {
 	for range 2 {
 		s := d.state
 		if !s.VerifyPassword("guest", "guest") || s.VerifyPassword("guest", "Guest") || s.VerifyPassword("other", "guest") || s.VerifyPassword("other", "") {
-			t.Fatal("guest's password isn't guest")
+			t.Fatal("want 'guest' as the only valid password of user guest")
 		}
 		if u := s.User("guest"); !u.HasTag("administrator") || s.CheckVhost("guest", "/") != nil {
 			t.Fatalf("guest is %+v, want an administrator with access to /", u)
@@ -39,7 +39,7 @@ func TestUserWithoutPasswordHashCantLogIn(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u"}))
 	if d.state.VerifyPassword("u", "") {
-		t.Error("an empty password lets in a user without one")
+		t.Error("a user without a password hash can log in with an empty password")
 	}
 	if r := d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: []byte("short")})); r.Code != Invalid {
 		t.Errorf("a hash that is too short: %+v, want Invalid", r)

@@ -36,8 +36,8 @@ func newTopicPermission(p TopicPermission) (compiled *topicPermission, err error
 
 type putTopicPermission struct {
 	permission TopicPermission
-	// remove deletes the permission. With all, it deletes all of the user's topic permissions in the
-	// vhost.
+	// If remove is set, the op deletes the permission. If all is also set, it deletes every topic
+	// permission of the user in the vhost.
 	remove, all bool
 }
 
@@ -81,13 +81,12 @@ func parseTopicPermission(r *varint.Reader) op {
 	return o
 }
 
-// AppendPutTopicPermission gives a user a topic permission. It needs format level 1.
+// AppendPutTopicPermission gives a user a topic permission.
 func AppendPutTopicPermission(dst []byte, p TopicPermission) []byte {
 	return appendTopicPermission(dst, p, false, false)
 }
 
-// AppendDeleteTopicPermission removes one or all of a user's topic permissions in a vhost. It needs
-// format level 1.
+// AppendDeleteTopicPermission removes one or all of a user's topic permissions in a vhost.
 func AppendDeleteTopicPermission(dst []byte, user, vhost, exchange string, all bool) []byte {
 	return appendTopicPermission(dst, TopicPermission{User: user, Vhost: vhost, Exchange: exchange}, true, all)
 }

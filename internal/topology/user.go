@@ -71,7 +71,7 @@ type user struct {
 
 type permission struct {
 	Permission
-	patterns [3]namePattern // by Action
+	patterns [3]namePattern // indexed by Action
 }
 
 // namePattern is a compiled regular expression.

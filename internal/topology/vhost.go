@@ -42,8 +42,8 @@ func (h *vhost) bind(b *binding) bool {
 	return true
 }
 
-// unbind removes a binding, and then its source if that is auto-delete and this was its
-// last binding.
+// unbind removes a binding. It also removes an auto-delete source exchange that has no bindings
+// left.
 func (h *vhost) unbind(b *binding, fx *Effects) {
 	b.removeIncoming()
 	b.source.detach(b)
@@ -93,8 +93,8 @@ func (h *vhost) removeQueue(q *Queue, fx *Effects) {
 	}
 }
 
-// resolve looks up a binding's source and destination. The result names a missing one, checking the
-// source first as RabbitMQ does.
+// resolve looks up a binding's source and destination. If either is missing, the result names it.
+// The source is checked first, as in RabbitMQ.
 func (h *vhost) resolve(b *Binding) (*binding, OpResult) {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return nil, OpResult{Code: Refused}

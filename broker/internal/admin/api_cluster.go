@@ -18,7 +18,7 @@ const transferTime = 5 * time.Second
 // brokers for the mirrors' progress in the groups that they lead.
 func (s *Server) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan httpapi.Cluster, 1)
-	go func() { asked <- s.config.Source.ClusterWithShares() }() // It may wait for other brokers, and s.groups for local groups.
+	go func() { asked <- s.config.Source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
 	groups := s.groups()
 	for i := range groups {
 		groups[i].Mirrors = notNil(groups[i].Mirrors)

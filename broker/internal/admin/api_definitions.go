@@ -33,7 +33,7 @@ type exportFile struct {
 	Bindings    []bindingDefinition  `json:"bindings"`
 
 	Policies []policyDefinition `json:"policies"`
-	// Parameters include operators' policies, and limits of vhosts.
+	// Parameters includes operator policies and vhost limits.
 	Parameters       []httpapi.Parameter       `json:"parameters"`
 	GlobalParameters []httpapi.GlobalParameter `json:"global_parameters,omitzero"`
 	TopicPermissions []httpapi.TopicPermission `json:"topic_permissions,omitzero"`

@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// defaultExchange stands in paths for the default exchange, whose name is empty.
+// defaultExchange names the default exchange in paths, because its real name is empty.
 const defaultExchange = "amq.default"
 
 func exchangeName(e *httpapi.Exchange) string { return e.Name }

@@ -51,7 +51,7 @@ func (s *Server) permission(w http.ResponseWriter, r *http.Request, args []strin
 	writeObject(w, r, newPermissionView(&list[i]))
 }
 
-// permissionRequest is the body of a PUT, and also the form in definitions.
+// permissionRequest is a permission in the body of a PUT or in a definitions file.
 type permissionRequest struct{ Configure, Write, Read *string }
 
 // permission returns the requested permission, or the name of the first missing field.

@@ -79,7 +79,7 @@ func (s *Server) policy(w http.ResponseWriter, r *http.Request, at policyPath) {
 	writeObject(w, r, newPolicyView(&list[0]))
 }
 
-// policyRequest is the body of a PUT, and also a policy's form in definitions.
+// policyRequest is a policy in the body of a PUT or in a definitions file.
 type policyRequest struct {
 	Pattern    any        `json:"pattern"`
 	Definition *arguments `json:"definition"`

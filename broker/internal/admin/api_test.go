@@ -15,8 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list with a
-// trailing slash, find by connection_name, and delete by escaped name.
+// This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list
+// connections with a trailing slash, find one by connection_name, and delete it by its escaped
+// name.
 func TestAClientFindsItsConnectionAndDropsIt(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
@@ -362,10 +363,10 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	if q, total := rateOf(); q != 10 || total != 20 {
 		t.Fatalf("rates after two samples: %v, %v, want 10 and 20", q, total)
 	}
-	f.queueList[0].Publish = 0 // deleted and declared again
+	f.queueList[0].Publish = 0 // The queue was deleted and declared again.
 	s.rates.sample(now.Add(10 * time.Second))
 	if q, _ := rateOf(); q != 0 {
-		t.Fatalf("rate after the counter went back: %v, want 0", q)
+		t.Fatalf("rate after the counter was reset: %v, want 0", q)
 	}
 	f.queueList[0].Ready, f.totals.MessagesReady = 50, 55
 	get[[]object](t, s, "/api/exchanges")

@@ -55,7 +55,7 @@ func (s *Server) knows(args []string, vhostAt, userAt int) bool {
 	return there
 }
 
-// topicPermissionRequest is the body of a PUT, and also the form in definitions.
+// topicPermissionRequest is a topic permission in the body of a PUT or in a definitions file.
 type topicPermissionRequest struct{ Exchange, Write, Read *string }
 
 // permission returns the requested permission, or the name of the first missing field.

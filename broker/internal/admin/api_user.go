@@ -31,7 +31,7 @@ func (s *Server) userViewer() func(*topology.User) httpapi.User {
 	return func(u *topology.User) httpapi.User {
 		v := httpapi.User{
 			Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
-			Tags: notNil(u.Tags), Limits: httpapi.Limits{}, // No limits must print as {}.
+			Tags: notNil(u.Tags), Limits: httpapi.Limits{}, // An empty map prints as {}, not null.
 		}
 		maps.Copy(v.Limits, limits[topology.LimitOf{User: true, Name: u.Name}])
 		return v

@@ -25,7 +25,7 @@ var attentionNames = [...]string{"old_messages", "no_consumers", "growing", "nea
 const (
 	// oldAge is the message age above which a queue gets oldMessages.
 	oldAge = time.Hour
-	// nearness is the fraction of its limit at which a queue gets nearLimit.
+	// nearLimitFraction is the fraction of its limit at which a queue gets nearLimit.
 	nearLimitFraction = 0.9
 	// trendWindow is the period over which a queue's minimum length is taken.
 	trendWindow = time.Minute

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// fakeBackups writes and reads backups of a fixed text. The selected vhost decides the outcome.
+// fakeBackups uses a fixed text as its backup. Tests trigger failures by selecting certain vhosts.
 type fakeBackups struct{ restored string }
 
 var manyBytes = strings.Repeat("0123456789abcdef", 1<<16)

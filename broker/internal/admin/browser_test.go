@@ -15,8 +15,8 @@ func TestAPageFromElsewhereChangesNothing(t *testing.T) {
 		{"another site's page", "Sec-Fetch-Site", "cross-site", "PUT", 403},
 		{"another port's page", "Sec-Fetch-Site", "same-site", "DELETE", 403},
 		{"an older browser", "Origin", "http://elsewhere.example", "POST", 403},
-		{"a page of its own", "Sec-Fetch-Site", "same-origin", "PUT", 201},
-		{"no browser", "X-None", "", "PUT", 201},
+		{"the broker's own page", "Sec-Fetch-Site", "same-origin", "PUT", 201},
+		{"a client that is not a browser", "X-None", "", "PUT", 201},
 	} {
 		f := newFake()
 		r := withBody(request(c.method, "/api/users/fay"), `{"password":"x","tags":"administrator"}`)
@@ -30,7 +30,7 @@ func TestAPageFromElsewhereChangesNothing(t *testing.T) {
 		}
 	}
 	r := request("GET", "/api/overview")
-	r.Header.Set("Sec-Fetch-Site", "cross-site") // A link.
+	r.Header.Set("Sec-Fetch-Site", "cross-site") // The user follows a link from another site.
 	if w := serve(newServer(newFake()), r); w.Code != 200 {
 		t.Errorf("a link: %d, want 200", w.Code)
 	}

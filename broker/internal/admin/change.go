@@ -86,7 +86,7 @@ func jsonName(t reflect.Type) string {
 }
 
 // change runs f with the timeout changeTime. It responds with 201 if f created an object, and with
-// 204 if f changed or deleted one. On success it logs the message did with the object's name.
+// 204 if f changed or deleted one. The argument did is the log message for a success.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, did, name string, f func(*http.Request) (created bool, err error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()

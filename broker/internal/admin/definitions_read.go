@@ -19,8 +19,8 @@ import (
 // MaxDefinitions bounds a file with definitions, in bytes.
 const MaxDefinitions = 64 << 20
 
-// definedIn restricts an import to one vhost, if only is set. The objects then need not name a
-// vhost.
+// definedIn restricts an import to one vhost if its field "only" is set. The imported objects may
+// then omit their vhost.
 type definedIn struct {
 	vhost string
 	only  bool

@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Import always fails. Package definitions tests imports.
+// Import always fails. Imports are tested in package definitions.
 func (f *fakeSource) Import(context.Context, *definitions.File, string) (httpapi.Imported, error) {
 	return httpapi.Imported{}, errors.New("no definitions here")
 }

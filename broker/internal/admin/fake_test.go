@@ -23,7 +23,7 @@ import (
 )
 
 // fakeSource is a Source backed by plain slices. Most tests set its fields before sending requests.
-// The mutex is for tests that change it while it serves.
+// Tests that change them while the server runs must hold the mutex.
 type fakeSource struct {
 	sync.Mutex
 	healthy, ready error
@@ -42,7 +42,7 @@ type fakeSource struct {
 	fakeOthers
 	queueList      []httpapi.Queue
 	consumers      []httpapi.Consumer
-	holders        []httpapi.Holder // of queue "a/b c"
+	holders        []httpapi.Holder // the channels with unacked messages of queue "a/b c"
 	exchangeList   []httpapi.Exchange
 	bindingList    []httpapi.Binding
 	connectionList []httpapi.Connection
@@ -159,7 +159,7 @@ func (f *fakeSource) CloseConnection(name, reason string) error {
 	return httpapi.ErrNotFound
 }
 
-// guestOnly lets guest in from loopback, and others from anywhere.
+// guestOnly admits guest only from loopback, and other users from any address.
 type guestOnly struct{}
 
 func (guestOnly) Authenticate(_ context.Context, user, password string, remote net.Addr) error {

@@ -69,8 +69,8 @@ const clientNames = "client_names"
 // givenNames lists the JSON paths of client-provided names in views.
 var givenNames = []string{"user_provided_name", "connection_details.user_provided_name", "channel_details.user_provided_name"}
 
-// writeAll is like writeList, but merges the items of all brokers. It sorts them by the JSON fields
-// in by. The last of these fields must be the item's name.
+// writeAll is like writeList, but merges the items of all brokers. The argument "by" lists the JSON
+// fields to sort on, and must end with the field that holds the item's name.
 func writeAll[T, V any](s *Server, w http.ResponseWriter, r *http.Request, items []T, name func(*T) string, view func(*T) V, by ...string) {
 	others := s.askOthers(w, r, pathOf(r))
 	if len(others) == 0 && !isSet(r, clientNames) {

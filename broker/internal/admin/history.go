@@ -12,13 +12,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// historySpan is the retention of the history of queues and of the broker: every sample for ten
-// minutes, and one sample per minute for a day.
+// historySpan says how long samples are kept: every sample for ten minutes, and one sample per
+// minute for a day.
 var historySpan = history.Span{Recent: 120, Every: 12, Long: 24 * 60}
 
 const (
-	// maxHistoryBytes limits the history of all queues, in bytes. The most recently changed queues keep
-	// theirs.
+	// maxHistoryBytes limits the total history of all queues. See trim.
 	maxHistoryBytes = 64 << 20
 	// maxPoints limits the samples in one window. maxNumbers limits the history values in one
 	// response.
@@ -73,7 +72,7 @@ func (p *sampleHistory) add(tick int64, r *rate[queueSample]) {
 	p.series.Add(historySpan, tick, now[:])
 }
 
-// trim drops the history of the least recently changed queues if the total exceeds most bytes.
+// trim drops the history of the least recently changed queues if the total size exceeds the limit.
 func trim(queues map[httpapi.QueueName]*sampled[queueSample], tick int64, most int) {
 	size := 0
 	var kept []*sampleHistory
@@ -105,8 +104,8 @@ func (r *rates) clearHistory() {
 	r.mu.whole.sampleHistory = sampleHistory{since: r.mu.tick}
 }
 
-// window selects the last age of the history, with samples incr apart. The zero value selects
-// nothing.
+// window selects the samples that are younger than age, at intervals of incr. The zero value
+// selects nothing.
 type window struct{ age, incr time.Duration }
 
 // windows holds the requested windows for queue lengths and for message rates.

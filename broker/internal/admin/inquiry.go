@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// othersTime is the timeout for other brokers' replies. A broker that times out is omitted, and
-	// reads skip it for silentTime, because a waiting request occupies a concurrency slot.
+	// othersTime is the timeout for other brokers' replies. The response omits a broker that times
+	// out. Reads then skip that broker for silentTime, because waiting occupies a concurrency slot.
 	othersTime = 2 * time.Second
 	silentTime = 10 * time.Second
 	// missingHeader lists the brokers whose data is missing from a response.
@@ -72,10 +72,10 @@ func (s *Server) Answer(text []byte) (found []byte) {
 type inquiry struct {
 	method string // GET if empty
 	path   string
-	// named appends the name of each asked broker to the path.
+	// If named is set, each target broker's name is appended to the path.
 	named bool
 	to    []string
-	// all includes the brokers that timed out recently.
+	// If all is set, even brokers that timed out recently are asked.
 	all  bool
 	body json.RawMessage
 	time time.Duration // timeout; 0 means othersTime

@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// brokersOf returns b1 and the fakes of three brokers. Each has one connection, all with the same
-// name.
+// brokersOf returns the server of b1 and the fake sources of three brokers. Each broker has one
+// connection, and these connections have the same name.
 func brokersOf() (b1 *Server, fakes []*fakeSource) {
 	servers := make(map[string]*Server)
 	for i := range 3 {

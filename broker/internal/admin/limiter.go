@@ -17,8 +17,8 @@ const (
 	// proportion to the number of queues. Other requests wait for up to slotTimeout; at most
 	// maxRequests may be pending per client address.
 	maxConcurrentReads = 2
-	// maxConcurrentWaiting limits the concurrent requests of each kind that waits for queues. Most of
-	// these requests, or their responses, carry messages.
+	// maxConcurrentWaiting limits concurrent requests that wait for queues, such as publishes and
+	// gets. Each kind of request is counted separately.
 	maxConcurrentWaiting = 4
 	// maxConcurrentImports limits concurrent imports.
 	maxConcurrentImports = 2
@@ -40,9 +40,9 @@ const (
 // alarm, and most requests block without a majority. Separate limits let users still drain a queue
 // or monitor the broker.
 type limiters struct {
-	reads                            *limiter // never block
+	reads                            *limiter // for requests that never block
 	publishes, gets, imports, probes *limiter
-	browses, moves                   *limiter // read the disk, and may wait for other brokers
+	browses, moves                   *limiter // for requests that read the disk or wait for other brokers
 }
 
 func newLimiters() limiters {

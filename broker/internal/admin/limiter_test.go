@@ -99,8 +99,8 @@ func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
 	}
 }
 
-// stuckSource blocks connections and imports until the test ends. Once stuck is full, it refuses
-// further ones.
+// stuckSource blocks calls of Connect and Import until the test ends. Further calls fail once the
+// channel stuck is full.
 type stuckSource struct {
 	*fakeSource
 	stuck chan struct{}

@@ -18,8 +18,8 @@ func TestTheTokenIsForThisMachine(t *testing.T) {
 		{"loopback", "127.0.0.1:4000", "127.0.0.1", "secret", 200},
 		{"the machine's own address", "10.0.0.1:4000", "10.0.0.1", "secret", 200},
 		{"another machine", "10.0.0.2:4000", "10.0.0.1", "secret", 401},
-		{"another token", "127.0.0.1:4000", "127.0.0.1", "Secret", 401},
-		{"none", "127.0.0.1:4000", "127.0.0.1", "", 401},
+		{"a wrong token", "127.0.0.1:4000", "127.0.0.1", "Secret", 401},
+		{"no token", "127.0.0.1:4000", "127.0.0.1", "", 401},
 	} {
 		r := request("GET", "/api/users")
 		r.RemoteAddr = c.remote

@@ -8,8 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// peerTotals remembers the totals of the other brokers, so that the cluster's totals don't fall when one of them stops
-// or restarts. It holds a record for each broker that has counted something, by exchange or under wholeBroker.
+// peerTotals remembers the other brokers' totals, so that the cluster's totals don't fall when a
+// broker stops or restarts. Records are keyed by exchange, or by wholeBroker. A broker gets a
+// record once it has counted something.
 type peerTotals struct {
 	mu      sync.Mutex
 	records map[httpapi.QueueName][]peerTotal
@@ -22,11 +23,12 @@ var wholeBroker = httpapi.QueueName{}
 type peerTotal struct {
 	broker   string
 	received time.Time // when the last answer came
-	current  []uint64  // since the broker's last start
-	former   []uint64  // before that start
+	current  []uint64  // totals since the broker's last start
+	former   []uint64  // totals of the broker's earlier runs
 }
 
-// take moves the totals out of a broker's answer into its record. asked is when the request was sent.
+// take records the totals of a broker's reply, and zeroes them in the reply. The argument asked is
+// the time at which the request was sent.
 func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, totals []*uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -43,7 +45,7 @@ func (p *peerTotals) take(of httpapi.QueueName, broker string, asked time.Time, 
 	for i, n := range totals {
 		fell = fell || *n < b.current[i]
 	}
-	// Lower totals show a restart, unless a concurrent request has overtaken this one.
+	// Lower totals mean that the broker restarted, unless the replies arrived out of order.
 	overtaken := fell && asked.Before(b.received)
 	if !overtaken {
 		b.received = time.Now()

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-// manyQueues is the number of queues from which pages are sorted by the last samples, because
-// fetching all current counts would be slow. The queues on the page always show current counts.
+// manyQueues is the queue count at which fetching all current counts becomes too slow. From then
+// on, pages are sorted by the last samples. The queues on a page still show current counts.
 const manyQueues = 1000
 
 // writeQueuePage responds with a page of queues, sorted by their samples. It writes nothing and

@@ -95,7 +95,7 @@ type rates struct {
 		sync.Mutex
 		round       uint64
 		at          time.Time
-		tick        int64 // at, in intervals since 1970
+		tick        int64 // the last sample's time, in intervals since 1970
 		whole       sampled[queueSample]
 		total       rate[figures.Totals]
 		queues      map[httpapi.QueueName]*sampled[queueSample]
@@ -115,8 +115,8 @@ func newRates(s Source, interval time.Duration) *rates {
 	return r
 }
 
-// readyPoll is how often a starting broker tries to take its first sample. It needs the totals of queues before it
-// leads them again.
+// readyPoll is how often a starting broker tries to take its first sample. The broker must learn
+// the queues' totals before it becomes their leader again.
 const readyPoll = 100 * time.Millisecond
 
 // run samples until ctx ends. All brokers sample at the same wall-clock times, so that their
@@ -206,12 +206,12 @@ type queueSample struct {
 	oldest           time.Time
 	needs            attention
 	stale            bool       // see Queue.Stale
-	known            knownRates // since the sample before
+	known            knownRates // the rates that can be computed since the previous sample
 	epoch            uint64
 }
 
-// knownRates says which rates of a queue can be computed from two samples. Higher values mean
-// fewer.
+// knownRates says which rates of a queue can be computed from two samples. A higher value means
+// that fewer rates are known.
 type knownRates uint8
 
 const (
@@ -220,8 +220,9 @@ const (
 	noRates
 )
 
-// knownRatesOf compares a queue's last two samples. A new queue's rates are 0 until it has two; joined is set for the
-// first sample of a queue that other brokers may have served before this one started.
+// knownRatesOf compares a queue's last two samples. A new queue's rates are 0 until it has two
+// samples. Set joined for this broker's first sample if other brokers may have served the queue
+// earlier.
 func knownRatesOf(r *rate[queueSample], joined bool) knownRates {
 	switch {
 	case joined, r.before.stale, r.after.stale:

@@ -24,10 +24,10 @@ func TestAQueuesRateIsRightOrAbsent(t *testing.T) {
 		{"the broker has just started", 50, 50, false, 1, "", ""},
 		{"a second sample", 100, 100, false, 1, "10.0", "10.0"},
 		{"the leader does not answer", 100, 100, true, 1, "", ""},
-		{"it answers again", 200, 200, false, 1, "", ""},
-		{"it goes on", 250, 250, false, 1, "10.0", "10.0"},
+		{"the leader answers again", 200, 200, false, 1, "", ""},
+		{"the leader's next sample", 250, 250, false, 1, "10.0", "10.0"},
 		{"a new leader", 300, 260, false, 2, "10.0", ""},
-		{"the new leader goes on", 350, 310, false, 2, "10.0", "10.0"},
+		{"the new leader's second sample", 350, 310, false, 2, "10.0", "10.0"},
 	} {
 		q.Publish, q.Ack, q.Stale, q.Epoch = step.published, step.acked, step.stale, step.epoch
 		s.rates.sample(time.Unix(1000+5*int64(i), 0))
@@ -58,7 +58,7 @@ func TestTheOverviewsTotalsOutlastOtherBrokers(t *testing.T) {
 	}
 	check("with all brokers", "", 30)
 	s.rates.peers.take(wholeBroker, "b2", time.Now().Add(-time.Hour), new(httpapi.Overview).Totals())
-	check("after an overtaken answer", "", 30)
+	check("after an outdated reply from b2", "", 30)
 	b2 := fakes[0].others["b2"]
 	delete(fakes[0].others, "b2")
 	check("with b2 down", "", 30)

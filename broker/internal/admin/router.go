@@ -155,7 +155,7 @@ func (s *Server) vhostRoutes() []route {
 	}
 }
 
-// only wraps h so that it requires a right in addition to its route's.
+// only wraps h so that it requires a further right, beyond the route's right.
 func (s *Server) only(need right, h handler) handler {
 	return func(w http.ResponseWriter, r *http.Request, args []string) {
 		if !viewerOf(r).has(need) {
@@ -175,7 +175,7 @@ func isAPI(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, apiPrefi
 // although a name may be "..", and its 404 is plain text.
 type router struct {
 	routes   []route
-	segments [][]string // of each route's path
+	segments [][]string // each route's path, split at slashes
 }
 
 func newRouter(routes []route) *router {

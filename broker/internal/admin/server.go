@@ -33,11 +33,12 @@ type Config struct {
 	SampleInterval time.Duration
 	// Token gives clients on this machine administrator rights without a user. "" disables it.
 	Token string
-	// Prove proves the broker's identity to commands before they send the Token. It may be nil.
+	// Prove lets the command line verify the broker's identity before sending the Token. It may be
+	// nil.
 	Prove http.HandlerFunc
 	// MaxSockets bounds the connections; 0 is DefaultMaxSockets.
 	MaxSockets int
-	Logger     *slog.Logger // nil: discarded
+	Logger     *slog.Logger // nil discards the log
 }
 
 func (c *Config) setDefaults() {

@@ -18,7 +18,7 @@ func signIn(s *Server, kind, text string) *httptest.ResponseRecorder {
 	return serve(s, r)
 }
 
-// with makes a request with a cookie and no password.
+// with returns a request that has the cookie and no password.
 func with(cookie *http.Cookie, method, path string) *http.Request {
 	r := httptest.NewRequest(method, path, nil)
 	r.RemoteAddr, r.Host = "192.0.2.9:40000", "broker.example:15672"
@@ -40,7 +40,7 @@ func TestASessionStandsForThePassword(t *testing.T) {
 		if !cookie.HttpOnly || cookie.SameSite != http.SameSiteStrictMode || strings.Contains(cookie.Value, "secret") {
 			t.Errorf("the cookie is %v, want HttpOnly, SameSite=Strict and no password", cookie)
 		}
-		if w := serve(newServer(f), with(cookie, "GET", "/api/whoami")); w.Code != 200 { // Another broker.
+		if w := serve(newServer(f), with(cookie, "GET", "/api/whoami")); w.Code != 200 { // The new server acts as another broker.
 			t.Errorf("%s: the session at another broker: %d %s, want 200", kind, w.Code, body(w))
 		}
 		r := with(cookie, "PUT", "/api/vhosts/v")
@@ -64,16 +64,16 @@ func TestASessionStandsForThePassword(t *testing.T) {
 
 func TestASessionEnds(t *testing.T) {
 	for name, end := range map[string]func(*fakeSource, *http.Cookie){
-		"another password": func(f *fakeSource, _ *http.Cookie) { f.users[1].PasswordHash = []byte("other") },
-		"other tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },
-		"a deleted user":   func(f *fakeSource, _ *http.Cookie) { f.users = f.users[:1] },
-		"after its time": func(f *fakeSource, c *http.Cookie) {
+		"a changed password": func(f *fakeSource, _ *http.Cookie) { f.users[1].PasswordHash = []byte("other") },
+		"changed tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },
+		"a deleted user":     func(f *fakeSource, _ *http.Cookie) { f.users = f.users[:1] },
+		"an expired cookie": func(f *fakeSource, c *http.Cookie) {
 			c.Value = newSession("key", &f.users[1], 0, time.Now().Add(-sessionTime))
 		},
-		"with another key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], 0, time.Now()) },
-		"with a later end":  func(_ *fakeSource, c *http.Cookie) { c.Value = strings.Replace(c.Value, ".1", ".2", 1) },
-		"for somebody else": func(_ *fakeSource, c *http.Cookie) { c.Value = "Z3Vlc3Q" + c.Value[strings.Index(c.Value, "."):] },
-		"without a part":    func(_ *fakeSource, c *http.Cookie) { c.Value = c.Value[:strings.LastIndex(c.Value, ".")] },
+		"a wrong signing key":  func(f *fakeSource, c *http.Cookie) { c.Value = newSession("other", &f.users[1], 0, time.Now()) },
+		"a forged expiry time": func(_ *fakeSource, c *http.Cookie) { c.Value = strings.Replace(c.Value, ".1", ".2", 1) },
+		"a forged user name":   func(_ *fakeSource, c *http.Cookie) { c.Value = "Z3Vlc3Q" + c.Value[strings.Index(c.Value, "."):] },
+		"a missing signature":  func(_ *fakeSource, c *http.Cookie) { c.Value = c.Value[:strings.LastIndex(c.Value, ".")] },
 	} {
 		f := newFake()
 		s := newServer(f)
@@ -107,7 +107,7 @@ func TestHTTPSHasACookieOfItsOwn(t *testing.T) {
 		}
 		cookie := send(withBody(request("POST", "/api/login"), signingIn)).Result().Cookies()[0]
 		if cookie.Name == plain.Name || !cookie.Secure || plain.Secure {
-			t.Errorf("%s: got %v beside %v, want another name, and only the first one Secure", name, cookie, plain)
+			t.Errorf("%s: the cookie is %v for HTTPS and %v for HTTP, want different names and Secure only for HTTPS", name, cookie, plain)
 		}
 		if w := send(with(cookie, "GET", "/api/whoami")); w.Code != 200 {
 			t.Errorf("%s: got %d with the cookie, want 200", name, w.Code)

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// DefaultMaxSockets is enough for monitoring, scripts and some people.
+// DefaultMaxSockets is the default limit on HTTP connections. It suffices for monitoring, scripts
+// and a few browsers.
 const DefaultMaxSockets = 256
 
 // sockets tracks the open connections. At the limit, a new connection evicts an old one. A client

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// sortRange puts into items[first:last] the items that a sort would put there. The others end
-// up in any order. It is a quicksort that skips the parts outside the range, so a short range
-// takes O(n). After too many bad pivots it sorts all that is left.
+// sortRange sorts items partially: only items[first:last] is the same as after a full sort. It is a
+// quicksort that skips partitions outside that range, so a short range takes O(n). After too many
+// bad pivots it falls back to a full sort.
 func sortRange[T any](items []T, first, last int, compare func(a, b T) int) {
 	for tries := 2 * bits.Len(uint(len(items))); tries > 0 && len(items) > 2*(last-first)+8; tries-- {
 		switch at := partition(items, compare); {
@@ -23,8 +23,8 @@ func sortRange[T any](items []T, first, last int, compare func(a, b T) int) {
 	slices.SortFunc(items, compare)
 }
 
-// partition reorders two or more items so that none before the returned index is greater than
-// any from it on. Neither part is empty (Hoare's scheme).
+// partition reorders two or more items, and returns an index i. No item in items[:i] is greater
+// than any item in items[i:]. Neither part is empty (Hoare's scheme).
 func partition[T any](items []T, compare func(a, b T) int) int {
 	pivot := items[(len(items)-1)/2]
 	for i, j := 0, len(items)-1; ; i, j = i+1, j-1 {

@@ -24,8 +24,8 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, user, password string, remote net.Addr) error
 	// Admit returns nil if the user may connect from remote.
 	Admit(user string, remote net.Addr) error
-	// SessionKey returns the key that all brokers sign sessions with. If there is none, it creates
-	// one if create is set, and returns "" otherwise.
+	// SessionKey returns the key that all brokers sign sessions with. If create is set, a missing key
+	// is generated. Otherwise a missing key is returned as "".
 	SessionKey(ctx context.Context, create bool) (string, error)
 	// SessionEpoch returns a number that rises whenever a user's sessions end.
 	SessionEpoch(user string) uint64

@@ -19,7 +19,7 @@ type exchange struct {
 	answer             string
 }
 
-// play makes requests as a user, one after the other.
+// play sends the requests in order as the given user, and checks each response.
 func play(t *testing.T, s *Server, user string, exchanges []exchange) {
 	t.Helper()
 	for _, e := range exchanges {

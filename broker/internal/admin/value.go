@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// maxValueDepth bounds nested tables; the wire's own bound is lower.
+// maxValueDepth limits the nesting of tables. The AMQP decoder's limit is lower.
 const maxValueDepth = 64
 
 // jsonTable converts any AMQP table to values that encoding/json can encode. It never returns nil,

@@ -42,9 +42,9 @@ func propertiesKey(key string, arguments map[string]any) string {
 	return name + "~" + base64.RawURLEncoding.EncodeToString(hash)
 }
 
-// bindingNamed returns the binding that has a properties key, or nil. Clients put the key into
-// a path as it is listed, or escape it once more, so name may still be escaped or not. A "+"
-// stands for itself, or else for a blank, as in RabbitMQ's lists.
+// bindingNamed returns the binding whose properties key is name, or nil. Some clients escape the
+// key again for the path and others don't, so both forms match. A "+" is first matched literally,
+// and then as a space, which is how RabbitMQ encodes it.
 func bindingNamed(list []httpapi.Binding, name string) *httpapi.Binding {
 	escaped, hash, _ := strings.Cut(name, "~")
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {

@@ -102,7 +102,7 @@ func (s *Source) Holders(vhost, name string) []httpapi.Holder {
 	return s.server.HoldersOf(record.ID)
 }
 
-// describe returns the queues with their counts. The totals carry over leader changes.
+// describe returns the queues with their counts. The totals survive leader changes.
 func (s *Source) describe(records []*topology.Queue) []httpapi.Queue {
 	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Membership.Living())

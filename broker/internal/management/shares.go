@@ -89,7 +89,7 @@ func copiesOn(m *topology.Members, number uint64) (copies int) {
 	return copies
 }
 
-// withPlacement adds the brokers that have a copy of the group, and those that gain or lose one.
+// withPlacement adds the group's members, and the brokers that are gaining or losing a copy.
 func (s *Source) withPlacement(group httpapi.Group) httpapi.ClusterGroup {
 	id, members := entry.GroupID(group.ID), s.Layout.Members()
 	brokers := s.Layout.BrokersOf(id)

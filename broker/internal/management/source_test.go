@@ -18,13 +18,13 @@ func TestTheStateOfAQueueIsThatOfItsLeader(t *testing.T) {
 		Layout, living []string
 		want           string
 	}{
-		{"all are well", "b2", three, three, "running"},
+		{"all brokers are up", "b2", three, three, "running"},
 		{"the leader was just lost", "b2", three, []string{"b1", "b3"}, "down"},
-		{"too few are left", "b2", three, []string{"b1"}, "minority"},
-		{"its leader alone is left", "b1", three, []string{"b1"}, "minority"},
+		{"only one mirror is up", "b2", three, []string{"b1"}, "minority"},
+		{"only the leader is up", "b1", three, []string{"b1"}, "minority"},
 		{"no leader is known yet", "", three, three, "down"},
-		{"in the memory of a broker that is gone", "b2", []string{"b2"}, []string{"b1", "b3"}, "down"},
-		{"a broker alone", "b1", []string{"b1"}, []string{"b1"}, "running"},
+		{"an in-memory queue whose broker is down", "b2", []string{"b2"}, []string{"b1", "b3"}, "down"},
+		{"a standalone broker", "b1", []string{"b1"}, []string{"b1"}, "running"},
 	} {
 		if got := stateOf(c.leader, c.Layout, c.living); got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
@@ -59,9 +59,9 @@ func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
 		{"an unknown user's permission", foundPermission("nobody", "/"), httpapi.ErrNotFound},
 		{"a permission in an unknown vhost", foundPermission("u", "nowhere"), httpapi.ErrNotFound},
 		{"a deleted user", foundDeleted("nobody"), nil},
-		{"the last administrator", foundDeleted("guest"), httpapi.ErrRefused},
+		{"deleting the last administrator", foundDeleted("guest"), httpapi.ErrRefused},
 		{"a changed user", foundUser(&topology.User{Name: "u"}), nil},
-		{"the last administrator's tags", foundUser(&topology.User{Name: "guest"}), httpapi.ErrRefused},
+		{"demoting the last administrator", foundUser(&topology.User{Name: "guest"}), httpapi.ErrRefused},
 		{"no function to derive the result", nil, nil},
 	} {
 		if err := s.failure(nil, c.found); !errors.Is(err, c.want) || c.want == nil && err != nil {

@@ -5,7 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 // family is a group of metrics that RabbitMQ's endpoints serve together.
 type family struct {
 	scope   scope
-	names   string // select it at /metrics/detailed; separated by blanks
+	names   string // space-separated values of ?family= that select this family at /metrics/detailed
 	metrics []metric
 }
 
@@ -13,21 +13,21 @@ type family struct {
 type scope int
 
 const (
-	ownOnly     scope = iota // none
+	ownOnly     scope = iota // no RabbitMQ endpoint
 	standard                 // /metrics and /metrics/per-object; /metrics/detailed on request
 	brokerWide               // /metrics and /metrics/per-object
 	perProtocol              // like brokerWide, with the label "protocol"
 	clusterWide              // /metrics/detailed on request; all brokers report the same values
 	memory                   // /metrics/memory-breakdown
-	identity                 // all; dashboards use these to attribute metrics to a broker and cluster
-	erlang                   // all, as metrics of Erlang's virtual machine
+	identity                 // all endpoints; dashboards use these metrics to identify the broker and cluster
+	erlang                   // all endpoints, with the prefix "erlang_vm_"
 )
 
 // metric is a row of the table.
 type metric struct {
 	kind prometheus.ValueType
-	// The names have no prefix, and are "" in a set that lacks the metric. If RabbitMQ's releases
-	// use different names, rabbitMQ has all of them, separated by blanks.
+	// own and rabbitMQ are the metric's names without their prefixes. An empty name is not exported.
+	// If RabbitMQ's releases use different names, rabbitMQ lists them, separated by spaces.
 	own, rabbitMQ string
 	help          string
 	reading

@@ -12,7 +12,7 @@ import (
 // RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is the MirrorMQ version.
 func RabbitMQHandler(source Source, version string) http.Handler {
 	mux := http.NewServeMux()
-	// prefixes holds the scopes that a path serves, each with the prefix of its metrics' names.
+	// prefixes maps each scope that the path serves to its metric name prefix.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {

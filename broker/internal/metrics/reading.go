@@ -24,7 +24,7 @@ type (
 	exchange   = httpapi.Exchange
 )
 
-// reading gets a metric's values from a snapshot. It has either series or histogram.
+// A reading gets a metric's values from a snapshot. Exactly one of series and histogram is set.
 type reading struct {
 	labels    []string
 	series    func(*snapshot, addSeries)
@@ -58,7 +58,7 @@ func total[N number](get func(totals) N) reading {
 type objects[T any] struct {
 	labels []string
 	list   func(*snapshot) []T
-	values func(*T) []string // of the labels
+	values func(*T) []string // returns an object's label values
 	skip   func(*T) bool     // may be nil
 }
 
@@ -127,8 +127,8 @@ func (r reading) aggregatedBy(combine func(a, b float64) float64) reading {
 	return r
 }
 
-// withTotal takes a counter's aggregate from the totals. They include deleted objects, so it never
-// falls.
+// withTotal takes a counter's aggregate from the broker's totals. The totals include deleted
+// objects, so the aggregate never falls.
 func (r reading) withTotal(get func(totals) uint64) reading {
 	r.aggregate = func(s *snapshot) float64 { return float64(get(s.totals())) }
 	return r
@@ -165,7 +165,8 @@ func bindingCounts(s *snapshot, add addSeries) {
 	each(namedExchanges, func(x *exchange) int { return counts[x.Key()] }).series(s, add)
 }
 
-// linkStates reports the links between brokers as Erlang distribution links, which alerts watch.
+// linkStates reports the links between brokers as Erlang distribution links, because alerts written
+// for RabbitMQ use that metric.
 func linkStates(s *snapshot, add addSeries) {
 	for _, b := range s.cluster().Brokers {
 		if b.Name != s.node().Name {

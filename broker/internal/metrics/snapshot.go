@@ -42,7 +42,7 @@ type snapshot struct {
 	totals      func() totals
 	cluster     func() httpapi.Cluster
 	groups      func() []group
-	queues      func() []queue // that this broker leads
+	queues      func() []queue // only the queues that this broker leads
 	exchanges   func() []exchange
 	channels    func() []channel
 	connections func() []connection
@@ -65,8 +65,8 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 	}
 }
 
-// limitQueues sums all queues into the totals, and keeps only the first ones for their own series.
-// It costs O(queues · log queues).
+// limitQueues limits how many queues get their own series. The totals still cover all queues. It
+// costs O(queues · log queues).
 func (s *snapshot) limitQueues(limit int) {
 	all := s.queues()
 	slices.SortFunc(all, func(a, b queue) int { return a.Key().Compare(b.Key()) })
