@@ -1,4 +1,4 @@
-// Command cli is the same program as the one at the root, which used to be here.
+// Command cli is the same program as the one at the module's root. It keeps the old path working.
 package main
 
 import (

@@ -91,7 +91,7 @@ func TestWhatManifestsReferToExists(t *testing.T) {
 		}
 		// Brokers must be able to find pods that are not ready; clients must not.
 		if own := s.Name == spec.ServiceName; own != (s.Spec.ClusterIP == core.ClusterIPNone) || own != s.Spec.PublishNotReadyAddresses {
-			t.Errorf("service %s: names the pods %v, cluster IP %q, publishes unready pods %v; want only the naming service to be headless and publish them", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
+			t.Errorf("service %s: provides pod DNS names %v, cluster IP %q, publishes unready pods %v; want only the DNS service to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
 	// The first broker is not ready before there is a second one.

@@ -25,7 +25,7 @@ type release struct {
 	revision string // the commit, or "" if unknown
 	time     time.Time
 	programs []program
-	own      program // for this machine
+	own      program // the program built for this machine
 }
 
 // program is mirrormq built for one platform.

@@ -15,8 +15,8 @@ import (
 // thread, and exec keeps only the calling thread's.
 func init() { runtime.LockOSThread() }
 
-// Main executes the command line of this process and returns its exit code. A version that
-// isn't empty was set by the build.
+// Main executes the command line of this process and returns its exit code. A non-empty version
+// overrides broker.BuildVersion.
 func Main(version string) int {
 	if version != "" {
 		broker.BuildVersion = strings.TrimPrefix(version, "v") // Git tags begin with "v".

@@ -1,5 +1,5 @@
-// Package base has small helpers that several packages need and the standard library lacks. A
-// helper with only one user belongs in that package.
+// Package base has small helpers that several packages need and the standard library lacks. If only
+// one package uses a helper, the helper belongs there.
 package base
 
 import (

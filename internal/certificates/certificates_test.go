@@ -174,7 +174,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		{"the authority first", file("first.pem", ca, cert), c.KeyFile, ""},
 		{"all in one file", file("one.pem", key, cert), filepath.Join(dir, "one.pem"), ""},
 		{"an older kind of key", c.CertFile, file("ec.key", olderKey(t, c)), ""},
-		{"the key of another", c.CertFile, other.KeyFile, "other.key is not the key of the certificate in"},
+		{"another certificate's key", c.CertFile, other.KeyFile, "other.key is not the key of the certificate in"},
 		{"a passphrase", c.CertFile, file("locked.key", locked), "locked.key has a passphrase"},
 		{"files swapped", c.KeyFile, c.CertFile, "server.key has no certificate, but a private key"},
 		{"no PEM", file("der.pem", c.TLS.Certificate[0]), c.KeyFile, "der.pem has no certificate in PEM"},
@@ -268,7 +268,7 @@ func TestALinkTakesBrokersOfItsOwnAuthorityOnly(t *testing.T) {
 	elsewhere := open(a, "b5")
 	elsewhere.config.Peers = c.Peers
 	if client, _ := handshake(t, elsewhere.Link(), b1.Link()); client == nil || !strings.Contains(client.Error(), "none of the cluster's hosts") {
-		t.Errorf("a certificate for no broker's host: got %v, want an error about the hosts", client)
+		t.Errorf("a certificate for a host outside the cluster: got %v, want an error about the hosts", client)
 	}
 	// If a secret is also required, a joining broker may connect from any host. Outgoing connections
 	// still require a known host.

@@ -17,7 +17,7 @@ import (
 type odd struct {
 	fake
 	second string
-	// formed returns noCluster, and records its argument in told.
+	// The method formed returns noCluster, and records its argument in told.
 	noCluster error
 	told      *[]Config
 }

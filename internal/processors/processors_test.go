@@ -16,11 +16,11 @@ func TestTheGovernor(t *testing.T) {
 		one  bool // expected after the last sample
 	}
 	for name, steps := range map[string][]looks{
-		"little, for long enough":   {{9, 0.1, false}, {1, 0.1, true}},
-		"much comes":                {{10, 0.1, true}, {1, 0.8, false}},
-		"more, but one can do it":   {{10, 0.1, true}, {100, 0.7, true}},
-		"too much for one to begin": {{100, 0.7, false}},
-		"little but not in a row":   {{9, 0.1, false}, {1, 0.65, false}, {9, 0.1, false}, {1, 0.1, true}},
+		"sustained low load":         {{9, 0.1, false}, {1, 0.1, true}},
+		"high load after low load":   {{10, 0.1, true}, {1, 0.8, false}},
+		"medium load after low load": {{10, 0.1, true}, {100, 0.7, true}},
+		"medium load from the start": {{100, 0.7, false}},
+		"interrupted low load":       {{9, 0.1, false}, {1, 0.65, false}, {9, 0.1, false}, {1, 0.1, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var g governor

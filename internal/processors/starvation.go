@@ -13,9 +13,9 @@ const (
 	// once.
 	sampleEvery = 5 * time.Second
 	lateLook    = 25 * time.Millisecond
-	// A process is starved when its threads together wait for a processor for starvedShare of the
-	// time, and starvedRatio times as long as they run. Brokers and clients that only take turns
-	// on a small machine wait about as long as they run.
+	// A process is starved if its threads' total run-queue delay reaches both starvedShare of the
+	// elapsed time and starvedRatio times their run time. Brokers and clients that merely share a
+	// small machine wait about as long as they run.
 	starvedShare = 0.25
 	starvedRatio = 4
 	// starvedFor is how long a process counts as starved afterwards. A change of the number of

@@ -30,11 +30,11 @@ func TestTheRunQueueDelayTellsStarvedFromIdle(t *testing.T) {
 		schedule    schedule
 		want        bool
 	}{
-		"idle":                           {sampleEvery, 0, schedule{20 * ms, 200 * ms}, false},
-		"taking turns with others":       {sampleEvery, 0, schedule{1500 * ms, 2500 * ms}, false},
-		"starved":                        {sampleEvery, 0, schedule{100 * ms, 4000 * ms}, true},
-		"a late look notices it at once": {400 * ms, 350 * ms, schedule{4 * ms, 360 * ms}, true},
-		"stopped, but not starved":       {3000 * ms, 2950 * ms, schedule{4 * ms, 4 * ms}, false},
+		"idle":                            {sampleEvery, 0, schedule{20 * ms, 200 * ms}, false},
+		"sharing the CPU fairly":          {sampleEvery, 0, schedule{1500 * ms, 2500 * ms}, false},
+		"starved":                         {sampleEvery, 0, schedule{100 * ms, 4000 * ms}, true},
+		"an overdue Look samples at once": {400 * ms, 350 * ms, schedule{4 * ms, 360 * ms}, true},
+		"stopped, but not starved":        {3000 * ms, 2950 * ms, schedule{4 * ms, 4 * ms}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, now := Starvation{threads: t.TempDir()}, time.Now()
@@ -59,7 +59,7 @@ func TestAStarvedProcessKeepsAllProcessors(t *testing.T) {
 	g := governor{one: true}
 	for look := range 3 * quietPeriods {
 		if g.observe(period/50, period, true); g.one {
-			t.Fatalf("one processor after look %d, want all", look)
+			t.Fatalf("one processor after sample %d, want all", look)
 		}
 	}
 }

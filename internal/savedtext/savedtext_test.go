@@ -26,16 +26,16 @@ func TestATextIsTheSameHoweverItWasSaved(t *testing.T) {
 	const want = "name: Zoë\nkey: 値 🐇\n"
 	windows := strings.ReplaceAll(want, "\n", "\r\n")
 	for name, saved := range map[string]string{
-		"UTF-8":                             want,
-		"with a mark":                       "\ufeff" + want,
-		"with the line ends of Windows":     windows,
-		"with both":                         "\ufeff" + windows,
-		"with the line ends of old Macs":    strings.ReplaceAll(want, "\n", "\r"),
-		"joined from two files with marks":  "\ufeffname: Zoë\r\n\ufeffkey: 値 🐇\r\n",
-		"UTF-16":                            utf16(t, unicode.LittleEndian, unicode.UseBOM, windows),
-		"UTF-16 with the higher byte first": utf16(t, unicode.BigEndian, unicode.UseBOM, want),
-		"UTF-16 without a mark":             utf16(t, unicode.LittleEndian, unicode.IgnoreBOM, windows),
-		"that with the higher byte first":   utf16(t, unicode.BigEndian, unicode.IgnoreBOM, want),
+		"UTF-8":                            want,
+		"with a BOM":                       "\ufeff" + want,
+		"with the line ends of Windows":    windows,
+		"with a BOM and CRLF":              "\ufeff" + windows,
+		"with the line ends of old Macs":   strings.ReplaceAll(want, "\n", "\r"),
+		"two concatenated files with BOMs": "\ufeffname: Zoë\r\n\ufeffkey: 値 🐇\r\n",
+		"UTF-16":                           utf16(t, unicode.LittleEndian, unicode.UseBOM, windows),
+		"big-endian UTF-16":                utf16(t, unicode.BigEndian, unicode.UseBOM, want),
+		"UTF-16 without a BOM":             utf16(t, unicode.LittleEndian, unicode.IgnoreBOM, windows),
+		"big-endian UTF-16 without a BOM":  utf16(t, unicode.BigEndian, unicode.IgnoreBOM, want),
 	} {
 		for _, r := range []io.Reader{strings.NewReader(saved), iotest.OneByteReader(strings.NewReader(saved))} {
 			text, err := Read(r, int64(len(saved)))
@@ -85,9 +85,9 @@ func TestAFileIsReadUpToItsLimit(t *testing.T) {
 
 func TestALineIsThereBeforeTheNextOneComes(t *testing.T) {
 	for name, lines := range map[string][]string{
-		"UTF-8":       {"\n", "a\n", "b\n"},
-		"with a mark": {"\ufeff\n", "a\n", "b\n"},
-		"UTF-16":      {utf16(t, unicode.LittleEndian, unicode.UseBOM, "\n"), "a\x00\n\x00", "b\x00\n\x00"},
+		"UTF-8":      {"\n", "a\n", "b\n"},
+		"with a BOM": {"\ufeff\n", "a\n", "b\n"},
+		"UTF-16":     {utf16(t, unicode.LittleEndian, unicode.UseBOM, "\n"), "a\x00\n\x00", "b\x00\n\x00"},
 	} {
 		from, to := io.Pipe()
 		read := bufio.NewReader(NewReader(from))

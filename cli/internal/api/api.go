@@ -119,8 +119,8 @@ func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Clie
 // tried.
 const silentTime = time.Second
 
-// isSilent reports whether a broker neither answers nor refuses within silentTime, as a paused process or a lost
-// machine does.
+// isSilent reports whether a health probe times out after silentTime. That happens if the broker is
+// paused or its machine is down.
 func (a *Client) isSilent(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentTime)
 	defer cancel()

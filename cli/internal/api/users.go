@@ -9,7 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-// UseAccess logs in with a data directory's token, and sends requests only to the broker that wrote it.
+// UseAccess logs in with a data directory's token. Requests then go only to the broker that wrote
+// the token.
 func (a *Client) UseAccess(access *localaccess.Access) {
 	a.token = access.Token
 	a.client.Transport = &http.Transport{DialContext: access.Dial}

@@ -59,8 +59,8 @@ func (r Result) WantOut(t *testing.T, stdout string) {
 	}
 }
 
-// WantMessages fails the test if a command has succeeded but printed other messages, which means
-// that one was lost, doubled or reordered.
+// WantMessages fails the test if a successful command printed unexpected output. A message was then
+// lost, duplicated or reordered.
 func (r Result) WantMessages(t *testing.T, bodies string) Result {
 	t.Helper()
 	if r.Code == exit.OK && r.Stdout != bodies {
@@ -130,7 +130,7 @@ type Process struct {
 	Ended          chan struct{} // closed when the process has exited
 }
 
-// Start starts a command line. It is killed when the test ends, if need be.
+// Start runs a command line in a child process, and kills the process when the test ends.
 func Start(t *testing.T, args ...string) *Process {
 	t.Helper()
 	self, err := os.Executable()
@@ -184,8 +184,8 @@ func UniqueName(t *testing.T) string {
 // A Program executes a command line and returns its exit code, as command.Run does.
 type Program func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int
 
-// Execute is the program under test. Main sets it: package command imports the packages whose
-// tests import this one.
+// Execute is the program under test. Main sets it, because importing package command here would
+// create an import cycle.
 var Execute Program
 
 // Main runs a package's tests, or acts as mirrormq in a process that Start has started.
@@ -206,8 +206,8 @@ func Main(m *testing.M, main func(version string) int, program Program) {
 	goleak.VerifyTestMain(m)
 }
 
-// sharedFlag lets commands that run side by side use one global flag. BoolFlag.Apply would write
-// to it.
+// sharedFlag lets concurrent commands use one global flag. It avoids BoolFlag.Apply, which writes
+// to the flag.
 type sharedFlag struct{ *cli.BoolFlag }
 
 // Apply implements cli.Flag.

@@ -166,7 +166,7 @@ func TakesValue(command *cli.Command, arg string) bool {
 	return FlagOf(command, arg) != nil && !isBool && !strings.Contains(arg, "=")
 }
 
-// Positional returns the command's arguments if there are as many as names.
+// Positional returns the command's arguments. It fails unless there is exactly one for each name.
 func Positional(c *cli.Context, names ...string) ([]string, error) {
 	args := c.Args().Slice()
 	if err := checkNamedArguments(c, len(names)); err != nil {

@@ -97,8 +97,8 @@ func usageError(c *cli.Context, parsing error, _ bool) error {
 	return exit.Usagef("%w", parsing)
 }
 
-// ValueError returns an error that describes the values of a numeric or boolean flag. For other flags
-// it returns said.
+// ValueError returns an error that describes the valid values of a numeric or boolean flag. For
+// other flags it returns the given error.
 func ValueError(command *cli.Command, name string, said error) error {
 	switch FlagOf(command, name).(type) {
 	case *cli.IntFlag, *cli.Int64Flag, *cli.UintFlag:

@@ -30,7 +30,7 @@ const (
 	Timeout     = 6   // the time given by --timeout is over
 	Empty       = 7   // get: the queue holds no message
 	Refused     = 8   // the broker refused: login, permission, lock, other properties
-	Damaged     = 9   // serve, log verify: a log is damaged; restore: a backup
+	Damaged     = 9   // a log (serve, log verify) or a backup (restore) is damaged
 	Interrupted = 130 // ended by a signal before it was done
 )
 

@@ -193,7 +193,8 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 // errSilence is returned when a stream has been idle for too long.
 var errSilence = errors.New("no data was transferred")
 
-// withIdleTimeout returns a context that ends when moved was not called for --timeout.
+// withIdleTimeout returns a context that ends after --timeout of inactivity. Call moved to report
+// activity.
 func withIdleTimeout(c *cli.Context) (ctx context.Context, moved, stop func()) {
 	silence := c.Duration("timeout")
 	ctx, cancel := context.WithCancelCause(c.Context)

@@ -38,7 +38,7 @@ const (
 type clusterChange struct {
 	path string // the path below /api/cluster/
 	body any
-	what string // "b3 is being drained"
+	what string // describes the change, such as "b3 is being drained"
 	undo string // the command that reverts the change, if any
 	// left describes the remaining work, or returns "" when the change is done. It returns an error
 	// if the change can't finish.
@@ -72,7 +72,8 @@ func (o *clusterChange) ask(c *cli.Context, fn func(context.Context, *api.Client
 	})
 }
 
-// isCutOff reports whether the broker that was asked can neither decide on a change nor hear of one.
+// isCutOff reports whether the queried broker is isolated, so that it can't make or observe a
+// change.
 func isCutOff(v *httpapi.Cluster) bool {
 	return !hasMajority(v) && slices.ContainsFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return g.Kind == "topology" && g.Leader == "" })
 }

@@ -1,5 +1,5 @@
 // Package manage has the commands that inspect or change a running cluster over its HTTP API. Most
-// have a file of their name. These files serve several commands:
+// files are named after their command. These files serve several commands:
 //
 //	change.go, waits.go   request a change of the cluster, wait for it, and say what blocks it
 //	listing.go, lists.go  lists of exchanges, bindings and clients

@@ -118,5 +118,5 @@ type leaderResult struct {
 	Name  string `json:"name"`
 	Vhost string `json:"vhost"`
 	Node  string `json:"node"`
-	PID   string `json:"os_pid,omitempty"` // with --pid
+	PID   string `json:"os_pid,omitempty"` // set only with --pid
 }

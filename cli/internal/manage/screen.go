@@ -35,7 +35,7 @@ type block struct {
 	spare  int    // trailing columns that a narrow terminal may drop
 	things string // the noun for one row
 	total  int    // number of all rows, including rows that were not fetched
-	least  int    // rows to show before blocks below get more than a line
+	least  int    // minimum number of rows; see fit
 }
 
 // height returns the number of lines needed to show the given number of rows. That includes a blank

@@ -38,8 +38,8 @@ func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.Ac
 	}
 }
 
-// nameAction returns an action that calls f with the API and the command's only argument. what
-// describes the argument, for the error if it is missing.
+// nameAction returns an action that calls f with the API and the command's only argument. If the
+// argument is missing, the error uses the parameter what to describe it.
 func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api.Client, name string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := cmdline.Positional(c, what)

@@ -57,8 +57,9 @@ func brokerWaits(v *httpapi.Cluster, b *httpapi.Broker) string {
 	return ""
 }
 
-// drainedToo returns another drained broker that a group needs for its majority once b is stopped, "" for none.
-// Leaders of release 0.2.0 count on drained brokers, so Broker.MayStop isn't enough during an upgrade.
+// drainedToo checks whether a group's majority would depend on another drained broker once b stops.
+// It returns that broker's name, or "". Broker.MayStop isn't enough during an upgrade, because
+// leaders of release 0.2.0 count drained brokers as available.
 func drainedToo(v *httpapi.Cluster, b *httpapi.Broker) string {
 	if b.State != "draining" || b.Leaves || b.Copies > b.CopiesAhead {
 		return ""
@@ -84,7 +85,7 @@ func isChanging(v *httpapi.Cluster) bool {
 	})
 }
 
-// lacksCopies reports whether a group has fewer copies than it should have, although there are brokers for them.
+// lacksCopies reports whether a group has too few copies although enough brokers are available.
 func lacksCopies(v *httpapi.Cluster) bool {
 	return slices.ContainsFunc(v.Groups, func(g httpapi.ClusterGroup) bool { return len(g.Members) < min(v.Copies, len(v.Brokers)) })
 }

@@ -63,7 +63,7 @@ func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
 	t.Parallel()
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
-			t.Errorf("the silent broker got %s %s, want no order that it could carry out later", r.Method, r.URL)
+			t.Errorf("the silent broker got %s %s, want no request that it could execute later", r.Method, r.URL)
 			return
 		}
 		<-r.Context().Done()

@@ -21,12 +21,12 @@ func TestTheGovernor(t *testing.T) {
 		want            action
 	}
 	for name, samples := range map[string][]sample{
-		"a load ends":          {{20, 500, 100, wait}, {quietPeriods, 2, 100, release}},
-		"it pauses":            {{3, 500, 100, wait}, {quietPeriods - 1, 0, 100, wait}, {1, 500, 100, wait}, {quietPeriods, 0, 100, release}},
-		"nothing to give back": {{quietPeriods, 0, 5, sleep}},
-		"again and again":      {{quietPeriods, 0, 50, release}, {quietPeriods, 0, 18, sleep}, {quietPeriods, 0, 19, release}},
-		"much is needed":       {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 600, sleep}},
-		"no more":              {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 20, sleep}, {quietPeriods, 0, 60, release}},
+		"a load ends":                      {{20, 500, 100, wait}, {quietPeriods, 2, 100, release}},
+		"a load pauses briefly":            {{3, 500, 100, wait}, {quietPeriods - 1, 0, 100, wait}, {1, 500, 100, wait}, {quietPeriods, 0, 100, release}},
+		"too little to release":            {{quietPeriods, 0, 5, sleep}},
+		"a second release needs growth":    {{quietPeriods, 0, 50, release}, {quietPeriods, 0, 18, sleep}, {quietPeriods, 0, 19, release}},
+		"a large heap stays in use":        {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 600, sleep}},
+		"the baseline falls with the heap": {{quietPeriods, 0, 1000, release}, {quietPeriods, 0, 20, sleep}, {quietPeriods, 0, 60, release}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var g governor

@@ -30,9 +30,9 @@ func checkNames(c *cli.Context) error {
 	return nil
 }
 
-// parseTable reads --header and --arg flags: name=text is a string, name:=JSON
-// is a number, a boolean, null, an array or an object. Whole numbers become
-// int64, which brokers compare with any width.
+// parseTable reads --header and --arg flags: name=text is a string, name:=JSON is a number, a
+// boolean, null, an array or an object. Whole numbers become int64; brokers ignore the width when
+// they compare integers.
 func parseTable(flag string, pairs []string) (amqp.Table, error) {
 	if len(pairs) == 0 {
 		return nil, nil

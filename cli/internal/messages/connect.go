@@ -152,7 +152,7 @@ func dialError(address string, uri amqp.URI, err error) error {
 	return exit.Errorf(exit.Connect, "", "cannot connect to %s: %w", address, err)
 }
 
-// abort makes every write fail that is still blocked after d.
+// abort sets a write deadline, so that blocked writes fail after d.
 func (s *session) abort(d time.Duration) {
 	s.raw.Lock()
 	defer s.raw.Unlock()

@@ -221,7 +221,7 @@ func acknowledge(d *client.Delivery) error {
 	return nil
 }
 
-// summary leaves out the time that was spent waiting after the last message.
+// summary describes the run. Its duration excludes the wait after the last message.
 func (k *consumer) summary() string {
 	took := k.lastAt.Sub(k.started)
 	verb := "acknowledged"

@@ -57,7 +57,7 @@ func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) e
 	if err != nil {
 		return err
 	}
-	// Only the publishing side ends at once; settle drains what was sent.
+	// Cancelling stops only the publishing. settle still waits for the pending confirms.
 	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	pending := make(chan client.Confirmation, config.Window)

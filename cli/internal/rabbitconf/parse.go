@@ -20,7 +20,7 @@ type Setting struct {
 	Key, Value string
 }
 
-// Place returns the setting's line, and its file if that was included.
+// Place returns the setting's line number. For an included file it adds the file's name.
 func (s Setting) Place() string { return strings.TrimSpace(fmt.Sprintf("%s line %d", s.File, s.Line)) }
 
 const (
@@ -34,7 +34,8 @@ var (
 
 	includeLine = regexp.MustCompile(`^include\s+([^=#]+?)\s*(#.*)?$`)
 	validKey    = regexp.MustCompile(`^[!-~]+$`)
-	// quotedValue may span lines. Only single quotes quote: double quotes belong to the value.
+	// quotedValue matches a value in single quotes, which may span lines. Double quotes are ordinary
+	// characters.
 	quotedValue = regexp.MustCompile(`^[ \t]*(?:'''\n*((?s).*?)\n*'''|'([^']*)')[ \t]*(?:#.*)?(?:\n|$)`)
 	fileValue   = regexp.MustCompile(`^\$\(<\s*(.+?)\s*\)$`)
 	reference   = regexp.MustCompile(`\$\(([^)]+)\)`)
@@ -63,8 +64,8 @@ func Parse(path, text string) ([]Setting, error) {
 
 type parser struct {
 	settings []Setting
-	index    map[string]int // into settings, by key
-	files    int            // included so far
+	index    map[string]int // maps a key to its position in settings
+	files    int            // number of files included so far
 }
 
 func (p *parser) parse(file, dir, text string, depth int) error {

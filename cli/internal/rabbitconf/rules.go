@@ -26,7 +26,8 @@ func forbidsPasswords(t *translator, _ Setting) bool {
 	return !t.lists("auth_mechanisms.", "PLAIN", "AMQPLAIN")
 }
 
-// bypassesOwnUsers reports whether no backend lets RabbitMQ's own users both log in and use their permissions.
+// bypassesOwnUsers reports whether auth_backends lacks an "internal" entry for both authentication
+// and authorization.
 func bypassesOwnUsers(t *translator, _ Setting) bool {
 	for key, value := range t.values {
 		if strings.HasPrefix(key, "auth_backends.") && strings.Count(key, ".") == 1 && strings.TrimPrefix(value, "rabbit_auth_backend_") == "internal" {
@@ -41,7 +42,7 @@ func shortensSessions(_ *translator, s Setting) bool {
 	return minutes < 8*60
 }
 
-// Reasons that several settings without a counterpart share.
+// These reasons for leaving out a setting are shared by several rules.
 const (
 	tuned    = "the broker tunes this automatically"
 	always   = "this is always enabled"

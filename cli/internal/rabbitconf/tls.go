@@ -68,8 +68,8 @@ func (t *translator) addTLS() {
 
 // addClientCheck translates an option about the certificates of clients.
 func (t *translator) addClientCheck(s Setting, prefix, option string) {
-	// With verify_peer, fail_if_no_peer_cert defaults to true from Erlang 26 on, which RabbitMQ 3.13 needs. A misspelt
-	// value counts as the strict one.
+	// RabbitMQ 3.13 needs Erlang 26, where verify_peer makes fail_if_no_peer_cert default to true. A
+	// misspelt value selects the strict behavior.
 	verify, given := t.values[prefix+"verify"]
 	required := given && verify != "verify_none" && t.values[prefix+"fail_if_no_peer_cert"] != "false"
 	switch {

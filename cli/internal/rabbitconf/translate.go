@@ -17,7 +17,7 @@ type Translation struct {
 	Left  []Left
 }
 
-// Flag is a flag of mirrormq serve that a setting stands for.
+// Flag is a setting that was translated to a flag of mirrormq serve.
 type Flag struct {
 	Name, Value string
 	From        Setting // Line is 0 if the flag reproduces a default of RabbitMQ
@@ -99,7 +99,7 @@ func (t *translator) set(flag, value string, from Setting, note string) {
 
 func (t *translator) leave(s Setting, why string) { t.Left = append(t.Left, Left{s, why, Harmless}) }
 
-// leaveRisky is leave for a setting whose loss weakens security if risky is set.
+// leaveRisky is like leave. If risky is set, it also marks the loss as a security risk.
 func (t *translator) leaveRisky(s Setting, risky bool, why string) {
 	if risky {
 		t.Left = append(t.Left, Left{s, why, Risky})

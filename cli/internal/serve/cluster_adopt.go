@@ -22,7 +22,7 @@ const adoptProofTime = 5 * time.Second
 // does. It can't get the exit code, because the process is not a child.
 func (b *localBroker) adopt(ctx context.Context, kill <-chan struct{}, started func()) error {
 	p := b.successor(ctx)
-	for ; p == nil; p = b.successor(ctx) { // It looks once more after ctx has ended.
+	for ; p == nil; p = b.successor(ctx) { // successor runs once more after ctx has ended.
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -63,8 +63,8 @@ func (b *localBroker) successor(ctx context.Context) *os.Process {
 	return p
 }
 
-// provesItself reports whether the broker that wrote access still runs. The file outlives a crash,
-// also in copies of the directory, and the system may have given its pid to another program.
+// provesItself reports whether the broker that wrote the access file still runs. The file may be
+// left from a crash or a copied directory, and its pid may now belong to another program.
 func provesItself(ctx context.Context, access *localaccess.Access) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adoptProofTime)
 	defer cancel()

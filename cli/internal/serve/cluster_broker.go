@@ -126,8 +126,8 @@ func (b *localBroker) run(ctx context.Context, kill <-chan struct{}, started fun
 	return b.watch(ctx, cmd.Process, kill, started, cmd.Wait)
 }
 
-// watch returns the result of wait, which waits for the end of the broker's process. It stops the
-// process when ctx ends, and kills it when kill is closed after that.
+// watch calls wait, which blocks until the broker's process exits, and returns the result. When ctx
+// ends, watch asks the process to stop. If kill is then closed, it kills the process.
 func (b *localBroker) watch(ctx context.Context, p *os.Process, kill <-chan struct{}, started func(), wait func() error) error {
 	b.pid.Store(int64(p.Pid))
 	defer b.pid.Store(0)

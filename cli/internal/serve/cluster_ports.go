@@ -159,7 +159,8 @@ func listener(port int) string {
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		text, _ := os.ReadFile(table) // Only Linux has these files.
 		for line := range strings.Lines(string(text)) {
-			// Address, peer, state (0A listens), queues, timer, retransmissions, user, timeout, inode.
+			// The fields are address, peer, state (0A is LISTEN), queues, timer, retransmissions, user,
+			// timeout and inode.
 			f := strings.Fields(line)
 			if len(f) < 10 || f[3] != "0A" || !strings.HasSuffix(f[1], fmt.Sprintf(":%04X", port)) {
 				continue

@@ -26,7 +26,7 @@ import (
 // localBrokers is a running cluster command.
 type localBrokers struct {
 	*clitest.Process
-	amqp, http map[string]string // by name
+	amqp, http map[string]string // URLs by broker name
 	pids       map[string]int
 }
 
@@ -44,7 +44,7 @@ var clusters = make(chan struct{}, 3)
 func clusterIn(t *testing.T, data string, more ...string) *localBrokers {
 	t.Helper()
 	if os.Getenv(clitest.URLVariable) != "" {
-		t.Skip("another broker is tested")
+		t.Skip("the tests run against an external broker")
 	}
 	clusters <- struct{}{}
 	t.Cleanup(func() { <-clusters })

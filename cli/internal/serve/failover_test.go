@@ -26,7 +26,7 @@ func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 			fmt.Fprintf(publisher.Stdin, "%010d\n", i)
 		}
 	}
-	feed(1, 2500) // The rest follows the kill, so that the publisher can't end before it.
+	feed(1, 2500) // The remaining lines are fed after the kill, so the publisher is still running then.
 	consumer.Stdout.WaitFor(t, fmt.Sprintf("%010d", 600))
 	l.kill(t, leader)
 	feed(2501, 3000)

@@ -48,8 +48,8 @@ func passwordFile(flag, path string) (string, error) {
 	return files.ReadPassword(flag+" "+path, file)
 }
 
-// preferGiven gives the command line and environment precedence across the two secret flags. If
-// they set one of the flags and the configuration file sets the other, it clears the file's value.
+// preferGiven resolves a conflict between the two secret flags. If the command line or the
+// environment sets one flag and the configuration file sets the other, it clears the file's value.
 func (f configFile) preferGiven(c *cli.Context) error {
 	ways := []string{"cluster-secret", "cluster-secret-file"}
 	for i, way := range ways {

@@ -163,7 +163,7 @@ func startError(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return exit.Errorf(exit.Failure, "the user that runs the broker must own its --data directory, and may need rights for ports below 1024", "%w", err)
 	}
-	// Don't leave this to classify, which would report a listener's error as a lost connection.
+	// exit.Classify would report a listener's error as a lost connection.
 	return exit.Errorf(exit.Failure, diskHint(err), "%w", err)
 }
 

@@ -35,7 +35,7 @@ async function start(at = "", user = "guest", password = "guest", more = {}): Pr
 /** closed waits until a dialog is removed. A dialog loses its role shortly before the page gets the close event. */
 const closed = (page: Page): Promise<void> => page.locator("dialog").waitFor({ state: "detached" });
 
-test("a session takes the place of the password", options, async () => {
+test("a session replaces the password after sign-in", options, async () => {
   const page = await start("", "guest", "wrong");
   await page.getByRole("alert").getByText("Login failed").waitFor();
   await signIn(page);
@@ -54,7 +54,7 @@ test("a session takes the place of the password", options, async () => {
   assert.equal((await context.cookies()).length, 0);
 });
 
-test("queues are found among many, and those that need attention are on top", options, async () => {
+test("the queue list is searchable and shows troubled queues first", options, async () => {
   for (let i = 0; i < 60; i++) await declare(`many.${String(i).padStart(2, "0")}`);
   await declare("waiting");
   await publish("waiting", "m");
@@ -77,7 +77,7 @@ test("queues are found among many, and those that need attention are on top", op
   assert.equal(await filter.inputValue(), "MANY.5");
 });
 
-test("messages are looked at and stay as they are, whatever is in them", options, async () => {
+test("viewing messages of any content leaves them unchanged", options, async () => {
   const markup = "<img src=x onerror=alert(1)>";
   await declare(markup);
   await publish(markup, '{"total": 12}', `text ${markup}`);
@@ -111,7 +111,7 @@ test("messages are looked at and stay as they are, whatever is in them", options
   );
 });
 
-test("dead letters go back to where they came from", options, async () => {
+test("dead letters are moved to their original queues", options, async () => {
   await declare("dead");
   await declare("jobs", { "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead" });
   await publish("jobs", "one", "two", "three");
@@ -131,7 +131,7 @@ test("dead letters go back to where they came from", options, async () => {
   assert.deepEqual([await count("jobs"), await count("dead")], [3, 0]);
 });
 
-test("several queues are purged and deleted, and it is said what is lost", options, async () => {
+test("purging and deleting several queues warns of lost messages", options, async () => {
   for (const name of ["old.1", "old.2"]) {
     await declare(name);
     await publish(name, "a", "b");
@@ -150,7 +150,7 @@ test("several queues are purged and deleted, and it is said what is lost", optio
   await assert.rejects(count("old.1"), /404/);
 });
 
-test("nothing is offered that the user may not do", options, async () => {
+test("forbidden actions are hidden", options, async () => {
   await declare("orders");
   await declare("secret");
   await publish("secret", "m");
@@ -167,7 +167,7 @@ test("nothing is offered that the user may not do", options, async () => {
   assert.equal(await page.getByRole("button", { name: "New queue" }).count(), 0);
 });
 
-test("a session that ends takes nothing away that somebody was typing", options, async () => {
+test("form input survives the end of a session", options, async () => {
   await api("PUT", "users/typist", { password: "before", tags: "administrator" });
   await api("PUT", "permissions/%2F/typist", { configure: ".*", write: ".*", read: ".*" });
   const page = await start("", "typist", "before");
@@ -182,7 +182,7 @@ test("a session that ends takes nothing away that somebody was typing", options,
   await page.getByRole("link", { name: "half-typed" }).waitFor();
 });
 
-test("what is there is not changed by making it anew", options, async () => {
+test("creating an existing object does not overwrite it", options, async () => {
   await api("PUT", "users/dev", { password: "old", tags: "management" });
   const page = await start("#/users");
   await page.getByRole("button", { name: "New user" }).click();
@@ -194,7 +194,7 @@ test("what is there is not changed by making it anew", options, async () => {
   assert.deepEqual(tags, ["management"]);
 });
 
-test("it is told where a message would go", options, async () => {
+test("the routing preview shows a message's destinations", options, async () => {
   await api("PUT", "exchanges/%2F/events", { type: "topic", durable: true });
   await declare("mails");
   await api("POST", "bindings/%2F/e/events/q/mails", { routing_key: "mail.#" });
@@ -248,7 +248,7 @@ const views = [
   "definitions",
 ];
 
-test("a screen reader finds its way, and nothing is wider than a phone", options, async () => {
+test("the views support screen readers and fit a phone", options, async () => {
   await declare("shown", { "x-max-length": 5 });
   await publish("shown", "m");
   await api("POST", "bindings/%2F/e/amq.topic/q/shown", { routing_key: "#" });

@@ -11,7 +11,7 @@ import { stateOf, upgrade } from "../src/views/cluster";
 import { bytesOf, deathOf, hex } from "../src/views/messages";
 import { rates } from "../src/views/queue";
 
-test("names keep their letters in addresses", () => {
+test("names survive URL encoding", () => {
   for (const name of ["/", "a b", "50%", "ä/..?#&", "<b>"]) {
     assert.deepEqual(parse(link(["queues", name, name], { name })).path, ["queues", name, name]);
     assert.equal(parse(link(["queues"], { name })).query.get("name"), name);
@@ -20,7 +20,7 @@ test("names keep their letters in addresses", () => {
   assert.deepEqual(parse("#/queues/%zz").path, ["queues", "%zz"]);
 });
 
-test("numbers are read by people", () => {
+test("numbers are formatted readably", () => {
   assert.deepEqual([0, 999, 1500, 90_000, 3 * 3600_000, 50 * 86_400_000].map(duration), [
     "0 ms",
     "999 ms",
@@ -37,7 +37,7 @@ test("numbers are read by people", () => {
   assert.deepEqual([0, 1, 3, 7, 11, 100, 101].map(ceiling), [1, 1, 5, 10, 20, 100, 200]);
 });
 
-test("only what may be done is offered", () => {
+test("only permitted actions are offered", () => {
   const user = { name: "u", tags: ["management"] };
   const rights = new Rights(user, [{ vhost: "/", configure: "", write: ".*", read: "^orders" }]);
   assert.equal(rights.may("read", "/", "orders.new"), true);
@@ -47,7 +47,7 @@ test("only what may be done is offered", () => {
   assert.equal(rights.monitors, false);
 });
 
-test("a counter that begins anew has no rate below zero", () => {
+test("a counter reset gives no negative rate", () => {
   const samples = [5, 2, 30, 10].map((sample, i) => ({ sample, timestamp: 40_000 - i * 10_000 }));
   assert.deepEqual(rates({ rate: 0, samples }), [
     [20_000, 2],
@@ -94,7 +94,7 @@ test("an upgrade is noticed", () => {
   );
 });
 
-test("JSON is laid out and not changed", () => {
+test("indenting JSON preserves its values", () => {
   const text = '{"big":12345678901234567890,"f":1.0,"a":[1, {"b,}": "\\"x\\""}],"e":{},"l":[ ],"n":null}';
   const shown = indent(text) ?? "";
   assert.deepEqual(JSON.parse(shown), JSON.parse(text));
