@@ -61,7 +61,7 @@ func TestBuildsThatCannotBeComparedAreRefused(t *testing.T) {
 		"mirrormq=" + old:                    "taken",
 		"old=" + old + ",old=" + old:         "taken",
 		"old=no/such/program":                "no such file",
-		"old=sh":                             "no such file", // not the one in $PATH
+		"old=sh":                             "no such file", // $PATH is not searched
 		"old=" + t.TempDir():                 "not an executable file",
 		"old=" + plain:                       "not an executable file",
 		"old=" + script(t, "echo other 1.0"): "not a mirrormq program",

@@ -78,7 +78,7 @@ func compare(t *testing.T, arguments ...string) report.Document {
 	return d
 }
 
-// marked flags an error that reports lost, doubled or reordered messages.
+// marked adds a prominent prefix to an error that reports lost, duplicated or reordered messages.
 func marked(err error) error {
 	if errors.Is(err, ErrVerification) {
 		return fmt.Errorf("BROKEN PROMISE: %w", err)
@@ -158,13 +158,13 @@ func TestCompareWithRabbitMQ(t *testing.T) {
 	expect(t, d, []string{"mirrormq", "rabbitmq"}, 200)
 }
 
-// However a measurement ends, its brokers end with it.
+// The brokers must exit whether the measurement succeeds, fails or is interrupted.
 func TestBrokersEndWithWhatTheyWereStartedFor(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(cancel context.CancelFunc) error{
-		"well":  func(context.CancelFunc) error { return nil },
-		"wrong": func(context.CancelFunc) error { return errors.New("something went wrong") },
-		"at ctrl-c": func(cancel context.CancelFunc) error {
+		"success": func(context.CancelFunc) error { return nil },
+		"failure": func(context.CancelFunc) error { return errors.New("something went wrong") },
+		"interrupt": func(cancel context.CancelFunc) error {
 			cancel()
 			return context.Canceled
 		},
@@ -179,7 +179,7 @@ func TestBrokersEndWithWhatTheyWereStartedFor(t *testing.T) {
 				pids = c.PIDs()
 				return end(cancel)
 			})
-			if (err == nil) != (name == "well") {
+			if (err == nil) != (name == "success") {
 				t.Error(err)
 			}
 			if len(pids) != 3 || slices.ContainsFunc(pids, runs) {

@@ -15,12 +15,12 @@ type consumer struct {
 	in  driver.Consumer
 
 	received atomic.Uint64
-	ready    chan struct{} // closed once in is set
+	ready    chan struct{} // closed once the field "in" is set
 	unacked  int
 	lastTag  uint64
 	latency  *latencyShard
 	seen     *ledger
-	fault    chan error // capacity 1: an ack that failed
+	fault    chan error // receives the error of a failed ack; capacity 1
 }
 
 func newConsumer(r *run, id int, url string) (*consumer, error) {

@@ -5,7 +5,7 @@ import "sync/atomic"
 // gap measures the longest interval between consecutive events. Only intervals that end after it is
 // armed count. It is safe for concurrent use.
 type gap struct {
-	last, longest atomic.Int64 // by now(); 0 before the first event
+	last, longest atomic.Int64 // nanoseconds on the clock of now(); 0 before the first event
 	armed         atomic.Bool
 }
 

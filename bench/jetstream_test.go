@@ -47,15 +47,16 @@ func startJetStream(t *testing.T) (url string) {
 	}
 }
 
-// The test runs alone: if JetStream stalls for two seconds, the driver resends and doubles messages.
+// The test runs alone: if JetStream stalls for two seconds, the driver resends messages and causes
+// duplicates.
 func TestJetStreamCarriesARunThrough(t *testing.T) {
 	url := startJetStream(t)
 	cases := map[string]func(*Scenario){
-		"one queue":            func(*Scenario) {},
-		"acks of several":      func(s *Scenario) { s.AckEvery = 10 },
-		"two queues":           func(s *Scenario) { s.Queues = 2 },
-		"every message to all": func(s *Scenario) { s.FanOut, s.Queues, s.Consumers = true, 3, 3 },
-		"a backlog first":      func(s *Scenario) { s.Backlog = true },
+		"one queue":     func(*Scenario) {},
+		"multiple acks": func(s *Scenario) { s.AckEvery = 10 },
+		"two queues":    func(s *Scenario) { s.Queues = 2 },
+		"fanout":        func(s *Scenario) { s.FanOut, s.Queues, s.Consumers = true, 3, 3 },
+		"backlog":       func(s *Scenario) { s.Backlog = true },
 	}
 	for name, change := range cases {
 		t.Run(name, func(t *testing.T) {

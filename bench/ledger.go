@@ -11,8 +11,8 @@ import (
 // came in order. It takes one bit per message.
 type ledger struct {
 	run    uint64
-	last   []uint64   // by publisher: the newest sequence seen
-	bits   [][]uint64 // by publisher: bit n is sequence n
+	last   []uint64   // the newest sequence number seen from each publisher
+	bits   [][]uint64 // one bitmap per publisher; bit n is set once sequence n was seen
 	counts struct {
 		damaged, foreign, unordered, repeated, redelivered uint64
 	}

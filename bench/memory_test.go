@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
-// memoryBroker is a Driver and its broker in memory, with ways to misbehave.
-// It keeps one queue and hands messages to consumers in turn.
+// memoryBroker is a Driver with a built-in broker that can inject faults. It keeps one queue and
+// hands messages to consumers in turn.
 type memoryBroker struct {
 	mu        sync.Mutex
 	consumers []*memoryConsumer

@@ -19,8 +19,8 @@ import (
 
 // Peer describes a broker to compare.
 type Peer struct {
-	// Program is started for each measurement. It is nil if running is set, which names brokers that
-	// the load generator neither starts nor stops.
+	// Program is started for each measurement. It is nil if running is set. The load generator
+	// neither starts nor stops running brokers.
 	Program launch.Program
 	running *Target
 	// driver returns the driver for a cluster of that size. It is nil if any AMQP driver works.

@@ -25,7 +25,7 @@ type publisher struct {
 	confirmed atomic.Uint64
 	nacked    atomic.Uint64
 	latency   *latencyShard
-	fault     chan error // capacity 1: an invalid confirm
+	fault     chan error // receives the error for an invalid confirm; capacity 1
 }
 
 func newPublisher(r *run, id int, url string) (*publisher, error) {

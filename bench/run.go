@@ -73,7 +73,7 @@ type run struct {
 
 	confirmLatency, deliveryLatency latencies
 	confirmGap, deliveryGap         gap
-	kill                            func() // nil: none
+	kill                            func() // kills a broker; nil if the scenario kills none
 
 	publishers []*publisher
 	consumers  []*consumer
@@ -205,8 +205,8 @@ func (r *run) openPublishers(target Target) (err error) {
 	return err
 }
 
-// openConsumers connects the consumers to the brokers after those that the
-// publishers are connected to.
+// openConsumers connects the consumers. It continues the round-robin over the brokers where the
+// publishers stopped.
 func (r *run) openConsumers(target Target) (err error) {
 	r.consumers, err = open(r.Consumers, func(id int) (*consumer, error) {
 		return newConsumer(r, id, target.URLs[(r.Publishers+id)%len(target.URLs)])

@@ -94,7 +94,7 @@ func TestMisbehaviourIsFound(t *testing.T) {
 			}
 			return [][]byte{body}
 		}, "1 messages lost"},
-		{"a repetition", func(n int, body []byte) [][]byte {
+		{"a duplicate", func(n int, body []byte) [][]byte {
 			if n == 500 {
 				return [][]byte{body, body}
 			}
@@ -165,12 +165,12 @@ func TestNacksAreAProblem(t *testing.T) {
 
 func TestScenariosThatMakeNoSenseAreRefused(t *testing.T) {
 	change := map[string]func(*Scenario){
-		"no publishers":            func(s *Scenario) { s.Publishers = 0 },
-		"a body without a stamp":   func(s *Scenario) { s.Sizes = Fixed(MinimumSize - 1) },
-		"acks that never come":     func(s *Scenario) { s.AckEvery = s.Prefetch + 1 },
-		"a prefetch beyond AMQP's": func(s *Scenario) { s.Prefetch = 65536 },
-		"a queue without consumer": func(s *Scenario) { s.Queues, s.Publishers = 3, 3 },
-		"no end":                   func(s *Scenario) { s.Duration = 0 },
+		"no publishers":              func(s *Scenario) { s.Publishers = 0 },
+		"body too small for a stamp": func(s *Scenario) { s.Sizes = Fixed(MinimumSize - 1) },
+		"AckEvery above Prefetch":    func(s *Scenario) { s.AckEvery = s.Prefetch + 1 },
+		"prefetch above 65535":       func(s *Scenario) { s.Prefetch = 65536 },
+		"a queue without consumer":   func(s *Scenario) { s.Queues, s.Publishers = 3, 3 },
+		"no duration or count":       func(s *Scenario) { s.Duration = 0 },
 	}
 	for name, change := range change {
 		s := Throughput()

@@ -23,8 +23,8 @@ type Scenario struct {
 	// Backlog publishes everything before the first consumer connects. It
 	// needs Count.
 	Backlog bool
-	// QueueType is the x-queue-type argument and AckQuorum MirrorMQ's
-	// x-ack-quorum; "" declares without one.
+	// QueueType is the x-queue-type argument, and AckQuorum is MirrorMQ's x-ack-quorum. "" omits the
+	// argument.
 	QueueType, AckQuorum string
 	// Connections is the number of idle connections, and 0 in scenarios with messages. If it is set,
 	// nothing is published. The run measures the brokers without clients, and then with these
@@ -36,8 +36,8 @@ type Scenario struct {
 	Window int
 	// Prefetch is each consumer's prefetch, and must be at least AckEvery.
 	Prefetch int
-	// AckEvery n acks n deliveries with one basic.ack (multiple); 1 acks each
-	// on its own, as most users do.
+	// AckEvery is the number of deliveries that one basic.ack covers. Most users ack each delivery
+	// separately, which is 1.
 	AckEvery int
 	// Transient publishes without delivery mode 2.
 	Transient bool
@@ -67,8 +67,8 @@ type Scenario struct {
 	Driver driver.Driver
 }
 
-// Throughput returns the scenario behind the project's promise against RabbitMQ: two
-// publishers with 500 unconfirmed, two consumers acking each message.
+// Throughput returns the main scenario for comparisons with RabbitMQ. Two publishers keep up to 500
+// messages unconfirmed, and two consumers ack each message.
 func Throughput() Scenario {
 	return Scenario{
 		Name: "throughput", Publishers: 2, Consumers: 2, Queues: 1, QueueType: "quorum",

@@ -43,6 +43,6 @@ func TestSizesAreDrawnByTheirWeights(t *testing.T) {
 		}
 	}
 	if small < 8800 || small > 9200 {
-		t.Errorf("%d of 10000 small ones, want about 9000", small)
+		t.Errorf("%d of 10000 sizes are small, want about 9000", small)
 	}
 }

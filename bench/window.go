@@ -9,7 +9,7 @@ import (
 // window bounds a publisher's unconfirmed messages and remembers when each
 // was sent. One goroutine sends, another confirms.
 type window struct {
-	sentAt []atomic.Int64 // by tag modulo its length; 0 once confirmed
+	sentAt []atomic.Int64 // send times, indexed by tag modulo len(sentAt); 0 once confirmed
 
 	mu struct {
 		sync.Mutex

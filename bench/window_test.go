@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A window agrees with a set of outstanding tags, whatever the order and
-// grouping of confirms.
+// The test compares a window with a model, a set of outstanding tags. Confirms arrive in random
+// order, singly or several at once.
 func TestAWindowSettlesEachMessageOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		size := rapid.IntRange(1, 20).Draw(t, "size")

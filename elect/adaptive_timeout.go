@@ -21,8 +21,8 @@ func (p *adaptiveTimeout) observe(gap, most time.Duration) {
 	p.longestGap = max(gap, p.longestGap-time.Duration(float64(p.longestGap)*gap.Seconds()/gapMemory.Seconds()))
 }
 
-// scale stretches another duration of a round by the same factor as timeout: answers
-// are as late as beats.
+// scale stretches another duration of a round by the same factor as the timeout. When beats are
+// late, the answers in a round are late too.
 func (p *adaptiveTimeout) scale(d, timeout time.Duration) time.Duration {
 	return time.Duration(float64(d) * float64(p.adapt(timeout)) / float64(timeout))
 }

@@ -18,17 +18,17 @@ func TestTimeoutsAdaptToLateBeats(t *testing.T) {
 	for range 100 {
 		p.observe(BeatInterval, silence)
 	}
-	want("beats in time", silence, silence)
+	want("after punctual beats", silence, silence)
 	p.observe(200*time.Millisecond, silence)
-	want("a late one", 600*time.Millisecond, 600*time.Millisecond)
+	want("after a late beat", 600*time.Millisecond, 600*time.Millisecond)
 	p.observe(BeatInterval, silence)
-	want("after it", 590*time.Millisecond, 600*time.Millisecond)
+	want("one beat after the late beat", 590*time.Millisecond, 600*time.Millisecond)
 	p.observe(time.Hour, silence)
-	want("a pause", 3*silence, 3*silence)
+	want("after a long pause", 3*silence, 3*silence)
 	for range int(2 * gapMemory / BeatInterval) {
 		p.observe(BeatInterval, silence)
 	}
-	want("long after", silence, silence)
+	want("long after the pause", silence, silence)
 	p.observe(-time.Second, silence)
-	want("a clock that stepped back", silence, silence)
+	want("after the clock stepped back", silence, silence)
 }

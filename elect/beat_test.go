@@ -48,7 +48,7 @@ func TestABrokerWhoseLogHangsBeatsNoMore(t *testing.T) {
 	b.Lead(start.Add(time.Second), Beat{Group: 1, Term: 3})
 	now := start.Add(time.Second)
 	if _, ok := b.Make(now, now.Add(-DefaultHang), nil); !ok {
-		t.Error("a slow write is taken for a hanging one")
+		t.Error("Make returned no beats, although the write is only slow")
 	}
 	if _, ok := b.Make(now, now.Add(-DefaultHang-1), nil); ok {
 		t.Error("Make returned beats, want none while the log hangs")

@@ -63,8 +63,8 @@ type Timing struct {
 	// votes. 250 ms by default, and twice as long after each failed campaign of the
 	// round, up to 2 s.
 	VoteTimeout time.Duration
-	// CampaignStagger is how much later than the best mirror the second best campaigns,
-	// and so on. 150 ms by default.
+	// CampaignStagger is the delay between the campaigns of consecutive mirrors in the ranking. 150
+	// ms by default.
 	CampaignStagger time.Duration
 	// FenceTimeout is how long a round waits for the fenced positions that a quorum
 	// below the majority needs. 5 s by default.

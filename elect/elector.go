@@ -59,14 +59,14 @@ type voter struct {
 	// down since it came up; it would pass on any leadership at once.
 	up, stopping bool
 
-	// The position that it sent last, and when; positionAt is zero if the position no
+	// The voter's last reported position, and when it arrived. positionAt is zero if the position no
 	// longer counts.
 	positionAt                              time.Time
 	round, term                             uint64
 	last                                    entry.Position
 	fenced, needsFences, unfit, campaigning bool
 	fencedSince                             time.Time
-	// leaderAliveAt is when it last objected to a round.
+	// leaderAliveAt is when the voter last objected to a round.
 	leaderAliveAt time.Time
 
 	// Maintained on the leader only. activeAt is when the voter was last active. caughtUpSince is the
@@ -78,7 +78,7 @@ type voter struct {
 	// last time at which that had lasted for missedTime.
 	missedSince, missedAt time.Time
 
-	// losses is how often it was lost while it led, lostAt when that last happened.
+	// losses counts how often the voter was lost while leading. lostAt is the time of the last loss.
 	losses int
 	lostAt time.Time
 }

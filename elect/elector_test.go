@@ -90,14 +90,14 @@ func TestAMirrorJoinsARoundBeforeItWouldOpenOne(t *testing.T) {
 func TestAlternativesOfARound(t *testing.T) {
 	cases := []struct {
 		what  string
-		index uint64 // b3's
+		index uint64 // b3's last index; b2 is at 100
 		after time.Duration
 		want  []ActionKind
 	}{
-		{"the better one campaigns", 99, 10 * millisecond, []ActionKind{ForgetLeader, Campaign}},
-		{"of equals the preferred one campaigns", 100, 10 * millisecond, []ActionKind{ForgetLeader, Campaign}},
-		{"the other does not", 101, 140 * millisecond, []ActionKind{ForgetLeader}},
-		{"but stands by", 101, 170 * millisecond, []ActionKind{ForgetLeader, Campaign}},
+		{"the mirror that is ahead campaigns", 99, 10 * millisecond, []ActionKind{ForgetLeader, Campaign}},
+		{"the preferred mirror wins a tie", 100, 10 * millisecond, []ActionKind{ForgetLeader, Campaign}},
+		{"the mirror that is behind waits", 101, 140 * millisecond, []ActionKind{ForgetLeader}},
+		{"the mirror that is behind campaigns later", 101, 170 * millisecond, []ActionKind{ForgetLeader, Campaign}},
 	}
 	for _, c := range cases {
 		t.Run(c.what, func(t *testing.T) {
@@ -218,7 +218,7 @@ func TestBeatsOfTheWrongTermOrSenderCountForNothing(t *testing.T) {
 	l := newLone(t)
 	for range 40 {
 		l.pass(10 * millisecond)
-		l.Beat(l.now, "b3", Beat{Group: 7, Term: 1}) // does not lead
+		l.Beat(l.now, "b3", Beat{Group: 7, Term: 1}) // b3 is not the leader
 		l.Beat(l.now, "b1", Beat{Group: 7, Term: 0})
 		l.Beat(l.now, "b1", Beat{Group: 8, Term: 1})
 		l.Beat(l.now, "b9", Beat{Group: 7, Term: 9}) // not a member

@@ -22,10 +22,10 @@ type leader struct {
 	// silentSince is heardAt, or the end of a later pause of this broker. Invariant:
 	// silentSince >= heardAt.
 	silentSince time.Time
-	// routeLostAt is when the backbone lost the route to it, zero if it was heard
-	// since.
+	// routeLostAt is when the backbone lost the route to the leader, or zero if the leader has been
+	// heard since.
 	routeLostAt time.Time
-	// ordered is whether an operator made it the leader.
+	// ordered is set if an operator chose this leader.
 	ordered bool
 }
 

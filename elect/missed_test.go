@@ -9,13 +9,13 @@ func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
 	cases := []struct {
 		what   string
 		missed map[string]int
-		to     string // "" if it keeps leadership
+		to     string // the new leader, or "" if b2 keeps leadership
 	}{
-		{"all reach all", nil, ""},
-		{"one misses it", map[string]int{"b2": 1}, "b1"},
-		{"its link to b1 is cut", map[string]int{"b1": 1, "b2": 1}, "b3"},
-		{"no link of b1 is whole either", map[string]int{"b1": 1, "b2": 1, "b3": 1}, ""},
-		{"b3 has the most left", map[string]int{"b1": 2, "b2": 3, "b3": 1}, "b3"},
+		{"all links work", nil, ""},
+		{"one broker cannot reach the leader", map[string]int{"b2": 1}, "b1"},
+		{"the leader's link to b1 is cut", map[string]int{"b1": 1, "b2": 1}, "b3"},
+		{"all brokers are missed equally", map[string]int{"b1": 1, "b2": 1, "b3": 1}, ""},
+		{"b3 is missed least", map[string]int{"b1": 2, "b2": 3, "b3": 1}, "b3"},
 		{"a dead broker is missed by all", map[string]int{"b1": 2}, ""},
 	}
 	for _, c := range cases {
@@ -42,7 +42,8 @@ func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
 	}
 }
 
-// Regression test: PassOn chose the first broker in the list, although a fourth broker missed it.
+// Regression test: PassOn chose the first broker in the list, although a fourth broker could not
+// reach that broker.
 func TestAGroupIsPassedOnToTheBrokerThatTheFewestMiss(t *testing.T) {
 	for _, c := range []struct {
 		missed map[string]int

@@ -45,14 +45,14 @@ func TestAWatchRousesGroupsWhoseLeadersAreSilent(t *testing.T) {
 	other := Beat{Group: 3, Term: 1, Quiescent: true}
 	for name, c := range map[string]struct {
 		beats  func(w *Watch, now time.Time)
-		pause  time.Duration // of this broker, at the end
+		pause  time.Duration // how long this broker is paused at the end
 		silent []entry.GroupID
 		heard  bool
 	}{
-		"both are heard":   {beats: func(w *Watch, now time.Time) { w.Heard(now, "b1", quiet); w.Heard(now, "b3", other) }, heard: true},
-		"one is silent":    {beats: func(w *Watch, now time.Time) { w.Heard(now, "b3", other) }, silent: []entry.GroupID{7}, heard: true},
-		"both are":         {beats: func(*Watch, time.Time) {}, silent: []entry.GroupID{3, 7}, heard: true},
-		"this one was not": {beats: func(*Watch, time.Time) {}, pause: time.Minute},
+		"both leaders beat":       {beats: func(w *Watch, now time.Time) { w.Heard(now, "b1", quiet); w.Heard(now, "b3", other) }, heard: true},
+		"one leader is silent":    {beats: func(w *Watch, now time.Time) { w.Heard(now, "b3", other) }, silent: []entry.GroupID{7}, heard: true},
+		"both leaders are silent": {beats: func(*Watch, time.Time) {}, silent: []entry.GroupID{3, 7}, heard: true},
+		"this broker was paused":  {beats: func(*Watch, time.Time) {}, pause: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Watch
@@ -100,8 +100,8 @@ func TestAWatchPassesOnWhatIsNew(t *testing.T) {
 		beat Beat
 		old  bool
 	}{
-		"the same": {"b1", quiet, true}, "another leader": {"b3", quiet, false}, "another position": {"b1", next, false},
-		"it goes on": {"b1", busy, false}, "another group": {"b1", Beat{Group: 8, Quiescent: true}, false},
+		"the same beat": {"b1", quiet, true}, "another leader": {"b3", quiet, false}, "another position": {"b1", next, false},
+		"no longer quiescent": {"b1", busy, false}, "another group": {"b1", Beat{Group: 8, Quiescent: true}, false},
 	} {
 		if got := w.Heard(start, c.from, c.beat); got != c.old {
 			t.Errorf("%s: Heard() = %t, want %t", name, got, c.old)

@@ -16,7 +16,7 @@ type round struct {
 	// sentAt is when this broker last sent its position, and message is a copy of it.
 	sentAt  time.Time
 	message Message
-	// rankedAt is when the broker best came first in a complete ranking, or zero.
+	// rankedAt is when the broker named in best took first place in a complete ranking, or zero.
 	rankedAt time.Time
 	best     string
 	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
@@ -44,7 +44,7 @@ const (
 	maxVoteDoublings = 3
 )
 
-// openRound opens a round, with a number that is at least number.
+// openRound opens a round with the given number or a higher one.
 func (e *Elector) openRound(now time.Time, number uint64) {
 	reason := Silent
 	switch {
@@ -224,9 +224,9 @@ func (e *Elector) closeRound() {
 	e.round, e.refusedBelow = nil, e.fenceTerm
 }
 
-// renumberIfPassed gives a round that needs fences a new number when raft's term has
-// reached the old one without a leader. That campaign has failed; the next is for a
-// higher term, and the fences must cover it.
+// renumberIfPassed renumbers a round that needs fences if raft's term has reached the round's
+// number without a leader. The campaign for that term has failed. The next campaign is for a higher
+// term, which the fences must cover.
 func (e *Elector) renumberIfPassed(now time.Time) {
 	switch {
 	case !e.needsFences() || e.local.Term < e.round.number:

@@ -9,7 +9,8 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// leaderless runs until a node other than gone leads. It returns the time taken and that node.
+// leaderless runs until a node other than the given one leads. It returns the time taken and the
+// new leader.
 func (w *world) leaderless(gone *node) (time.Duration, *node) {
 	w.t.Helper()
 	began := w.now
@@ -278,7 +279,7 @@ func TestAQuorumBelowAMajorityWaitsForPositions(t *testing.T) {
 			w.step()
 		}
 		if l := w.leader(); l != held || w.now.Sub(began) > 700*millisecond || w.unclean > 0 {
-			w.fatalf("%s leads after %v, %d unclean promotions, want the best mirror within 700ms and 0", l.name, w.now.Sub(began), w.unclean)
+			w.fatalf("%s leads after %v, %d unclean promotions, want the best mirror within 700ms and no unclean promotion", l.name, w.now.Sub(began), w.unclean)
 		}
 	}
 }
@@ -291,7 +292,7 @@ func TestAFenceTimeoutEndsInAnUncleanPromotion(t *testing.T) {
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
-		t.Errorf("%s leads after %v, with %d unclean promotions, want 5 to 6s and 1", l.name, took, w.unclean)
+		t.Errorf("%s leads after %v, with %d unclean promotions, want 5 to 6s and one unclean promotion", l.name, took, w.unclean)
 	}
 	if _, unclean := l.promoted.Counts(); unclean != 1 {
 		t.Error("the leader's history should have one unclean promotion")
@@ -327,7 +328,7 @@ func TestABrokerThatStopsLeadsIfItAloneHoldsAll(t *testing.T) {
 	clear(w.slow)
 	w.run(500 * millisecond)
 	if l := w.leader(); l == nil || l == held || w.unclean > 0 {
-		w.fatalf("%v leads, %d unclean promotions, want a broker that is not stopping and 0", l, w.unclean)
+		w.fatalf("%v leads, %d unclean promotions, want a leader that is not stopping and no unclean promotion", l, w.unclean)
 	}
 }
 
@@ -340,7 +341,7 @@ func TestAFenceTimeoutEndsAlsoForTheMirrorThatHoldsAll(t *testing.T) {
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if l == held || took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
-		w.fatalf("%s leads after %v, %d unclean promotions, want an unmuted mirror after 5 to 6s and 1", l.name, took, w.unclean)
+		w.fatalf("%s leads after %v, %d unclean promotions, want an unmuted mirror after 5 to 6s and one unclean promotion", l.name, took, w.unclean)
 	}
 }
 

@@ -59,7 +59,7 @@ func (c *chaos) disturb() {
 	case 5:
 		c.note("isolate %s", n.name)
 		c.isolate(n)
-	case 6: // one direction of some links
+	case 6: // cut some links in one direction
 		for _, m := range c.nodes {
 			if c.random.IntN(2) == 0 {
 				c.cut[[2]int{n.id, m.id}] = true

@@ -14,7 +14,7 @@ var ErrTransfer = errors.New("elect: leadership cannot be transferred")
 // announcedTransfer is a transfer of leadership that a leader announced.
 type announcedTransfer struct {
 	to     string
-	term   uint64 // the leader's
+	term   uint64 // the term of the announcing leader
 	reason Reason
 	at     time.Time
 }

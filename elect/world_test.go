@@ -22,27 +22,26 @@ import (
 	"github.com/mirrormq/mirrormq/internal/varint"
 )
 
-// world simulates one group's brokers in one goroutine with virtual time: an
-// Elector, a Beater and a real raft RawNode each, their disks, and the network
-// between them. Everything is drawn from one seed. Its step is a millisecond.
+// world simulates one group's brokers, their disks and the network, in one goroutine with virtual
+// time. Each broker has an Elector, a Beater and a real raft RawNode. All randomness comes from one
+// seed. Time advances in steps of a millisecond.
 type world struct {
 	t       *testing.T
 	seed    uint64
 	random  *rand.Rand
 	now     time.Time
 	nodes   []*node
-	network []*packet // ascending by due, then by the order of sending
-	// cut says which links are cut, in one direction, and loss how many of 1000
-	// datagrams are lost.
+	network []*packet // packets in flight, sorted by due time and then by send order
+	// cut marks the links that are cut, per direction. loss is the number of datagrams lost per 1000.
 	cut  map[[2]int]bool
 	loss int
 	// mute sends no votes. slow nodes get no entries.
 	mute  *node
 	slow  map[int]bool
-	delay [2]time.Duration // shortest, longest
-	fsync [2]time.Duration // shortest, longest
+	delay [2]time.Duration // minimum and maximum network delay
+	fsync [2]time.Duration // minimum and maximum duration of an fsync
 
-	quorum    int // the smallest in use
+	quorum    int // the smallest ack quorum in use
 	proposals uint64
 	leaders   map[uint64]int // term → node
 	// confirmed holds the entries that were confirmed to clients, by index.
@@ -59,7 +58,7 @@ type world struct {
 	onLeader func(n *node, p Promotion)
 }
 
-// confirmation says which proposal a leader of term confirmed.
+// confirmation records a confirmed proposal and the term of the leader that confirmed it.
 type confirmation struct{ proposal, term uint64 }
 
 type packet struct {
@@ -67,7 +66,7 @@ type packet struct {
 	from, to int
 	datagram []byte          // beats or messages
 	message  *raftpb.Message // set instead of datagram
-	life     int             // the receiver's life when sent: the packet is lost if it restarts
+	life     int             // the receiver's incarnation at send time; a restart loses the packet
 }
 
 var trace = flag.Bool("elect.trace", false, "tell what happens in the simulated worlds")
@@ -84,7 +83,7 @@ const (
 )
 
 type node struct {
-	id       int // its raft id less one
+	id       int // the raft id minus one
 	name     string
 	state    stopped
 	life     int
@@ -94,16 +93,16 @@ type node struct {
 	beater   *Beater
 	promoted History
 
-	lead uint64 // as raft says
+	lead uint64 // the leader's id according to raft
 	role raft.StateType
 	term uint64
 	last entry.Position
 	// fenced is the requested fence term, and kept is the durable one.
 	fenced, kept uint64
-	// handed is the last term in which it transferred leadership.
+	// handed is the last term in which the node transferred leadership.
 	handed uint64
 	writes []write
-	// hung makes the disk complete nothing.
+	// hung stops the disk from completing writes.
 	hung bool
 	// offset spreads the nodes' ticks.
 	offset int
@@ -469,7 +468,7 @@ func (w *world) advance(n *node) {
 	}
 }
 
-// answer steps or sends the responses that waited for a write.
+// answer delivers the responses that waited for a write, locally or over the network.
 func (w *world) answer(n *node, responses []*raftpb.Message) {
 	for _, r := range responses {
 		if r.GetTo() == uint64(n.id+1) {

@@ -26,8 +26,8 @@ type Topology struct {
 	// QueueType is the x-queue-type argument and AckQuorum x-ack-quorum; ""
 	// omits the argument.
 	QueueType, AckQuorum string
-	// MaxUnacked is how many messages of a queue its consumers may hold
-	// together, for brokers that bound it at the queue.
+	// MaxUnacked limits the unacked messages of all consumers of a queue together. It is used for
+	// brokers that have such a limit per queue.
 	MaxUnacked int
 }
 

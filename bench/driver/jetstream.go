@@ -260,8 +260,8 @@ func (p *jetStreamPublisher) outcome() (ack, ok bool) {
 	return false, false
 }
 
-// republish republishes an unacked message, as a NATS client must when a leader dies. The message may
-// then arrive twice or out of order. again reports whether it was acked.
+// republish resends an unacked message, as a NATS client must when a leader dies. The message may
+// then arrive twice or out of order. republish reports whether it was acked.
 func (p *jetStreamPublisher) republish(m *nats.Msg) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), jetStreamTimeout)
 	defer cancel()

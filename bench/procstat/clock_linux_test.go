@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The main goroutine keeps the main thread, the only one that Go never ends.
+// Lock the main goroutine to the main thread. Go never ends that thread, so no test may run on it.
 func init() { runtime.LockOSThread() }
 
 func cpuOfThisProcess(t *testing.T) time.Duration {
@@ -21,7 +21,7 @@ func cpuOfThisProcess(t *testing.T) time.Duration {
 	return usage.CPU
 }
 
-// An idle broker uses less than a tick of /proc/pid/stat in a second.
+// In one second, an idle broker uses less CPU time than one clock tick of /proc/pid/stat.
 func TestCPUTimeIsFinerThanATick(t *testing.T) {
 	last := cpuOfThisProcess(t)
 	for range 1000 {

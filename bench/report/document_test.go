@@ -71,7 +71,7 @@ func TestAHistoryIsOneLineOfMediansAndRatios(t *testing.T) {
 	if err := json.Unmarshal([]byte(text.String()), &got); err != nil {
 		t.Fatal(err)
 	}
-	// 900 and 450 a second against 300 and 225.
+	// Our rates in the two rounds are 900 and 450 messages/s. The peer's are 300 and 225.
 	if want := (Result{Value: 262.5, Ratio: 2.571, Range: [2]float64{2, 3}}); got.Results["failover"]["<theirs>"]["rate"] != want {
 		t.Errorf("their rate is %+v, want %+v", got.Results["failover"]["<theirs>"]["rate"], want)
 	}

@@ -80,11 +80,11 @@ func TestABuildIsHeldAgainstTheOneBeforeWhereItIdles(t *testing.T) {
 		now, before Report
 		missed      string
 	}{
-		"the same":             {idle("new", 10, 100), idle("old", 10, 100), ""},
-		"wakes more":           {idle("new", 13, 100), idle("old", 10, 100), "no client is 1.300"},
-		"keeps more":           {idle("new", 10, 120), idle("old", 10, 100), "memory MiB, idle clients is 1.200"},
-		"rests":                {rested(100), rested(100), ""},
-		"keeps more of a load": {rested(120), rested(100), "after load is 1.200"},
+		"the same":               {idle("new", 10, 100), idle("old", 10, 100), ""},
+		"more CPU time":          {idle("new", 13, 100), idle("old", 10, 100), "no client is 1.300"},
+		"more memory":            {idle("new", 10, 120), idle("old", 10, 100), "memory MiB, idle clients is 1.200"},
+		"rests":                  {rested(100), rested(100), ""},
+		"more memory after load": {rested(120), rested(100), "after load is 1.200"},
 	} {
 		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)
 		if (err == nil) != (c.missed == "") || err != nil && !strings.Contains(err.Error(), c.missed) {

@@ -15,7 +15,7 @@ var ErrWorse = errors.New("worse than before")
 // bound is how far the ratio of two builds' medians may be from 1.
 type bound struct {
 	key string // a Figure.Key
-	// least is the smallest ratio allowed, or most the largest; the other is 0.
+	// least and most are the smallest and largest ratio allowed. Only one of them is set.
 	least, most float64
 	// optional is set for a figure that some builds don't report.
 	optional bool

@@ -32,10 +32,10 @@ func TestABuildIsHeldAgainstTheOneBefore(t *testing.T) {
 		"at the bounds":             {build("new", 1030, 102, 970, 970, 970, 970, 970), nil},
 		"slow in two rounds":        {build("new", 1000, 100, 10, 10, 1000, 1000, 1000), nil},
 		"slower":                    {build("new", 1000, 100, 960, 960, 960, 960, 960), []string{"msgs/s is 0.960", "missed by 0.010"}},
-		"costs more":                {build("new", 1050, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.050", "missed by 0.020"}},
+		"more CPU time":             {build("new", 1050, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.050", "missed by 0.020"}},
 		"allocates more":            {build("new", 1000, 103, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg is 1.030", "missed by 0.010"}},
-		"does not tell":             {build("new", 1000, -1, 1000, 1000, 1000, 1000, 1000), nil},
-		"worse in all":              {build("new", 2000, 200, 500, 500, 500, 500, 500), []string{"msgs/s is 0.500", "µs/msg is 2.000", "allocations/msg is 2.000"}},
+		"allocations unknown":       {build("new", 1000, -1, 1000, 1000, 1000, 1000, 1000), nil},
+		"all figures worse":         {build("new", 2000, 200, 500, 500, 500, 500, 500), []string{"msgs/s is 0.500", "µs/msg is 2.000", "allocations/msg is 2.000"}},
 		"CPU time was not measured": {build("new", 0, 100, 1000, 1000, 1000, 1000, 1000), []string{"µs/msg was not measured"}},
 	} {
 		t.Run(name, func(t *testing.T) {

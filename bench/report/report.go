@@ -81,9 +81,8 @@ type Report struct {
 	// Allocations is how many objects the brokers put on their heaps; -1 when
 	// that is not known.
 	Allocations int64
-	// KilledAt is when a broker was killed, ConfirmGap and DeliveryGap the
-	// longest times from then on without a confirm and without a delivery; zero
-	// when none was killed.
+	// KilledAt is when a broker was killed. ConfirmGap and DeliveryGap are the longest times without
+	// a confirm and without a delivery after that. All are zero if no broker was killed.
 	KilledAt, ConfirmGap, DeliveryGap time.Duration
 	// Course holds samples of the rates, in time order.
 	Course []Moment

@@ -50,7 +50,7 @@ func receive(t testing.TB, reader *Reader) (bytesSeen int) {
 			raw := RawProperties(properties)
 			headers, _ := raw.Headers()
 			if _, ok := headers.Lookup("x-ack-quorum"); !ok || raw.Priority() != 0 {
-				t.Fatal("want the header x-ack-quorum and delivery mode 2 in the properties")
+				t.Fatal("want the header x-ack-quorum and priority 0 in the properties")
 			}
 			if _, ok := raw.Expiration(); ok {
 				t.Fatal("found an expiration, want none")

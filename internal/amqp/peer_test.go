@@ -15,14 +15,14 @@ type peer struct {
 	published  chan content // the client's publishes
 
 	tags uint64
-	kept content // for the next basic.get
+	kept content // the message that the next basic.get receives
 }
 
 // content is a published message.
 type content struct {
 	exchange, key string
 	mandatory     bool
-	raw           []byte // properties
+	raw           []byte // the encoded properties
 	properties    Properties
 	body          []byte
 }

@@ -118,16 +118,16 @@ func TestMalformedHeadersAreRefused(t *testing.T) {
 		code    uint16
 	}{
 		"nothing":             {nil, CodeFrameError},
-		"cut within the size": {ok[:10], CodeFrameError},
+		"truncated body size": {ok[:10], CodeFrameError},
 		"no flags":            {ok[:12], CodeFrameError},
 		"class queue":         {append([]byte{0, 50}, ok[2:]...), CodeUnexpectedFrame},
 		"weight 1":            {append([]byte{0, 60, 0, 1}, ok[4:]...), CodeUnexpectedFrame},
-		"a continuation":      {header([]byte{0, 1, 0, 0}, 0), CodeSyntaxError},
+		"continuation flag":   {header([]byte{0, 1, 0, 0}, 0), CodeSyntaxError},
 		"an unused flag":      {header([]byte{0, 2}, 0), CodeSyntaxError},
 		"padding":             {header([]byte{0, 0, 0}, 0), CodeSyntaxError},
-		"a short string":      {header([]byte{0x80, 0, 5, 'a'}, 0), CodeSyntaxError},
-		"a table's type":      {header([]byte("\x20\x00\x00\x00\x00\x03\x01aZ"), 0), CodeSyntaxError},
-		"a table's length":    {header([]byte("\x20\x00\x00\x00\x00\x04\x01aV"), 0), CodeSyntaxError},
+		"truncated string":    {header([]byte{0x80, 0, 5, 'a'}, 0), CodeSyntaxError},
+		"unknown field type":  {header([]byte("\x20\x00\x00\x00\x00\x03\x01aZ"), 0), CodeSyntaxError},
+		"wrong table length":  {header([]byte("\x20\x00\x00\x00\x00\x04\x01aV"), 0), CodeSyntaxError},
 		"half a timestamp":    {header([]byte("\x00\x40\x00\x00\x00\x00"), 0), CodeSyntaxError},
 	} {
 		if _, _, _, err := ParseHeader(c.payload); !isCode(err, c.code) {

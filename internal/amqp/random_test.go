@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The generators of the tests' random values. A test prints its seed.
+// This file generates random values for the tests. A failing test prints its seed.
 
 func randomText(r *rand.Rand, longest int) string {
 	b := make([]byte, r.IntN(longest+1))
@@ -111,7 +111,7 @@ func randomProperties(r *rand.Rand) Properties {
 	fillRandom(r, &full)
 	full.Present = allFlags
 	present := uint16(r.Uint32()) & allFlags
-	// Parsing only what is present leaves the others zero.
+	// Only the present properties are parsed, so the others stay zero.
 	partial := Properties{Present: present}
 	d := decoder{rest: full.append(nil, present)}
 	partial.parse(&d)

@@ -217,10 +217,10 @@ func (r *Reader) stop(err error) error {
 	return err
 }
 
-// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. With brief
-// the caller expects few bytes or a long wait, and gets the smallest buffer. A partial frame too
-// long for that buffer stays where it is. Otherwise a peer that sends byte by byte would cause a
-// copy back and forth for each byte.
+// readSpace returns the non-empty space for the next read, in a buffer of at least r.tier. If brief
+// is set, the caller expects few bytes or a long wait, and gets the smallest buffer. A partial
+// frame too long for that buffer stays where it is. Otherwise a peer that sends byte by byte would
+// cause a copy back and forth for each byte.
 func (r *Reader) readSpace(brief bool) []byte {
 	unread := r.end - r.start
 	tier := r.tier

@@ -43,7 +43,7 @@ func socketPair(t *testing.T) (one, other net.Conn) {
 	return one, other
 }
 
-// bare hides that a connection is a socket.
+// bare wraps a socket so that it is treated as an ordinary stream.
 type bare struct{ net.Conn }
 
 func TestReaderHasNoSlotWhileItWaits(t *testing.T) {

@@ -116,7 +116,7 @@ func (s *sharedWindows) of(id entry.GroupID) *sharedWindow {
 // outbox's mutex.
 type groupWindow struct {
 	count  int
-	shared *sharedWindow // of all connections to that group
+	shared *sharedWindow // counts the submissions of all connections to the group
 }
 
 func (g *groupWindow) fits() bool { return g.count == 0 || g.shared.hasRoom() }
@@ -136,7 +136,7 @@ func (g *groupWindow) release(size int) {
 }
 
 // tryReserve reserves size bytes for a submission to a group, if they fit or the connection must
-// not wait. It reports whether it did. It also makes the counts in counted visible.
+// not wait. It reports whether it did. It also adds the caller's tally to the shared counters.
 func (o *outbox) tryReserve(to *groupWindow, size int, counted *tally) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,7 @@ func newSender(shared *sharedWindow) *sender {
 	return &sender{outbox: newOutbox(), to: groupWindow{shared: shared}}
 }
 
-// submit waits for room, try doesn't, complete ends the submission.
+// submit waits for room in the window, and try does not wait. complete ends a submission.
 func (s *sender) submit(size int)   { s.reserveFor(&s.to, size) }
 func (s *sender) try(size int) bool { return s.tryReserve(&s.to, size, new(tally)) }
 
@@ -33,10 +33,10 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 	some, other := newSender(shared), newSender(shared)
 	some.submit(maxSharedBytes - 1)
 	if !other.try(2) {
-		t.Error("a connection without submissions waits for another")
+		t.Error("a connection with nothing in flight had to wait, want it admitted")
 	}
 	if other.try(1) {
-		t.Error("the window of all connections is exceeded")
+		t.Error("a submission was admitted although the shared window is full")
 	}
 	if !newSender(all.of(2)).try(2) || !(&sender{outbox: other.outbox, to: groupWindow{shared: all.of(2)}}).try(2) {
 		t.Error("submissions to one group block submissions to another group")
@@ -69,7 +69,7 @@ func TestRoomThatAnotherConnectionMakesIsUsed(t *testing.T) {
 			synctest.Wait()
 		}
 		if len(submitted) > 0 {
-			t.Error("the window of all connections is exceeded")
+			t.Error("a submission was admitted although the shared window is full")
 		}
 		full.complete(maxSharedBytes)
 		synctest.Wait()

@@ -17,14 +17,14 @@ const maxChannelQueues = 1024
 // channelQueue is a queue that a channel consumes or gets from. It collects the messages that the
 // client settles until the next submission to the queue's group. Owned by the connection's reader.
 type channelQueue struct {
-	buffer  *groupBuffer // of the queue's group
+	buffer  *groupBuffer // the connection's buffer for the queue's group
 	queue   *topology.Queue
 	channel *channel
 	get     bool // its messages came by basic.get, which no prefetch limits
 
 	// Messages that are settled but not yet submitted, by disposition.
 	acked, requeued []entry.Range
-	rejected        bool // the channel's rejections may have some of its messages
+	rejected        bool // channel.rejections may hold messages of this queue
 	// refused holds rejected messages of a queue without a dead-letter exchange. They are deleted
 	// like acked messages, but are not counted as acks.
 	refused []entry.Range

@@ -16,8 +16,8 @@ func TestClosingSocketIsClosed(t *testing.T) {
 	}{
 		"when its client closes it": {func(c net.Conn, _ *closingSockets) { c.Close() }, 0},
 		"when the broker stops":     {func(_ net.Conn, s *closingSockets) { s.close() }, 0},
-		"after a time":              {func(net.Conn, *closingSockets) {}, closeTimeout},
-		"after a time, though its client goes on sending": {func(c net.Conn, _ *closingSockets) {
+		"after closeTimeout":        {func(net.Conn, *closingSockets) {}, closeTimeout},
+		"after closeTimeout, while its client keeps sending": {func(c net.Conn, _ *closingSockets) {
 			for {
 				if _, err := c.Write([]byte("more")); err != nil {
 					return

@@ -51,7 +51,8 @@ func TestPublisherThatNeverReadsNoticesTheEnd(t *testing.T) {
 	})
 }
 
-// Regression test: such a client kept its unacked messages until the alarm ended.
+// Regression test: a client that disconnected during an alarm kept its unacked messages until the
+// alarm ended.
 func TestClientThatLeavesWhileItIsBlockedHoldsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &closingGroup{}
@@ -62,7 +63,7 @@ func TestClientThatLeavesWhileItIsBlockedHoldsNothing(t *testing.T) {
 		s.Block("low on memory")
 		left := s.connections.list()[0]
 		ch := left.channelList()[0]
-		ch.groups = append(ch.groups, left.groupBuffer(1)) // As if it had consumed.
+		ch.groups = append(ch.groups, left.groupBuffer(1)) // Pretend that the channel has consumed from the group.
 		go func() {
 			c.Write(line())
 			c.Close()

@@ -21,9 +21,9 @@ func (ch *channel) confirmSelect(m *amqp.ConfirmSelect) error {
 	return nil
 }
 
-// confirms tracks which of a channel's publishes are confirmed, and sends that in as few
-// frames as it can: everything up to the lowest unconfirmed publish is one basic.ack
-// with multiple set.
+// confirms tracks which of a channel's publishes are confirmed, and reports them in as few frames
+// as possible. One basic.ack with multiple set covers all publishes below the lowest unconfirmed
+// one.
 //
 // Publishes to queues of several groups are confirmed out of order. For each publish
 // above the lowest unconfirmed one it therefore keeps one bit. Guarded by the outbox's
@@ -96,7 +96,7 @@ func (c *confirms) appendFrames(dst []byte) []byte {
 		c.setBits(r.first, r.last)
 	}
 	c.advance()
-	// The highest ack up to low stands for all of them.
+	// One multiple ack covers all tags up to low.
 	var top, count uint64
 	for _, r := range c.unsent {
 		if !r.nack && r.first <= c.low {
@@ -166,7 +166,7 @@ func (c *confirms) advance() {
 type confirmRange struct {
 	to          *confirms
 	first, last uint64
-	op          int  // the index of the first one among the submission's ops
+	op          int  // index of the first publish among the submission's ops
 	refused     bool // the group took the submission and refused these publishes
 	// shared is set for a single publish that goes to several groups.
 	shared *sharedConfirm

@@ -130,7 +130,7 @@ func TestConfirmsInOrderAreOneFrame(t *testing.T) {
 		t.Errorf("got %x, want %x", got, want)
 	}
 	if got := c.appendFrames(nil); len(got) != 0 {
-		t.Errorf("confirmed again: %x", got)
+		t.Errorf("got the extra confirms %x, want none", got)
 	}
 }
 

@@ -43,21 +43,21 @@ type connection struct {
 	frameMax    uint32
 
 	reader     *amqp.Reader
-	slot       slots.Slot // the reader's
+	slot       slots.Slot // the reader's slot
 	writerDone chan struct{}
-	work       sync.WaitGroup // methods that wait, and channels that close
+	work       sync.WaitGroup // counts pending methods and closing channels
 
 	state         atomic.Uint32
 	stalls        stalls      // the reader waits for this broker, not for the client
 	forced        atomic.Bool // closed by the broker, and the client is not at fault
 	evicted       atomic.Bool // its late publishes are dropped
 	cause         atomic.Pointer[string]
-	cancelMethods context.CancelFunc // ends the methods that wait
+	cancelMethods context.CancelFunc // cancels the pending methods
 
 	channels      map[uint16]*channel
 	last          *channel // the channel of the last frame
 	groupBuffers  groupBuffers
-	dirty         []*groupBuffer // with something to submit
+	dirty         []*groupBuffer // buffers that have ops to submit
 	routes        routeCache
 	permits       permitCache
 	publishes     bool        // the client has published
@@ -67,7 +67,7 @@ type connection struct {
 	relocations   relocations // tracks queues that are relocated
 	released      time.Time   // when the closing connection released the client's resources
 	latePublishes latePublishes
-	tally         tally // the reader's
+	tally         tally // the reader's counts
 
 	outbox outbox
 	// Guarded by the outbox's mutex.
@@ -76,9 +76,9 @@ type connection struct {
 	consumers    map[queue.ConsumerID]*consumer
 	openChannels map[*channel]struct{}
 
-	sent           atomic.Uint64 // bytes
+	sent           atomic.Uint64 // bytes written to the socket
 	channelCount   atomic.Int32  // len(channels)
-	closedChannels atomic.Int32  // closed, and still in channels
+	closedChannels atomic.Int32  // number of closed channels that are still in channels
 	heartbeat      heartbeat
 	holding        holding
 	dropsQueues    atomic.Bool // its exclusive queues are being deleted

@@ -13,7 +13,7 @@ import (
 
 // connections are a broker's open connections.
 type connections struct {
-	limit int // of mu.places; 0 for none
+	limit int // maximum of mu.places; 0 for no limit
 	mu    struct {
 		sync.Mutex
 		open    map[string]*connection // by id
@@ -125,7 +125,7 @@ func (s *Server) Block(reason string) {
 	r := s.connections
 	r.mu.Lock()
 	r.mu.blocked = reason
-	// Under the lock, so that two alarms in a row arrive in their order.
+	// Keep the lock, so that consecutive alarms reach each connection in order.
 	for _, c := range r.mu.open {
 		c.outbox.block(reason, c.session.can.blocked)
 	}

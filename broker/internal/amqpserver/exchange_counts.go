@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// exchangeCounts is how many messages this broker's clients have published to an exchange, and
-// how many it has put into queues.
+// exchangeCounts counts the messages that this broker's clients have published to an exchange, and
+// the messages that the exchange has routed to queues.
 type exchangeCounts struct{ in, out atomic.Uint64 }
 
 type exchangeKey struct{ vhost, name string }
@@ -24,7 +24,7 @@ const fewExchanges = 1000
 // The keys are handles so that it doesn't allocate either.
 type countedExchanges struct {
 	counts sync.Map     // *exchangeCounts, by unique.Handle[exchangeKey]
-	size   atomic.Int64 // of counts
+	size   atomic.Int64 // number of entries in counts
 	room   atomic.Int64 // size above which deleted exchanges are cleaned up
 }
 

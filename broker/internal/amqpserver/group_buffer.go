@@ -25,9 +25,9 @@ type groupBuffer struct {
 
 	ops       []byte           // encoded, in order
 	published int              // the number of publishes in ops; acks are appended after them
-	confirms  []confirmRange   // of the publishes in ops
+	confirms  []confirmRange   // confirm tags of the publishes in ops
 	quorum    replicate.Quorum // the ack quorum of those publishes
-	settled   []*channelQueue  // with settlements that are not in ops yet
+	settled   []*channelQueue  // queues whose settlements are not in ops yet
 	dirty     bool             // in conn.dirty
 }
 

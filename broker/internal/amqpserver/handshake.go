@@ -28,7 +28,7 @@ const (
 type session struct {
 	user, vhost string
 	mechanism   string
-	properties  amqp.Table // the client's
+	properties  amqp.Table // the client's properties
 	channelMax  uint16
 	frameMax    uint32
 	heartbeat   time.Duration
@@ -305,7 +305,7 @@ func (c *connection) connectionOpen() error {
 	if refusal := c.countConnection(); refusal != nil {
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))
 	}
-	// Before open-ok, so that a client finds its own connection in the list.
+	// Do this before open-ok, so that a client finds its own connection in the list.
 	if refusal := c.server.connections.add(c); refusal != nil {
 		c.uncountConnection()
 		return c.refuse(refusal.At(amqp.IDConnectionOpen))

@@ -77,7 +77,7 @@ func openingFramesOf(client amqp.Table, heartbeat uint16) []byte {
 type pipedClient struct {
 	net.Conn
 	methods chan amqp.Method // methods received after the handshake; closed at the end
-	served  chan struct{}    // closed when the server is done with it
+	served  chan struct{}    // closed when the server has ended the connection
 }
 
 // pipeClient opens a connection, and channel 1, over a pipe.
@@ -86,7 +86,7 @@ func pipeClient(t *testing.T, s *Server, heartbeat uint16) *pipedClient {
 	return pipeClientBy(t, s, heartbeat, func(socket net.Conn) net.Conn { return socket })
 }
 
-// pipeClientBy is like pipeClient, but wraps the server's socket with by.
+// pipeClientBy is like pipeClient, but passes the server's socket through a wrapper function.
 func pipeClientBy(t *testing.T, s *Server, heartbeat uint16, by func(net.Conn) net.Conn) *pipedClient {
 	t.Helper()
 	client, socket := net.Pipe()

@@ -40,7 +40,7 @@ func (h *heartbeat) start(c *connection) {
 // beat runs on a timer's goroutine, one at a time.
 func (h *heartbeat) beat(c *connection) {
 	if c.outbox.hasLeft() {
-		return // Its last publishes may wait for the end of an alarm.
+		return // Keep the connection: its last publishes may be waiting for an alarm to end.
 	}
 	stalled := c.stalls.now()
 	if h.quiet++; h.isAlive(c, stalled) {

@@ -47,7 +47,7 @@ type heldMemory struct {
 	limit    int64 // Config.MaxHeld
 	bytes    atomic.Int64
 	contents sharedWindow
-	bodies   bodyMemory // outgoing; its budget is another MaxHeld
+	bodies   bodyMemory // bodies being delivered; they have a separate budget of MaxHeld
 	closing  struct {
 		sync.Mutex
 		checked time.Time // when closeQuietHolders last ran
@@ -78,7 +78,7 @@ type holding struct {
 	reserved     atomic.Int64  // the part of contents that has a reservation
 	arrived      atomic.Uint64 // bytes of large contents received so far
 
-	receives progress // of arrived; guarded by heldMemory.closing
+	receives progress // records when arrived last grew; guarded by heldMemory.closing
 }
 
 // processStart is the origin of holding.lastProgress, which must not depend on the wall clock.

@@ -39,8 +39,8 @@ func (g *confirmingGroup) count(text string) int {
 	return bytes.Count(bytes.Join(g.ops, nil), []byte(text))
 }
 
-// newHoldingServer returns a server that limits unfinished messages and transactions to most bytes.
-// All of that memory must be released by the end of the test.
+// newHoldingServer returns a server with the given limit on the memory for unfinished messages and
+// transactions. All of that memory must be released by the end of the test.
 func newHoldingServer(t *testing.T, most int64) (*Server, *confirmingGroup) {
 	g := &confirmingGroup{}
 	s := newTestServer(withQueue(t, "q"), g)
@@ -86,10 +86,10 @@ func TestWhoHoldsMostIsClosed(t *testing.T) {
 		"headers without a body": func(_ *pipedClient, channel uint16) []byte {
 			return publishOn(channel, 10, amqp.Table{"x": strings.Repeat("x", 50_000)})
 		},
-		"bodies without an end": func(_ *pipedClient, channel uint16) []byte {
+		"unfinished bodies": func(_ *pipedClient, channel uint16) []byte {
 			return amqp.AppendFrame(publishOn(channel, 60_000, nil), amqp.FrameBody, channel, make([]byte, 50_000))
 		},
-		"a transaction without an end": func(_ *pipedClient, channel uint16) []byte {
+		"an uncommitted transaction": func(_ *pipedClient, channel uint16) []byte {
 			b := amqp.AppendMethod(nil, channel, &amqp.TxSelect{})
 			return amqp.AppendFrame(append(b, publishOn(channel, 50_000, nil)...), amqp.FrameBody, channel, make([]byte, 50_000))
 		},
@@ -118,7 +118,7 @@ func TestWhoHoldsMostIsClosed(t *testing.T) {
 	}
 }
 
-// partOf returns the frames of an unfinished publish, with only part bytes of its body.
+// partOf returns the frames of an unfinished publish. part is the number of body bytes included.
 func partOf(channel uint16, size uint64, part int) []byte {
 	return amqp.AppendFrame(publishOn(channel, size, nil), amqp.FrameBody, channel, make([]byte, part))
 }

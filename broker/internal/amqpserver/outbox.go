@@ -27,8 +27,8 @@ const (
 type outgoing struct {
 	control    []byte
 	deliveries []delivery
-	segments   []segment // the order in which they are written
-	cancelOks  int       // among deliveries
+	segments   []segment // the order in which control frames and deliveries are written
+	cancelOks  int       // number of cancel-oks in deliveries
 	// recheckStale is set when a group's leader has reported the owners of stale deliveries.
 	recheckStale bool
 	// tally holds the writer's counts for this batch.
@@ -91,9 +91,9 @@ type outbox struct {
 		unwritten int    // uncredited bytes that the writer has taken and not written
 		takes     uint64 // batches returned by take; writing is set while the last is in progress
 		writing   bool
-		confirms  []*confirms // with something to send
+		confirms  []*confirms // one for each channel that has confirms to send
 
-		submissions gateway.Window // of the connection, to all groups
+		submissions gateway.Window // the connection's submissions in flight to all groups
 		// deadLetters are rejected messages that are not dead-lettered yet. They have a
 		// window of their own because that may take long.
 		deadLetters gateway.Window

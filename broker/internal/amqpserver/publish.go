@@ -34,7 +34,7 @@ type incoming struct {
 	options   queueargs.PublishOptions // parsed from the headers; the memory of Producer is reused
 	// properties is copied from the header's frame, with the BCC keys (withBCC); its memory is reused.
 	properties []byte
-	size, got  uint64 // bytes of the body: announced, and arrived
+	size, got  uint64 // announced and received size of the body, in bytes
 
 	// assembled is the part of a multi-frame body received so far. If target is set, assembled holds
 	// the ops for that target, with the body at their end.
@@ -246,10 +246,10 @@ func (ch *channel) assemble() {
 	}
 }
 
-// grow makes room for the next n bytes, which got already includes. It doubles the capacity, up to
-// the announced size. Growing by a quarter, as append does, would leave garbage of four times the
-// body's size. The announced size is not allocated up front, because the client may never send that
-// much.
+// grow makes room for the next n bytes, which the field got already counts. It doubles the
+// capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
+// four times the body's size. The announced size is not allocated up front, because the client may
+// never send that much.
 func (in *incoming) grow(n int) {
 	if cap(in.assembled)-len(in.assembled) >= n {
 		return

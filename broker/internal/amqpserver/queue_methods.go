@@ -271,8 +271,8 @@ func (ch *channel) queueNamed(name string) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// queueFor finds the queue that a method names. It must exist, not be exclusive to another
-// connection, and the user needs the permission.
+// queueFor finds the queue that a method names. The queue must exist and must not be exclusive to
+// another connection. The user must have the given permission.
 func (ch *channel) queueFor(name string, action topology.Action) (*topology.Queue, error) {
 	name, err := ch.queueNamed(name)
 	if err != nil {

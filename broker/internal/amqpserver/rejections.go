@@ -6,8 +6,8 @@ import "github.com/mirrormq/mirrormq/internal/entry"
 // order per queue. A single group preserves the order itself, but after a relocation a channel
 // can hold its messages from two groups. Owned by the connection's reader.
 type rejections struct {
-	pending []*rejection                 // not handed over yet, in order
-	latest  map[entry.QueueID]*rejection // handed over or not
+	pending []*rejection                 // rejections not yet sent to their groups, in order
+	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
 }
 
 // rejection is a run of rejected messages from one queue in one group.

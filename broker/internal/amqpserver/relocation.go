@@ -229,9 +229,9 @@ func (s *consumer) spec() queue.Consumer {
 	}
 }
 
-// retarget handles a queue that was relocated between its lookup and the attach, whose result is err. If
-// the attach succeeded, the consumer follows later. If it failed, retarget points the consumer at
-// the new group and returns true, and the caller retries.
+// retarget handles a queue that was relocated between its lookup and the attach. err is the result
+// of the attach. If the attach succeeded, the consumer follows the queue later. If it failed,
+// retarget points the consumer at the new group and returns true, and the caller retries.
 func (s *consumer) retarget(err error) bool {
 	c := s.channel.conn
 	q := c.currentRecord(s.queue)
@@ -261,8 +261,9 @@ func (c *connection) adoptRelocations() {
 	}
 }
 
-// awaitRelocation holds back a publish to a relocating queue until Metadata.Relocations differs from since, for at
-// most relocationRecheck. It returns false if the connection must not wait.
+// awaitRelocation holds back a publish to a relocating queue. It waits until Metadata.Relocations
+// differs from the given value, for at most relocationRecheck. It returns false if the connection
+// must not wait.
 func (c *connection) awaitRelocation(since uint64) bool {
 	c.flush()
 	waits := true

@@ -62,7 +62,7 @@ type routeCache struct {
 	last    *route
 	routes  map[string]*route // keyed by exchange, a zero byte and routing key
 	weight  int               // number of routes plus number of their queues
-	counted int64             // bytes, in Server.routes
+	counted int64             // bytes that this cache has added to Server.routes
 	scratch []byte
 	queues  []*topology.Queue
 }

@@ -79,7 +79,7 @@ func BenchmarkRouteAfterChange(b *testing.B) {
 	}
 }
 
-// Clients with queues of their own change the topology thousands of times a minute.
+// Clients that declare temporary queues change the topology thousands of times a minute.
 func TestPublishersGoOnWithoutTheServersLockWhenTheTopologyChanges(t *testing.T) {
 	s := newTestServer(nil, nil)
 	s.metadata = &changingBackend{fakeBackend: fakeBackend{topology: topology.New()}}
@@ -96,7 +96,7 @@ func TestPublishersGoOnWithoutTheServersLockWhenTheTopologyChanges(t *testing.T)
 	counts := c.routes.last.counts
 	all := testing.AllocsPerRun(100, find)
 	route := testing.AllocsPerRun(100, func() { _, _ = c.routes.make(c, exchange, key, nil) })
-	if remembered := all - route; remembered > 3 { // The map, its first entries and the key in it.
+	if remembered := all - route; remembered > 3 { // Caching allocates the map, its first entries and the key.
 		t.Errorf("%v allocations to make a route, and %v to cache it; want at most 3 to cache it", route, remembered)
 	}
 	if c.routes.last.counts != counts {

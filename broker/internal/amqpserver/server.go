@@ -23,12 +23,12 @@ import (
 
 // Config configures a Server.
 type Config struct {
-	Name, Version    string          // of the broker
-	Copies           int             // of a queue, this broker's included; see SetCopies
+	Name, Version    string          // the broker's name and version
+	Copies           int             // copies per queue, including this broker's; see SetCopies
 	AckQuorum        string          // default for queues; "" for the majority
-	MaxMessageSize   int64           // bytes of a body
-	ChannelMax       uint16          // channels of a connection
-	FrameMax         uint32          // bytes of a frame
+	MaxMessageSize   int64           // maximum size of a body, in bytes
+	ChannelMax       uint16          // maximum number of channels per connection
+	FrameMax         uint32          // maximum size of a frame, in bytes
 	Heartbeat        time.Duration   // the interval offered to clients
 	HandshakeTimeout time.Duration   // default 10 s
 	MaxConnections   int             // 0 for no limit
@@ -43,7 +43,7 @@ type Config struct {
 	// Bodies returns a reader of message bodies for one goroutine. The reader releases slot while it
 	// blocks. ctx cancels its waits for other brokers.
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
-	// Unique returns this broker's nth number, which no other broker of the cluster has.
+	// Unique maps n to a number that no other broker of the cluster uses.
 	Unique func(n uint64) uint64
 	// CallContext bounds how long a method may wait for other brokers. The context's cause explains a
 	// timeout. By default there is no timeout.
@@ -74,7 +74,7 @@ type Server struct {
 	config         Config
 	log            *slog.Logger
 	quorums        atomic.Pointer[queueargs.AckQuorums]
-	properties     amqp.Table // of connection.start
+	properties     amqp.Table // the server properties for connection.start
 	connections    *connections
 	usage          usage
 	counts         churn

@@ -27,7 +27,8 @@ func serveBlocked(t *testing.T, s *Server) string {
 	return l.Addr().String()
 }
 
-// blockedPublisher connects, sends first and a publish, and returns both ends of the connection.
+// blockedPublisher connects, and sends the given frames followed by a publish. It returns both ends
+// of the connection.
 func blockedPublisher(t *testing.T, s *Server, address string, first []byte) (client net.Conn, served *connection) {
 	t.Helper()
 	client, err := net.Dial("tcp", address)
@@ -36,7 +37,7 @@ func blockedPublisher(t *testing.T, s *Server, address string, first []byte) (cl
 	}
 	t.Cleanup(func() { client.Close() })
 	client.Write(append(first, line()...))
-	expectSoon(t, "the publisher to be let in and blocked", func() bool {
+	expectSoon(t, "the publisher to be accepted and blocked", func() bool {
 		for _, c := range s.connections.list() {
 			if c.socket.RemoteAddr().String() == client.LocalAddr().String() {
 				served = c
@@ -77,14 +78,14 @@ func TestBlockedPublishersThatHaveLeftUseUpNoLimit(t *testing.T) {
 	for range 3 {
 		leave(openingFrames())
 	}
-	expectSoon(t, "the oldest socket to make room", func() bool { return s.connections.count() == 2 })
+	expectSoon(t, "the oldest connection to be evicted", func() bool { return s.connections.count() == 2 })
 	if n := g.count("a line"); n != 0 {
 		t.Errorf("%d messages arrived during the alarm, want 0", n)
 	}
 	s.Block("")
 	expectSoon(t, "all connections to end", func() bool { return s.connections.count() == 0 })
 	if n := g.count("a line"); n != 2 {
-		t.Errorf("%d messages arrived, want the 2 whose sockets had room", n)
+		t.Errorf("%d messages arrived, want 2, from the connections that were not evicted", n)
 	}
 }
 

@@ -24,8 +24,8 @@ type writerUnderTest struct {
 	t       *testing.T
 	now     time.Time
 	socket  bytes.Buffer
-	owner   gateway.Ownership // what the group answers
-	asked   int               // how often it was asked
+	owner   gateway.Ownership // the group's answer to OwnershipOf
+	asked   int               // number of calls of OwnershipOf
 	credits int
 	a, got  *consumer
 }

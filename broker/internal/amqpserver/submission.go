@@ -15,7 +15,7 @@ type submission struct {
 	buffer   *groupBuffer
 	size     int
 	confirms []confirmRange
-	result   func(error) // of a transaction; called on the group's goroutine
+	result   func(error) // receives a transaction's result, on the group's goroutine
 }
 
 // submit waits until the windows have room for a submission and hands it to the group.

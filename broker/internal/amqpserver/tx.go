@@ -37,8 +37,8 @@ type txPart struct {
 	buffer *groupBuffer
 	full   [][]byte // earlier ops, each txEntryBytes or a little more
 	ops    []byte
-	// quorum is the strongest that a publish of the part asks for, and at least the
-	// majority if there are settlements.
+	// quorum is the strongest ack quorum among the part's publishes. It is at least the majority if
+	// there are settlements.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// unackedChunk is how many delivery tags share a chunk: the bits of a word.
+// unackedChunk is the number of delivery tags per chunk, one for each bit of chunk.live.
 const unackedChunk = 64
 
 // unackedDelivery is a delivery that the client has not settled.

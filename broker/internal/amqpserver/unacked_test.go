@@ -13,7 +13,7 @@ func TestUnackedAgainstAModel(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		var u unacked
 		model := map[uint64]entry.MessageID{}
-		taken := map[uint64]unackedDelivery{} // could be put back by a rollback
+		taken := map[uint64]unackedDelivery{} // settled deliveries, which a rollback may restore
 		var last uint64
 		for range 2000 {
 			switch n := random.IntN(20); {

@@ -37,7 +37,7 @@ type writer struct {
 	encoded []encoded // the deliveries in buffer
 	large   loadedBody
 
-	credited []*consumer // with deliveries that are written and not credited yet
+	credited []*consumer // consumers whose written deliveries are not credited yet
 
 	// epoch is the pause detector's epoch when the writer last checked. Deliveries of an earlier
 	// epoch may be stale. stale lists the deliveries that are held back (see stale.go).
@@ -257,8 +257,8 @@ func (w *writer) flushFull() error {
 	return w.flush()
 }
 
-// flush writes the buffer, without the deliveries that have become stale since they were
-// encoded. A content that was read before is invalid after a write: see writer_large.go.
+// flush writes the buffer, without the deliveries that have become stale since they were encoded. A
+// write may free the last result of Bodies.Content: see writer_large.go.
 func (w *writer) flush() error {
 	if epoch := w.conn.server.config.Pause.Epoch(); epoch != w.epoch {
 		w.epoch = epoch

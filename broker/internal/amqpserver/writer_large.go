@@ -18,7 +18,8 @@ import (
 const (
 	// Bodies of at least largeBody bytes need a reservation.
 	largeBody = 64 << 10
-	// maxBodyFrame bounds the frames of a large body, and so the buffer, even if frame_max is higher.
+	// maxBodyFrame limits the frame size for large bodies, even if frame_max is higher. This keeps
+	// the writer's buffer small.
 	maxBodyFrame = 128 << 10
 	// bodyTime is how long a write may block before its body is freed for other writers. The time
 	// doubles whenever a body is loaded again, up to maxBodyTime.
@@ -32,7 +33,7 @@ type bodyMemory struct {
 	awaited atomic.Int64 // writers that wait for room
 	watched atomic.Bool  // reclaim is scheduled
 	// writes lists the writers that have a reservation and are writing to their sockets. While a
-	// writer is listed, this mutex guards its fields large and bodies.
+	// writer is listed, this mutex guards writer.large and writer.bodies.
 	writes struct {
 		sync.Mutex
 		deadlines map[*writer]time.Time
@@ -43,7 +44,7 @@ type bodyMemory struct {
 type loadedBody struct {
 	reserved int           // bytes counted in bodyMemory
 	bytes    []byte        // the body being written; nil once it is freed
-	timeout  time.Duration // for one write: see bodyTime
+	timeout  time.Duration // how long one write may block: see bodyTime
 }
 
 // largeContent appends a large content to the buffer, and writes the buffer whenever it is full.
@@ -53,7 +54,7 @@ func (w *writer) largeContent(d *delivery, properties, body []byte) error {
 	w.buffer = amqp.AppendHeader(w.buffer, channel, uint64(size), properties)
 	w.large.bytes, w.large.timeout = body, bodyTime
 	for from := 0; from < size; from += limit {
-		if size-from >= writeBytes { // A short end isn't worth a write of its own.
+		if size-from >= writeBytes { // A short remainder is written together with the previous frame.
 			if err := w.flushFull(); err != nil {
 				return err
 			}
@@ -69,7 +70,7 @@ func (w *writer) largeContent(d *delivery, properties, body []byte) error {
 	return nil
 }
 
-// reloadBody loads a body again that was freed during a write.
+// reloadBody reloads a body that was freed during a write.
 func (w *writer) reloadBody(d *delivery) error {
 	if err := w.reserveBody(int(d.ref.Size)); err != nil {
 		return err

@@ -114,7 +114,7 @@ func readBody(t *testing.T, from net.Conn) (body []byte) {
 }
 
 // Regression test: clients that didn't read their large messages used up the memory for bodies.
-// Each batch of them delayed other clients' large messages by half a minute.
+// Other clients waited half a minute for each set of such clients to be disconnected.
 func TestAClientThatDoesNotReadDelaysNoOther(t *testing.T) {
 	for name, c := range map[string]struct {
 		connect  socketPair

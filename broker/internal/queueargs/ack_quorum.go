@@ -17,7 +17,7 @@ const AckQuorumKey = "x-ack-quorum"
 // group has the same number of copies. docs/clusters.md says what users are promised.
 type AckQuorums struct {
 	copies       int
-	defaultValue replicate.Quorum // of queues without an x-ack-quorum
+	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
 }
 
 // NewAckQuorums takes the number of copies and the configured default: "" is the majority.

@@ -6,8 +6,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// The headers of an idempotent producer: its name, and the sequence number of the publish,
-// which it uses for no other publish. Package queue documents how duplicates are found.
+// The headers of an idempotent producer: its name, and a sequence number that is unique among its
+// publishes. Package queue documents how duplicates are found.
 const (
 	producerKey = "x-producer"
 	sequenceKey = "x-producer-sequence"

@@ -60,7 +60,7 @@ type carrier struct {
 		sync.Mutex
 		deliveries []queue.Delivery
 		messages   int  // delivered to the carrier but not yet in the new group
-		inFlight   int  // bytes
+		inFlight   int  // bytes submitted to the new group and not yet answered
 		failed     bool // a submission failed, or the consumer was cancelled
 		detached   bool // no more deliveries will come
 	}

@@ -64,7 +64,7 @@ func New(c Config) *Worker {
 	return w
 }
 
-// Wake wakes the worker to check for relocated queues. Any goroutine.
+// Wake wakes the worker to check for relocated queues. Safe from any goroutine.
 func (w *Worker) Wake() {
 	select {
 	case w.wake <- struct{}{}:
