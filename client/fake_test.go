@@ -249,7 +249,7 @@ func (ch *fakeChannel) nack(tag uint64) { ch.conn.write(amqp.AppendNack(nil, ch.
 
 // giveBack returns a message as unroutable.
 func (ch *fakeChannel) giveBack(p published) {
-	frames := amqp.AppendRequeue(nil, ch.id, 312, "NO_ROUTE", []byte(p.exchange), []byte(p.key))
+	frames := amqp.AppendReturn(nil, ch.id, 312, "NO_ROUTE", []byte(p.exchange), []byte(p.key))
 	ch.conn.write(amqp.AppendContent(frames, ch.id, 131072, p.properties, []byte(p.body)))
 }
 

@@ -116,7 +116,7 @@ func TestDeliveringAllocatesNothing(t *testing.T) {
 		scratch = RawProperties(properties).AppendWithInteger(scratch[:0], "x-delivery-count", 1)
 		out = AppendContent(out, 1, 131072, scratch, body)
 		out = AppendGetOk(out, 1, 12346, true, exchange, key, 3)
-		out = AppendRequeue(out, 1, CodeNoRoute, "NO_ROUTE", exchange, key)
+		out = AppendReturn(out, 1, CodeNoRoute, "NO_ROUTE", exchange, key)
 		out = AppendAck(out, 1, 7, true)
 		out = AppendNack(out, 1, 8, true)
 		out = AppendHeartbeat(out)

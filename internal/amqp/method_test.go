@@ -163,7 +163,7 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 			{&publish, AppendPublish(head, 9, []byte(publish.Exchange), []byte(publish.RoutingKey), publish.Mandatory)},
 			{&deliver, AppendDeliver(head, 9, deliver.ConsumerTag, deliver.DeliveryTag, deliver.Redelivered, []byte(deliver.Exchange), []byte(deliver.RoutingKey))},
 			{&getOk, AppendGetOk(head, 9, getOk.DeliveryTag, getOk.Redelivered, []byte(getOk.Exchange), []byte(getOk.RoutingKey), getOk.MessageCount)},
-			{&back, AppendRequeue(head, 9, back.ReplyCode, back.ReplyText, []byte(back.Exchange), []byte(back.RoutingKey))},
+			{&back, AppendReturn(head, 9, back.ReplyCode, back.ReplyText, []byte(back.Exchange), []byte(back.RoutingKey))},
 			{&ack, AppendAck(head, 9, ack.DeliveryTag, ack.Multiple)},
 			{&nack, AppendNack(head, 9, nack.DeliveryTag, nack.Multiple)},
 		} {

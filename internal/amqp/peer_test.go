@@ -152,7 +152,7 @@ func (p *peer) publish(channel uint16, m *BasicPublish) error {
 		out = AppendDeliver(out, channel, "tag", p.tags, p.tags%2 == 0, []byte(c.exchange), []byte(c.key))
 		out = AppendContent(out, channel, p.frameMax, raw, c.body)
 	case "return":
-		out = AppendRequeue(out, channel, CodeNoRoute, "NO_ROUTE", []byte(c.exchange), []byte(c.key))
+		out = AppendReturn(out, channel, CodeNoRoute, "NO_ROUTE", []byte(c.exchange), []byte(c.key))
 		out = AppendContent(out, channel, p.frameMax, raw, c.body)
 	case "get":
 		p.kept = c

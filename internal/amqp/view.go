@@ -67,8 +67,8 @@ func AppendGetOk(dst []byte, channel uint16, deliveryTag uint64, redelivered boo
 	return endFrame(binary.BigEndian.AppendUint32(dst, messages), start)
 }
 
-// AppendRequeue appends basic.return.
-func AppendRequeue(dst []byte, channel uint16, code uint16, text string, exchange, key []byte) []byte {
+// AppendReturn appends basic.return.
+func AppendReturn(dst []byte, channel uint16, code uint16, text string, exchange, key []byte) []byte {
 	dst, start := beginMethod(dst, channel, IDBasicReturn)
 	dst = binary.BigEndian.AppendUint16(dst, code)
 	dst = appendShort(dst, text)

@@ -378,6 +378,6 @@ func (ch *channel) unroutable(r *route, mandatory bool, tag uint64, properties, 
 // appendReturn appends basic.return with its content.
 func (c *connection) appendReturn(dst []byte, channel uint16, r *route, properties, body []byte) []byte {
 	properties, _ = entry.CutBCC(properties)
-	dst = amqp.AppendRequeue(dst, channel, amqp.CodeNoRoute, amqp.ReplyName(amqp.CodeNoRoute), r.exchange, r.key)
+	dst = amqp.AppendReturn(dst, channel, amqp.CodeNoRoute, amqp.ReplyName(amqp.CodeNoRoute), r.exchange, r.key)
 	return amqp.AppendContent(dst, channel, c.frameMax, properties, body)
 }
