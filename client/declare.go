@@ -164,7 +164,8 @@ func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) er
 }
 
 // call runs fn with a channel of the consuming connection. It retries if the connection breaks, so
-// fn must be safe to repeat.
+// fn must be safe to repeat. After an error fn may still be running, so the caller must not read
+// variables that fn writes.
 func (c *Client) call(ctx context.Context, fn func(*amqp.Channel) error) error {
 	for {
 		s, err := c.consuming.session(ctx)
@@ -270,12 +271,16 @@ func (c *Client) Purge(ctx context.Context, queue string) (dropped int, err erro
 	if err := checkShort(shortString{"the queue's name", queue}); err != nil {
 		return 0, err
 	}
+	var count int // Not the named result: the request may finish after Purge has returned.
 	err = c.call(ctx, func(ch *amqp.Channel) error {
 		n, err := ch.QueuePurge(queue, false)
-		dropped = n
+		count = n
 		return err
 	})
-	return dropped, err
+	if err != nil {
+		return 0, err
+	}
+	return count, nil
 }
 
 // QueueInfo describes the state of a queue.
@@ -296,5 +301,8 @@ func (c *Client) Inspect(ctx context.Context, queue string) (QueueInfo, error) {
 		info = QueueInfo{q.Name, q.Messages, q.Consumers}
 		return err
 	})
-	return info, err
+	if err != nil {
+		return QueueInfo{}, err
+	}
+	return info, nil
 }
