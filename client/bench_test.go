@@ -16,8 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// benchWindow is how many messages are unconfirmed at a time, benchSize their
-// size in bytes.
+// benchWindow is the limit of unconfirmed messages. benchSize is their size in bytes.
 const (
 	benchWindow = 500
 	benchSize   = 1024
@@ -58,8 +57,8 @@ func BenchmarkPublish(b *testing.B) {
 	})
 }
 
-// benchBare publishes as a careful user of amqp091-go does: deferred confirms,
-// waited for in order, behind a window.
+// benchBare publishes with plain amqp091-go. It limits the unconfirmed messages, and waits for
+// their confirms in order.
 func benchBare(b *testing.B, publishing func(int64) amqp091.Publishing) {
 	round, end := bareRounds(b, publishing)
 	defer end()

@@ -34,8 +34,8 @@ func (c Confirmation) Wait(ctx context.Context) error {
 	}
 }
 
-// promise signals that a message has its result; it is then "kept". The channel is allocated only
-// when a caller waits, since streaming publishers mostly check after the result is in.
+// promise signals that a message has its result. A resolved promise is called "kept". Its channel
+// is allocated only when a caller waits, since most callers check after the result has arrived.
 type promise struct{ channel atomic.Pointer[chan struct{}] }
 
 // keptChannel is a closed channel that all kept promises share.

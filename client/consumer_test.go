@@ -134,7 +134,7 @@ func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
 				close(again)
 				return nil
 			}
-			return errors.New("the first time")
+			return errors.New("the first delivery")
 		})
 	await(t, again, "the redelivery")
 	if err := stop(); err != nil {
@@ -161,8 +161,8 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 			return ctx.Err()
 		})
 	}()
-	await(t, begun, "the first")
-	await(t, begun, "the second")
+	await(t, begun, "the first handler to start")
+	await(t, begun, "the second handler to start")
 	cancel()
 	select {
 	case err := <-ended:
@@ -170,7 +170,7 @@ func TestADrainLeavesNothingHalfHandled(t *testing.T) {
 	default:
 	}
 	close(finish)
-	if err := await(t, ended, "the end"); err != nil {
+	if err := await(t, ended, "Consume to return"); err != nil {
 		t.Error(err)
 	}
 	left := take(t, c, "q")
@@ -209,7 +209,7 @@ func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
 		await(t, begun, "a call of the handler") // Blocked handlers don't hold up the others.
 	}
 	cancel()
-	if err := await(t, ended, "the end"); !errors.Is(err, client.ErrAbandoned) {
+	if err := await(t, ended, "Consume to return"); !errors.Is(err, client.ErrAbandoned) {
 		t.Errorf("Consume = %v, want ErrAbandoned", err)
 	}
 	if !heeded.Load() {

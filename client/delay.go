@@ -16,9 +16,9 @@ import (
 const (
 	// maxDelay keeps a waiting room's Expires below RabbitMQ's limit of 2^32 ms.
 	maxDelay = 47 * 24 * time.Hour
-	// The broker deletes a waiting room and its messages if the room was not declared for its delay
-	// plus roomSpare. A producer redeclares the room after roomFresh, which leaves a message the rest
-	// of roomSpare to arrive there.
+	// The broker deletes a waiting room, with its messages, if no client declares it within its delay
+	// plus roomSpare. A producer redeclares the room after roomFresh. So a message has at least
+	// roomSpare - roomFresh to reach the room.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
 	// roomPrefix begins the names of waiting rooms.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A delay is rounded up to seven leading bits, so that there are not too many rooms.
+// A delay is rounded up to seven leading bits, which limits the number of waiting rooms.
 func TestDelaysAreRoundedUp(t *testing.T) {
 	for _, c := range []struct{ delay, want time.Duration }{
 		{time.Nanosecond, time.Millisecond},

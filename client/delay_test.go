@@ -93,7 +93,8 @@ func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
 	}
 }
 
-// A dead letter that is delayed back to its original queue is not dropped as a cycle.
+// A dead letter can be republished to its original queue with a delay. The broker does not mistake
+// this for a dead-letter cycle.
 func TestADeadLetterCanBeDelayed(t *testing.T) {
 	parallel(t)
 	c := setup(t)

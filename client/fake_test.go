@@ -25,13 +25,13 @@ type fakeBroker struct {
 		closed bool
 	}
 	properties amqp.Table
-	ignored    amqp.MethodID // gets no answer
-	ends       atomic.Uint32 // the method that ends its connection, once
+	ignored    amqp.MethodID // The broker never answers this method.
+	ends       atomic.Uint32 // The broker drops the next connection that sends this method.
 }
 
 // published is a publish as the broker received it.
 type published struct {
-	tag           uint64 // on its channel
+	tag           uint64 // the delivery tag
 	exchange, key string
 	mandatory     bool
 	sequence      int64

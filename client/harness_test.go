@@ -21,7 +21,7 @@ import (
 // onRabbitMQ makes the tests share one local RabbitMQ instead of starting a MirrorMQ each.
 var onRabbitMQ = flag.Bool("rabbitmq", false, "test against RabbitMQ, where idempotence is not promised")
 
-// rabbit is that RabbitMQ's URL.
+// rabbit is the URL of the shared RabbitMQ.
 var rabbit string
 
 func TestMain(m *testing.M) {
@@ -133,7 +133,7 @@ func dial(t testing.TB, urls string, config client.Config) *client.Client {
 	return c
 }
 
-// producer makes a producer of c.
+// producer creates a producer on c.
 func producer(t testing.TB, c *client.Client, config client.ProducerConfig) *client.Producer {
 	t.Helper()
 	p, err := c.NewProducer(deadline(t), config)
@@ -222,7 +222,8 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	}
 }
 
-// awaitConfirmed waits until all is closed, which means that every confirmed message has arrived.
+// awaitConfirmed waits until the channel all is closed, which means that every confirmed message
+// has arrived.
 func awaitConfirmed(t testing.TB, all <-chan struct{}) {
 	t.Helper()
 	select {

@@ -256,7 +256,8 @@ func (p *Producer) giveUp() {
 	}
 }
 
-// accept queues the record's message for sending. If it succeeds, end later delivers the result.
+// accept queues the record's message for sending. If accept succeeds, p.end reports the result
+// later.
 func (p *Producer) accept(ctx context.Context, record *pending) error {
 	m := &record.message
 	if err := m.validate(); err != nil {

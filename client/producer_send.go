@@ -33,7 +33,8 @@ func (p *Producer) send() {
 	p.cancel()
 }
 
-// feed sends over a channel until it is closed (true) or the producer ends.
+// feed sends messages on a channel. It returns true when the channel closes, and false when the
+// producer stops.
 func (p *Producer) feed(ch *channel, encoder *encoder) bool {
 	pipe, held := ch.session.pipe, false // held while there is more to send
 	defer func() {
@@ -184,8 +185,8 @@ func (p *Producer) recover(ch *channel) {
 	signal(p.sent)
 }
 
-// detachChannel takes the channel out of use. When it returns, settle has processed everything that it
-// received from the channel, such as a return, and receives nothing more from it.
+// detachChannel takes the channel out of use. It waits until the settle goroutine has stopped
+// reading the channel, and has processed all events that it read.
 func (p *Producer) detachChannel() {
 	p.mu.Lock()
 	p.mu.channel = nil

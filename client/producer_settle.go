@@ -59,8 +59,8 @@ func (p *Producer) settle() {
 // front describes the events that settle waits for.
 type front struct {
 	channel   *channel        // nil while there is none
-	confirmed <-chan struct{} // of the oldest message in flight; nil for none
-	sequence  int64           // its sequence
+	confirmed <-chan struct{} // closed when the oldest message in flight is settled; nil if there is none
+	sequence  int64           // that message's sequence
 	busy      bool            // some messages have not ended
 }
 

@@ -117,7 +117,7 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 			t.Errorf("message %d: %v, want a BrokerError for the bad messages and nil for the others", i, err)
 		}
 	}
-	// The queue holds each other message once, although most were sent several times.
+	// The queue holds every accepted message once, although most were sent several times.
 	got := once(take(t, c, "q"))
 	if len(got) != n-n/50 {
 		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want %d", len(got), n-n/50)
@@ -319,7 +319,7 @@ func TestTimeAndContextEndWaiting(t *testing.T) {
 	if err := p.Publish(ctx, client.Message{}); !errors.Is(err, client.ErrUnconfirmed) || !strings.Contains(err.Error(), "had enough") {
 		t.Errorf("Publish = %v, want ErrUnconfirmed with the context's cause", err)
 	}
-	// Both are in flight still: the window is full.
+	// Both messages are still in flight, so the window is full.
 	if _, err := p.PublishAsync(ctx, client.Message{}); !errors.Is(err, client.ErrNotSent) {
 		t.Errorf("PublishAsync = %v, want ErrNotSent", err)
 	}

@@ -140,8 +140,8 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 	}
 }
 
-// AMQP does not say which message made the broker close a channel. An abandoned message is as
-// likely the cause as any other.
+// AMQP does not say which message made the broker close a channel. The cause may be a message whose
+// caller has stopped waiting.
 func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 	parallel(t)
 	var came attempts
@@ -171,7 +171,8 @@ func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 	came.same(t, "good", 2)
 }
 
-// Any user of a connection may have caused its close, so no message fails because of it.
+// Producers share a connection, and any of them may have made the broker close it. So the client
+// blames no message.
 func TestAClosedConnectionConvictsNobody(t *testing.T) {
 	parallel(t)
 	var came attempts

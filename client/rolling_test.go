@@ -24,9 +24,9 @@ var (
 )
 
 const (
-	rollers     = 4                     // producers, and consumers
-	rollPace    = 10 * time.Millisecond // between two publishes of a goroutine
-	rollWriters = 4                     // goroutines of a producer
+	rollers     = 4                     // the number of producers, and of consumers
+	rollPace    = 10 * time.Millisecond // the interval between a goroutine's publishes
+	rollWriters = 4                     // goroutines per producer
 	settleTime  = 2 * time.Minute       // timeout for the messages in flight at the end
 )
 

@@ -114,14 +114,14 @@ func TestOneAckStandsForAllInARow(t *testing.T) {
 		acks    []uint64
 		through uint64
 		rest    []uint64
-		after   uint64 // low after the call
+		after   uint64 // the expected value of low after the call
 	}{
 		{"none", 0, nil, nil, 0, nil, 0},
-		{"all in a row", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
-		{"one is missing", 2, nil, []uint64{3, 5}, 3, []uint64{5}, 3},
-		{"the first is missing", 2, nil, []uint64{4, 5}, 0, []uint64{4, 5}, 2},
-		{"what was settled before fills the gap", 2, settled(3, 5), []uint64{4}, 4, nil, 5},
-		{"an ack stands for none that was settled before", 2, settled(3), nil, 0, nil, 3},
+		{"consecutive tags", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
+		{"a gap in the tags", 2, nil, []uint64{3, 5}, 3, []uint64{5}, 3},
+		{"the first tag is missing", 2, nil, []uint64{4, 5}, 0, []uint64{4, 5}, 2},
+		{"settled tags fill the gap", 2, settled(3, 5), []uint64{4}, 4, nil, 5},
+		{"a settled tag is not acked again", 2, settled(3), nil, 0, nil, 3},
 	} {
 		s := &settlements{low: test.low, ahead: test.ahead}
 		through, rest := s.advance(test.acks)
@@ -131,7 +131,7 @@ func TestOneAckStandsForAllInARow(t *testing.T) {
 	}
 }
 
-// While a handler hangs, the tags that other handlers settle take one run per unsettled tag.
+// While a handler hangs, the set of settled tags needs only one range per unsettled tag.
 func TestRunsAgainstASet(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

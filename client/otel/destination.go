@@ -13,10 +13,11 @@ import (
 // destination is the target or source of a message, named by the conventions for RabbitMQ.
 type destination struct {
 	name string
-	// template is name with each per-client queue name replaced by generated. Span names use it.
+	// template is like name, with the placeholder in place of per-client queue names. Span names use
+	// it.
 	template string
-	// bounded is the exchange or the queue, or generated for a per-client queue. Metrics use it,
-	// since programs put ids into routing keys, and each id would create a series.
+	// bounded is the name of the exchange or queue, or the placeholder for a per-client queue.
+	// Metrics use it, since routing keys may contain ids, and each id would create a series.
 	bounded string
 }
 
@@ -113,7 +114,7 @@ func (r *replies) has(name string) bool {
 	return now || before
 }
 
-// template returns generated for the name of a per-client queue, and other names unchanged.
+// template returns the placeholder for a per-client queue's name. It returns other names unchanged.
 func (r *replies) template(name string) string {
 	if strings.HasPrefix(name, "amq.gen-") || strings.HasPrefix(name, "amq.rabbitmq.reply-to") || name != "" && r.has(name) {
 		return generated

@@ -123,7 +123,7 @@ func TestPackagesOfTheBrokerKeepToTheirOwn(t *testing.T) {
 
 // outsideUse records where other packages use a name.
 type outsideUse struct {
-	production, test string // a place, "" for none
+	production, test string // the position of one use, or "" if there is none
 	field            string // the struct, "package.Type", if the name is a field
 }
 
@@ -142,7 +142,7 @@ func usesOfTheBroker(t *testing.T) map[string]*outsideUse {
 		}
 	}
 	imports := testImporter{importer.ForCompiler(fileset, "gc", find), map[string]*types.Package{}}
-	for _, room := range slices.Sorted(maps.Keys(rooms)) { // broker comes before brokertest, and that before its users.
+	for _, room := range slices.Sorted(maps.Keys(rooms)) { // Sorting puts broker first, and brokertest before its importers.
 		files := rooms[room]
 		config := types.Config{Importer: imports, Error: func(error) {}}
 		info := &types.Info{Uses: map[*ast.Ident]types.Object{}}

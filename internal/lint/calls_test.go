@@ -9,13 +9,13 @@ import (
 
 // A call that is forbidden in some files.
 type banned struct {
-	pkg, name string // name "*" is any that starts with prefix
+	pkg, name string // The name "*" matches every name that starts with prefix.
 	prefix    string
 	where     func(source) bool
 	why       string
 }
 
-// programs talk to a person and may print and exit.
+// programs lists the user-facing packages, which may print and exit.
 var programs = []string{"cli", "bench", "internal/amqp/gen", "internal/launch/with", "internal/lint"}
 
 func everywhere(source) bool     { return true }

@@ -27,18 +27,18 @@ var brokerRooms = []string{
 }
 
 var arrows = []forbidden{
-	{[]string{"internal/entry"}, ours, false, "entry is below all"},
+	{[]string{"internal/entry"}, ours, false, "entry is the lowest layer"},
 	{[]string{"internal/amqp"}, ours, true, "amqp is a codec and knows no broker"},
 	{[]string{"internal/figures", "internal/httpapi"}, brokerRooms, false, "the command line uses them without a broker"},
-	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "the broker joins them"},
-	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "the broker joins them"},
-	{[]string{"replicate"}, []string{"queue", "log", "elect"}, true, "the broker joins them"},
-	{[]string{"elect"}, []string{"queue", "log", "replicate"}, true, "the broker joins them"},
+	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "only the broker connects these packages"},
+	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "only the broker connects these packages"},
+	{[]string{"replicate"}, []string{"queue", "log", "elect"}, true, "only the broker connects these packages"},
+	{[]string{"elect"}, []string{"queue", "log", "replicate"}, true, "only the broker connects these packages"},
 	{
 		[]string{"queue", "log", "replicate", "elect", "internal"}, []string{"broker", "cli", "client", "bench"}, true,
-		"arrows go down only",
+		"a lower layer must not import a higher one",
 	},
-	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "arrows go down only"},
+	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "a lower layer must not import a higher one"},
 	{[]string{"bench", "client"}, brokerRooms, false, "they see the broker only through AMQP and HTTP"},
 	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }

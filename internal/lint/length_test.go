@@ -11,10 +11,8 @@ import (
 	"testing"
 )
 
-// A production file has at most maxFile lines and a function maxFunction.
-// Longer ones that exist are listed in long.txt with their length, and may
-// only get shorter: growing fails, and so does an entry that is no longer
-// needed or could be lower. Tests are tables and may be long.
+// A production file has at most maxFile lines, and a function at most maxFunction. long.txt lists
+// the exceptions with their exact lengths, which may only shrink. Tests are exempt.
 const (
 	maxFile     = 500
 	maxFunction = 70
@@ -135,10 +133,10 @@ func TestTheRatchetOnlyTurnsOneWay(t *testing.T) {
 		fault          string
 	}{
 		{"a new long file", nil, map[string]int{"a.go": 501}, "split it"},
-		{"one that grew", map[string]int{"a.go": 501}, map[string]int{"a.go": 502}, "has grown"},
-		{"one that shrank", map[string]int{"a.go": 510}, map[string]int{"a.go": 502}, "lower its entry"},
-		{"one that is short now", map[string]int{"a.go": 510}, nil, "remove its entry"},
-		{"one as listed", map[string]int{"a.go": 510}, map[string]int{"a.go": 510}, ""},
+		{"a listed file grew", map[string]int{"a.go": 501}, map[string]int{"a.go": 502}, "has grown"},
+		{"a listed file shrank", map[string]int{"a.go": 510}, map[string]int{"a.go": 502}, "lower its entry"},
+		{"a listed file is within the limit", map[string]int{"a.go": 510}, nil, "remove its entry"},
+		{"a listed file is unchanged", map[string]int{"a.go": 510}, map[string]int{"a.go": 510}, ""},
 	}
 	for _, c := range cases {
 		faults := strings.Join(ratchet(c.allowed, c.found), "\n")

@@ -131,6 +131,6 @@ func check(p listed, imports map[string]*types.Package) (_ *types.Package, fault
 		}),
 	}
 	path, _, _ := strings.Cut(p.ImportPath, " ")
-	checked, _ := config.Check(path, fileset, files, nil) // Error has every error.
+	checked, _ := config.Check(path, fileset, files, nil) // The Error callback has collected the errors.
 	return checked, faults
 }

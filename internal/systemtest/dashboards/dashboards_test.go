@@ -24,7 +24,7 @@ var binary = flag.String("binary", "", "path of the mirrormq program")
 
 const (
 	brokers = 3
-	window  = 20 * time.Second // of rates
+	window  = 20 * time.Second // the interval over which rates are computed
 	// tolerance is how far a rate may be off: Prometheus scrapes once a second.
 	tolerance = 0.15
 )
@@ -137,7 +137,8 @@ func atRest(t *testing.T, cluster *launch.Cluster) map[string]float64 {
 // loose maps the gauges that drift by themselves to their relative tolerance.
 var loose = map[string]float64{"mem_used": 0.5, "disk_free": 0.05, "fd_used": 0.2, "uptime": 0.3, "entries": 0.05}
 
-// check queries the metrics in the file as a dashboard does: either the counters or all others.
+// check runs a dashboard's queries for the listed metrics. One call covers either the counters or
+// the other metrics.
 func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want map[string]float64) {
 	text, err := os.ReadFile("metrics")
 	must(t, err)

@@ -65,7 +65,7 @@ type bed struct {
 	t       *testing.T
 	network *Network
 	cluster *testcluster.Cluster
-	// loads have a queue each: "of b1" and so on.
+	// Each load has its own queue, named "of b1" and so on.
 	loads []*testcluster.Load
 	// restarted means that clients lost their connections, so redeliveries are expected.
 	restarted bool
@@ -211,7 +211,7 @@ func (b *bed) judge() {
 	counts, problems := b.cluster.Ledger.Judge()
 	b.t.Log(counts)
 	if counts.Returned > 0 && !b.restarted || counts.Unflagged+counts.Late > 0 {
-		problems = append(problems, systemtest.BrokenPromise+"something came twice, or late without a flag")
+		problems = append(problems, systemtest.BrokenPromise+"a message arrived twice, or late without the redelivered flag")
 	}
 	if problems = append(problems, b.cluster.Problems()...); len(problems) > 0 {
 		drained = append(drained, errors.New(strings.Join(problems, "\n")))

@@ -2,4 +2,4 @@ package installed
 
 import "flag"
 
-var released = flag.String("released", "", "update the package of this release, a commit")
+var released = flag.String("released", "", "commit of the release to update from")

@@ -143,7 +143,7 @@ func startsWithTheMachine(t *testing.T) {
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:5672")
 	if err != nil {
-		t.Logf("not tried whether it starts with the machine: %v", err)
+		t.Logf("did not check that the service starts at boot: %v", err)
 		return
 	}
 	l.Close()

@@ -40,7 +40,7 @@ func missing() string {
 // inLayer is the environment variable that marks the process that runs in the overlay.
 const inLayer = "MIRRORMQ_INSTALLED"
 
-// packages is where the process in the layer finds the directory that was handed to playInLayer.
+// packages is the path, inside the overlay, of the directory passed to playInLayer.
 const packages = "/mnt"
 
 // playInLayer runs another test of this program in a child process with an overlay. The child dies
@@ -78,10 +78,10 @@ func enterLayer(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := syscall.Mount("overlay", root, "overlay", 0, fmt.Sprintf("lowerdir=/,upperdir=%s/upper,workdir=%[1]s/work", layer)); err != nil {
-		systemtest.Impossible(t, "no layer can be laid over this machine's files: "+err.Error())
+		systemtest.Impossible(t, "can't mount an overlay on the root file system: "+err.Error())
 	}
 	if _, err := os.Stat(root + "/var/lib/dpkg/status"); err != nil {
-		systemtest.Impossible(t, "the layer shows the root file system alone, and /var is another one: "+err.Error())
+		systemtest.Impossible(t, "the overlay covers only the root file system, and /var is a separate mount: "+err.Error())
 	}
 	for _, m := range []struct {
 		source, target, kind string

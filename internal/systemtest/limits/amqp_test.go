@@ -97,7 +97,7 @@ func (c *rawConnection) wasRefused(ctx context.Context) error {
 		}
 		return nil
 	case <-time.After(10 * time.Second):
-		return errors.New("the connection goes on")
+		return errors.New("the broker did not close the connection")
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -208,7 +208,7 @@ func wideTransaction(ctx context.Context, b *broker) error {
 		}
 	}
 	if err := channel.TxCommit(); err == nil {
-		return errors.New("a transaction with references to 10 million places in queues is committed")
+		return errors.New("the broker committed a transaction of 10 million enqueues, want a refusal")
 	}
 	return nil
 }

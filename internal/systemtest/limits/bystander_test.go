@@ -22,7 +22,7 @@ type bystander struct {
 		err       error
 		passed    int
 		last      time.Time
-		longest   time.Duration // between two messages
+		longest   time.Duration // the longest gap between two messages
 		publisher *amqp.Connection
 	}
 }

@@ -38,7 +38,7 @@ func newCage(t *testing.T, bytes int64) *cage {
 		}
 	}
 	if resident(os.Getpid(), "VmRSS:") == 0 {
-		systemtest.Impossible(t, fmt.Sprintf("this system bounds no process's memory, nor tells it: %v", err))
+		systemtest.Impossible(t, fmt.Sprintf("this system can neither limit nor report a process's memory: %v", err))
 	}
 	t.Logf("no control group, so the broker's resident size is watched: %v", err)
 	return &cage{bytes: bytes}

@@ -96,7 +96,7 @@ func TestCases(t *testing.T) {
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
 			t.Errorf("broker exited: %v; bystander: %d messages, longest gap %v, error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
-		t.Logf("%v; %d messages passed beside it, with a gap of at most %v; the broker has %d MiB",
+		t.Logf("%v; the bystander passed %d messages, with a gap of at most %v; the broker has %d MiB",
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 	}
 	for _, c := range cases {
@@ -290,7 +290,7 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 					Dial: func(network, address string) (net.Conn, error) { return from.DialContext(ctx, network, address) },
 				})
 				if err == nil {
-					return errors.Join(errors.New("a guess was let in"), connection.Close())
+					return errors.Join(errors.New("a wrong password was accepted"), connection.Close())
 				}
 				if !errors.Is(err, amqp.ErrCredentials) {
 					return fmt.Errorf("a wrong password: %w, want ErrCredentials", err)

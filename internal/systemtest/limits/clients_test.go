@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// unreadExchange is a fanout to the queues from metered<firstUnread> on. Only the last queue's
-// consumer reads its socket.
+// unreadExchange is a fanout to the "metered" queues numbered firstUnread and higher. Only the last
+// queue's consumer reads its socket.
 const unreadExchange, firstUnread = "unread", 100
 
 func unreadQueues() int { return size(201, 41) }
@@ -263,5 +263,5 @@ func await(ctx context.Context, ask func() (bool, error)) error {
 			return err
 		}
 	}
-	return errors.New("not in time")
+	return errors.New("timed out")
 }

@@ -39,7 +39,7 @@ func TestLargeTransactions(t *testing.T) {
 		if err := channel.Tx(); err != nil {
 			return err
 		}
-		messages := size(50, 6) // of 1 MiB
+		messages := size(50, 6) // Each message is 1 MiB.
 		for range size(5, 1) {
 			for range messages {
 				if err := channel.PublishWithContext(t.Context(), "", queue, false, false, amqp.Publishing{Body: make([]byte, 1<<20)}); err != nil {

@@ -55,7 +55,7 @@ func TestLarge(t *testing.T) {
 			if err = errors.Join(err, failed); err != nil || passed == 0 || longest > maxGap {
 				t.Errorf("bystander: %d messages, longest gap %v, error %v; want steady progress", passed, longest, err)
 			}
-			t.Logf("made in %v; %d messages passed beside it, with a gap of at most %v; the broker has %d MiB",
+			t.Logf("made in %v; the bystander passed %d messages, with a gap of at most %v; the broker has %d MiB",
 				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 			began = time.Now()
 			_ = inParallel(len(closing.list), func(i int) error { return closing.list[i].Close() })

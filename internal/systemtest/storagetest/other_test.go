@@ -9,5 +9,5 @@ import (
 )
 
 func TestConfirmedMessagesStay(t *testing.T) {
-	systemtest.Impossible(t, "devices without room are made with Linux' loop devices")
+	systemtest.Impossible(t, "simulating a full device needs Linux loop devices")
 }

@@ -24,7 +24,7 @@ type absence struct {
 	leader, mirror *Broker
 	group          uint32
 	living         []*Broker
-	publishers     uint32 // of all floods
+	publishers     uint32 // the number of publishers in all floods
 }
 
 // newAbsence starts three brokers and chooses a mirror.
@@ -177,7 +177,7 @@ func TestAMirrorCatchesUpWhileClientsGoOn(t *testing.T) {
 	for _, x := range []struct {
 		name             string
 		size             int
-		waiting, passing uint64 // of each publisher
+		waiting, passing uint64 // messages per publisher
 	}{
 		{"from the log", 1 << 10, 10_000, 10_000},
 		{"from a checkpoint", 64 << 10, 300, 1200},

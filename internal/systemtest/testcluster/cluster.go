@@ -53,7 +53,7 @@ type Cluster struct {
 	Ledger   *Ledger
 
 	config Config
-	wires  map[[2]int]*wire // from the dialer to the target
+	wires  map[[2]int]*wire // keyed by the dialing broker and its target
 	mu     struct {
 		sync.Mutex
 		problems []string

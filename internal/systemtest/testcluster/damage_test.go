@@ -83,7 +83,7 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 			b.expectEnd()
 			r.take(r.session(b), queue.Name, bodies, got)
 			if !slices.Contains(got, false) {
-				return errors.New("it has delivered all that waited")
+				return errors.New("the broker has delivered all queued messages")
 			}
 			return b.endsDamaged(ctx, at)
 		},

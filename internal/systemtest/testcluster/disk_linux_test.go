@@ -52,7 +52,7 @@ func TestADiskIsNearlyFull(t *testing.T) {
 			r.fail(fmt.Errorf("a publisher got %+v, want to be blocked for low disk", told))
 		}
 	}
-	r.cluster.Timeline.Note("%s has all publishers wait", b.Name)
+	r.cluster.Timeline.Note("%s blocks all publishers", b.Name)
 	r.wait(settleTime)
 	since := r.cluster.Timeline.now()
 	r.wait(settleTime)

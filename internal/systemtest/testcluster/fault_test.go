@@ -90,8 +90,8 @@ func (r *run) killAll() {
 	}
 }
 
-// With an ack quorum of 2 of 5, a confirmed message may be on one mirror alone:
-// that one has to be found and promoted.
+// With an ack quorum of 2 of 5, a confirmed message may be on only one mirror. That mirror must
+// become the leader.
 func TestTheOneMirrorThatHasAllIsPromoted(t *testing.T) {
 	onlyLong(t)
 	r := start(t, 5, quorum(2))
@@ -133,7 +133,7 @@ func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 // history returns the leader changes that a broker has seen.
 func (r *run) history(b *Broker) (seen []Promotion) {
 	r.t.Helper()
-	r.until(b.Name+" tells of promotions", func() bool {
+	r.until(b.Name+" reports its leader changes", func() bool {
 		var err error
 		seen, err = b.Promotions(r.ctx)
 		return err == nil

@@ -21,7 +21,7 @@ type FloodConfig struct {
 	// Publishers and Consumers list the brokers that each get one such client.
 	Publishers, Consumers []*Broker
 	Window                int // unconfirmed messages of each publisher, and the consumers' prefetch
-	Size                  int // of bodies in bytes
+	Size                  int // body size in bytes
 	// First is the id of the first publisher, as written in its messages. Floods that share a queue
 	// need distinct ids.
 	First uint32
@@ -40,7 +40,7 @@ type Flood struct {
 	mu         struct {
 		sync.Mutex
 		consumed uint64
-		seen     [][]bool // by publisher and number
+		seen     [][]bool // indexed by publisher, then by message number
 		doubled  uint64
 		failure  error
 	}

@@ -165,7 +165,7 @@ func (g *growing) spreads() {
 func (g *growing) settles(copies int) {
 	g.t.Helper()
 	var left string
-	g.until("all have their share", func() bool {
+	g.until("the copies are balanced", func() bool {
 		g.wait(lookPause)
 		view, err := g.asked().view(g.ctx)
 		if err != nil || view.MovesLeft > 0 {
@@ -180,5 +180,5 @@ func (g *growing) settles(copies int) {
 		}
 		return true
 	})
-	g.cluster.Timeline.Note("all have their share (%s before)", left)
+	g.cluster.Timeline.Note("the copies are balanced (%s before)", left)
 }

@@ -87,7 +87,7 @@ func TestBrokersJoinUnderLoad(t *testing.T) {
 type joining struct {
 	*run
 	waiting []string // queues with a backlog and no consumers
-	each    uint64   // messages in each of them
+	each    uint64   // the number of messages in each backlog
 }
 
 // startJoining starts three brokers. Each group gets one queue with clients and one with a backlog.
@@ -146,7 +146,7 @@ func (j *joining) join() *Broker {
 	return b
 }
 
-// during calls happens and returns how long clients stalled meanwhile.
+// during runs a function and returns how long clients stalled meanwhile.
 func (j *joining) during(what string, happens func()) StandStill {
 	j.t.Helper()
 	j.load.Begin()
@@ -168,7 +168,7 @@ func (j *joining) settles(b *Broker) {
 		view, err := j.cluster.Brokers[0].view(ctx)
 		return err == nil && state(view, b) == "active" && shared(view)
 	})
-	j.cluster.Timeline.Note("all have their share")
+	j.cluster.Timeline.Note("the copies are balanced")
 	j.must(j.load.Join(ctx, b, joinedRate))
 }
 

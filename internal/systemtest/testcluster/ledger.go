@@ -51,7 +51,7 @@ func decode(body []byte) (message, error) {
 // record is the history of one message. It takes only 20 bytes, since a long run has millions.
 type record struct {
 	published uint32 // ms since the start
-	delivered uint32 // ms since the start, of the last delivery
+	delivered uint32 // time of the last delivery, in ms since the start
 	from, to  int32  // the connections that published it and that got it last
 	fate      fate
 	count     uint8 // deliveries, capped at 255
@@ -72,7 +72,7 @@ type interval struct{ from, until time.Duration }
 type link struct {
 	broker int
 	broken bool
-	last   map[int]uint32 // by publisher: the newest message that came in order
+	last   map[int]uint32 // each publisher's newest message that arrived in order
 }
 
 // Ledger records the clients' publishes, confirms and deliveries, and detects broken guarantees. It
@@ -81,7 +81,7 @@ type Ledger struct {
 	timeline *Timeline
 	mu       struct {
 		sync.Mutex
-		records [][]record // by publisher, by seq-1
+		records [][]record // indexed by publisher, then by seq-1
 		links   []*link
 		faults  [][]interval // by broker; the last element is for links between healthy brokers
 		// resumed is the time at which each broker resumed, if its last fault was a pause; else 0.

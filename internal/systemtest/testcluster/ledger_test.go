@@ -30,7 +30,7 @@ func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
 		{"a confirmed message never comes", func(l *Ledger) { l.confirm(publish(l, 1)[0], true) }, Counts{Lost: 1}},
 		{"an unconfirmed message never comes", func(l *Ledger) { publish(l, 1) }, Counts{Unconfirmed: 1}},
 		{"a message is nacked", func(l *Ledger) { l.confirm(publish(l, 1)[0], false) }, Counts{NackedLiving: 1}},
-		{"a message is nacked by a broker that is ill", func(l *Ledger) {
+		{"a message is nacked by an unhealthy broker", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.faulted(0)
 			l.confirm(m, false)
@@ -48,14 +48,14 @@ func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
 			l.faulted(1)
 			l.deliver(l.connected(2), body(m), true)
 		}, Counts{Returned: 1}},
-		{"a message comes again after another's broker died", func(l *Ledger) {
+		{"a message comes again after an unrelated broker died", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.confirm(m, true)
 			l.deliver(l.connected(1), body(m), false)
 			l.faulted(0)
 			l.deliver(l.connected(2), body(m), true)
 		}, Counts{Doubled: 1}},
-		{"a broker that goes on after a pause has what others got meanwhile", func(l *Ledger) {
+		{"a resumed broker delivers a message that another client already got", func(l *Ledger) {
 			m := publish(l, 2)
 			l.confirm(m[0], true)
 			l.confirm(m[1], true)

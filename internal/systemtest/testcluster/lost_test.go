@@ -70,10 +70,10 @@ func TestABrokerLosesItsData(t *testing.T) {
 	victims := []*Broker{r.leader(), r.mirror()}[:times(1, 2)]
 	faults := []Fault{Lost}
 	if *long {
-		faults = append(faults, lost("without its data, and killed while it gets them", func(_ context.Context, c *Cluster, b *Broker) error {
+		faults = append(faults, lost("without its data, and killed while catching up", func(_ context.Context, c *Cluster, b *Broker) error {
 			c.Kill(b)
 			return b.Launch()
-		}), lost("without its data, and the leader is killed that sends them", func(ctx context.Context, c *Cluster, b *Broker) error {
+		}), lost("without its data, and its leader is killed during the catch-up", func(ctx context.Context, c *Cluster, b *Broker) error {
 			leader, err := c.Leader(ctx, "beside", b)
 			if err != nil {
 				return err

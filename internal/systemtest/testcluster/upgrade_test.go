@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-var released = flag.String("released", "", "upgrade a cluster of this release, a commit")
+var released = flag.String("released", "", "commit of the release to upgrade from")
 
 // A cluster of the last release is upgraded broker by broker, under load. While one broker still
 // runs the old release, each broker leads once and fails once.

@@ -50,9 +50,9 @@ func (m *manifest) user(name string) *user {
 }
 
 const (
-	// After soon, all short TTLs have expired and no long one has.
+	// At Ended + soon, all short TTLs have expired and no long one has.
 	soon = time.Minute
-	// After later, all TTLs have expired and all producers are forgotten.
+	// At Ended + later, all TTLs have expired and all producers are forgotten.
 	later = 60 * 24 * time.Hour
 )
 
@@ -115,8 +115,8 @@ type message struct {
 	Key        string            `json:"key"`
 	Body       string            `json:"body"`
 	Properties map[string]string `json:"properties,omitempty"`
-	// Redelivered is yes, no, or perhaps. After a kill, it is perhaps for the messages that follow
-	// the ones a consumer held.
+	// Redelivered is "yes", "no" or "perhaps". After a kill, it is "perhaps" for the messages behind
+	// a consumer's unacked messages.
 	Redelivered string `json:"redelivered"`
 	// Returns is how often the message was requeued in a quorum queue.
 	Returns int64 `json:"returns,omitempty"`

@@ -30,8 +30,8 @@ type stored struct {
 	exchange, key string
 	redelivered   bool
 	returns       int64
-	held          bool      // by a consumer that has not acked it
-	holder        int       // the broker that the consumer is at
+	held          bool      // delivered and not acked
+	holder        int       // the broker of the consumer that holds the message
 	expires       time.Time // zero for never
 }
 

@@ -24,7 +24,7 @@ func (w *writer) command(args ...string) {
 	}
 }
 
-// moved moves a queue with messages to another group.
+// moved relocates a queue with messages to another group.
 func (w *writer) moved(name string) {
 	q := w.declare("/", name, arguments{}, nil)
 	w.publishSome(q, 4)
@@ -85,7 +85,8 @@ func (w *writer) grow() {
 	w.command("move", "group", "2", "b3", "b2")
 }
 
-// killWithDeadLetters kills the brokers of grow while dead letters wait for a group that has no leader.
+// killWithDeadLetters kills the cluster that grow has built. At that moment, dead letters are
+// waiting for a group without a leader.
 func (w *writer) killWithDeadLetters() {
 	letters := w.declare("/", "letters.awaited", arguments{}, nil)
 	q := w.declare("/", "letters.waiting", arguments{"x-max-length": 2}, letters)

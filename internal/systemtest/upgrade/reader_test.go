@@ -19,7 +19,7 @@ type reader struct {
 	manifest *manifest
 	cluster
 	queues []queueState
-	// connections are by broker and vhost.
+	// connections is keyed by broker and vhost.
 	connections []map[string]*amqp091.Connection
 }
 

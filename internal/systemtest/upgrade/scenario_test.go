@@ -24,9 +24,9 @@ const (
 	longestTTL = 1<<32 - 1
 )
 
-// fill exercises every feature that a broker stores on disk. Names begin with life, which
-// identifies one run of the brokers. The first run's data ends up in checkpoints, the rest in the
-// log.
+// fill exercises every feature that a broker stores on disk. The argument life identifies one run
+// of the brokers, and prefixes all names. The first run's data ends up in checkpoints, the rest in
+// the log.
 func (w *writer) fill(life string) {
 	w.t.Helper()
 	w.properties(life + ".properties")

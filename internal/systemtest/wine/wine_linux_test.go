@@ -32,7 +32,7 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 
 	b := w.serve(t)
 	w.run(t, "one\ntwo\n", "publish", "--declare", "kept", "--url", b.url)
-	// Enough for the log to drop segments, and to begin new ones in their files.
+	// Publish enough for the log to drop segments and reuse their files.
 	bulk := strings.Repeat(strings.Repeat("bulk ", 200_000)+"\n", 80)
 	for range 2 {
 		w.run(t, bulk, "publish", "--declare", "passing", "--url", b.url)
