@@ -30,7 +30,7 @@ type LoadConfig struct {
 	// Also lists additional queues.
 	Also      []string
 	Arguments amqp.Table
-	Rate      int // messages a second of each publisher
+	Rate      int // messages per second, per publisher
 	Window    int // unconfirmed messages of each publisher
 	Size      int // mean body size in bytes
 	// Probe, if set, is a directory on the brokers' disk. The load continuously writes and syncs a
@@ -93,8 +93,8 @@ func (c *Cluster) StartLoad(ctx context.Context, config LoadConfig) (*Load, erro
 	return l, nil
 }
 
-// Join starts clients of a broker that has joined the cluster, and returns when each of
-// them has had a confirm or a message. rate is messages a second of each publisher.
+// Join starts clients on a broker that has joined the cluster. It returns when each client has had
+// a confirm or a message. rate is in messages per second, per publisher.
 func (l *Load) Join(ctx context.Context, b *Broker, rate int) error {
 	l.begin(b, rate)
 	return l.AwaitFlow(ctx, 0, b)

@@ -24,7 +24,7 @@ type meter struct {
 	timeline *Timeline
 	mu       struct {
 		sync.Mutex
-		last    time.Duration // of the newest event
+		last    time.Duration // the time of the newest event
 		any     bool
 		longest Gap
 		slowest Gap // longest time from a request to its response
