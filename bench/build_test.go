@@ -105,7 +105,7 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 	}
 }
 
-func TestEveryOtherRoundGoesBackwards(t *testing.T) {
+func TestEveryOtherRoundReversesThePeers(t *testing.T) {
 	for round, want := range [][]int{{0, 1, 2}, {2, 1, 0}, {0, 1, 2}} {
 		if got := turns(3, round); !slices.Equal(got, want) {
 			t.Errorf("round %d: the order is %v, want %v", round, got, want)

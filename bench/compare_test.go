@@ -159,7 +159,7 @@ func TestCompareWithRabbitMQ(t *testing.T) {
 }
 
 // The brokers must exit whether the measurement succeeds, fails or is interrupted.
-func TestBrokersEndWithWhatTheyWereStartedFor(t *testing.T) {
+func TestWithClusterAlwaysStopsItsBrokers(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(cancel context.CancelFunc) error{
 		"success": func(context.CancelFunc) error { return nil },

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestDirectorySizeCountsTheBlocksOfAllFilesBelow(t *testing.T) {
+func TestDirectorySizeIncludesSubdirectories(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "below"), 0o700); err != nil {
 		t.Fatal(err)

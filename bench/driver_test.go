@@ -31,7 +31,7 @@ func startNull(t *testing.T) (target Target, stop func()) {
 	return Target{Name: "null", URLs: []string{"amqp://guest:guest@" + listener.Addr().String() + "/"}}, cancel
 }
 
-func TestBothDriversCarryARunThrough(t *testing.T) {
+func TestBothDriversCompleteARun(t *testing.T) {
 	cases := map[string]func(*Scenario){
 		"smallest bodies":    func(s *Scenario) { s.Sizes = Fixed(MinimumSize) },
 		"defaults":           func(*Scenario) {},

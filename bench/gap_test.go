@@ -26,7 +26,7 @@ func TestAGapCountsFromTheLastEventBeforeItWasArmed(t *testing.T) {
 	}
 }
 
-func TestAScheduledKillArmsTheGaps(t *testing.T) {
+func TestScheduledKillStartsMeasuringGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		killed := 0
 		target := Target{

@@ -82,7 +82,7 @@ func runIdle(t *testing.T, d *idleDriver) (result report.Report, took time.Durat
 	return result, took, err
 }
 
-func TestIdleBrokersAreMeasuredWithoutClientsAndWithIdleOnes(t *testing.T) {
+func TestIdleScenarioMeasuresWithAndWithoutClients(t *testing.T) {
 	d := &idleDriver{}
 	r, took, err := runIdle(t, d)
 	if err != nil || r.Brokers != 2 || r.Connections != 30 || r.Queues != 40 || took != 26*time.Second {
@@ -98,7 +98,7 @@ func TestIdleBrokersAreMeasuredWithoutClientsAndWithIdleOnes(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsThatWereLostAreTold(t *testing.T) {
+func TestLostIdleConnectionsAreReported(t *testing.T) {
 	d := &idleDriver{lose: true}
 	if _, _, err := runIdle(t, d); err == nil || !strings.Contains(err.Error(), "30 of 30 idle connections were lost") || d.open != 0 {
 		t.Errorf("got error %v with %d connections open, want all 30 reported lost and none open", err, d.open)

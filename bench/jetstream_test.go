@@ -49,7 +49,7 @@ func startJetStream(t *testing.T) (url string) {
 
 // The test runs alone: if JetStream stalls for two seconds, the driver resends messages and causes
 // duplicates.
-func TestJetStreamCarriesARunThrough(t *testing.T) {
+func TestJetStreamDriverCompletesARun(t *testing.T) {
 	url := startJetStream(t)
 	cases := map[string]func(*Scenario){
 		"one queue":     func(*Scenario) {},

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-func TestEachIsCalledOnceAndEndsWithAFailure(t *testing.T) {
+func TestEachVisitsEveryIndexOnceAndStopsOnError(t *testing.T) {
 	var calls [100]atomic.Int32
 	if err := each(len(calls), func(i int) error { calls[i].Add(1); return nil }); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestEachIsCalledOnceAndEndsWithAFailure(t *testing.T) {
 	}
 }
 
-func TestATopologyIsSharedOutWhole(t *testing.T) {
+func TestSharesCoverAllQueues(t *testing.T) {
 	for _, queues := range []int{1, 31, 32, 100, 1000} {
 		whole := driver.Topology{QueueType: "quorum"}
 		for i := range queues {

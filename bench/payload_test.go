@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestABodyTellsWhatWasStampedOnIt(t *testing.T) {
+func TestStampRoundTrip(t *testing.T) {
 	for _, size := range []int{MinimumSize, MinimumSize + 1, 1024} {
 		body := newBody(size, 1)
 		want := stamp{from: 3, sequence: 1 << 40, sentAt: 5, run: ^uint64(0)}
@@ -17,7 +17,7 @@ func TestABodyTellsWhatWasStampedOnIt(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitAndEveryCutOfABodyIsFound(t *testing.T) {
+func TestReadStampDetectsBitFlipsAndTruncation(t *testing.T) {
 	body := newBody(64, 1)
 	stamp{from: 3, sequence: 4, sentAt: 5, run: 6}.put(body)
 	for bit := range len(body) * 8 {

@@ -16,7 +16,7 @@ func TestAMetricIsFoundByItsWholeName(t *testing.T) {
 	}
 }
 
-func TestBrokersAreCountedFromOne(t *testing.T) {
+func TestIndexOfParsesBrokerNames(t *testing.T) {
 	for name, want := range map[string]int{"b1": 0, "b3": 2, "b4": -1, "b0": -1, "": -1, "x": -1} {
 		if got, err := indexOf(name, 3); got != want && (want >= 0 || err == nil) {
 			t.Errorf("indexOf(%q) = %d, %v, want %d (negative means an error)", name, got, err, want)
@@ -37,7 +37,7 @@ func scenarios(t *testing.T, arguments ...string) ([]Named, error) {
 	return got, app.RunContext(t.Context(), append([]string{"bench", "compare"}, arguments...))
 }
 
-func TestNamedScenariosAreSoundAndDifferInName(t *testing.T) {
+func TestNamedScenariosAreValidAndUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, n := range Scenarios() {
 		if seen[n.Name] || n.What == "" || n.Brokers < 1 {
@@ -50,7 +50,7 @@ func TestNamedScenariosAreSoundAndDifferInName(t *testing.T) {
 	}
 }
 
-func TestFlagsChangeOnlyWhatTheyAreGivenFor(t *testing.T) {
+func TestUnsetFlagsKeepScenarioDefaults(t *testing.T) {
 	got, err := scenarios(t, "--scenario", "cluster,steady", "--size", "100-200", "--window", "7", "--brokers", "5", "--rate", "12")
 	if err != nil || len(got) != 2 {
 		t.Fatalf("got %+v, %v, want two scenarios", got, err)

@@ -69,7 +69,7 @@ func TestAnOpenLoopCountsLatencyFromWhenMessagesWereDue(t *testing.T) {
 	}
 }
 
-func TestConsumersAckAsOftenAsTheyAreTold(t *testing.T) {
+func TestConsumersFollowAckEvery(t *testing.T) {
 	for every, calls := range map[int]int{1: 1000, 10: 100, 500: 2} {
 		broker := &memoryBroker{}
 		s := counted(1000)
@@ -81,7 +81,7 @@ func TestConsumersAckAsOftenAsTheyAreTold(t *testing.T) {
 	}
 }
 
-func TestMisbehaviourIsFound(t *testing.T) {
+func TestVerificationDetectsBrokerFaults(t *testing.T) {
 	var kept [][]byte
 	cases := []struct {
 		name      string
@@ -140,7 +140,7 @@ func TestMisbehaviourIsFound(t *testing.T) {
 	}
 }
 
-func TestARepetitionAtAnotherConsumerIsFound(t *testing.T) {
+func TestDuplicateAcrossConsumersIsDetected(t *testing.T) {
 	repeat := func(n int, body []byte) [][]byte {
 		if n == 500 {
 			return [][]byte{body, body}
@@ -153,7 +153,7 @@ func TestARepetitionAtAnotherConsumerIsFound(t *testing.T) {
 	}
 }
 
-func TestNacksAreAProblem(t *testing.T) {
+func TestNacksFailVerification(t *testing.T) {
 	broker := &memoryBroker{nack: func(n int) bool { return n == 3 }}
 	s := counted(10)
 	s.Publishers = 1
@@ -163,7 +163,7 @@ func TestNacksAreAProblem(t *testing.T) {
 	}
 }
 
-func TestScenariosThatMakeNoSenseAreRefused(t *testing.T) {
+func TestInvalidScenariosAreRefused(t *testing.T) {
 	change := map[string]func(*Scenario){
 		"no publishers":              func(s *Scenario) { s.Publishers = 0 },
 		"body too small for a stamp": func(s *Scenario) { s.Sizes = Fixed(MinimumSize - 1) },

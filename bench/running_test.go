@@ -77,7 +77,7 @@ func TestRunningBrokersThatCannotBeMeasuredAreRefused(t *testing.T) {
 	}
 }
 
-func TestURLsOfABrokerThatRunsAreReadBeforeTheyAreUsed(t *testing.T) {
+func TestURLsAndPIDsAreValidatedBeforeConnecting(t *testing.T) {
 	needProc(t)
 	null, _ := startNull(t)
 	_, address, _ := strings.Cut(null.URLs[0], "@")
@@ -94,7 +94,7 @@ func TestURLsOfABrokerThatRunsAreReadBeforeTheyAreUsed(t *testing.T) {
 	}
 }
 
-func TestOfACommandLineNoPasswordIsKept(t *testing.T) {
+func TestStoredCommandLineOmitsPasswords(t *testing.T) {
 	const list = "old=/bin/sh,r=amqp://u:secret@a:1/secret,amqps://u:secret@b/?x=secret,17"
 	peers := []Peer{{running: &Target{URLs: []string{"amqp://u:secret@a:1/secret", "amqps://u:secret@b/?x=secret"}}}}
 	got := withoutSecrets([]string{"bench", "--against", list, "--against=" + list}, peers)
@@ -104,7 +104,7 @@ func TestOfACommandLineNoPasswordIsKept(t *testing.T) {
 	}
 }
 
-func TestTheLeanDriverIsRefusedWhereThereIsTLS(t *testing.T) {
+func TestLeanDriverIsRefusedForTLS(t *testing.T) {
 	for url, fine := range map[string]bool{"amqp://a": true, "amqps://a": false} {
 		peer := Peer{running: &Target{Name: "r", URLs: []string{url}}}
 		if err := peer.checkDriver(driver.Lean{}); (err == nil) != fine {
@@ -117,7 +117,7 @@ func TestTheLeanDriverIsRefusedWhereThereIsTLS(t *testing.T) {
 }
 
 // Without a PID, a broker's CPU time and memory are unknown, not 0.
-func TestCompareWithABrokerThatRuns(t *testing.T) {
+func TestCompareWithARunningBroker(t *testing.T) {
 	t.Parallel()
 	null, _ := startNull(t)
 	against := "theirs=" + strings.Replace(null.URLs[0], "guest:guest", "u:secret", 1)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSizesAreReadAndPrintedAlike(t *testing.T) {
+func TestParseSizesRoundTrip(t *testing.T) {
 	for _, text := range []string{"1024", "100-4096", "100:8,1024-4096:1.5,65536:0.5"} {
 		sizes, err := ParseSizes(text)
 		if err != nil || sizes.String() != text {

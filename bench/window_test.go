@@ -54,7 +54,7 @@ func confirmSome(t *rapid.T, w *window, outstanding map[uint64]int64) {
 	}
 }
 
-func TestAConfirmOfWhatWasNeverPublishedIsAnError(t *testing.T) {
+func TestConfirmOfUnknownTagIsAnError(t *testing.T) {
 	w := newWindow(4)
 	w.add(1)
 	for _, tag := range []uint64{0, 2} {

@@ -10,7 +10,7 @@ import (
 )
 
 // A publish to any broker would be replicated to the broker whose disk is full.
-func TestAnAlarmOfOneBrokerBlocksThePublishersOfAll(t *testing.T) {
+func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	c.Leader(1)

@@ -194,7 +194,7 @@ func TestAMirrorThatWasAwayCatchesUp(t *testing.T) {
 	c.serve()
 }
 
-func TestAMirrorCatchesUpThoughTheLeaderIsLostMeanwhile(t *testing.T) {
+func TestCatchUpSurvivesLeaderLoss(t *testing.T) {
 	t.Parallel()
 	c := newCatchupTest(t, true)
 	missed := c.miss()
@@ -208,7 +208,7 @@ func TestAMirrorCatchesUpThoughTheLeaderIsLostMeanwhile(t *testing.T) {
 	c.serve()
 }
 
-func TestAMirrorThatStopsWhileItCatchesUpBeginsAnew(t *testing.T) {
+func TestCatchUpStartsOverAfterMirrorRestart(t *testing.T) {
 	t.Parallel()
 	c := newCatchupTest(t, true)
 	missed := c.miss()

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-func TestAFounderThatStartsWithJoinKeepsItsNameOrItsAddressBehindNAT(t *testing.T) {
+func TestFounderKeepsHostNameOrNATAddressWithJoinFlag(t *testing.T) {
 	at, err := freeport.Addresses(1)
 	if err != nil {
 		t.Fatal(err)

@@ -91,7 +91,7 @@ func (g callOrder) CloseChannel(h queue.ChannelID, done func()) {
 	g.Group.CloseChannel(h, done)
 }
 
-func TestAcksBeforeAChannelErrorCount(t *testing.T) {
+func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 	t.Parallel()
 	calls := make(chan string, 16)
 	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
@@ -117,7 +117,7 @@ func TestAcksBeforeAChannelErrorCount(t *testing.T) {
 	}
 }
 
-func TestPublisherIsHeldBackByItsGroup(t *testing.T) {
+func TestStuckGroupAppliesBackpressureToPublisher(t *testing.T) {
 	t.Parallel()
 	stuck := &stuckGroup{}
 	_, address := serveFront(t, broker.StartInMemory(t, 1), wrapGroups(func(_ groupID, g amqpserver.Group) amqpserver.Group {
@@ -217,7 +217,7 @@ func (damagedContents) Expect(gateway.UpcomingBodies) {}
 
 func (damagedContents) Release() {}
 
-func TestClientIsToldOfAMessageThatCannotBeRead(t *testing.T) {
+func TestUnreadableMessageIsReportedToClient(t *testing.T) {
 	t.Parallel()
 	_, address := serveFront(t, broker.StartInMemory(t, 1), func(c *amqpserver.Config) {
 		c.Bodies = func(context.Context, *slots.Slot) amqpserver.Bodies { return damagedContents{} }
@@ -370,7 +370,7 @@ func TestStopLeavesNoGoroutine(t *testing.T) {
 	goleak.VerifyNone(t, before, worker)
 }
 
-func TestClientThatIsClosedWhilePublishingIsToldWhy(t *testing.T) {
+func TestPublishingClientReceivesCloseReason(t *testing.T) {
 	t.Parallel()
 	f, address := serveFront(t, broker.StartInMemory(t, 1))
 	for name, test := range map[string]struct {
@@ -399,7 +399,7 @@ func TestClientThatIsClosedWhilePublishingIsToldWhy(t *testing.T) {
 
 // A connection's resources are free by the time of close-ok, even if the client keeps the socket
 // open.
-func TestClosedConnectionHoldsNothing(t *testing.T) {
+func TestClosedConnectionReleasesItsResources(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	f, address := serveFront(t, b, func(c *amqpserver.Config) { c.MaxConnections = 1 })
@@ -418,7 +418,7 @@ func TestClosedConnectionHoldsNothing(t *testing.T) {
 }
 
 // The broker notices that a blocked client has died, even without heartbeats.
-func TestClientThatDiesWhileItIsBlockedGivesItsMessagesBack(t *testing.T) {
+func TestMessagesAreRequeuedWhenBlockedClientDies(t *testing.T) {
 	t.Parallel()
 	f, address := serveFront(t, broker.StartInMemory(t, 1))
 	c, other := bt.OpenChannelRaw(t, address), bt.OpenChannelRaw(t, address)

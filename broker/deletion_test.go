@@ -109,7 +109,7 @@ func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker,
 
 // Regression: the if-empty check ran before the deletion. Messages published in between were
 // confirmed, and then deleted with the queue.
-func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
+func TestDeleteIfEmptyLosesNoConcurrentPublish(t *testing.T) {
 	t.Parallel()
 	var taken atomic.Uint64
 	var watched *broker.Broker
@@ -136,7 +136,7 @@ func TestDeletesOfEmptyQueuesTakeNoMessagesAlong(t *testing.T) {
 
 // Regression: the if-unused check ran before the deletion. A client that got consume-ok in between
 // lost its queue and the messages in it.
-func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
+func TestDeleteIfUnusedDropsNoConcurrentConsumer(t *testing.T) {
 	t.Parallel()
 	besideDeletes(t, func(t *testing.T, _ *broker.Broker, name string, consumer, deleter bt.Client) {
 		var consumed, deleted error
@@ -163,7 +163,7 @@ func TestDeletesOfUnusedQueuesTakeNoConsumersAlong(t *testing.T) {
 
 // Regression: a queue stayed registered if its client disconnected during the deletion. Publishes
 // to it were confirmed and dropped until the next sweep.
-func TestADeletionWhoseClientIsGoneIsFinished(t *testing.T) {
+func TestDeletionFinishesAfterClientDisconnects(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	bt.NewClient(t, b).Declare("q", nil)
@@ -207,7 +207,7 @@ func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 
 // A leader deletes a queue from its group but fails to unregister it. The next leader or the next
 // declare finishes the deletion.
-func TestADeletionIsFinished(t *testing.T) {
+func TestInterruptedQueueDeletionIsFinishedLater(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -238,7 +238,7 @@ func TestADeletionIsFinished(t *testing.T) {
 
 // A group's leader doesn't know the newest queues while it can't reach the topology's leader. It
 // must not remove unknown queues then, because they may hold confirmed messages.
-func TestWhatTheRegistryMayHaveIsNotRemoved(t *testing.T) {
+func TestReconcileKeepsQueuesWhileTopologyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	g, ctx := b.Groups().Get(1), t.Context()

@@ -12,7 +12,7 @@ import (
 )
 
 // The delivery count survives the leader that counted the requeues.
-func TestADeliveryLimitOutlivesALeader(t *testing.T) {
+func TestDeliveryLimitSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -40,7 +40,7 @@ func TestADeliveryLimitOutlivesALeader(t *testing.T) {
 	}
 }
 
-func TestLimitsOutliveALeader(t *testing.T) {
+func TestLengthLimitsSurviveFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -84,7 +84,7 @@ func awaitMessage(c bt.Client, queue string) (d amqp091.Delivery, err error) {
 
 // When a leader is lost, a consumer on a living broker keeps its unacked messages of all
 // priorities. The other messages arrive in order within each priority.
-func TestPrioritiesOutliveALeader(t *testing.T) {
+func TestPrioritiesSurviveFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -128,7 +128,7 @@ func TestPrioritiesOutliveALeader(t *testing.T) {
 	}
 }
 
-func TestUnusedQueuesExpireUnderALaterLeader(t *testing.T) {
+func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -153,7 +153,7 @@ func TestUnusedQueuesExpireUnderALaterLeader(t *testing.T) {
 
 // The active consumer stays active when the leader is lost, whichever consumer reattaches first.
 // The next in line takes over when the active one leaves.
-func TestASingleActiveConsumerOutlivesALeader(t *testing.T) {
+func TestSingleActiveConsumerSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
@@ -189,7 +189,7 @@ func TestASingleActiveConsumerOutlivesALeader(t *testing.T) {
 }
 
 // The active consumer's broker is lost. The next consumer first gets the unacked messages.
-func TestASingleActiveConsumersBrokerIsLost(t *testing.T) {
+func TestNextConsumerBecomesActiveAfterBrokerLoss(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
 	leader := cluster.PreferredLeader(bt.FirstGroup)

@@ -21,7 +21,7 @@ import (
 
 // Regression: if clients left while the majority was away for longer than --publish-timeout, their
 // in-memory queues stayed until the broker restarted.
-func TestQueuesGoOnceTheMajorityIsBack(t *testing.T) {
+func TestAbandonedQueuesAreDeletedOnceMajorityIsBack(t *testing.T) {
 	t.Parallel()
 	const timeout = 200 * time.Millisecond
 	c := startCluster(t, 3, func(c *broker.Config) { c.PublishTimeout = timeout })
@@ -61,7 +61,7 @@ type frontStore interface {
 
 // Regression: a client's delete failed because its broker was cut off. Hours later the queue was
 // deleted anyway, with all messages confirmed since.
-func TestWhatHasFailedIsNotDoneLater(t *testing.T) {
+func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
@@ -117,7 +117,7 @@ func cutOffFromLeaders(b *broker.Broker, groups ...entry.GroupID) (reach func())
 // Regression: a broker deleted a queue from its group and was cut off. The queue was still
 // registered, so another broker recreated it, and clients filled it. Then the first broker came
 // back and unregistered it.
-func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
+func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	_, address := serveFront(t, b)
@@ -150,7 +150,7 @@ func TestALateRemovalLeavesAQueueThatWasMadeAgain(t *testing.T) {
 
 // Regression: each client that reconnected and tried to declare its queue added another pending
 // removal to the gateway.
-func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
+func TestPendingRemovalsDoNotAccumulate(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	m, front := b.Metadata(), frontStore(b.Metadata())
@@ -175,7 +175,7 @@ func TestRemovalsThatWaitForAMajorityAreFew(t *testing.T) {
 
 // Regression: a broker that was cut off right after deleting a queue left it registered for a
 // minute. Publishes were confirmed and dropped.
-func TestTheLeaderFinishesTheDeletionOfABrokerThatIsCutOff(t *testing.T) {
+func TestLeaderFinishesDeletionStartedByCutOffBroker(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	q, _, err := b.Metadata().DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true})

@@ -10,7 +10,7 @@ import (
 
 // Regression: requests for a killed broker's in-memory queue took 9 to 60 seconds. A publish to
 // both that queue and a durable one was nacked.
-func TestNobodyWaitsForTheQueuesOfAKilledBroker(t *testing.T) {
+func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 	t.Parallel()
 	for _, victim := range []string{"b1", "b2"} {
 		t.Run(victim, func(t *testing.T) {

@@ -27,7 +27,7 @@ import (
 
 // Earlier versions accepted arguments of any size. Existing objects with large arguments keep
 // working, and clients can still redeclare them.
-func TestOnlyWhatIsNewHasALimitOfItsArguments(t *testing.T) {
+func TestArgumentSizeLimitAppliesOnlyToNewObjects(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	note := strings.Repeat("n", 100_000)
@@ -81,7 +81,7 @@ func (w *stopping) Write(b []byte) (int, error) {
 }
 
 // A backup fails if it reads from another broker and that broker stops. The error names the broker.
-func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
+func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 1, 1 })
 	leader := c.PreferredLeader(1)
@@ -120,7 +120,7 @@ func TestABackupWhoseSourceIsLostIsNone(t *testing.T) {
 }
 
 // An import is atomic, even if the leader changes.
-func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
+func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	t.Parallel()
 	n := bt.Size(3000, 600)
 	queues := make([]string, n)
@@ -160,7 +160,7 @@ func TestAnImportIsWholeWhenALeaderIsLost(t *testing.T) {
 }
 
 // A cut-off broker can stop even though the messages that it is moving can't be confirmed.
-func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
+func TestCutOffBrokerStopsWhileMovingMessages(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -191,7 +191,7 @@ func TestABrokerStopsWhileMessagesAreOnTheirWay(t *testing.T) {
 }
 
 // Other brokers send requests as soon as there is a link, even to a broker that is still starting.
-func TestAStartingBrokerIsAskedForQueues(t *testing.T) {
+func TestStartingBrokerListsItsQueues(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
 	if _, err := bt.OpenChannel(t, bt.Dial(t, address)).QueueDeclare("mine", false, false, true, false, nil); err != nil {
@@ -204,7 +204,7 @@ func TestAStartingBrokerIsAskedForQueues(t *testing.T) {
 	}
 }
 
-func TestQueuesAreCountedInParts(t *testing.T) {
+func TestCountNowSplitsLargeRequests(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	ids := make([]entry.QueueID, 2*gateway.MaxCounted+3)
@@ -233,7 +233,7 @@ func TestACancelledCallIsNotSent(t *testing.T) {
 	}
 }
 
-func TestAGroupOfOneBrokerIsNotTransferred(t *testing.T) {
+func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	b.SetReady()

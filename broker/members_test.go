@@ -23,7 +23,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-func TestClientsAreToldTheClustersAddresses(t *testing.T) {
+func TestClientsReceiveAllBrokerAddresses(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	told := func(name string) []string {
@@ -72,7 +72,7 @@ func TestClientsAreToldTheClustersAddresses(t *testing.T) {
 
 // b2 is a founder and b3 has joined. Each changes its address while the other is stopped, so each
 // knows only the other's old address.
-func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
+func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 2)
 	c.Join("b3")
@@ -96,7 +96,7 @@ func TestBrokersThatHaveMovedFindEachOther(t *testing.T) {
 }
 
 // The cluster's stored members override a broker's flags.
-func TestTheClustersMembersComeBeforeTheFlags(t *testing.T) {
+func TestStoredMembersOverrideFlags(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	before := c.Brokers["b3"].Metadata().Members()
@@ -119,7 +119,7 @@ func TestTheClustersMembersComeBeforeTheFlags(t *testing.T) {
 }
 
 // Until others have joined there is only one copy, so no other broker could replace a damaged log.
-func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
+func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 1, bt.Standalone)
 	b := c.Brokers["b1"]
@@ -134,7 +134,7 @@ func TestABrokerThatWasOpenedGoesOnAsTheOnlyOne(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedRecoveryIsDoneAgain(t *testing.T) {
+func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	p := bt.Confirming(t, c.Address("b1"))

@@ -69,7 +69,7 @@ func (c *moveTest) allThere(name string) {
 // A broker is away while the group's copies move, and comes back with a stale copy. By then the
 // group has no majority, and another former member starts an empty copy. These two brokers must not
 // elect a leader.
-func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
+func TestFormerMembersCannotElectALeader(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 5, 3)
 	has, free := c.placed()
@@ -108,7 +108,7 @@ func TestTheOldMembersDoNotRiseAgain(t *testing.T) {
 
 // The broker that receives a copy is cut off as soon as it can vote. No other broker drops its copy
 // in exchange.
-func TestNoCopyIsGivenUpForOneThatIsLost(t *testing.T) {
+func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 4, 3)
 	has, free := c.placed()
@@ -149,7 +149,7 @@ func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
 
 // An admitted broker that never starts doesn't raise the quorum: two of three are still enough for
 // a change.
-func TestABrokerThatNeverComesHasNoVote(t *testing.T) {
+func TestNeverStartedBrokerHasNoVote(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 3, 3)
 	c.enter("a0")

@@ -23,7 +23,7 @@ func fromProducer(producer string, sequence int64, others ...amqp.Table) func(*a
 
 // The leader dies with unreplicated publishes. The producer republishes all unconfirmed messages
 // through the other brokers, and some confirmed ones too.
-func TestAProducerGoesOnOverOtherBrokers(t *testing.T) {
+func TestProducerFailsOverToOtherBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)

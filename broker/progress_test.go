@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-func TestALoopThatStandsStillIsToldOf(t *testing.T) {
+func TestCheckProgressReportsStuckLoop(t *testing.T) {
 	b := StartInMemory(t, 1)
 	directory := t.TempDir()
 	l, err := log.Open(directory, log.Options{})

@@ -38,7 +38,7 @@ func (c *twoGroups) move() {
 	}
 }
 
-func TestAMessageThatArrivesWhileItsQueueMovesGoesThere(t *testing.T) {
+func TestPartlyReceivedPublishFollowsRelocatedQueue(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
 	for _, size := range []int{10, 200 << 10} { // The small message shares a submission; the large one is submitted alone.
@@ -130,7 +130,7 @@ func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
 
 // A client keeps its unacked messages when the queue moves. If requeued, they take their old
 // positions in the new group.
-func TestUnackedMessagesGoBackToTheirPlace(t *testing.T) {
+func TestRequeuedMessagesKeepPositionAfterRelocation(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
 	for n := range 6 {
@@ -188,7 +188,7 @@ func TestMessagesKeepTheirPriorityAndTheirTimeToLive(t *testing.T) {
 }
 
 // Counts, a purge and a deletion cover both groups.
-func TestAQueueOnItsWayIsOneQueue(t *testing.T) {
+func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
 	reader := bt.OpenChannelRaw(t, c.address)

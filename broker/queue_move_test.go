@@ -18,7 +18,7 @@ import (
 
 // The keys survive a transaction, moving the message to another queue, moving the queue to another
 // group, a restart, and a backup.
-func TestBCCKeysStayWithAMessageUntilItDies(t *testing.T) {
+func TestBCCKeysAreKeptForDeadLettering(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	ch := bt.NewClient(t, c.Brokers["b1"])
@@ -193,7 +193,7 @@ func (l *moveLoad) left() (left int) {
 	return left
 }
 
-func TestAQueueMovesUnderItsClients(t *testing.T) {
+func TestQueueRelocatesUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 3 })
 	ch := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
@@ -230,7 +230,7 @@ func TestAQueueMovesUnderItsClients(t *testing.T) {
 	t.Logf("%d messages, %v", len(l.got), l.published)
 }
 
-func TestAQueuesTotalsOutlastItsLeaderAndItsGroup(t *testing.T) {
+func TestQueueTotalsSurviveLeaderChangeAndRelocation(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	_, err := bt.OpenChannel(t, bt.Dial(t, c.Address("b1"))).QueueDeclare("q", true, false, false, false, nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-func TestTheLeadersQuorumNeedsNoMirrorAndLosesWhatOnlyTheLeaderHad(t *testing.T) {
+func TestLeaderQuorumConfirmsAndMayLoseUnreplicatedMessages(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -38,7 +38,7 @@ func TestTheLeadersQuorumNeedsNoMirrorAndLosesWhatOnlyTheLeaderHad(t *testing.T)
 	q.ExpectQueue("usual", "kept")
 }
 
-func TestTheLeadersQuorumEndsWithItsMajority(t *testing.T) {
+func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -65,7 +65,7 @@ func TestTheLeadersQuorumEndsWithItsMajority(t *testing.T) {
 
 // With a quorum of 2 among 5, only the leader and one mirror may have a confirmed message. When the
 // leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
-func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
+func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
 	t.Parallel()
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestTwoOfFiveSurviveTheLeadersLoss(t *testing.T) {
 	}
 }
 
-func TestAMajorityNeedsNoMore(t *testing.T) {
+func TestMajorityQuorumNeedsTwoOfThreeBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -128,7 +128,7 @@ func TestAMajorityNeedsNoMore(t *testing.T) {
 	p.ExpectAcks(3, 4)
 }
 
-func TestPublishesThatWaitForAllAreNackedAfterTheTimeout(t *testing.T) {
+func TestUnmetQuorumAllIsNackedAfterTimeout(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, func(c *broker.Config) { c.PublishTimeout, c.AckQuorum = 500*time.Millisecond, "all" })
 	leader := c.PreferredLeader(bt.FirstGroup)

@@ -22,7 +22,7 @@ const (
 // fiveCopies makes an AMQP server assume five copies.
 func fiveCopies(c *amqpserver.Config) { c.Copies = 5 }
 
-func TestANumberAboveTheCopiesIsRefused(t *testing.T) {
+func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	t.Parallel()
 	_, address := serveFront(t, broker.StartInMemory(t, 1), fiveCopies)
 	c := bt.OpenChannelRaw(t, address)

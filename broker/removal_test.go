@@ -17,7 +17,7 @@ import (
 
 // An admitted broker never starts. Other brokers can still be removed. The last remaining broker
 // has all data when it restarts with its old flags.
-func TestTheLastBrokerGoesOnWithoutOneThatNeverCame(t *testing.T) {
+func TestClusterShrinksToOneDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	p := bt.Confirming(t, c.Address("b1"))
@@ -84,7 +84,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 
 // Brokers stop after persisting that a group's copy has moved, but before dropping their own
 // copies.
-func TestACopyThatWasLeftBehindIsGivenUp(t *testing.T) {
+func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	for _, b := range c.Brokers {
@@ -108,7 +108,7 @@ func TestACopyThatWasLeftBehindIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestBrokersAreRemovedBesideOneThatNeverCame(t *testing.T) {
+func TestRemovalSucceedsDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	c.enter("b4")
@@ -121,7 +121,7 @@ func TestBrokersAreRemovedBesideOneThatNeverCame(t *testing.T) {
 }
 
 // b2 has lost its data and came back as a replacement, and it dies before it has a vote.
-func TestBrokersAreRemovedBesideAReplacementThatDied(t *testing.T) {
+func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 5)
 	c.changeMembers("b1", func(m *topology.Members) {
@@ -141,7 +141,7 @@ func TestBrokersAreRemovedBesideAReplacementThatDied(t *testing.T) {
 }
 
 // If dropping a copy fails, it is retried, and nothing of the copy stays on disk.
-func TestACopyIsGivenUpThoughTheDiskFailsOnce(t *testing.T) {
+func TestDroppingACopyIsRetriedAfterDiskError(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	for _, b := range c.Brokers {

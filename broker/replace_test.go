@@ -76,7 +76,7 @@ func (c *catchupTest) votes() {
 	c.Start(c.third)
 }
 
-func TestABrokerThatLostItsDataIsReplacedAndGetsThemFromTheOthers(t *testing.T) {
+func TestReplacementGetsLostDataFromPeers(t *testing.T) {
 	t.Parallel()
 	c := newCatchupTest(t, true)
 	missed := c.last()
@@ -126,7 +126,7 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 }
 
 // A broker with an empty directory does not know how many copies and groups its cluster has.
-func TestAReplacementTakesItsClustersCopiesAndGroups(t *testing.T) {
+func TestReplacementAdoptsCopyAndGroupCounts(t *testing.T) {
 	t.Parallel()
 	c := &catchupTest{testCluster: startCluster(t, 5, func(c *broker.Config) { c.Copies, c.Groups = 5, 2 })}
 	c.leader = c.PreferredLeader(bt.FirstGroup)

@@ -33,7 +33,7 @@ func bodies(c bt.Client, queue string) map[string]bool {
 
 // A broker that stops while it dead-letters loses nothing. Each message is in the source or the
 // target queue, even after a stop without grace.
-func TestBehaviour23StopInBetweenLosesNoDeadLetter(t *testing.T) {
+func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, grace := range []time.Duration{0, 10 * time.Second} {
 		t.Run(grace.String(), func(t *testing.T) {
@@ -156,7 +156,7 @@ func TestProducersAreRememberedOverARestart(t *testing.T) {
 
 // A checkpoint ends at a fixed entry. It must not include entries that are applied before it is
 // written, or a restart would apply them twice.
-func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
+func TestTopologySnapshotExcludesLaterEntries(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	var before uint64
@@ -188,7 +188,7 @@ func TestASnapshotOfTheTopologyStaysWhatItWas(t *testing.T) {
 }
 
 // Topology entries must be freed, or the log would keep every declare and delete for ever.
-func TestTheLogKeepsNoChangesOfTheTopologyBelowItsCheckpoint(t *testing.T) {
+func TestLogFreesTopologyEntriesBelowCheckpoint(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	b := bt.StartIn(t, data)

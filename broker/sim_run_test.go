@@ -61,7 +61,7 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 
 // As the table of quorums says, a message confirmed by the leader's disk alone can be lost with
 // that broker. Every run checks that nothing else is lost.
-func TestWhatTheLeaderAloneConfirmedCanBeLost(t *testing.T) {
+func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
 	const likely = 9 // This seed is known to lose a message, so it saves the search.
 	for i := range uint64(40) {
 		seed := (likely + i) % 40
@@ -75,7 +75,7 @@ func TestWhatTheLeaderAloneConfirmedCanBeLost(t *testing.T) {
 	t.Error("no seed lost a message, want at least one loss with the leader quorum")
 }
 
-func TestTheSameSeedIsTheSameCluster(t *testing.T) {
+func TestSameSeedGivesSameClusterHistory(t *testing.T) {
 	seed := cmp.Or(*simSeed, 1)
 	hash := func(seed uint64) uint64 {
 		_, hash := simulate(t, seed, drawPlan(seed), 20000)

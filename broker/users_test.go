@@ -20,7 +20,7 @@ import (
 )
 
 // Regression: two brokers each deleted one administrator, because each still saw the other one.
-func TestOneOfTwoAdministratorsThatAreDeletedAtOnceStays(t *testing.T) {
+func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	s := b.Source()
@@ -138,7 +138,7 @@ func (d *deletingCore) View(f func(*topology.State)) {
 	}
 }
 
-func TestAConnectionBeingOpenedWhenItsUserIsDeletedIsRefused(t *testing.T) {
+func TestDeletingUserDuringHandshakeRefusesConnection(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
 	ops := topology.AppendPutUser(raftgroup.TakeOps(), topology.User{Name: "u", PasswordHash: topology.HashPassword([]byte("salt"), "u")})
@@ -157,7 +157,7 @@ func TestAConnectionBeingOpenedWhenItsUserIsDeletedIsRefused(t *testing.T) {
 
 // A broker that receives the topology as a checkpoint skips the entries that deleted users and
 // permissions.
-func TestASentTopologyCountsOnOpenConnections(t *testing.T) {
+func TestTopologyCheckpointAffectsOpenConnections(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
 	bt.AddUser(t, b, ".*", ".*", ".*")

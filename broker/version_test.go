@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheVersionIsWhatWasBuilt(t *testing.T) {
+func TestVersionComesFromBuildInfo(t *testing.T) {
 	const commit = "86c43418ed5ea9bd4a99126e4c8938e490ab0b69"
 	checkout := func(version, modified string) debug.BuildInfo {
 		return debug.BuildInfo{

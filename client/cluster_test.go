@@ -45,7 +45,7 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 
 // A message is nacked because the cluster has no majority, and is republished. When the majority is
 // back, the queue holds the message exactly once.
-func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
+func TestRetryAfterLostMajorityStoresMessageOnce(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t, "--publish-timeout", "1500ms")
 	c := dial(t, cluster.Brokers[0].URL(), logged(t))
@@ -81,7 +81,7 @@ func TestAMessageThatWasNackedForWantOfAMajorityIsThereOnce(t *testing.T) {
 
 // A client that is given one of three brokers learns of the others, and survives the loss of each
 // in turn.
-func TestAClientOfOneBrokerGoesOnWithTheClustersOthers(t *testing.T) {
+func TestClientFailsOverToAdvertisedBrokers(t *testing.T) {
 	parallel(t)
 	cluster := startCluster(t)
 	config := logged(t)

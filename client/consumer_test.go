@@ -49,7 +49,7 @@ func TestHandledDeliveriesAreAcknowledged(t *testing.T) {
 	}
 }
 
-func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
+func TestFailedDeliveryIsRetriedThenSettled(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Queue{Name: "dead"},
@@ -123,7 +123,7 @@ func TestAHandlersErrorIsTriedAgainAndThenSettled(t *testing.T) {
 	}
 }
 
-func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
+func TestFailedDeliveryIsRequeuedByDefault(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "x")
@@ -147,7 +147,7 @@ func TestAFailedDeliveryGoesBackByDefault(t *testing.T) {
 
 // A stopping consumer waits for its handlers without cancelling their contexts, and requeues the
 // deliveries that no handler has started.
-func TestADrainLeavesNothingHalfHandled(t *testing.T) {
+func TestStoppingConsumerWaitsForHandlers(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3", "4", "5")
@@ -274,7 +274,7 @@ func TestALoopEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestWhatCantBeConsumedIsAnError(t *testing.T) {
+func TestConsumeReportsErrors(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	code := func(err error) int {

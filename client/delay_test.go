@@ -11,7 +11,7 @@ import (
 )
 
 // Delayed messages arrive when their delay expires, shortest first, as if published at that time.
-func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
+func TestShorterDelaysArriveFirst(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	declare(t, c, client.Exchange{Name: "later", Kind: "topic"}, client.Binding{Exchange: "later", Queue: "q", RoutingKey: "a.*"})
@@ -59,7 +59,7 @@ func TestDelayedMessagesComeInTheOrderOfTheirTimes(t *testing.T) {
 	}
 }
 
-func TestADelayThatCannotBe(t *testing.T) {
+func TestInvalidDelaysAreRefused(t *testing.T) {
 	parallel(t)
 	p := producer(t, setup(t), client.ProducerConfig{})
 	if err := p.Publish(deadline(t), client.Message{RoutingKey: "q", Delay: time.Second, TTL: time.Second}); !errors.Is(err, client.ErrInvalid) {
@@ -119,7 +119,7 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 }
 
 // Declaring a waiting room respects the timeout, the context and Close.
-func TestADelayEndsWithItsTime(t *testing.T) {
+func TestDelayedPublishHonorsTimeoutAndClose(t *testing.T) {
 	parallel(t)
 	f := startFake(t, confirmAll)
 	f.ignored = amqp.IDQueueDeclare

@@ -74,7 +74,7 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 }
 
 // The client skips a broker that does not answer a declaration.
-func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
+func TestClientSkipsBrokerThatIgnoresDeclarations(t *testing.T) {
 	parallel(t)
 	a, mute, b := startFake(t, confirmAll), startFake(t, confirmAll), startFake(t, confirmAll)
 	mute.ignored = amqp.IDQueueDeclare
@@ -93,7 +93,7 @@ func TestABrokerThatDoesNotDeclareIsPassedOver(t *testing.T) {
 }
 
 // The client backs off from a broker that accepts connections and then drops them.
-func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
+func TestRepeatedDisconnectsCauseBackoff(t *testing.T) {
 	parallel(t)
 	f := startFake(t, func(ch *fakeChannel, _ published) { ch.drop() })
 	config := logged(t)
@@ -110,7 +110,7 @@ func TestAConnectionThatIsLostAgainAndAgain(t *testing.T) {
 
 // If a connection breaks while a channel is being opened, the producer retries on the next
 // connection without a backoff.
-func TestAConnectionThatEndsWithNoChannelYet(t *testing.T) {
+func TestDisconnectDuringChannelOpenSkipsBackoff(t *testing.T) {
 	parallel(t)
 	for _, method := range []amqp.MethodID{amqp.IDChannelOpen, amqp.IDConfirmSelect} {
 		f := startFake(t, confirmAll)
@@ -164,7 +164,7 @@ func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 }
 
 // Delete continues with the other items if one is missing.
-func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
+func TestDeleteSkipsMissingItems(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	err := c.Delete(deadline(t),
@@ -179,7 +179,7 @@ func TestDeletingGoesOnAfterWhatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestPurgingDropsWhatWaits(t *testing.T) {
+func TestPurgeDropsReadyMessages(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "one", "two", "three")

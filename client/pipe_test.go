@@ -31,7 +31,7 @@ func (r *recorder) Close() error {
 	return nil
 }
 
-func TestAPipeKeepsWhatIsWrittenWhileItIsHeld(t *testing.T) {
+func TestHeldPipeBuffersWrites(t *testing.T) {
 	socket := &recorder{}
 	p := &pipe{Conn: socket}
 	write := func(b string, writes int) {
@@ -73,7 +73,7 @@ func TestAPipeKeepsWhatIsWrittenWhileItIsHeld(t *testing.T) {
 
 // Many goroutines write and hold the pipe at random. No write is lost, reordered or left in the
 // buffer.
-func TestAPipeOfMany(t *testing.T) {
+func TestPipeWithConcurrentWriters(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	socket := &recorder{}

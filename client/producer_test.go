@@ -47,7 +47,7 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 	}
 }
 
-func TestPublishTellsWhatBecameOfAMessage(t *testing.T) {
+func TestPublishReportsEachOutcome(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -152,7 +152,7 @@ func TestManyGoroutinesPublish(t *testing.T) {
 	}
 }
 
-func TestABatchTellsOfEachMessage(t *testing.T) {
+func TestPublishBatchReportsErrorPerMessage(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -174,7 +174,7 @@ func TestABatchTellsOfEachMessage(t *testing.T) {
 	}
 }
 
-func TestNacksAndConfirmsOutOfTurn(t *testing.T) {
+func TestNacksAndConfirmsOutOfOrder(t *testing.T) {
 	parallel(t)
 	var mu sync.Mutex
 	var held []func()
@@ -305,7 +305,7 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 	}
 }
 
-func TestTimeAndContextEndWaiting(t *testing.T) {
+func TestPublishHonorsTimeoutAndContext(t *testing.T) {
 	parallel(t)
 	silent := startFake(t, func(*fakeChannel, published) {})
 	c := dial(t, silent.url(), logged(t))

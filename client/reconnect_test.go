@@ -69,7 +69,7 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	}
 }
 
-func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
+func TestReconnectRepeatsDeclarations(t *testing.T) {
 	parallel(t)
 	cutter, url := newProxy(t, start(t))
 	c := dial(t, url, logged(t))
@@ -112,7 +112,7 @@ func TestWhatWasDeclaredIsDeclaredAgain(t *testing.T) {
 	}
 }
 
-func TestAClientGoesOnWithAnotherBroker(t *testing.T) {
+func TestClientFailsOverToAnotherBroker(t *testing.T) {
 	parallel(t)
 	a, b := startFake(t, confirmAll), startFake(t, confirmAll)
 	c := dial(t, "amqp://127.0.0.1:1,"+a.url()+", "+b.url(), logged(t))

@@ -142,7 +142,7 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 
 // AMQP does not say which message made the broker close a channel. The cause may be a message whose
 // caller has stopped waiting.
-func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
+func TestChannelCloseByAbandonedMessageFailsNoOther(t *testing.T) {
 	parallel(t)
 	var came attempts
 	first, bad := make(chan func(), 1), make(chan struct{}, 1)
@@ -173,7 +173,7 @@ func TestAnAbandonedMessageIsASuspectToo(t *testing.T) {
 
 // Producers share a connection, and any of them may have made the broker close it. So the client
 // blames no message.
-func TestAClosedConnectionConvictsNobody(t *testing.T) {
+func TestConnectionCloseFailsNoMessage(t *testing.T) {
 	parallel(t)
 	var came attempts
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -192,7 +192,7 @@ func TestAClosedConnectionConvictsNobody(t *testing.T) {
 
 // Input that would make the library or the broker close the connection is refused before it is
 // sent. Other publishes are not affected.
-func TestWhatCantBeSentIsRefusedAlone(t *testing.T) {
+func TestInvalidInputIsRefusedBeforeSending(t *testing.T) {
 	parallel(t)
 	f := startFake(t, confirmAll)
 	config := logged(t)
@@ -248,7 +248,7 @@ func (meddler) Process(ctx context.Context, _ *client.Delivery) (context.Context
 
 // A return just before the channel closes is not lost, no matter which of the producer's goroutines
 // sees it first.
-func TestAReturnBeforeTheChannelsEnd(t *testing.T) {
+func TestReturnBeforeChannelCloseIsReported(t *testing.T) {
 	parallel(t)
 	f := startFake(t, func(ch *fakeChannel, p published) {
 		ch.giveBack(p)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAQueuesFieldsAreItsArguments(t *testing.T) {
+func TestQueueFieldsBecomeArguments(t *testing.T) {
 	q := Queue{
 		Name: "q", Type: QuorumQueue, AckQuorum: "all", Copies: 3, TTL: time.Second, Expires: time.Minute,
 		MaxLength: 10, MaxBytes: 1 << 20, Overflow: RejectPublish, DeadLetter: &DeadLetter{RoutingKey: "dead"},
@@ -25,7 +25,7 @@ func TestAQueuesFieldsAreItsArguments(t *testing.T) {
 	}
 }
 
-func TestDeclarationsThatMakeNoSense(t *testing.T) {
+func TestInvalidDeclarationsFailValidation(t *testing.T) {
 	long, unknown := strings.Repeat("ä", 128), Headers{"x": struct{}{}}
 	for _, item := range []Declaration{
 		Queue{}, Queue{Name: "q", TTL: -1}, Exchange{Name: "e"}, Exchange{Kind: "topic"}, Binding{Queue: "q"},

@@ -28,7 +28,7 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 }
 
 // An abandoned message that is never confirmed does not block much later messages.
-func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
+func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 	parallel(t)
 	stuck := make(chan struct{}, 1)
 	f := startFake(t, func(ch *fakeChannel, p published) {
@@ -53,7 +53,7 @@ func TestAnAbandonedMessageHoldsUpNobody(t *testing.T) {
 }
 
 // Flush waits only for earlier messages, so it returns although other goroutines keep publishing.
-func TestFlushEndsThoughOthersPublishOn(t *testing.T) {
+func TestFlushIgnoresLaterPublishes(t *testing.T) {
 	parallel(t)
 	// Something is always unconfirmed.
 	f := startFake(t, func(ch *fakeChannel, p published) { ch.ack(p.tag - 1) })

@@ -59,7 +59,7 @@ func TestTheWindowIsBoundedInCountAndBytes(t *testing.T) {
 }
 
 // The deque agrees with a slice over random operations.
-func TestADequeIsAQueue(t *testing.T) {
+func TestDequeAgreesWithSlice(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -100,7 +100,7 @@ func TestADequeIsAQueue(t *testing.T) {
 	}
 }
 
-func TestOneAckStandsForAllInARow(t *testing.T) {
+func TestConsecutiveTagsShareOneAck(t *testing.T) {
 	settled := func(tags ...uint64) (r runs) {
 		for _, tag := range tags {
 			r.add(tag)
@@ -132,7 +132,7 @@ func TestOneAckStandsForAllInARow(t *testing.T) {
 }
 
 // While a handler hangs, the set of settled tags needs only one range per unsettled tag.
-func TestRunsAgainstASet(t *testing.T) {
+func TestTagRangesAgreeWithSet(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -174,7 +174,7 @@ func TestRunsAgainstASet(t *testing.T) {
 }
 
 // insert keeps the order of sequences, even among nil slots.
-func TestADequeIsInOrder(t *testing.T) {
+func TestDequeInsertKeepsOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -208,7 +208,7 @@ func TestADequeIsInOrder(t *testing.T) {
 	}
 }
 
-func TestPausesDoubleAndEnd(t *testing.T) {
+func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 	b := backoff{least: 10, most: 100}
 	for _, most := range []time.Duration{10, 20, 40, 80, 100, 100} {
 		if p := b.pause(); p < most/2 || p > most {
@@ -221,7 +221,7 @@ func TestPausesDoubleAndEnd(t *testing.T) {
 	}
 }
 
-func TestEndpointsInTheirOrder(t *testing.T) {
+func TestEndpointOrder(t *testing.T) {
 	given, err := parseEndpoints("amqp://u:p@a, amqps://b:5000/v,amqp://c")
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func TestEachUselessChangeOfLeadersDelaysTheNext(t *testing.T) {
 	}
 }
 
-func TestReplacingALostLeaderDelaysNothing(t *testing.T) {
+func TestReplacingALostLeaderCausesNoBackoff(t *testing.T) {
 	l := newLone(t)
 	l.replaceSilentLeader("b3")
 	l.PeerDown(l.now, "b1")

@@ -19,7 +19,7 @@ func beatsOf(t *testing.T, datagram []byte) []Beat {
 	return beats
 }
 
-func TestABeatTellsAllGroupsThatAreLed(t *testing.T) {
+func TestBeatDatagramListsAllLedGroups(t *testing.T) {
 	b := NewBeater(0)
 	if _, ok := b.Make(start, time.Time{}, nil); ok {
 		t.Error("Make returned a datagram, want none while no group is led")
@@ -43,7 +43,7 @@ func TestABeatTellsAllGroupsThatAreLed(t *testing.T) {
 	}
 }
 
-func TestABrokerWhoseLogHangsBeatsNoMore(t *testing.T) {
+func TestBeatsStopWhileTheLogHangs(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start.Add(time.Second), Beat{Group: 1, Term: 3})
 	now := start.Add(time.Second)
@@ -58,7 +58,7 @@ func TestABrokerWhoseLogHangsBeatsNoMore(t *testing.T) {
 	}
 }
 
-func TestAGroupWhoseLoopHangsBeatsNoMore(t *testing.T) {
+func TestBeatsOmitGroupWithHangingLoop(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start, Beat{Group: 1, Term: 3})
 	b.Lead(start.Add(DefaultHang), Beat{Group: 2, Term: 3})
@@ -69,7 +69,7 @@ func TestAGroupWhoseLoopHangsBeatsNoMore(t *testing.T) {
 }
 
 // While the whole broker is paused its loops can't call Lead, so they must not count as hanging.
-func TestAGroupWhoseWholeBrokerStoodStillBeats(t *testing.T) {
+func TestBeatsResumeAfterBrokerPause(t *testing.T) {
 	b := NewBeater(0)
 	b.Lead(start, Beat{Group: 1, Term: 3})
 	b.Make(start, time.Time{}, nil)

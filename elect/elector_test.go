@@ -76,7 +76,7 @@ func TestAMirrorThatHearsItsLeaderRefusesARound(t *testing.T) {
 	}
 }
 
-func TestAMirrorJoinsARoundBeforeItWouldOpenOne(t *testing.T) {
+func TestMirrorJoinsRoundBeforeLeaderTimeout(t *testing.T) {
 	l := newLone(t)
 	l.pass(200 * millisecond)
 	l.missing("b3", 100)
@@ -87,7 +87,7 @@ func TestAMirrorJoinsARoundBeforeItWouldOpenOne(t *testing.T) {
 	}
 }
 
-func TestAlternativesOfARound(t *testing.T) {
+func TestMirrorsCampaignInRankOrder(t *testing.T) {
 	cases := []struct {
 		what  string
 		index uint64 // b3's last index; b2 is at 100
@@ -179,7 +179,7 @@ func TestACandidateWaitsLongerEachTimeForItsVotes(t *testing.T) {
 	}
 }
 
-func TestABeatThatWasOnItsWayWhenTheRouteBrokeProvesNothing(t *testing.T) {
+func TestBeatInFlightAtRouteLossIsIgnored(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")
 	l.take()
@@ -194,7 +194,7 @@ func TestABeatThatWasOnItsWayWhenTheRouteBrokeProvesNothing(t *testing.T) {
 	}
 }
 
-func TestAMirrorThatWasHeldUpDoesNotBlameItsLeader(t *testing.T) {
+func TestMirrorOpensNoRoundRightAfterItsOwnPause(t *testing.T) {
 	l := newLone(t)
 	l.now = l.now.Add(time.Hour)
 	l.Tick(l.now)
@@ -214,7 +214,7 @@ func TestAMirrorThatWasHeldUpDoesNotBlameItsLeader(t *testing.T) {
 	}
 }
 
-func TestBeatsOfTheWrongTermOrSenderCountForNothing(t *testing.T) {
+func TestBeatsWithWrongTermOrSenderAreIgnored(t *testing.T) {
 	l := newLone(t)
 	for range 40 {
 		l.pass(10 * millisecond)
@@ -289,7 +289,7 @@ func TestLeadershipGoesToThePreferredBrokerAfterAWhile(t *testing.T) {
 	}
 }
 
-func TestLeadershipStaysWhereThePreferredBrokerLags(t *testing.T) {
+func TestNoTransferWhilePreferredBrokerLags(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Mirrors[0].Match = 10
@@ -314,14 +314,14 @@ func TestTheBalanceCooldownGrowsWithEachLoss(t *testing.T) {
 	}
 }
 
-func TestOneGroupMovesAtATime(t *testing.T) {
+func TestBalanceLimiterAllowsOneTransferPerInterval(t *testing.T) {
 	g := new(BalanceLimiter)
 	if !g.take(start) || g.take(start.Add(balanceInterval-1)) || !g.take(start.Add(balanceInterval)) {
 		t.Error("the limiter should allow exactly one transfer per balanceInterval")
 	}
 }
 
-func TestAHandOverTriesTheNextWhenOneDoesNotTakeIt(t *testing.T) {
+func TestHandOverRetriesWithTheNextMirror(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.HandOver(l.now)
@@ -370,7 +370,7 @@ func TestTransferTo(t *testing.T) {
 	}
 }
 
-func TestAMirrorTellsAPromotionAsItsLeaderDoesOrAsItSawIt(t *testing.T) {
+func TestMirrorRecordsPromotionWithOrWithoutLeaderReport(t *testing.T) {
 	for _, told := range []bool{true, false} {
 		l := newLone(t)
 		l.PeerDown(l.now, "b1")
@@ -399,7 +399,7 @@ func TestAMirrorTellsAPromotionAsItsLeaderDoesOrAsItSawIt(t *testing.T) {
 	}
 }
 
-func TestAHistoryKeepsTheNewest(t *testing.T) {
+func TestHistoryKeepsNewestPromotions(t *testing.T) {
 	h := NewHistory(3)
 	for term := range uint64(5) {
 		h.Add(Promotion{Term: term, Clean: term > 0})
@@ -450,7 +450,7 @@ func BenchmarkTickOfAMirror(b *testing.B) {
 
 // Regression test: if the round was renumbered after the campaign, the winner reported only the
 // positions that it had received since, and called the promotion clean.
-func TestAPromotionTellsWhatWasComparedWhenItCampaigned(t *testing.T) {
+func TestPromotionReportsPositionsFromCampaignTime(t *testing.T) {
 	l := newLone(t)
 	l.PeerDown(l.now, "b1")
 	l.missing("b3", 90)

@@ -27,7 +27,7 @@ func everyMessage() []Message {
 	}
 }
 
-func TestMessagesComeOutAsTheyWentIn(t *testing.T) {
+func TestElectorMessagesRoundTrip(t *testing.T) {
 	var datagram []byte
 	for _, m := range everyMessage() {
 		datagram = AppendMessage(datagram, m)

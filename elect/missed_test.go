@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
+func TestPartlyUnreachableLeaderTransfersToBetterConnectedBroker(t *testing.T) {
 	cases := []struct {
 		what   string
 		missed map[string]int
@@ -44,7 +44,7 @@ func TestALeaderThatOthersMissHandsOverToOneThatFewerMiss(t *testing.T) {
 
 // Regression test: PassOn chose the first broker in the list, although a fourth broker could not
 // reach that broker.
-func TestAGroupIsPassedOnToTheBrokerThatTheFewestMiss(t *testing.T) {
+func TestPassOnChoosesBestConnectedBroker(t *testing.T) {
 	for _, c := range []struct {
 		missed map[string]int
 		to     string
@@ -61,7 +61,7 @@ func TestAGroupIsPassedOnToTheBrokerThatTheFewestMiss(t *testing.T) {
 }
 
 // A lossy link is cut again and again.
-func TestLeadershipDoesNotReturnToABrokerThatOthersMissedLately(t *testing.T) {
+func TestBalancingSkipsRecentlyUnreachableBroker(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Missed = map[string]int{"b1": 1}
@@ -75,7 +75,7 @@ func TestLeadershipDoesNotReturnToABrokerThatOthersMissedLately(t *testing.T) {
 }
 
 // Regression test: after a pause, two brokers passed leadership back and forth every 3 ms.
-func TestALeaderThatOthersMissLeadsForAWhile(t *testing.T) {
+func TestPartlyUnreachableLeaderKeepsMinimumTenure(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.local.Missed = map[string]int{"b2": 1}

@@ -41,7 +41,7 @@ func TestBeatsOfQuiescentGroups(t *testing.T) {
 }
 
 // A Watch reports a silent leader before the elector would miss it, and raises no false alarms.
-func TestAWatchRousesGroupsWhoseLeadersAreSilent(t *testing.T) {
+func TestWatchReportsGroupsWithSilentLeaders(t *testing.T) {
 	other := Beat{Group: 3, Term: 1, Quiescent: true}
 	for name, c := range map[string]struct {
 		beats  func(w *Watch, now time.Time)
@@ -88,7 +88,7 @@ func TestAWatchRousesGroupsWhoseLeadersAreSilent(t *testing.T) {
 	}
 }
 
-func TestAWatchPassesOnWhatIsNew(t *testing.T) {
+func TestWatchDetectsChangedBeats(t *testing.T) {
 	var w Watch
 	w.Silent(start)
 	w.Add(start, "b1", quiet)
@@ -132,7 +132,7 @@ func TestWhenAMirrorMayQuiesce(t *testing.T) {
 }
 
 // A leader's silence counts from its last beat, even if only the Watch received that beat.
-func TestAResumedMirrorMissesItsLeaderInTime(t *testing.T) {
+func TestResumedMirrorDetectsSilentLeaderOnTime(t *testing.T) {
 	l := newLone(t)
 	l.Beat(l.now, "b1", quiet)
 	l.now = l.now.Add(time.Hour)

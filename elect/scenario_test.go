@@ -54,7 +54,7 @@ func (w *world) steady(l *node, d time.Duration) {
 
 var scenarioSeeds = flag.Int("elect.seeds", 6, "seeds of each timed scenario")
 
-func TestHowLongAGroupHasNoLeader(t *testing.T) {
+func TestLeaderlessTimeIsBounded(t *testing.T) {
 	cases := []struct {
 		what   string
 		quorum int
@@ -136,7 +136,7 @@ func TestALeaderThatIsCutOffStepsDownAndFollowsAfterHealing(t *testing.T) {
 	w.steady(l, 5*time.Second)
 }
 
-func TestOneDeafMirrorDeposesNobody(t *testing.T) {
+func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		for seed := range uint64(5) {
 			w := newWorld(t, seed+1, size, 0)
@@ -189,7 +189,7 @@ func TestTheSecondBestCampaignsWhenTheBestCannot(t *testing.T) {
 	}
 }
 
-func TestSlowDisksElectToo(t *testing.T) {
+func TestElectionSucceedsWithSlowDisks(t *testing.T) {
 	for seed := range uint64(20) {
 		w := newWorld(t, seed+1, 3, 0)
 		w.fsync = [2]time.Duration{80 * millisecond, 200 * millisecond}
@@ -202,7 +202,7 @@ func TestSlowDisksElectToo(t *testing.T) {
 	}
 }
 
-func TestABrokerThatStopsLeadsNeverAgain(t *testing.T) {
+func TestStoppingBrokerDoesNotRegainLeadership(t *testing.T) {
 	w := newWorld(t, 1, 3, 0)
 	old := w.settle()
 	old.elector.HandOver(w.now)
@@ -222,7 +222,7 @@ func TestABrokerThatStopsLeadsNeverAgain(t *testing.T) {
 }
 
 // The leader may exit first, while the other brokers still have work to finish.
-func TestBrokersThatAllStopHaveALeaderToTheEnd(t *testing.T) {
+func TestGroupKeepsALeaderWhileAllBrokersStop(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		w := newWorld(t, seed, 3, 0)
 		w.settle()
@@ -242,7 +242,7 @@ func TestBrokersThatAllStopHaveALeaderToTheEnd(t *testing.T) {
 	}
 }
 
-func TestAGroupStartsWithSomeMissing(t *testing.T) {
+func TestGroupStartsOnceAMajorityIsUp(t *testing.T) {
 	w := newWorld(t, 1, 5, 0)
 	w.kill(w.nodes[0])
 	w.kill(w.nodes[3])
@@ -315,7 +315,7 @@ func (w *world) onlyAt(leader *node) *node {
 	return held
 }
 
-func TestABrokerThatStopsLeadsIfItAloneHoldsAll(t *testing.T) {
+func TestStoppingBrokerLeadsIfItHasTheOnlyCompleteLog(t *testing.T) {
 	w := newWorld(t, 1, 5, 2)
 	old := w.settle()
 	w.run(time.Second)
@@ -332,7 +332,7 @@ func TestABrokerThatStopsLeadsIfItAloneHoldsAll(t *testing.T) {
 	}
 }
 
-func TestAFenceTimeoutEndsAlsoForTheMirrorThatHoldsAll(t *testing.T) {
+func TestFenceTimeoutSkipsUnelectableBestMirror(t *testing.T) {
 	w := newWorld(t, 1, 5, 2)
 	old := w.settle()
 	w.run(time.Second)

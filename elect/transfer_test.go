@@ -26,7 +26,7 @@ func TestLeadershipStaysWhereAnOperatorPutIt(t *testing.T) {
 }
 
 // raft's transfer message and the announcement of its reason use different connections.
-func TestWhyLeadershipWasHandedOverMayComeLate(t *testing.T) {
+func TestTransferReasonMayArriveAfterTheTransfer(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	l.Receive(l.now, "b1", Message{Kind: Transferring, Group: 7, Term: 1, Name: "b2", Reason: Ordered})

@@ -62,7 +62,7 @@ func stoppedBy(t testing.TB, fails func(step, path string) bool) (d *disk, last 
 
 // After a failed fsync, the next process finds entries in the cache that are not on the disk. Every
 // entry that it would report to a leader must be on the disk.
-func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
+func TestOpenMakesEntriesDurableAfterAFailedFsync(t *testing.T) {
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
 			d, acked := stoppedBy(t, fails)
@@ -79,7 +79,7 @@ func TestWhatAnFsyncHasLostIsNotTakenForDurable(t *testing.T) {
 }
 
 // After a failed fsync, the test injects a second failure at each step of the next Open in turn.
-func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
+func TestAFailedOpenAfterAFailedFsyncLosesNothing(t *testing.T) {
 	t.Parallel()
 	for name, fails := range failures {
 		t.Run(name, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestAStartThatFailsAfterAFailedFsyncLosesNothing(t *testing.T) {
 }
 
 // Segments must not be dropped because of a front record that never reached the disk.
-func TestSegmentsAreNotDroppedForAFrontThatAnFsyncHasLost(t *testing.T) {
+func TestALostFrontRecordDropsNoSegments(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{SlackBytes: 4 * small})
 	fronts := 0
@@ -159,7 +159,7 @@ func TestSegmentsAreNotDroppedForAFrontThatAnFsyncHasLost(t *testing.T) {
 }
 
 // The fsync of the closing record fails, and the record spans two pages.
-func TestTheClosingRecordIsNotTakenForDurable(t *testing.T) {
+func TestOpenRewritesTheClosingRecord(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	o := Options{SegmentBytes: 16 * small, Fsync: Never} // Nothing is preallocated after the records.
 	l, err := open(d.dir, o, d)
@@ -201,7 +201,7 @@ func TestTheClosingRecordIsNotTakenForDurable(t *testing.T) {
 
 // A process dies after it begins a segment, before the segment's name is durable. The next process
 // then writes the previous segment's side index.
-func TestASideIndexThatOpeningMakesComesAfterTheNextSegmentsName(t *testing.T) {
+func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 	d := newDisk(t, t.TempDir())
 	l := openOn(t, d, Options{})
 	wal, index := filepath.Join(d.dir, segmentsName), filepath.Join(d.dir, indexesName)

@@ -82,7 +82,7 @@ func TestACheckpointThatFailsChangesNothing(t *testing.T) {
 	}
 }
 
-func TestADamagedCheckpointIsNeverHandedOut(t *testing.T) {
+func TestADamagedCheckpointIsNeverReturned(t *testing.T) {
 	t.Parallel()
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
@@ -202,7 +202,7 @@ func TestAnInstalledCheckpointReplacesTheLog(t *testing.T) {
 	}
 }
 
-func TestAnInstalledCheckpointOfAnUnknownGroup(t *testing.T) {
+func TestInstallingACheckpointCreatesTheGroup(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	mustCheckpoint(t, l, 7, 3, 100, "installed")
@@ -217,7 +217,7 @@ func TestAnInstalledCheckpointOfAnUnknownGroup(t *testing.T) {
 
 // One batch both copies an entry and discards it by a conflict. If the copy came second, the entry
 // would reappear at the next Open.
-func TestAConflictInTheBatchOfAMoveIsNotUndone(t *testing.T) {
+func TestCompactionDoesNotRestoreADiscardedEntry(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 2, 30)})

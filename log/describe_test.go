@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestALookSaysWhatThereIs(t *testing.T) {
+func TestDescribeSummarizesTheLog(t *testing.T) {
 	dir := t.TempDir()
 	if g, err := Describe(filepath.Join(dir, "missing")); err != nil || g != (Summary{Group: -1}) {
 		t.Errorf("Describe without a log = %+v, %v, want only group -1", g, err)

@@ -176,7 +176,7 @@ func TestManyAppendsShareOneFsync(t *testing.T) {
 	}
 }
 
-func TestPendingTellsSinceWhenAHangingDiskHangs(t *testing.T) {
+func TestPendingReportsWhenTheDiskStalled(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
 	syncing, release := make(chan struct{}), make(chan struct{})
@@ -215,7 +215,7 @@ func TestPendingTellsSinceWhenAHangingDiskHangs(t *testing.T) {
 	}
 }
 
-func TestTheQueueTellsSinceWhenTheWriterFinishesNothing(t *testing.T) {
+func TestTheQueueTracksTheWritersLastProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, began := newQueue(1<<20, 100), time.Now()
 		want := func(seconds int, slowest time.Duration) {
@@ -280,7 +280,7 @@ func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 	})
 }
 
-func TestAppendBlocksWhileTooMuchWaits(t *testing.T) {
+func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(100, 3)
 		size := headerSize + 9
@@ -319,7 +319,7 @@ func TestAppendBlocksWhileTooMuchWaits(t *testing.T) {
 	})
 }
 
-func TestClosedLogsAnswer(t *testing.T) {
+func TestAClosedLogReturnsErrClosed(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 1, 9)
 	mustClose(t, l)

@@ -85,7 +85,7 @@ func again(t *testing.T, l *Log, o Options, check func(*Log)) {
 
 var promisedByOld = HardState{Term: 3, Vote: 7}
 
-func TestAForgottenGroupHasNothingButItsPromises(t *testing.T) {
+func TestForgetKeepsOnlyTermAndVote(t *testing.T) {
 	for _, rewritten := range []bool{false, true} {
 		t.Run(fmt.Sprint("rewritten by compaction: ", rewritten), func(t *testing.T) {
 			o := Options{SlackBytes: small}
@@ -130,7 +130,7 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 }
 
 // The old records have the same indexes and terms as the new ones, or higher indexes.
-func TestAForgottenGroupBeginsAgain(t *testing.T) {
+func TestAGroupCanBeReusedAfterForget(t *testing.T) {
 	for name, c := range map[string]struct {
 		begin func(*testing.T, *Log)
 		live  []uint64
@@ -189,7 +189,7 @@ func TestAForgottenGroupBeginsAgain(t *testing.T) {
 }
 
 // Each Forget must override all earlier data, in any state that a crash leaves.
-func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
+func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 	t.Parallel()
 	l, f := openFaulty(t, t.TempDir(), Options{SlackBytes: small})
 	random := newRandom(t, 1)
@@ -248,7 +248,7 @@ func TestACrashLeavesAForgottenGroupOrTheWholeOne(t *testing.T) {
 }
 
 // A power failure may undo the removal of a checkpoint, even after later writes.
-func TestACheckpointOfBeforeThatComesBackIsNotTheNewest(t *testing.T) {
+func TestOpenIgnoresACheckpointFromBeforeForget(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: small})
 	removed := map[string][]byte{}
 	keep := func() {
@@ -278,7 +278,7 @@ func TestACheckpointOfBeforeThatComesBackIsNotTheNewest(t *testing.T) {
 }
 
 // No record is appended between the two calls of Forget.
-func TestACheckpointBetweenTwoForgettingsIsForgotten(t *testing.T) {
+func TestASecondForgetDiscardsTheNewCheckpoint(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 30)
 	mustForget(t, l, 1)
@@ -315,7 +315,7 @@ func TestACheckpointBetweenTwoForgettingsIsForgotten(t *testing.T) {
 }
 
 // A commit index is deferred to the next batch, which may belong to another group.
-func TestNoCommitOfAForgottenGroupIsWrittenLater(t *testing.T) {
+func TestADeferredCommitIsNotWrittenAfterForget(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 9, 30), HardState: &HardState{Term: 1, Vote: 2, Commit: 1}})
 	mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 1, Vote: 2, Commit: 9}})
@@ -340,7 +340,7 @@ func TestNoCommitOfAForgottenGroupIsWrittenLater(t *testing.T) {
 	}
 }
 
-func TestAGroupOfWhichThereIsLittleIsForgotten(t *testing.T) {
+func TestForgetHandlesNearlyEmptyGroups(t *testing.T) {
 	for name, c := range map[string]struct {
 		make  func(*testing.T, *Log)
 		files int
@@ -374,7 +374,7 @@ func TestAGroupOfWhichThereIsLittleIsForgotten(t *testing.T) {
 	}
 }
 
-func TestAForgettingThatFailsChangesNothing(t *testing.T) {
+func TestAFailedForgetChangesNothing(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	old(t, l)
 	for _, fail := range []string{"store", "sync", "rename"} {
@@ -401,7 +401,7 @@ func TestAForgettingThatFailsChangesNothing(t *testing.T) {
 }
 
 // Only the next Open can find out whether the group is forgotten.
-func TestAForgettingThatMayBeDurableStopsTheLog(t *testing.T) {
+func TestForgetStopsTheLogIfItsOutcomeIsUnknown(t *testing.T) {
 	l, f := openFaulty(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 9)
 	f.hook(func(step, path string) error {
@@ -419,7 +419,7 @@ func TestAForgettingThatMayBeDurableStopsTheLog(t *testing.T) {
 	}
 }
 
-func TestAClosedLogForgetsNothing(t *testing.T) {
+func TestForgetFailsAfterClose(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 3, 9)
 	mustClose(t, l)
@@ -429,7 +429,7 @@ func TestAClosedLogForgetsNothing(t *testing.T) {
 }
 
 // Open can't skip this checkpoint: the old records would come back.
-func TestADamagedForgettingIsRefused(t *testing.T) {
+func TestOpenRefusesADamagedTombstone(t *testing.T) {
 	t.Parallel()
 	from := t.TempDir()
 	l := mustOpen(t, from, Options{})
@@ -453,7 +453,7 @@ func TestADamagedForgettingIsRefused(t *testing.T) {
 	}
 }
 
-func TestAGroupIsForgottenWhileOthersReadAndWrite(t *testing.T) {
+func TestForgetDuringConcurrentReadsAndWrites(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 64 << 10, SlackBytes: small})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 2000, 24)})
 	mustCheckpoint(t, l, 1, 1, 1000, "state")
@@ -509,7 +509,7 @@ func TestAGroupIsForgottenWhileOthersReadAndWrite(t *testing.T) {
 	}
 }
 
-func TestALookPassesOverAForgottenGroup(t *testing.T) {
+func TestDescribeSkipsAForgottenGroup(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	fill(t, l, 7, 1, 1, 3, 30)

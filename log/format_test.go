@@ -122,7 +122,7 @@ func randomRecords(random *rand.Rand, n int) []record {
 	return list
 }
 
-func TestASideIndexListsTheRecordsThatItWasGiven(t *testing.T) {
+func TestSideIndexRoundTrip(t *testing.T) {
 	random := newRandom(t, 1)
 	for n := range 200 {
 		want := randomRecords(random, n)

@@ -93,7 +93,7 @@ func TestTheIncarnationStaysWithTheDirectory(t *testing.T) {
 	}
 }
 
-func TestAConflictDiscardsWhatFollows(t *testing.T) {
+func TestAConflictDiscardsLaterEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 9, 30)})
@@ -120,7 +120,7 @@ func TestAConflictDiscardsWhatFollows(t *testing.T) {
 	}
 }
 
-func TestACommitAloneCostsNoWriteAndIsKeptAtClose(t *testing.T) {
+func TestACommitIndexAloneIsDeferredUntilClose(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 2, 1, 3, 9), HardState: &HardState{Term: 2, Vote: 7}})
@@ -186,7 +186,7 @@ func TestOneOldLiveEntryDoesNotPinTheLog(t *testing.T) {
 
 func limitOf(o Options) int64 { return o.SlackBytes + 4*int64(o.SegmentBytes) }
 
-func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
+func TestReleaseExceptKeepsEntriesAboveTheFloor(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	fill(t, l, 1, 1, 1, 300, 30)
@@ -211,7 +211,7 @@ func TestReleaseExceptReleasesWhatIsDeadBelowTheFloorOnly(t *testing.T) {
 	}
 }
 
-func TestManyReadWhileOthersAppendAndCompact(t *testing.T) {
+func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SlackBytes: 4 * small, Fsync: Never})
 	const n = 3000
 	var wg sync.WaitGroup
@@ -313,7 +313,7 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 	t.Logf("heap in use: %d MiB", m.HeapInuse>>20)
 }
 
-func TestMemoryDoesNotGrowWithWhatIsWritten(t *testing.T) {
+func TestMemoryDoesNotGrowWithBytesWritten(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 4 * small, SlackBytes: 1 << 18, Fsync: Never})
 	heap := func() uint64 {
 		runtime.GC()

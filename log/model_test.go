@@ -509,7 +509,7 @@ func (w *model) advance(l *Log, pending []write) string {
 
 var twinSeeds = flag.Uint64("model.seeds", 6, "number of seeds for the comparison with the model")
 
-func TestTheLogAgreesWithItsTwinThroughPowerFailures(t *testing.T) {
+func TestTheLogMatchesItsModelAcrossPowerFailures(t *testing.T) {
 	t.Parallel()
 	const steps = 300
 	crashes, installed, forgotten, rewritten := 0, 0, 0, uint64(0)

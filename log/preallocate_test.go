@@ -31,7 +31,7 @@ func passThrough(t testing.TB, l *Log, first, last uint64) {
 	}
 }
 
-func TestNewSegmentsTakeThePlaceOfDroppedOnes(t *testing.T) {
+func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	dir := t.TempDir()
 	l, f := openFaulty(t, dir, Options{SlackBytes: 4 * small})
 	reused, dropped := 0, 0
@@ -133,7 +133,7 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 
 // The power fails after a segment has begun in a spare file, but before the rename is durable. The
 // spare reappears, and holds records of the segment that the next process begins again.
-func TestASpareOfAnEarlierProcessBringsNothingBack(t *testing.T) {
+func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))
 	l, f := openFaulty(t, dir, Options{})
@@ -175,7 +175,7 @@ func TestASpareOfAnEarlierProcessBringsNothingBack(t *testing.T) {
 }
 
 // ReadRange reads ahead into preallocated bytes, which appends may overwrite during the call.
-func TestARangeIsReadWhileItsEndIsWritten(t *testing.T) {
+func TestReadRangeSeesEntriesAppendedDuringTheRead(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{SegmentBytes: 1 << 20})
 	fill(t, l, 1, 1, 1, 1, 40)
 	read := 0
@@ -203,7 +203,7 @@ func (f *dirSyncs) syncDir(dir string) error {
 	return f.fastFiles.syncDir(dir)
 }
 
-func TestASideIndexIsNotWrittenBeforeTheNextSegmentsNameIsDurable(t *testing.T) {
+func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
 	dir, begun, files := t.TempDir(), 0, &dirSyncs{}
 	l, err := open(dir, Options{SegmentBytes: small}, files)
 	if err != nil {

@@ -69,7 +69,7 @@ func records(t testing.TB, dir, kind string) int {
 // A mirror has entries 1 to 20 of term 1, of which 4 are committed, and gets a checkpoint at 50 of
 // term 5. Its leader wrote entry 7 in term 1 and later ones in term 5. A crash during the transfer
 // leaves either the complete checkpoint or the old log, which accepts a retry.
-func TestRefilledEntriesBecomeTheGroupsWithTheCheckpoint(t *testing.T) {
+func TestACheckpointAddsRefilledEntriesToTheGroup(t *testing.T) {
 	t.Parallel()
 	const size = 600
 	brought := slices.Concat(some(1, 1, size, 3, 7), some(1, 5, size, 9, 15, 30, 31, 50))
@@ -183,7 +183,7 @@ func churn(t testing.TB, l *Log, g entry.GroupID) {
 	}
 }
 
-func TestAnUnfinishedRefillSurvivesCompactionAndIsNothingToTheGroup(t *testing.T) {
+func TestAnUnfinishedRefillSurvivesCompaction(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{SlackBytes: small}
 	l := mustOpen(t, dir, o)
@@ -222,7 +222,7 @@ func TestAnUnfinishedRefillSurvivesCompactionAndIsNothingToTheGroup(t *testing.T
 	wantMissing(t, l, 7, 10, 90)
 }
 
-func TestARefillThatTheLogOvertakesIsDropped(t *testing.T) {
+func TestAppendedEntriesSupersedeRefilledEntries(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	mustRefill(t, l, 1, some(1, 1, 300, 4, 9)...)
 	fill(t, l, 1, 1, 1, 10, 300)
@@ -244,7 +244,7 @@ func TestARefillThatTheLogOvertakesIsDropped(t *testing.T) {
 }
 
 // The stored commit index may lag behind the floor.
-func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
+func TestASecondInstallKeepsEarlierRefilledEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SlackBytes: small})
 	mustAppend(t, l, Append{Group: 1, HardState: &HardState{Term: 1, Vote: 1}})
@@ -263,7 +263,7 @@ func TestAnInstalledCheckpointKeepsWhatAnEarlierOneBrought(t *testing.T) {
 
 // Two checkpoints are installed in turn. The first replaces entries at lower indexes than the
 // second. Those entries were written after the first refill, and must not reappear.
-func TestAnInstalledCheckpointKeepsAwayWhatAnEarlierOneReplaced(t *testing.T) {
+func TestASecondInstallDoesNotRestoreReplacedEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	fill(t, l, 1, 1, 1, 5, 30)
@@ -288,7 +288,7 @@ func TestAnInstalledCheckpointKeepsAwayWhatAnEarlierOneReplaced(t *testing.T) {
 }
 
 // The group adopts many index chunks, some whole and some in part.
-func TestManyRefilledEntriesAreTakenOver(t *testing.T) {
+func TestACheckpointAdoptsManyRefilledEntries(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SegmentBytes: 64 << 10})
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 1, 300, 24), HardState: &HardState{Term: 1, Commit: 200}})
@@ -316,7 +316,7 @@ func TestManyRefilledEntriesAreTakenOver(t *testing.T) {
 	}
 }
 
-func TestEntriesThatNoRecordCanHoldAreRefusedAlone(t *testing.T) {
+func TestAnInvalidRefillDoesNotStopTheLog(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	for _, e := range []Entry{{Term: 1}, {Term: 1, Index: 1, Kind: maxEntryKind + 1}} {
@@ -333,7 +333,7 @@ func TestEntriesThatNoRecordCanHoldAreRefusedAlone(t *testing.T) {
 	l.Refill(1, nil, nil)
 }
 
-func TestLiveEntriesAreThoseNotReleased(t *testing.T) {
+func TestLiveEntriesSkipsReleasedEntries(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
 	fill(t, l, 1, 1, 1, 400, 9)
 	mustCheckpoint(t, l, 1, 1, 300, "state")
@@ -376,7 +376,7 @@ func TestCompactionWaitsForACheckpointThatReplacesTheLog(t *testing.T) {
 	}
 }
 
-func TestACheckpointIsNotDurableBeforeTheBodiesBelowIt(t *testing.T) {
+func TestCheckpointSyncsEarlierEntriesFirst(t *testing.T) {
 	for _, index := range []uint64{3, 9} {
 		l, f := openFaulty(t, t.TempDir(), Options{Fsync: Never})
 		fill(t, l, 1, 1, 1, 3, 30)

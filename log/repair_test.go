@@ -74,7 +74,7 @@ func TestATornTailOfAnyLengthIsCutAtTheLastValidRecord(t *testing.T) {
 }
 
 // Without the repair tidwall/wal opens 4096 zero bytes as 4096 empty records.
-func TestWhatACrashLeavesAfterTheLastRecordIsCut(t *testing.T) {
+func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	garbage := make([]byte, 9000)
 	_, _ = random.Read(garbage)

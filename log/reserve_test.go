@@ -43,7 +43,7 @@ func TestALogStartsOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestRoomIsGivenUpWhenTheDiskIsFull(t *testing.T) {
+func TestTheReserveIsReleasedWhenTheDiskIsFull(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	for _, c := range []struct {

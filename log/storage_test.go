@@ -26,7 +26,7 @@ type faulty struct {
 // After a restart, a broker reports its whole log to other brokers as durable. So when a log
 // reopens after a failed write or fsync, all its entries must be on the disk, including every entry
 // that it acknowledged before.
-func TestWhatALogHasAfterARestartIsOnTheDisk(t *testing.T) {
+func TestAllEntriesAreDurableAfterARestart(t *testing.T) {
 	t.Parallel()
 	faults := map[string]int{}
 	first, last := uint64(1), *diskSeeds

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestSyncDataEndsWithWhatTheKernelSays(t *testing.T) {
+func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 	f, err := os.Create(t.TempDir() + "/file")
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func TestAnArchiveForWindows(t *testing.T) {
 	}
 }
 
-func TestWhatWasMadeEarlierGoes(t *testing.T) {
+func TestFilesOfAnEarlierBuildAreRemoved(t *testing.T) {
 	out := t.TempDir()
 	for _, name := range []string{"mirrormq_1_amd64.deb", "notes.txt"} {
 		if err := os.WriteFile(filepath.Join(out, name), nil, 0o600); err != nil {

@@ -72,7 +72,7 @@ func readManifests(t *testing.T) (m manifests) {
 	return m
 }
 
-func TestWhatManifestsReferToExists(t *testing.T) {
+func TestManifestReferencesResolve(t *testing.T) {
 	m := readManifests(t)
 	spec := m.set.Spec
 	pod, container := labels.Set(spec.Template.Labels), spec.Template.Spec.Containers[0]
@@ -118,7 +118,7 @@ func TestWhatManifestsReferToExists(t *testing.T) {
 	}
 }
 
-func TestKubernetesRunsTheImageAsItIsMade(t *testing.T) {
+func TestKubernetesSettingsMatchTheImage(t *testing.T) {
 	config := new(v1.ConfigFile)
 	new(release).configure(config, program{})
 	spec := readManifests(t).set.Spec.Template.Spec
@@ -136,7 +136,7 @@ func TestKubernetesRunsTheImageAsItIsMade(t *testing.T) {
 	}
 }
 
-func TestProbesAndStopsLeaveBrokersTheirTime(t *testing.T) {
+func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 	spec := readManifests(t).set.Spec
 	container := spec.Template.Spec.Containers[0]
 	for _, probe := range []struct {

@@ -125,7 +125,7 @@ func (p *move) restart() {
 	}
 }
 
-func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
+func TestRelocationKeepsAllMessagesInOrder(t *testing.T) {
 	for seed := range uint64(300) {
 		p := &move{t: t, random: rand.New(rand.NewPCG(seed, 1)), old: newSide(), now: newSide(), bodies: map[string]int{}}
 		p.old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}))
@@ -175,7 +175,7 @@ func TestAQueueGoesToAnotherGroupWholeAndInOrder(t *testing.T) {
 	}
 }
 
-func TestNobodyGetsANewMessageBeforeTheOldOnesHaveCome(t *testing.T) {
+func TestNewMessagesWaitForRelocatedMessages(t *testing.T) {
 	for _, single := range []bool{false, true} {
 		old, now := newSide(), newSide()
 		old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q", SingleActive: single}))
@@ -201,7 +201,7 @@ func TestNobodyGetsANewMessageBeforeTheOldOnesHaveCome(t *testing.T) {
 }
 
 // The active consumer stays active when its queue moves, even if another consumer reattaches first.
-func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
+func TestRelocationKeepsTheActiveConsumer(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q", SingleActive: true}))
 	for id := ConsumerID(1); id <= 2; id++ {
@@ -225,7 +225,7 @@ func TestTheActiveConsumerGoesWithItsQueue(t *testing.T) {
 }
 
 // A producer's retry is recognized even though the first copy went to another group.
-func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
+func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(time.Minute, AppendCreate(AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}), 2, Settings{Vhost: "/"}))
 	old.apply(time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 1, 2, 9000))
@@ -253,7 +253,7 @@ func TestAProducersPublishIsKnownInTheNextGroup(t *testing.T) {
 }
 
 // Abandon removes a queue that has moved away, but not a queue that has moved back.
-func TestAnAbandonedQueueMayHaveComeBack(t *testing.T) {
+func TestAStaleAbandonIsIgnored(t *testing.T) {
 	old, now := newSide(), newSide()
 	old.apply(0, AppendCreate(nil, relocatedQueue, Settings{Vhost: "/", Name: "q"}))
 	there, _ := old.m.AppendAdopt(nil, relocatedQueue, 7)

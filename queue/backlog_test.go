@@ -28,7 +28,7 @@ func backlog(m *Machine, now time.Duration, keep func(*Settings) bool) (all []Ba
 	return all
 }
 
-func TestABacklogHasEachMessageAsItsQueueHasIt(t *testing.T) {
+func TestABacklogReportsTheStateOfEachMessage(t *testing.T) {
 	m := NewMachine()
 	ops := AppendCreate(nil, 1, Settings{Name: "plain"})
 	ops = AppendCreate(ops, 2, Settings{Name: "aging", Expires: true, MessageTTL: time.Minute})
@@ -81,7 +81,7 @@ func TestABacklogHasEachMessageAsItsQueueHasIt(t *testing.T) {
 
 // After random changes, a backlog restored into another group has the same messages in the same
 // order.
-func TestARestoredBacklogIsTheSame(t *testing.T) {
+func TestARestoredBacklogEqualsTheOriginal(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		settings := map[entry.QueueID]Settings{

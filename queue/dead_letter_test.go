@@ -89,7 +89,7 @@ func TestEachQueueTakesADeadLetterOnceWhenBindingsChange(t *testing.T) {
 	s.expectLiving(t, 2, "[2 1 3]")
 }
 
-func TestAFullQueueKeepsADeadLetterFromNoOther(t *testing.T) {
+func TestADeadLetterReachesOtherQueuesIfOneIsFull(t *testing.T) {
 	s := sideWith(Settings{LimitsLength: true, Overflow: RejectPublish}, Settings{LimitsLength: true, Overflow: RejectPublishDLX}, Settings{})
 	for range 2 {
 		s.apply(1, letter(Death{7, 1, 1}, 0, 1, 2, 3))
@@ -99,7 +99,7 @@ func TestAFullQueueKeepsADeadLetterFromNoOther(t *testing.T) {
 	s.expectLiving(t, 3, "[1]")
 }
 
-func TestAQueueKnowsItsDeadLettersInItsNextGroup(t *testing.T) {
+func TestDeadLettersAreDeduplicatedAfterRelocation(t *testing.T) {
 	old, next := sideWith(Settings{}), newSide()
 	old.apply(1, letter(Death{7, 1, 1}, 0, 1))
 	adopt, _ := old.m.AppendAdopt(nil, 1, 99)

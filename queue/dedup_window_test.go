@@ -57,7 +57,7 @@ func TestADedupWindowTakesLittleMemory(t *testing.T) {
 	}
 }
 
-func TestADedupWindowDoesWhatAMapDoes(t *testing.T) {
+func TestADedupWindowMatchesAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w, seen := new(dedupWindow), map[uint64]bool{}
 		start := []uint64{1, 1, 60, 9000, 1 << 40, maxSequence - 30_000}[die(t, 6)]

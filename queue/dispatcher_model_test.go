@@ -428,7 +428,7 @@ func (w *dispatchModel) compare(t *rapid.T) {
 	}
 }
 
-func TestDispatcherDoesWhatItsModelDoes(t *testing.T) {
+func TestDispatcherMatchesItsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newDispatchModel(NewMachine(), func() uint8 { return uint8([]int{0, 0, 2, 5}[die(t, 4)]) })
 		t.Repeat(map[string]func(*rapid.T){"act": func(t *rapid.T) {

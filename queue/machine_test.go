@@ -89,7 +89,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	}
 }
 
-func TestMalformedBatchesSayWhatIsWrong(t *testing.T) {
+func TestMalformedBatchesReturnDescriptiveErrors(t *testing.T) {
 	sub := func(ops ...byte) []byte { return AppendSubmission(AppendBatch(nil, 1), 1, 1, ops) }
 	q := []byte{1, 0, 0, 0, 0, 0, 0, 0}
 	op := func(kind Kind, rest ...byte) []byte { return sub(append(append([]byte{byte(kind)}, q...), rest...)...) }
@@ -163,7 +163,7 @@ func TestUnknownSettingsAreKept(t *testing.T) {
 }
 
 // A hundred plain publishes make one result without op results.
-func TestConfirmsOfPlainPublishesAreOneResult(t *testing.T) {
+func TestPlainPublishesShareOneResult(t *testing.T) {
 	m := NewMachine()
 	var fx Effects
 	fill(m, 1, 1, 1)
@@ -203,7 +203,7 @@ func TestEmptyEntriesAreReleasedAtOnce(t *testing.T) {
 
 // One goroutine writes a snapshot while the machine applies more entries. With -race, the test also
 // shows that they share no mutable state.
-func TestSnapshotStaysWhileTheMachineGoesOn(t *testing.T) {
+func TestLaterEntriesDoNotChangeASnapshot(t *testing.T) {
 	m := NewMachine()
 	fill(m, 3, 20_000, 7)
 	var want, got bytes.Buffer

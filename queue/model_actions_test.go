@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestMachineDoesWhatItsModelDoes(t *testing.T) {
+func TestMachineMatchesItsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m, w := NewMachine(), newModel()
 		m.producers.maxCount = modelProducers

@@ -7,7 +7,7 @@ import (
 )
 
 // Dropped messages are dead-lettered even if the limit is gone when the next leader starts.
-func TestWhatWasDroppedStaysSoWithoutALimit(t *testing.T) {
+func TestMessagesStayDroppedAfterTheLimitIsRemoved(t *testing.T) {
 	m := NewMachine()
 	ops := AppendCreate(nil, 1, Settings{LimitsLength: true, MaxLength: 1})
 	for range 3 {

@@ -107,7 +107,7 @@ func publishAs(user, producer string, sequences ...uint64) (ops []byte) {
 	return ops
 }
 
-func TestNobodyUsesUpTheNumbersOfAnotherUsersProducer(t *testing.T) {
+func TestSequencesAreTrackedPerUser(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("other", "p", 1, 2, 1<<40))
 	p.apply(1, publishAs("shop", "p", 1, 2, 3, 2))
@@ -120,7 +120,7 @@ func TestNobodyUsesUpTheNumbersOfAnotherUsersProducer(t *testing.T) {
 }
 
 // Sequences that release 0.1.0 recorded without a user are recognized for a day.
-func TestAPublishThatComesAgainAfterTheUpgradeIsDropped(t *testing.T) {
+func TestARetryAfterTheUpgradeIsDeduplicated(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("", "p", 1, 2))
 	var b bytes.Buffer
@@ -265,7 +265,7 @@ func TestTheMemoryOfProducersIsBounded(t *testing.T) {
 }
 
 // Later publishes don't change a snapshot.
-func TestASnapshotOfProducersStays(t *testing.T) {
+func TestLaterPublishesDoNotChangeASnapshot(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishes([]entry.QueueID{1}, "p", 1, 3, 70, 9000))
 	p.apply(1, publishes([]entry.QueueID{1}, "q", 63))

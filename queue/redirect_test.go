@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-func TestPublishesAreEncodedAgainForSomeOfTheirQueues(t *testing.T) {
+func TestAPublishIsReencodedForASubsetOfItsQueues(t *testing.T) {
 	build := func(queues ...entry.QueueID) []byte {
 		body := bytes.Repeat([]byte{'x'}, 200)
 		ops := append(AppendEnqueue(AppendPriority(AppendProducerSequence(nil, "/", "u", []byte("p"), 300), 9), queues, len(body)), body...)

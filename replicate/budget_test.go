@@ -70,7 +70,7 @@ func fill(r *Ring, entries int) {
 }
 
 // Uncommitted entries stay in memory, because raft needs them.
-func TestForgettingKeepsWhatIsNotApplied(t *testing.T) {
+func TestForgetRecentKeepsUnappliedEntries(t *testing.T) {
 	c := newCluster(t, 3, Config{Recent: NewBudget(1<<20, 1<<20)})
 	leader := c.elect(t)
 	propose(t, leader, string(make([]byte, 10<<10)))

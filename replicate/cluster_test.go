@@ -71,7 +71,7 @@ func (c cluster) elect(t *testing.T, among ...uint64) *member {
 	return c[0]
 }
 
-func TestProposeTellsWhereItWillBe(t *testing.T) {
+func TestProposeReturnsEntryIndex(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)
 	want := map[uint64]string{}
@@ -160,7 +160,7 @@ func appendOfLeader(from, to, term, prevTerm, prevIndex uint64, entries ...Entry
 // This is Raft's figure 8 (section 5.4.2) for a quorum of two out of five. Member 5 may hold entry
 // 2/2, which outranks every copy of 1/2. So a leader of term 3 must not confirm 1/2 until an entry
 // of term 3 is on two disks.
-func TestAnEarlierTermsEntryIsNotConfirmedByItsDisks(t *testing.T) {
+func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	c := newCluster(t, 5, Config{MaxMessage: 1})
 	one, two, five := c[0], c[1], c[4]
 	one.log.entries = []Entry{{Term: 1, Index: 1}, {Term: 1, Index: 2, Payload: []byte("a")}}
@@ -383,7 +383,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 	}
 }
 
-func TestMirrorsTellWhereTheyAre(t *testing.T) {
+func TestMirrorsReportsProgress(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)
 	propose(t, leader, "a")

@@ -36,7 +36,7 @@ func same(t *testing.T, got, want *raftpb.Message) {
 	}
 }
 
-func TestAMessageForSeveralReachesEach(t *testing.T) {
+func TestMessageIsParsedByEachRecipient(t *testing.T) {
 	want := appendOf(7, 6, 100, 99, Entry{Term: 6, Index: 101, Payload: []byte("a")}, Entry{Term: 7, Index: 102, Kind: 2}, Entry{Term: 7, Index: 103, Payload: []byte("bc")})
 	to := []uint64{1, 5, 1 << 63}
 	b := AppendMessage([]byte("frame"), to, want)[5:]
@@ -59,7 +59,7 @@ func TestAMessageForSeveralReachesEach(t *testing.T) {
 	}
 }
 
-func TestAParsedPayloadIsWhereItWasReceived(t *testing.T) {
+func TestParsedPayloadAliasesInput(t *testing.T) {
 	b := AppendMessage(nil, []uint64{1}, appendOf(1, 1, 1, 1, Entry{Term: 1, Index: 2, Payload: []byte("payload")}))
 	m, err := ParseMessage(b, 1)
 	if err != nil {
@@ -149,7 +149,7 @@ func FuzzParseMembers(f *testing.F) {
 	})
 }
 
-func TestAppendsThatMirrorsNeedAlikeAreOneEnvelope(t *testing.T) {
+func TestIdenticalAppendsShareOneEnvelope(t *testing.T) {
 	message := func(to, index uint64, entries int, commit uint64) *raftpb.Message {
 		m := appendOf(3, 3, index, commit)
 		m.To = &to

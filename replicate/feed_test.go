@@ -53,7 +53,7 @@ func (c cluster) tick(t *testing.T) {
 	c.exchange(t)
 }
 
-func TestAMirrorFarBehindGetsWhatWasReadElsewhere(t *testing.T) {
+func TestLaggingMirrorIsServedByFeeder(t *testing.T) {
 	const entries = 1000
 	c, f := farBehind(t, entries)
 	rounds := 0
@@ -83,7 +83,7 @@ func TestAMirrorFarBehindGetsWhatWasReadElsewhere(t *testing.T) {
 	}
 }
 
-func TestAMirrorFarBehindGetsNoMoreThanIsSpent(t *testing.T) {
+func TestLaggingMirrorStaysWithinAllowance(t *testing.T) {
 	c, f := farBehind(t, 500)
 	budget := int64(0)
 	f.spends = func(size uint64) bool {
@@ -131,7 +131,7 @@ func TestAFailedReadForAMirrorEndsTheLeader(t *testing.T) {
 }
 
 // A checkpoint may remove entries while they are being fetched.
-func TestWhatIsFetchedMayBeGone(t *testing.T) {
+func TestCheckpointDuringFetchRequiresSnapshot(t *testing.T) {
 	c, f := farBehind(t, 100)
 	c.tick(t)
 	asked := f.asked

@@ -3,7 +3,7 @@ package replicate
 import "testing"
 
 // A mirror can ask for lost entries even while the leader sends no heartbeats.
-func TestAMirrorAsksItsLeaderForWhatItLacks(t *testing.T) {
+func TestAskLeaderRecoversMissedEntries(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)
 	c.exchange(t, 1, 2, 3)

@@ -86,7 +86,7 @@ func TestOldEntriesAreReadOnceInBoundedPieces(t *testing.T) {
 	}
 }
 
-func TestAnEntryLargerThanEveryBoundPasses(t *testing.T) {
+func TestOversizedEntryIsApplied(t *testing.T) {
 	m := sole(t, Config{Recent: NewBudget(500, 500), MaxApply: 100, MaxMessage: 100, MaxUncommitted: 100})
 	large := strings.Repeat("x", 1000)
 	propose(t, m, "a")
@@ -103,7 +103,7 @@ func TestAnEntryLargerThanEveryBoundPasses(t *testing.T) {
 	}
 }
 
-func TestALaterCompletionStandsForEarlierOnes(t *testing.T) {
+func TestCompletionCoversEarlierWrites(t *testing.T) {
 	m := sole(t, Config{})
 	for _, p := range []string{"a", "b", "c"} {
 		propose(t, m, p)
@@ -226,7 +226,7 @@ func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 	}
 }
 
-func TestStepRefusesWhatNoMemberSends(t *testing.T) {
+func TestStepRefusesInvalidMessages(t *testing.T) {
 	m := follower(t)
 	good := func() *raftpb.Message {
 		return appendOf(2, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 2, Index: 3})
@@ -450,7 +450,7 @@ func TestAMalformedConfigurationChangeFailsTheGroup(t *testing.T) {
 	}
 }
 
-func TestTheLoggerIsNotAskedForLinesThatNobodyReads(t *testing.T) {
+func TestRaftLoggerSkipsDisabledLevels(t *testing.T) {
 	var b strings.Builder
 	logger := raftLogger{slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	logger.Infof("%d", 1)

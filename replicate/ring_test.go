@@ -30,7 +30,7 @@ func TestTheRingIsBoundedAndDropsTheOldest(t *testing.T) {
 
 // The test puts entries at random indexes, as conflicts and restarts do. It evicts old entries, and
 // compares the ring with a slice.
-func TestTheRingHoldsWhatAListOfNewestEntriesWould(t *testing.T) {
+func TestRingMatchesSliceModel(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	limit := int64(100 * entryOverhead)

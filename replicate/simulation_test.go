@@ -48,19 +48,19 @@ func play(t *testing.T, size, runs, steps int, p plan) {
 		first, first+uint64(runs)-1, hash, entries, confirmed, terms, rounds, restarts, failures, discarded, installs)
 }
 
-func TestSimulatedGroupsKeepWhatTheyCommittedAndPromised(t *testing.T) {
+func TestSimulatedGroupsKeepCommittedAndConfirmedEntries(t *testing.T) {
 	for _, size := range []int{1, 3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) { play(t, size, *simRuns, *simSteps, anyQuorum(size)) })
 	}
 }
 
-func TestTwoDisksOfFiveKeepWhatWasConfirmedIfRoundsWaitAndFence(t *testing.T) {
+func TestQuorumTwoOfFiveKeepsEntriesWithSafeguards(t *testing.T) {
 	play(t, 5, *simRuns, *simSteps, smallQuorum())
 }
 
 // The safeguards for small quorums are necessary: without one of them, some seed soon loses a
 // confirmed entry. (A script shows the same for fences.)
-func TestTwoDisksOfFiveLoseConfirmedEntries(t *testing.T) {
+func TestQuorumTwoOfFiveLosesEntriesWithoutSafeguards(t *testing.T) {
 	for name, spoil := range map[string]func(*plan){
 		"when rounds wait only for a majority": func(p *plan) { p.impatient = true },
 		"when raft's timeout starts elections": func(p *plan) { p.held = false },

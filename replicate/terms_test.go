@@ -11,7 +11,7 @@ import (
 
 // The test appends, discards and raises the floor at random, and compares the result with a table
 // of one term per entry. It then reads the runs back.
-func TestTermsKnowWhatATableWould(t *testing.T) {
+func TestTermsMatchTableModel(t *testing.T) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {

@@ -53,7 +53,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 	}
 }
 
-func TestTheSameAttestationIsQueuedOnce(t *testing.T) {
+func TestDuplicateStorageResponseIsQueuedOnce(t *testing.T) {
 	attest := func(term, index, logTerm uint64) *raftpb.Message {
 		return &raftpb.Message{Type: raftpb.MsgStorageAppendResp.Enum(), Term: &term, Index: &index, LogTerm: &logTerm}
 	}

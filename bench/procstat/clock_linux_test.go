@@ -34,7 +34,7 @@ func TestCPUTimeIsFinerThanATick(t *testing.T) {
 	t.Errorf("the CPU time grows in steps of %s or more, want finer steps", clockTick)
 }
 
-func TestThreadsThatEndedCount(t *testing.T) {
+func TestCPUTimeIncludesExitedThreads(t *testing.T) {
 	before := cpuOfThisProcess(t)
 	spent, thread := make(chan time.Duration), 0
 	go func() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStepsAreRoundAndFew(t *testing.T) {
+func TestNiceStepChoosesRoundAxisSteps(t *testing.T) {
 	for _, c := range []struct{ high, step, rounded float64 }{
 		{0, 1, 1}, {1, 0.2, 1}, {9, 2, 10}, {87_000, 20_000, 100_000}, {1500, 250, 1500}, {20, 5, 20},
 	} {
@@ -16,7 +16,7 @@ func TestStepsAreRoundAndFew(t *testing.T) {
 	}
 }
 
-func TestEachNineHasTheSameRoom(t *testing.T) {
+func TestPercentileAxisSpacesNinesEvenly(t *testing.T) {
 	for _, c := range []struct{ percentile, at float64 }{{0, 0}, {90, 1}, {99, 2}, {99.9, 3}} {
 		if got := nines(c.percentile); math.Abs(got-c.at) > 1e-9 {
 			t.Errorf("p%g at %g, want %g", c.percentile, got, c.at)
@@ -27,7 +27,7 @@ func TestEachNineHasTheSameRoom(t *testing.T) {
 	}
 }
 
-func TestAnAxisPutsItsBoundsAtItsEnds(t *testing.T) {
+func TestAxisMapsValuesToCoordinates(t *testing.T) {
 	for _, log := range []bool{false, true} {
 		a := axis{low: 1, high: 100, from: 200, to: 20, log: log}
 		if a.at(1) != 200 || a.at(100) != 20 {
@@ -39,7 +39,7 @@ func TestAnAxisPutsItsBoundsAtItsEnds(t *testing.T) {
 	}
 }
 
-func TestThousandsAreSetApart(t *testing.T) {
+func TestThousandsSeparator(t *testing.T) {
 	for value, want := range map[float64]string{0: "0", 999: "999", 1000: "1\u202f000", 1234567: "1\u202f234\u202f567"} {
 		if got := thousands(value); got != want {
 			t.Errorf("thousands returned %q, want %q", got, want)
@@ -48,7 +48,7 @@ func TestThousandsAreSetApart(t *testing.T) {
 }
 
 // A build's name may be as long as the output of `git describe`.
-func TestBarsBeginBehindTheLongestName(t *testing.T) {
+func TestBarsLeaveRoomForTheLongestLabel(t *testing.T) {
 	for name, least := range map[string]float64{"old": barLabel, "v0.1.0-12-g0123456789ab-dirty": 200} {
 		b := barChart(Comparison{Reports: [][]Report{build("mirrormq", 1, 1, 1000), build(name, 1, 1, 500)}}, Figures[0])
 		for _, one := range b.Bars {

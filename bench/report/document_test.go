@@ -84,7 +84,7 @@ func TestAHistoryIsOneLineOfMediansAndRatios(t *testing.T) {
 }
 
 // The page's SVG is well-formed, its input is escaped, and it loads no external resources.
-func TestThePageStandsAlone(t *testing.T) {
+func TestHTMLPageIsSelfContained(t *testing.T) {
 	var text strings.Builder
 	if err := failover(t).WriteHTML(&text); err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestThePageStandsAlone(t *testing.T) {
 	}
 }
 
-func TestAPageOfNothingMeasuredIsWritten(t *testing.T) {
+func TestHTMLPageWithoutMeasurements(t *testing.T) {
 	d := Document{Comparisons: []Comparison{{Scenario: "s", Reports: [][]Report{{}, {{Broker: "b"}}}}}}
 	if err := d.WriteHTML(io.Discard); err != nil {
 		t.Error(err)

@@ -41,7 +41,7 @@ func TestIdleBrokersHaveCPUTimeAndMemoryAndNoRate(t *testing.T) {
 	}
 }
 
-func TestAnIdleReportIsInWords(t *testing.T) {
+func TestIdleReportText(t *testing.T) {
 	for want, r := range map[string]Report{
 		"ours (3): idle no client 3.00% of a core over 10.0 s; RSS 100 MiB " +
 			"5 idle connections, 7 queues 6.00% of a core over 10.0 s; RSS 200 MiB": idle("ours", 3, 100),
@@ -54,7 +54,7 @@ func TestAnIdleReportIsInWords(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotKnownOfABrokerIsNotNothing(t *testing.T) {
+func TestUnknownFiguresAreNotReportedAsZero(t *testing.T) {
 	r := Report{Broker: "far", Measured: time.Second, Confirmed: 10, Consumed: 10, Written: -1, Fsyncs: -1, Allocations: -1}
 	var out strings.Builder
 	if err := r.Write(&out); err != nil {
@@ -70,7 +70,7 @@ func TestWhatIsNotKnownOfABrokerIsNotNothing(t *testing.T) {
 	}
 }
 
-func TestABuildIsHeldAgainstTheOneBeforeWhereItIdles(t *testing.T) {
+func TestNoWorseChecksIdleBounds(t *testing.T) {
 	rested := func(mib int64) Report {
 		r := build("new", 1000, 100, 1000)[0]
 		r.RestedRSS = mib << 20

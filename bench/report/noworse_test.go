@@ -21,7 +21,7 @@ func build(name string, cpu time.Duration, allocations int64, messages ...int64)
 	return reports
 }
 
-func TestABuildIsHeldAgainstTheOneBefore(t *testing.T) {
+func TestNoWorseChecksLoadBounds(t *testing.T) {
 	before := build("old", 1000, 100, 900, 1000, 1000, 1100, 5000) // the outlier doesn't count
 	for name, c := range map[string]struct {
 		now    []Report
@@ -56,7 +56,7 @@ func TestABuildIsHeldAgainstTheOneBefore(t *testing.T) {
 	}
 }
 
-func TestOnlyTheBuildAskedForIsHeldAgainst(t *testing.T) {
+func TestNoWorseComparesOnlyWithTheGivenBuild(t *testing.T) {
 	c := Comparison{Reports: [][]Report{build("new", 1000, 1, 500), build("null", 1, 1, 9000), build("old", 1000, 1, 500)}}
 	if err := c.NoWorse(io.Discard, 2); err != nil {
 		t.Error(err)

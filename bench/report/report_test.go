@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAComparisonSetsMediansAndRatiosSideBySide(t *testing.T) {
+func TestComparisonPrintsMediansAndRatios(t *testing.T) {
 	report := func(broker string, confirmed uint64, cpu time.Duration) Report {
 		return Report{Broker: broker, Measured: time.Second, Confirmed: confirmed, Consumed: confirmed, BrokerCPU: cpu}
 	}
@@ -25,7 +25,7 @@ func TestAComparisonSetsMediansAndRatiosSideBySide(t *testing.T) {
 	}
 }
 
-func TestAReportSaysWhatIsWrong(t *testing.T) {
+func TestReportPrintsVerificationProblems(t *testing.T) {
 	var out strings.Builder
 	report := Report{Broker: "b", Scenario: "s", Measured: time.Second, Problems: []string{"3 messages lost"}}
 	if err := report.Write(&out); err != nil {

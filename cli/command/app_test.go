@@ -58,7 +58,7 @@ func TestWrongUsageIsExplained(t *testing.T) {
 	}
 }
 
-func TestNamesThatCantBeAreRefusedAtOnce(t *testing.T) {
+func TestInvalidNamesAreRefusedAtOnce(t *testing.T) {
 	url, api := clitest.StartBroker(t)
 	long := strings.Repeat("q", 256)
 	for _, line := range []string{
@@ -103,7 +103,7 @@ func TestEveryCommandHasHelpWithExamples(t *testing.T) {
 	}
 }
 
-func TestNobodyListens(t *testing.T) {
+func TestCommandsReportAnUnreachableBroker(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -139,7 +139,7 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-func TestCommandsAreShownAsTheyCanBeTyped(t *testing.T) {
+func TestExamplesUseTheInvokedProgramName(t *testing.T) {
 	defer func(was string) { os.Args[0] = was }(os.Args[0])
 	os.Args[0] = "./mirrormq"
 	clitest.Run(t, "", "list", "queues").Want(t, exit.Usage, "did you mean ./mirrormq queue list?", "hint: see ./mirrormq --help")

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestWhatWasMeantIsSaid(t *testing.T) {
+func TestMistypedCommandsGetASuggestion(t *testing.T) {
 	for line, want := range map[string]string{
 		"list queues":                  "mirrormq queue list?",
 		"exchanges":                    "mirrormq exchange list?",
@@ -47,7 +47,7 @@ func TestWhatWasMeantIsSaid(t *testing.T) {
 	}
 }
 
-func TestBlanksAroundNamesAreTold(t *testing.T) {
+func TestBlanksAroundNamesCauseAWarning(t *testing.T) {
 	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	t.Setenv("MIRRORMQ_API", api)
@@ -78,7 +78,7 @@ func TestBlanksAroundNamesAreTold(t *testing.T) {
 	}
 }
 
-func TestFilesOfMessagesAreNamed(t *testing.T) {
+func TestMessageFileErrorsNameTheFile(t *testing.T) {
 	url, _ := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_URL", url)
 	path := filepath.Join(t.TempDir(), "body")
@@ -90,7 +90,7 @@ func TestFilesOfMessagesAreNamed(t *testing.T) {
 	clitest.Run(t, "", "publish", "--declare", "q", "--file", path).Want(t, exit.OK, "--file "+path+" is empty, and so is the message")
 }
 
-func TestReadingABodyEndsWithTheCommand(t *testing.T) {
+func TestReadingABodyStopsAtTheDeadline(t *testing.T) {
 	r, w := io.Pipe() // The pipe stays open and empty.
 	defer func() { _ = w.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestWhatMayFollowIsSuggested(t *testing.T) {
+func TestCompletionSuggestsTheNextWord(t *testing.T) {
 	for line, want := range map[string]string{
 		"pub":                              "publish",
 		"help que":                         "queue queues",
@@ -66,7 +66,7 @@ func TestWhatMayFollowIsSuggested(t *testing.T) {
 	}
 }
 
-func TestNamesComeFromTheBrokerOfTheLine(t *testing.T) {
+func TestCompletionQueriesTheBrokerOnTheCommandLine(t *testing.T) {
 	for _, c := range []struct{ api, url, line, addresses, vhost string }{
 		{"", "", "consume ", "http://guest:guest@127.0.0.1:15672", "/"},
 		{"", "", "consume --url amqps://u:p@h:5671/v%2F ", "https://u:p@h:15671", "v/"},
@@ -89,7 +89,7 @@ func TestNamesComeFromTheBrokerOfTheLine(t *testing.T) {
 	}
 }
 
-func TestLinesAreReadAsShellsDo(t *testing.T) {
+func TestSplitLineFollowsShellQuoting(t *testing.T) {
 	t.Setenv("X", "a value")
 	for _, c := range []struct {
 		line     string
@@ -123,7 +123,7 @@ func TestLinesAreReadAsShellsDo(t *testing.T) {
 	}
 }
 
-func TestShellsGetNamesOfQueues(t *testing.T) {
+func TestCompletionListsQueueNames(t *testing.T) {
 	url, api := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", api)
 	for _, name := range []string{"order one", "order:two", "other"} {

@@ -23,7 +23,7 @@ func TestTheBrokersEventsAreLogged(t *testing.T) {
 	}
 }
 
-func TestTheBrokerIsWhereItWasPut(t *testing.T) {
+func TestBrokerListensOnGivenAddress(t *testing.T) {
 	free, err := freeport.Addresses(1)
 	if err != nil {
 		t.Fatal(err)

@@ -124,7 +124,7 @@ func TestReplyQueuesMakeOneSeries(t *testing.T) {
 	}
 }
 
-func TestRoutingKeysMakeNoSeries(t *testing.T) {
+func TestRoutingKeysAddNoMetricSeries(t *testing.T) {
 	reader := metric.NewManualReader()
 	observer := otel.NewObserver(otel.Config{MeterProvider: metric.NewMeterProvider(metric.WithReader(reader))})
 	for i := range 100 {

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/client/protobuf"
 )
 
-func TestMessagesThereAndBack(t *testing.T) {
+func TestProtobufRoundTrip(t *testing.T) {
 	body, err := protobuf.Codec.Marshal(wrapperspb.String("hello"))
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestErrorsCarryTheReplyNameAndWhatTheyClose(t *testing.T) {
+func TestErrorsHaveReplyNameAndScope(t *testing.T) {
 	for _, c := range []struct {
 		err        *Error
 		text       string
@@ -34,7 +34,7 @@ func TestErrorsCarryTheReplyNameAndWhatTheyClose(t *testing.T) {
 	}
 }
 
-func TestRabbitMQsFatalityOfEveryCode(t *testing.T) {
+func TestReplyCodesCloseChannelOrConnectionAsInRabbitMQ(t *testing.T) {
 	constructors := []func(string, ...any) *Error{
 		ContentTooLarge, NoRoute, NoConsumers, ConnectionForced, InvalidPath, AccessRefused, NotFound, ResourceLocked,
 		PreconditionFailed, FrameError, SyntaxError, CommandInvalid, ChannelError, UnexpectedFrame, ResourceError,
@@ -72,7 +72,7 @@ func TestReplyTextsFitAShortStringAndEndOnARune(t *testing.T) {
 	}
 }
 
-func TestACopyNamesTheMethodOrTheConnection(t *testing.T) {
+func TestAtAndOnConnectionReturnCopies(t *testing.T) {
 	e := AccessRefused("Login was refused")
 	closing := e.OnConnection().At(IDConnectionStartOk)
 	if e.Connection || e.Class != 0 {

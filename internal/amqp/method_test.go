@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestEveryMethodComesBackEqual(t *testing.T) {
+func TestEveryMethodRoundTrips(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	all := allMethods()

@@ -15,7 +15,7 @@ func header(properties []byte, size uint64) []byte {
 	return frame[frameHeadSize : len(frame)-1]
 }
 
-func TestRandomPropertiesComeBackEqualAndByteForByte(t *testing.T) {
+func TestRandomPropertiesRoundTrip(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {

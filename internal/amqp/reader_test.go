@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-func TestTheReaderCutsFramesHoweverTheyArrive(t *testing.T) {
+func TestReaderParsesFramesAcrossReadBoundaries(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	var stream []byte
@@ -163,7 +163,7 @@ func TestTheProtocolHeader(t *testing.T) {
 	}
 }
 
-func TestBufferedTellsWhenNextMayBlock(t *testing.T) {
+func TestBufferedIsFalseWhenNextMayBlock(t *testing.T) {
 	client, server := net.Pipe()
 	defer client.Close()
 	defer server.Close()
@@ -258,7 +258,7 @@ func pairs(t *testing.T) map[string][2]net.Conn {
 	return map[string][2]net.Conn{"TCP": {dialled, accepted}, "pipe": {a, b}}
 }
 
-func TestAnIdleConnectionHoldsLittle(t *testing.T) {
+func TestIdleReaderShrinksItsBuffer(t *testing.T) {
 	for name, pair := range pairs(t) {
 		t.Run(name, func(t *testing.T) {
 			client, server := pair[0], pair[1]
@@ -298,7 +298,7 @@ func TestAnIdleConnectionHoldsLittle(t *testing.T) {
 	}
 }
 
-func TestAClaimedSizeAllocatesNothing(t *testing.T) {
+func TestAnnouncedFrameSizeIsNotPreallocated(t *testing.T) {
 	head := []byte{FrameBody, 0, 1, 0xff, 0xff, 0xff, 0xf0, 'x'}
 	reader := NewReader(bytes.NewReader(head), 0)
 	allocated := testing.AllocsPerRun(1, func() { reader.Next() })
@@ -338,7 +338,7 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-func TestAStreamThatGivesNothingForeverIsGivenUp(t *testing.T) {
+func TestReaderFailsAfterRepeatedEmptyReads(t *testing.T) {
 	if _, err := NewReader(emptyReader{}, 0).Next(); err != io.ErrNoProgress {
 		t.Error(err)
 	}
@@ -348,7 +348,7 @@ type emptyReader struct{}
 
 func (emptyReader) Read([]byte) (int, error) { return 0, nil }
 
-func TestAnErrorThatComesWithBytesComesAfterThem(t *testing.T) {
+func TestReaderReturnsFramesBeforeTheReadError(t *testing.T) {
 	broken := errors.New("broken")
 	reader := NewReader(&dataThenError{AppendHeartbeat(nil), broken}, 0)
 	if f, err := reader.Next(); err != nil || f.Type != FrameHeartbeat {

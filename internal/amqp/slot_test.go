@@ -77,7 +77,7 @@ func TestReaderHasNoSlotWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestSinkHasNoSlotWhileNothingIsTaken(t *testing.T) {
+func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 	one, other := socketPair(t)
 	slot := make(steps)
 	s := NewSink(one, slot)

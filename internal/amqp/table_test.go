@@ -48,7 +48,7 @@ func TestATableIsEncodedWithSortedKeysInRabbitMQsDialect(t *testing.T) {
 	}
 }
 
-func TestRandomTablesComeBackEqual(t *testing.T) {
+func TestRandomTablesRoundTrip(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
@@ -74,7 +74,7 @@ func TestRandomTablesComeBackEqual(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoTableIsRefused(t *testing.T) {
+func TestMalformedTablesAreRefused(t *testing.T) {
 	for name, encoded := range map[string]string{
 		"nothing":                  "",
 		"half a length":            "\x00\x00",
@@ -99,7 +99,7 @@ func TestWhatIsNoTableIsRefused(t *testing.T) {
 	}
 }
 
-func TestNestingIsBoundedWhereItIsReadAndWhereItIsWritten(t *testing.T) {
+func TestTableDepthIsLimitedInParseAndAppend(t *testing.T) {
 	for _, nest := range []func(any) any{
 		func(v any) any { return Table{"k": v} },
 		func(v any) any { return []any{v} },
@@ -132,7 +132,7 @@ func TestNestingIsBoundedWhereItIsReadAndWhereItIsWritten(t *testing.T) {
 	}
 }
 
-func TestWhatATableCanNotHoldIsAnErrorThatSaysWhere(t *testing.T) {
+func TestUnsupportedValueErrorNamesTheKey(t *testing.T) {
 	dst := []byte("kept")
 	for name, table := range map[string]Table{
 		"type":  {"a": []any{1, struct{}{}}},
@@ -150,7 +150,7 @@ func TestWhatATableCanNotHoldIsAnErrorThatSaysWhere(t *testing.T) {
 	}
 }
 
-func TestRabbitMQsLiberties(t *testing.T) {
+func TestTablesAreAsLenientAsInRabbitMQ(t *testing.T) {
 	// Type L is read as l. Any non-zero octet is true. The first of two equal keys wins. Go's int is
 	// written as l. RabbitMQ 3.10.8 accepts all of these (tested).
 	encoded := []byte("\x00\x00\x00\x19\x01LL\x00\x00\x00\x00\x00\x00\x00\x07\x01tt\x02\x01aB\x01\x01aB\x02")
@@ -169,7 +169,7 @@ func TestRabbitMQsLiberties(t *testing.T) {
 	}
 }
 
-func TestIntegersOfAllWidthsMeanTheSame(t *testing.T) {
+func TestIntegerReadsAllWidths(t *testing.T) {
 	for _, value := range []any{int8(-7), int16(-7), int32(-7), int64(-7), uint8(7), uint16(7), uint32(7)} {
 		encoded, err := AppendTable(nil, Table{"n": value})
 		if err != nil {

@@ -42,7 +42,7 @@ func (c *cluster) ask(config Config, addresses []string, patience time.Duration)
 	return string(answer), err
 }
 
-func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
+func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
 	t.Parallel()
 	var answered atomic.Int64
 	c := newCluster(t, 3, answering(&answered))
@@ -72,7 +72,7 @@ func TestOneBrokerAnswersWhoWantsToJoin(t *testing.T) {
 	})
 }
 
-func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
+func TestAskReportsRefusalsAtOnce(t *testing.T) {
 	t.Parallel()
 	var answered atomic.Int64
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
@@ -113,7 +113,7 @@ func TestWhoIsRefusedHearsWhyAtOnce(t *testing.T) {
 	}
 }
 
-func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
+func TestAskRetriesUntilABrokerAnswers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)
 	b1 := c.start("b1") // Like an earlier release, b1 accepts no join requests.
@@ -155,7 +155,7 @@ func TestAClusterThatDoesNotAnswerIsTriedOn(t *testing.T) {
 	}
 }
 
-func TestAnotherBrokerIsAskedWhereOneDies(t *testing.T) {
+func TestAskTriesAnotherBrokerIfTheFirstDies(t *testing.T) {
 	t.Parallel()
 	asked := make(chan string, 2)
 	slow := make(chan struct{})
@@ -205,7 +205,7 @@ func TestABrokerWithoutAnAnswerIsAskedAgain(t *testing.T) {
 	}
 }
 
-func TestAnAnswerIsAwaitedWhileItsBrokerWorksOnIt(t *testing.T) {
+func TestKeepalivesExtendTheWaitForAnAnswer(t *testing.T) {
 	for _, works := range []int{0, 100} {
 		synctest.Test(t, func(t *testing.T) {
 			began, said := time.Now(), 0
@@ -225,7 +225,7 @@ func TestAnAnswerIsAwaitedWhileItsBrokerWorksOnIt(t *testing.T) {
 	}
 }
 
-func TestWhatIsTooLargeIsRefused(t *testing.T) {
+func TestAskRejectsOversizedRequestsAndAnswers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(c *Config) {
 		c.MaxPayload = 1024

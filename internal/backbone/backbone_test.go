@@ -42,7 +42,7 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 	}
 }
 
-func TestALinkKeepsTheOrderOfMessagesForOneAndForSeveral(t *testing.T) {
+func TestLinkKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
@@ -124,7 +124,7 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 	}
 }
 
-func TestAReceiverThatTakesNothingFillsItsLink(t *testing.T) {
+func TestLinkFillsUpIfTheReceiverDoesNotConsume(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	c.startAll(func(r *recorder) { r.take = false })
@@ -163,7 +163,7 @@ func TestAReceiverThatTakesNothingFillsItsLink(t *testing.T) {
 	}
 }
 
-func TestAKilledBrokerIsDownAtOnceAndUpAgainWithAnotherLife(t *testing.T) {
+func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	b1 := c.live["b1"]
@@ -208,7 +208,7 @@ func TestAKilledBrokerIsDownAtOnceAndUpAgainWithAnotherLife(t *testing.T) {
 	}
 }
 
-func TestAnAnnouncedLeaveIsKnownToAllBeforeItReturns(t *testing.T) {
+func TestLeaveWaitsForAllPeers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
+func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 	type step struct {
 		ms   int
 		via  uint8 // the hello's relay, or noHello if no hello arrives
@@ -46,7 +46,7 @@ func TestAPeerIsReachedByWayOfAnotherWhileTheStraightWayIsCut(t *testing.T) {
 	}
 }
 
-func TestACutWayCostsAPauseAndNoMore(t *testing.T) {
+func TestTrafficResumesOnADetourAfterACut(t *testing.T) {
 	t.Parallel()
 	for name, mode := range map[string]wire{"closed": wireCut, "silent": wireSwallows} {
 		t.Run(name, func(t *testing.T) {
@@ -151,7 +151,7 @@ func (r *recorder) awaitPath(t testing.TB, to string, detour bool) {
 	}
 }
 
-func TestLateHellosOnABusyMachineProveNoCut(t *testing.T) {
+func TestLateHellosOnABusyMachineCauseNoDetour(t *testing.T) {
 	paused := time.Now()
 	w := newPath(paused.Add(-time.Minute))
 	w.pause(paused, lateAfter)

@@ -69,7 +69,7 @@ func (s *externalServer) kill() {
 	}
 }
 
-func TestAnExternalNATSCarriesTheSame(t *testing.T) {
+func TestLinksWorkOverExternalNATS(t *testing.T) {
 	s := newExternalServer(t)
 	c := newCluster(t, 3, func(c *Config) {
 		c.NATS = "nats://broker:secret@" + s.address
@@ -146,7 +146,7 @@ func newNATS(t *testing.T, options server.Options) *server.Server {
 	return s
 }
 
-func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
+func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 	t.Parallel()
 	s := newNATS(t, server.Options{Username: "broker", Password: "secret"})
 	var answered atomic.Int64
@@ -192,7 +192,7 @@ func TestBrokersJoinByWayOfAnExternalNATS(t *testing.T) {
 	}
 }
 
-func TestCredentialsThatAreRefusedForAWhileAreTriedAgain(t *testing.T) {
+func TestRefusedNATSLoginsAreRetried(t *testing.T) {
 	t.Parallel()
 	logins := &lateLogins{}
 	logins.left.Store(2 * 4 * int64(classes)) // By default nats.go gives up at a connection's second refusal.

@@ -95,7 +95,7 @@ func TestARestartedBrokerDoesNotGetAroundACut(t *testing.T) {
 	}
 }
 
-func TestASwallowedRouteIsDownAfterItsSilence(t *testing.T) {
+func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	w := c.wire()
 	c.startAll()
@@ -131,7 +131,7 @@ func TestASwallowedRouteIsDownAfterItsSilence(t *testing.T) {
 	}
 }
 
-func TestAHeldRouteCostsNoMoreThanTheLinksMayHold(t *testing.T) {
+func TestStalledRouteUsesBoundedMemory(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(c *Config) { c.Window, c.Transit = 4<<20, 2<<20 })
 	w := c.wire()
@@ -192,9 +192,9 @@ func TestAHeldLinkRefusesUntilItIsReopened(t *testing.T) {
 	c.live["b2"].awaitCount(t, "message", "b1", 3)
 }
 
-// TestALostFrameIsFound takes frames out of the stream between the writer and
+// TestLostFrameIsDetected takes frames out of the stream between the writer and
 // NATS, as a server that drops them would.
-func TestALostFrameIsFound(t *testing.T) {
+func TestLostFrameIsDetected(t *testing.T) {
 	t.Parallel()
 	for _, lastOne := range []bool{false, true} {
 		t.Run(fmt.Sprintf("last frame lost=%t", lastOne), func(t *testing.T) {

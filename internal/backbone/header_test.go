@@ -131,7 +131,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-func TestOnlyAPartOfAMessageIsAPart(t *testing.T) {
+func TestIsPartDetectsPartialMessages(t *testing.T) {
 	targets := []target{{recipient: 1, generation: 1, number: 1}, {recipient: 2, generation: 1, number: 1}}
 	data := func(total, offset uint32, payload int) []byte {
 		return append(appendData(nil, head{kind: kindData, sender: 1, epoch: 1}, total, offset, targets), make([]byte, payload)...)
@@ -154,7 +154,7 @@ func TestOnlyAPartOfAMessageIsAPart(t *testing.T) {
 	}
 }
 
-func TestABeatGoesAlongWithAHello(t *testing.T) {
+func TestBeatFrameCarriesHelloAndDatagram(t *testing.T) {
 	h := head{kind: kindHello, sender: 2, epoch: 9}
 	for _, hello := range []control{{incarnation: 3, heard: 4}, {incarnation: 3, heard: 4, direct: true, pair: 5}} {
 		frame := appendBeat(appendControl(nil, h, hello), []byte("datagram"))

@@ -13,7 +13,7 @@ import (
 )
 
 // The embedded server closes every client, as it does when a client reads nothing for 10 s.
-func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
+func TestLocalClientReconnects(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
@@ -47,9 +47,9 @@ func TestAServerThatDropsOurConnectionIsConnectedAgain(t *testing.T) {
 	again(b2, b1)
 }
 
-// TestWhatTheServerSays parses lines of the client protocol. The payloads are not valid frames, so
+// TestLocalClientRead parses lines of the client protocol. The payloads are not valid frames, so
 // the number of malformed frames shows how many arrived.
-func TestWhatTheServerSays(t *testing.T) {
+func TestLocalClientRead(t *testing.T) {
 	for _, row := range []struct {
 		says   string
 		frames uint64
@@ -97,7 +97,7 @@ func (w *wireRecorder) Write(b []byte) (int, error) {
 
 // Small items are batched into one write, and a large frame is written without copying. The order
 // is preserved.
-func TestWhatIsPublished(t *testing.T) {
+func TestLocalClientBatchesWritesInOrder(t *testing.T) {
 	b := newBackbone(Config{Name: "b1", Peers: map[string]string{"b1": "", "b2": ""}}.withDefaults())
 	l := &local{c: b.conns[Gateway]}
 	wire := &wireRecorder{}
@@ -137,7 +137,7 @@ func TestWhatIsPublished(t *testing.T) {
 
 // Subscriptions are active before the server's PONG. A payload that arrives in between may look
 // like a protocol line.
-func TestMessagesDuringTheGreetingAreNotTakenForLines(t *testing.T) {
+func TestHandshakeSkipsMessagePayloads(t *testing.T) {
 	ours, theirs := net.Pipe()
 	defer ours.Close()
 	defer theirs.Close()

@@ -39,7 +39,7 @@ func named(t *testing.T, domain string, addresses ...string) {
 	}
 }
 
-func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
+func TestPeerIsFoundAfterItsIPAddressChanges(t *testing.T) {
 	t.Parallel()
 	unknown := &lines{wake: make(chan struct{}, 1), want: "can't be resolved yet"}
 	c, domain := newNamedCluster(t, 2)
@@ -63,7 +63,7 @@ func TestABrokerIsFoundAtTheAddressOfNow(t *testing.T) {
 }
 
 // At first, the names of each broker's peers resolve to the wrong peer or to the broker itself.
-func TestNamesThatHaveLedToOthersAreLookedUpAgain(t *testing.T) {
+func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name  string
@@ -120,7 +120,7 @@ func (r *recorder) awaitServer(t *testing.T, what string, holds func(name string
 }
 
 // The server keeps dialing after a refused login.
-func TestABrokerThatIsRefusedIsNotForgotten(t *testing.T) {
+func TestRefusedLoginTriggersNoRedial(t *testing.T) {
 	t.Parallel()
 	c, domain := newNamedCluster(t, 2)
 	named(t, domain, "127.0.0.1", "127.0.0.2")
@@ -160,7 +160,7 @@ func (l *dialLogger) Debugf(format string, _ ...any) {
 // ended reports whether the server has stopped dialing. It normally dials once a second.
 func (l *dialLogger) ended() bool { return time.Since(*l.last.Load()) > 5*time.Second }
 
-func TestAnOwnNameIsWaitedFor(t *testing.T) {
+func TestStartWaitsForItsHostNameToResolve(t *testing.T) {
 	t.Parallel()
 	c, domain := newNamedCluster(t, 1)
 	address := c.configs["b1"].Peers["b1"]

@@ -30,11 +30,11 @@ import (
 //     the text, a killed leader would be noticed only with the next hello, up to 100 ms later.
 //     Test: TestTheServerLogsClosedAndRefusedRoutes.
 //  2. watchRoutes restarts the server if it keeps a dead route. No call removes such a route.
-//     Test: TestARouteThatTheServerTakesForOpenIsMadeAnew.
+//     Test: TestDeadRegisteredRouteIsReplaced.
 //  3. watchDials finds brokers that the server has stopped dialing, which it does not report.
-//     Test: TestNamesThatHaveLedToOthersAreLookedUpAgain.
+//     Test: TestPeerIsRedialedAfterStaleDNSAnswers.
 //  4. route speaks the protocol between servers, because a broker's backbone address accepts no
-//     other. Tests: TestOneBrokerAnswersWhoWantsToJoin, TestWhoIsRefusedHearsWhyAtOnce.
+//     other. Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
 
 // serverLogger forwards the embedded server's log lines. Most repeat the backbone's own, so they
 // get level debug. It also watches for closed routes, which the server reports only in its log.

@@ -190,7 +190,7 @@ func awaitGoroutines(function string, n int) {
 }
 
 // Each class has its own route, so the other classes keep working.
-func TestARouteThatTheServerTakesForOpenIsMadeAnew(t *testing.T) {
+func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 	for _, class := range []Class{Replication, Beats} {
 		t.Run(class.String(), func(t *testing.T) {
 			c := newCluster(t, 2, nil)
@@ -241,7 +241,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 
 // A redial closes connections, so one check must not trigger it: the server itself soon dials a
 // broker that has become reachable again.
-func TestABrokerThatTheServerStillDialsIsNotForgotten(t *testing.T) {
+func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, nil)
 	w := c.wire()

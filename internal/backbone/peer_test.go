@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestAPeersLifeIsJudgedByItsHellos(t *testing.T) {
+func TestHellosDeterminePeerLiveness(t *testing.T) {
 	const silence = time.Second
 	type step struct {
 		name string
@@ -72,7 +72,7 @@ func TestAPeersLifeIsJudgedByItsHellos(t *testing.T) {
 	}
 }
 
-func TestThePeerIsToldWhomWeHear(t *testing.T) {
+func TestHeardEpochFollowsTheLivePeer(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var p peer
 	if p.heardEpoch() != 0 {

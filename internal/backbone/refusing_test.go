@@ -18,7 +18,7 @@ func (refusing) close()             {}
 
 // A sender may hold a lock that its LinkBroken handler needs, so the handler must run on another
 // goroutine.
-func TestWhoSendsIsNotToldThatItsLinkBroke(t *testing.T) {
+func TestLinkBrokenIsNotCalledOnTheSendersGoroutine(t *testing.T) {
 	var held sync.Mutex
 	r := newRecorder()
 	r.watch = func(happening) {

@@ -111,7 +111,7 @@ func (x *traffic) between(from, to string) (n uint64) {
 }
 
 // An overloaded machine can also break links, so the test makes several attempts.
-func TestBrokersJoinAndLeaveWhileTheOthersGoOn(t *testing.T) {
+func TestJoinsAndRemovalsDoNotDisturbOtherLinks(t *testing.T) {
 	t.Parallel()
 	const attempts = 4
 	for attempt := range attempts {
@@ -279,7 +279,7 @@ func (r *recorder) awaitNoDials(t *testing.T, name string) {
 }
 
 // b3 is removed and does not know it. b4 takes over its slot.
-func TestASlotThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
+func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 4, nil)
 	c.late("b3", "b4")
@@ -311,7 +311,7 @@ func TestASlotThatIsGivenAgainIsThatOfOneBroker(t *testing.T) {
 	}
 }
 
-func TestARestartedFounderMeetsWhoJoined(t *testing.T) {
+func TestRestartedFounderReconnectsToJoinedBrokers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.late("b3")
@@ -330,7 +330,7 @@ func TestARestartedFounderMeetsWhoJoined(t *testing.T) {
 	c.live["b2"].awaitCount(t, "message", "b1", 1)
 }
 
-func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
+func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 	w := c.wire()
@@ -353,7 +353,7 @@ func TestOneWhoJoinedPassesOnWhatFoundersSend(t *testing.T) {
 	b1.awaitCount(t, "down", "b2", 1)
 }
 
-func TestSlotsThatCannotBeAreRefused(t *testing.T) {
+func TestInvalidSlotsAreRejected(t *testing.T) {
 	good := Config{Name: "a", Handler: newRecorder(), Founders: []string{"a", "c"}, Slots: map[string]uint8{"b": 2}, Peers: map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0"}}
 	if err := good.withDefaults().validate(); err != nil {
 		t.Fatal(err)

@@ -164,14 +164,14 @@ func TestTheNextSecretLetsBrokersIn(t *testing.T) {
 	c.awaitMesh()
 }
 
-func TestThePasswordOfARouteStaysAsItWas(t *testing.T) {
+func TestRoutePasswordIsStableAcrossReleases(t *testing.T) {
 	// Brokers of earlier releases log in with this password.
 	if got, want := routePassword("mirrormq", "secret"), "9d8b3b1935076599b7de69acc625a0b442b44eabdf411fdfa8a88c8b53a16dd8"; got != want {
 		t.Errorf("routePassword = %s, want %s", got, want)
 	}
 }
 
-func TestABrokerThatIsRefusedAgainAndAgainIsToldOfOnce(t *testing.T) {
+func TestRepeatedLoginFailuresAreLoggedOnce(t *testing.T) {
 	var log bytes.Buffer
 	l := newServerLogger(slog.New(slog.NewTextHandler(&log, nil)), func() {})
 	for connection := range 5 {

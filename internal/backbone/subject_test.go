@@ -20,7 +20,7 @@ func matches(subscription, subject string) bool {
 }
 
 // Brokers of earlier releases use these subjects.
-func TestTheSubjectsOfFoundersStayAsTheyWere(t *testing.T) {
+func TestFounderSubjectsAreStableAcrossReleases(t *testing.T) {
 	s := newSubjects("c", []string{"a", "b", "d"}, 1, 0x2a)
 	for got, want := range map[string]string{
 		s.subject(Beats, 0b110):       "mirrormq.c.3fae43fc84999e96.beats.0.1.1",
@@ -34,7 +34,7 @@ func TestTheSubjectsOfFoundersStayAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestSubjectsReachTheirRecipientsAlone(t *testing.T) {
+func TestSubjectsReachOnlyTheirRecipients(t *testing.T) {
 	founders := []string{"a", "b", "c"}
 	const brokers = 7
 	for set := uint64(1); set < 1<<brokers; set++ {

@@ -112,7 +112,7 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 }
 
 // Any changed or missing byte causes an error, and the reader never returns a corrupt message.
-func TestDamageIsFoundWhereverItIs(t *testing.T) {
+func TestCorruptionIsDetectedAtEveryOffset(t *testing.T) {
 	good := sample(t, whole)
 	check := func(what string, bytes []byte, kinds ...error) {
 		t.Helper()
@@ -138,7 +138,7 @@ func TestDamageIsFoundWhereverItIs(t *testing.T) {
 	check("an aborted backup", sample(t, func(w *Writer) { w.Break(errors.New("no disk")) }), ErrBroken)
 }
 
-func TestAnErrorOfTheReaderIsNoDamage(t *testing.T) {
+func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 	good, broken := sample(t, whole), errors.New("broken link")
 	for i := range good {
 		if _, _, err := read(io.MultiReader(bytes.NewReader(good[:i]), iotest.ErrReader(broken))); !errors.Is(err, broken) || IsFault(err) {
@@ -148,7 +148,7 @@ func TestAnErrorOfTheReaderIsNoDamage(t *testing.T) {
 }
 
 // A later release may add sections that this one skips.
-func TestSectionsThatMayBeSkippedAre(t *testing.T) {
+func TestReaderSkipsOptionalSections(t *testing.T) {
 	more := func(w *Writer) {
 		if err := w.sections.write(kindsToSkip+1, []byte("new")); err != nil {
 			t.Fatal(err)

@@ -44,7 +44,7 @@ func config(c testcert.Certificate, ca string, log *lines) Config {
 	return Config{Use: "test", Files: Files{Cert: c.CertFile, Key: c.KeyFile, CA: ca}, Logger: slog.New(slog.NewTextHandler(log, nil))}
 }
 
-func TestChangedFilesAreTakenUpAndBrokenOnesNot(t *testing.T) {
+func TestChangedFilesAreReloadedUnlessInvalid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, log := testcert.NewAuthority(t), &lines{}
 		first := a.Issue("server")
@@ -110,7 +110,7 @@ func write(t *testing.T, path string, text []byte) {
 	}
 }
 
-func TestItWarnsBeforeACertificateExpires(t *testing.T) {
+func TestFollowWarnsBeforeACertificateExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &lines{}
 		a := testcert.NewAuthority(t) // The CA and the certificate are valid for another hour.
@@ -145,7 +145,7 @@ func TestItWarnsBeforeACertificateExpires(t *testing.T) {
 	})
 }
 
-func TestFilesAsPeopleHaveThem(t *testing.T) {
+func TestOpenHandlesCommonFileLayoutsAndMistakes(t *testing.T) {
 	a, dir := testcert.NewAuthority(t), t.TempDir()
 	c, other := a.Issue("server"), a.Issue("other")
 	ca, err := os.ReadFile(a.CAFile)
@@ -234,7 +234,7 @@ func handshake(t *testing.T, client, server *tls.Config) (atClient, atServer err
 	return atClient, <-accepted
 }
 
-func TestALinkTakesBrokersOfItsOwnAuthorityOnly(t *testing.T) {
+func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 	a, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	open := func(a *testcert.Authority, name string) *Source {
 		t.Helper()

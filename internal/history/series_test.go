@@ -9,7 +9,7 @@ import (
 var span = Span{Recent: 20, Every: 4, Long: 30}
 
 // The series is compared with a model that keeps all rows.
-func TestASeriesHasWhatWasAdded(t *testing.T) {
+func TestASeriesReturnsTheAddedRows(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		row := []uint64{random.Uint64(), 0, 7}
@@ -55,7 +55,7 @@ func TestASeriesHasWhatWasAdded(t *testing.T) {
 	}
 }
 
-func TestWhatDoesNotChangeTakesNoMemory(t *testing.T) {
+func TestUnchangedRowsTakeNoMemory(t *testing.T) {
 	day := Span{Recent: 120, Every: 12, Long: 1440}
 	idle, busy := NewSeries(day, 0, make([]uint64, 13)), NewSeries(day, 0, make([]uint64, 13))
 	row := make([]uint64, 13)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestMessageStatsAreReadAsTheyWereWritten(t *testing.T) {
+func TestMessageStatsJSONRoundTrip(t *testing.T) {
 	var want MessageStats
 	for i, n := range want.named() {
 		*n.counter = Counter{Total: math.MaxUint64 - uint64(i), Details: Details{Rate: Rate(i) + 0.5}}
@@ -38,7 +38,7 @@ func TestMessageStatsMayBeLeftOut(t *testing.T) {
 	}
 }
 
-func TestSamplesOfOneTimeAreAddedUp(t *testing.T) {
+func TestSamplesAreSummedByTimestamp(t *testing.T) {
 	average, other := 1.5, 10.0
 	d := Details{Rate: 1, Samples: []Sample{{2, 10_000}, {1, 5_000}}, Average: &average}
 	d.Add(&Details{Rate: 2, Samples: []Sample{{10, 10_000}, {10, 7_000}}, Average: &other})

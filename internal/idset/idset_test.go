@@ -10,7 +10,7 @@ import (
 )
 
 // The set is compared with a map after each of many random changes.
-func TestASetHasWhatAMapHas(t *testing.T) {
+func TestASetMatchesAMap(t *testing.T) {
 	const ids = 60
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))

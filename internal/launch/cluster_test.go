@@ -64,7 +64,7 @@ func TestAClusterServesWithAllItsMembers(t *testing.T) {
 	}
 }
 
-func TestAMemberThatEndsTakesTheOthersAlong(t *testing.T) {
+func TestStartClusterStopsAllMembersIfOneExits(t *testing.T) {
 	var cleaned atomic.Int32
 	var told []Config
 	_, err := StartCluster(within(t, 30*time.Second), odd{fake{"serves", &cleaned}, "ends", nil, &told}, Config{Dir: t.TempDir()}, 3)

@@ -82,7 +82,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func TestABrokerServesUntilItIsStoppedAndStartsAgainAtTheSamePorts(t *testing.T) {
+func TestAStoppedBrokerRestartsOnTheSamePorts(t *testing.T) {
 	var cleaned atomic.Int32
 	config := Config{Dir: t.TempDir()}
 	for range 2 {
@@ -111,7 +111,7 @@ func TestABrokerServesUntilItIsStoppedAndStartsAgainAtTheSamePorts(t *testing.T)
 	}
 }
 
-func TestABrokerThatEndsByItselfIsAnErrorWithItsLastWords(t *testing.T) {
+func TestStartReportsTheOutputOfAFailedBroker(t *testing.T) {
 	_, err := Start(within(t, 30*time.Second), fake{"ends", nil}, Config{Dir: t.TempDir()})
 	if err == nil || !strings.Contains(err.Error(), "exit status 3") || !strings.Contains(err.Error(), "no disk today") {
 		t.Errorf("Start returned %v, want exit status 3 and the broker's output", err)
@@ -138,7 +138,7 @@ func TestABrokerThatDoesNotStopIsKilled(t *testing.T) {
 	}
 }
 
-func TestAMissingProgramIsNamedAsSuch(t *testing.T) {
+func TestAMissingProgramYieldsErrAbsent(t *testing.T) {
 	_, err := Start(t.Context(), MirrorMQ{Binary: "./no-such-program"}, Config{Dir: t.TempDir()})
 	if !errors.Is(err, ErrAbsent) {
 		t.Errorf("got %v, want ErrAbsent", err)

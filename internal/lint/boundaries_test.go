@@ -47,7 +47,7 @@ var below = map[string][]string{
 	"broker/internal/admin":       {"backups", "definitions", "messages", "metrics"}, // Only package broker imports the HTTP server.
 }
 
-func TestPackagesOfTheBrokerImportWhatIsBelowThem(t *testing.T) {
+func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 	const inside = "broker/internal/"
 	for _, s := range sources(t) {
 		if s.test || s.room == brokertest || !within(s.room, "broker/internal") {
@@ -84,7 +84,7 @@ var values = []string{
 // need those names to drive loops and inspect internal state. The list may only shrink.
 const crossings = "crossings.txt"
 
-func TestPackagesOfTheBrokerKeepToTheirOwn(t *testing.T) {
+func TestBrokerPackagesHideTheirInternals(t *testing.T) {
 	listed := map[string]bool{}
 	text, err := os.ReadFile(crossings)
 	if err != nil {

@@ -27,7 +27,7 @@ var noFormats = map[string]bool{
 	"broker/version.go Version": true,
 }
 
-func TestFormatsAreWhatThePageSays(t *testing.T) {
+func TestFormatConstantsMatchTheDocs(t *testing.T) {
 	constants := constantsByFile(t)
 	listed := map[string]bool{}
 	for _, f := range readFormats(t) {

@@ -62,7 +62,7 @@ var pure = map[string][]string{
 	"internal/entry":    {"net", "os", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log/slog"},
 }
 
-func TestImportArrowsGoDownOnly(t *testing.T) {
+func TestImportsFollowTheLayers(t *testing.T) {
 	for _, s := range sources(t) {
 		for _, spec := range s.file.Imports {
 			imported, err := strconv.Unquote(spec.Path.Value)
@@ -108,7 +108,7 @@ func checkPure(t *testing.T, s source, imported string) {
 }
 
 // This tests the path matching that the rules rely on.
-func TestARoomContainsWhatLiesBelowIt(t *testing.T) {
+func TestWithinMatchesSubdirectories(t *testing.T) {
 	cases := []struct {
 		room string
 		in   []string

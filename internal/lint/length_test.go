@@ -126,7 +126,7 @@ func readAllowed(t *testing.T) map[string]int {
 	return allowed
 }
 
-func TestTheRatchetOnlyTurnsOneWay(t *testing.T) {
+func TestLengthExceptionsMayOnlyShrink(t *testing.T) {
 	cases := []struct {
 		name           string
 		allowed, found map[string]int

@@ -38,7 +38,7 @@ func TestNamesMatchAsInRabbitMQ(t *testing.T) {
 	}
 }
 
-func TestWhatCantBeMatchedIsNamed(t *testing.T) {
+func TestUnsupportedSyntaxIsExplained(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{`^((?!amq).)*$`, "a lookahead can only stand"},
 		{`^a(?=b)`, "a lookahead can only stand"},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestExpressionsAreBoundedByWhatTheyBecome(t *testing.T) {
+func TestExpressionsAreLimitedByExpandedSize(t *testing.T) {
 	cases := []struct {
 		text string
 		ok   bool

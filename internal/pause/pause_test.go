@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestAPauseIsCountedOnceWhoeverNoticesIt(t *testing.T) {
+func TestEachPauseIsCountedOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	d := New(func() time.Time { return now })
 	expect := func(want uint32) {

@@ -7,7 +7,7 @@ import (
 
 const ms = time.Millisecond
 
-func TestTimersOfIntervalsThatDivideOneAnotherFireTogether(t *testing.T) {
+func TestTimersFireAtMultiplesOfTheirInterval(t *testing.T) {
 	for _, c := range []struct{ now, interval, want time.Duration }{
 		{0, 50 * ms, 50 * ms},
 		{20 * ms, 50 * ms, 30 * ms},
@@ -22,7 +22,7 @@ func TestTimersOfIntervalsThatDivideOneAnotherFireTogether(t *testing.T) {
 	}
 }
 
-func TestTimesThatAreShared(t *testing.T) {
+func TestWithinAlignsNearbyDeadlines(t *testing.T) {
 	for _, c := range []struct{ now, wait, want time.Duration }{
 		{0, 5000 * ms, 5000 * ms},
 		{1 * ms, 5000 * ms, 4999 * ms},

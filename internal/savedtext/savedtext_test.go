@@ -22,7 +22,7 @@ func utf16(t *testing.T, order unicode.Endianness, mark unicode.BOMPolicy, text 
 	return encoded
 }
 
-func TestATextIsTheSameHoweverItWasSaved(t *testing.T) {
+func TestReadNormalizesEncodingsAndLineEndings(t *testing.T) {
 	const want = "name: Zoë\nkey: 値 🐇\n"
 	windows := strings.ReplaceAll(want, "\n", "\r\n")
 	for name, saved := range map[string]string{
@@ -46,7 +46,7 @@ func TestATextIsTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoUTF8ComesAsItIsAndIsNamed(t *testing.T) {
+func TestReadKeepsInvalidUTF8AndCheckReportsIt(t *testing.T) {
 	for saved, line := range map[string]string{
 		"a\nZo\xeb\n":       "line 2 ", // Windows-1252
 		"\x30\x82\x01\n":    "line 1 ", // a DER certificate
@@ -83,7 +83,7 @@ func TestAFileIsReadUpToItsLimit(t *testing.T) {
 	}
 }
 
-func TestALineIsThereBeforeTheNextOneComes(t *testing.T) {
+func TestReaderDoesNotWaitForTheNextLine(t *testing.T) {
 	for name, lines := range map[string][]string{
 		"UTF-8":      {"\n", "a\n", "b\n"},
 		"with a BOM": {"\ufeff\n", "a\n", "b\n"},

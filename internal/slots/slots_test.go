@@ -13,7 +13,7 @@ import (
 
 // A broker gets slots for all processors even if it starts while limited to one, for example after
 // a long wait for other brokers.
-func TestSlotsAreForAllProcessors(t *testing.T) {
+func TestSlotCountCoversAllProcessors(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	runtime.SetDefaultGOMAXPROCS()

@@ -17,7 +17,7 @@ func isClosed(client net.Conn) bool {
 	return err == io.EOF
 }
 
-func TestNewcomersMakeRoom(t *testing.T) {
+func TestTheOldestNewcomerIsEvictedAtTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(3)
 		kept, keptClient := newSocket()

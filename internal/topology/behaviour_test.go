@@ -54,7 +54,7 @@ func TestBehaviour01MissingNames(t *testing.T) {
 	}
 }
 
-func TestBehaviour02DeletingWhatIsNotThere(t *testing.T) {
+func TestBehaviour02DeletingMissingObjects(t *testing.T) {
 	d := newDriver(t)
 	for _, ops := range [][]byte{AppendDeleteQueue(nil, "/", "q", 0), AppendDeleteExchange(nil, "/", "x", true)} {
 		if r := d.do(ops); r.Code != Missing || r.Refusal("/") != nil {

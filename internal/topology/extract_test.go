@@ -37,7 +37,7 @@ func names(s *State) string {
 	return strings.Join(list, ", ")
 }
 
-func TestAnExtractHasWhatIsSelectedAndLasts(t *testing.T) {
+func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 	s, fx := New(), new(Effects)
 	do := func(o op) {
 		t.Helper()

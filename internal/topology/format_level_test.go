@@ -38,7 +38,7 @@ func TestTheLevelOfANewerReleaseIsRefused(t *testing.T) {
 }
 
 // Release 0.1.0 refuses a checkpoint with records that it does not know.
-func TestCheckpointsOfLevel0HaveNoLevel(t *testing.T) {
+func TestLevel0CheckpointOmitsFormatLevelRecord(t *testing.T) {
 	var b bytes.Buffer
 	if err := New().Checkpoint(&b); err != nil {
 		t.Fatal(err)

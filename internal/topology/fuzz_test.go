@@ -121,7 +121,7 @@ func FuzzTopic(f *testing.F) {
 	})
 }
 
-func TestEveryCutOfABatchIsRefusedOrWhole(t *testing.T) {
+func TestTruncatedBatchIsRefused(t *testing.T) {
 	whole := AppendSubmission(AppendBatch(nil, 1), 1, 1, append(sampleOps(t), sampleEnd(t)...))
 	for n := 1; n < len(whole); n++ {
 		if err := New().Apply(1, whole[:n], new(Effects)); err == nil && n != 9 { // The first 9 bytes are a valid empty batch.
@@ -133,7 +133,7 @@ func TestEveryCutOfABatchIsRefusedOrWhole(t *testing.T) {
 	}
 }
 
-func TestLengthsThatLieTakeNoMemory(t *testing.T) {
+func TestCorruptLengthsCauseNoLargeAllocations(t *testing.T) {
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}
 	batch := AppendBatch(nil, 1)
 	head := append([]byte(checkpointMagic), checkpointVersion, 1)

@@ -34,7 +34,7 @@ func (m *model) relocateQueue(id entry.QueueID, from, to Home) Code {
 }
 
 // A queue is relocated to another group in steps. A repeated step changes nothing.
-func TestAQueueGoesToAnotherGroupInSteps(t *testing.T) {
+func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 	d := newDriver(t)
 	before := d.queue("q")
 	d.do(d.bind(Binding{Vhost: "/", Source: "amq.fanout", Destination: "q"}))

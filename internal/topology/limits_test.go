@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-func TestAQueueLimitHoldsForNewQueues(t *testing.T) {
+func TestQueueLimitAppliesOnlyToNewQueues(t *testing.T) {
 	d := newDriver(t)
 	declare := func(id entry.QueueID, name string) OpResult {
 		return d.do(d.must(AppendDeclareQueue(nil, &Queue{ID: id, Group: 1, Vhost: "/", Name: name, Durable: true, Type: "classic"})))
@@ -35,7 +35,7 @@ func TestAQueueLimitHoldsForNewQueues(t *testing.T) {
 	}
 }
 
-func TestLimitsAreOfWhatThereIs(t *testing.T) {
+func TestPutLimitValidatesTargetAndName(t *testing.T) {
 	d := newDriver(t)
 	for _, c := range []struct {
 		of   LimitOf
@@ -98,7 +98,7 @@ func TestTopicPermissions(t *testing.T) {
 	}
 }
 
-func TestAnExtractHasTheRules(t *testing.T) {
+func TestExtractKeepsLimitsParametersAndTopicPermissions(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 5))
 	d.do(AppendPutLimit(nil, LimitOf{true, Guest}, MaxChannels, 5))

@@ -78,7 +78,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 	}
 }
 
-func TestMembersThatMakeNoSenseAreInvalid(t *testing.T) {
+func TestInconsistentMembersAreInvalid(t *testing.T) {
 	for what, spoil := range map[string]func(*Members){
 		"no version":                  func(m *Members) { m.Version = 0 },
 		"no founder":                  func(m *Members) { m.Founders = nil },

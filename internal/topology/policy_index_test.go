@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-func TestANameIsMatchedWithFewOfManyPolicies(t *testing.T) {
+func TestPolicyIndexSkipsUnrelatedPatterns(t *testing.T) {
 	d := newDriver(t)
 	for i := range 1000 {
 		d.put(Policy{Name: fmt.Sprint(i), Pattern: fmt.Sprintf(`^team%d\.`, i), ApplyTo: "all"})
@@ -22,7 +22,7 @@ func TestANameIsMatchedWithFewOfManyPolicies(t *testing.T) {
 	}
 }
 
-func TestTheIndexFindsThePolicyThatASearchFinds(t *testing.T) {
+func TestPolicyIndexAgreesWithLinearSearch(t *testing.T) {
 	long := strings.Repeat("x", maxLiteral)
 	patterns := []string{"", "^a", "b$", "ab", "^ab?c", "a|c", "(?i)AB", "^(ab)*$", `q\.d`, "^a" + long, "^b" + long}
 	d, random := newDriver(t), rand.New(rand.NewPCG(1, 2))

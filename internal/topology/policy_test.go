@@ -33,7 +33,7 @@ func (d *driver) limits() (limits []any) {
 	return limits
 }
 
-func TestTheSmallestLimitHolds(t *testing.T) {
+func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	d := policed(t)
 	check := func(want ...any) {
 		t.Helper()
@@ -60,7 +60,7 @@ func TestTheSmallestLimitHolds(t *testing.T) {
 	}
 }
 
-func TestAPolicysAlternateExchange(t *testing.T) {
+func TestPolicySetsAlternateExchange(t *testing.T) {
 	d := policed(t)
 	b := d.must(AppendBind(nil, &Binding{Vhost: "/", Source: "amq.fanout", Destination: "other"}))
 	d.do(b)
@@ -91,7 +91,7 @@ func TestPoliciesAreExtractedWithTheirVhost(t *testing.T) {
 	}
 }
 
-func TestSettingsWithoutEffectAreNamed(t *testing.T) {
+func TestWithoutEffectListsIgnoredSettings(t *testing.T) {
 	p := Policy{Definition: amqp.Table{"ha-mode": "all", "max-length": int64(1), "federation-upstream": "x"}}
 	if got := p.WithoutEffect(); !strings.Contains(got, "ha-mode: ") || !strings.Contains(got, "federation-upstream: ") || strings.Contains(got, "max-length") {
 		t.Errorf("WithoutEffect is %q, want ha-mode and federation-upstream but not max-length", got)
@@ -110,7 +110,7 @@ func TestANegativeDeliveryLimitSetsNoLimit(t *testing.T) {
 	}
 }
 
-func TestOperatorPoliciesOfNewerRabbitMQs(t *testing.T) {
+func TestNewerOperatorPolicyKeysAreAccepted(t *testing.T) {
 	for _, c := range []struct {
 		definition amqp.Table
 		level      uint64

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-func TestAQueueWithoutATypeGetsItsVhosts(t *testing.T) {
+func TestQueueInheritsVhostDefaultType(t *testing.T) {
 	quorum, asked := Vhost{DefaultQueueType: "quorum"}, amqp.Table{"x-expires": int32(5)}
 	for _, c := range []struct {
 		what     string

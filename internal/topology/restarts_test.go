@@ -2,7 +2,7 @@ package topology
 
 import "testing"
 
-func TestTransientExchangesAreForgottenOnceForARestart(t *testing.T) {
+func TestTransientExchangesAreDeletedOncePerRestart(t *testing.T) {
 	d := newDriver(t)
 	declare := func(name string, durable bool) {
 		d.declareExchange(Exchange{Name: name, Kind: "topic", Durable: durable})

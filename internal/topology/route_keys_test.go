@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-func TestEveryExchangeMatchesAnyKeyOfAMessage(t *testing.T) {
+func TestRouteTriesAllKeysAtEveryExchange(t *testing.T) {
 	d := newDriver(t)
 	d.exchange("first", "direct", amqp.Table{"alternate-exchange": "amq.fanout"})
 	d.exchange("second", "topic", nil)

@@ -177,7 +177,7 @@ func randomHeaders(r *rand.Rand, arguments bool) amqp.Table {
 	return t
 }
 
-func TestRouteFindsWhatAScanOfAllBindingsFinds(t *testing.T) {
+func TestRouteAgreesWithLinearScan(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 1))

@@ -28,7 +28,7 @@ func TestNewStateHasGuest(t *testing.T) {
 }
 
 // The example in RabbitMQ's documentation ("Passwords: computing password hash").
-func TestPasswordHashIsRabbitMQs(t *testing.T) {
+func TestPasswordHashMatchesRabbitMQ(t *testing.T) {
 	hash := HashPassword([]byte{0x90, 0x8d, 0xc6, 0x0a}, "test12")
 	if got := base64.StdEncoding.EncodeToString(hash); got != "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR" {
 		t.Errorf("the hash is %s, want the one in RabbitMQ's documentation", got)
@@ -67,7 +67,7 @@ func TestAccessVersionChangesWithPermissions(t *testing.T) {
 	}
 }
 
-func TestDeclareOfWhatIsThereReturnsIt(t *testing.T) {
+func TestRedeclareReturnsExistingObject(t *testing.T) {
 	d := newDriver(t)
 	q := d.queue("q")
 	r := d.do(d.must(AppendDeclareQueue(nil, &Queue{ID: 99, Vhost: "/", Name: "q"})))
@@ -81,7 +81,7 @@ func TestDeclareOfWhatIsThereReturnsIt(t *testing.T) {
 	}
 }
 
-func TestSubmissionTwiceIsAppliedOnce(t *testing.T) {
+func TestDuplicateSubmissionIsAppliedOnce(t *testing.T) {
 	d := newDriver(t)
 	ops := d.must(AppendDeclareQueue(nil, &Queue{ID: 1, Vhost: "/", Name: "q"}))
 	ops = AppendDeleteQueue(ops, "/", "q", 0)
@@ -103,7 +103,7 @@ func TestSubmissionTwiceIsAppliedOnce(t *testing.T) {
 	}
 }
 
-func TestDeleteOfAQueueDeclaredAgainLeavesIt(t *testing.T) {
+func TestDeleteByOldIDKeepsRedeclaredQueue(t *testing.T) {
 	d := newDriver(t)
 	old := d.queue("q")
 	d.do(AppendDeleteQueue(nil, "/", "q", old.ID))
@@ -113,7 +113,7 @@ func TestDeleteOfAQueueDeclaredAgainLeavesIt(t *testing.T) {
 	}
 }
 
-func TestExclusiveQueuesGoWithTheirConnection(t *testing.T) {
+func TestExclusiveQueuesAreDeletedWithTheirConnection(t *testing.T) {
 	d := newDriver(t)
 	for i, owner := range []string{"c1", "c2", "c1"} {
 		q := d.declare(Queue{Name: fmt.Sprint("q", i), Exclusive: true, Durable: true, Owner: owner, Group: entry.Volatile, Broker: "b", Boot: 1})
@@ -129,7 +129,7 @@ func TestExclusiveQueuesGoWithTheirConnection(t *testing.T) {
 	}
 }
 
-func TestVolatileQueuesOfEarlierBootsGo(t *testing.T) {
+func TestVolatileQueuesOfEarlierBootsAreDeleted(t *testing.T) {
 	d := newDriver(t)
 	d.queue("durable")
 	for _, q := range []Queue{{Name: "old", Broker: "b1", Boot: 1}, {Name: "new", Broker: "b1", Boot: 2}, {Name: "other", Broker: "b2", Boot: 1}} {
@@ -145,7 +145,7 @@ func TestVolatileQueuesOfEarlierBootsGo(t *testing.T) {
 	}
 }
 
-func TestDurableAutoDeleteExchangesGoWithTheirLastBinding(t *testing.T) {
+func TestAutoDeleteCascadesThroughExchangeChain(t *testing.T) {
 	d := newDriver(t)
 	const chain = 3000
 	q := d.queue("q")
@@ -189,7 +189,7 @@ func TestUnbindingTheLastBindingDeletesItsAutoDeleteExchange(t *testing.T) {
 	}
 }
 
-func TestDeletingAVhostTakesAllThatIsInIt(t *testing.T) {
+func TestDeletingVhostDeletesItsContents(t *testing.T) {
 	d := newDriver(t)
 	d.apply(sampleOps(t))
 	before := len(d.state.queues)
@@ -230,7 +230,7 @@ func TestNamesThatAreTooLongAreInvalid(t *testing.T) {
 	}
 }
 
-func TestTablesThatCantBeEncodedLeaveTheBytesAsTheyWere(t *testing.T) {
+func TestEncodingErrorLeavesBufferUnchanged(t *testing.T) {
 	bad := amqp.Table{"a": struct{}{}}
 	before := []byte("before")
 	for i, f := range []func() ([]byte, error){
@@ -270,7 +270,7 @@ func TestQueuesAreCountedByGroup(t *testing.T) {
 
 // Deleting a connection's queues blocks the topology, and with it all clients. A quadratic
 // algorithm would take more than half a minute here.
-func TestAConnectionsQueuesGoInProportion(t *testing.T) {
+func TestDeletingOwnedQueuesIsNotQuadratic(t *testing.T) {
 	d := newDriver(t)
 	const queues = 80_000
 	for i := range queues {

@@ -44,7 +44,7 @@ func TestTheFirstUserIsMadeOnce(t *testing.T) {
 	}
 }
 
-func TestTheFirstUserTakesThePlaceOfGuestWithTheKnownPassword(t *testing.T) {
+func TestFirstAdministratorReplacesDefaultGuest(t *testing.T) {
 	hash := HashPassword([]byte("salt"), "secret")
 	admin := User{Name: "admin", PasswordHash: hash, Tags: []string{Administrator}}
 	for _, c := range []struct {
@@ -70,7 +70,7 @@ func TestTheFirstUserTakesThePlaceOfGuestWithTheKnownPassword(t *testing.T) {
 }
 
 // Regression test: two brokers each deleted one of the last two administrators, which left none.
-func TestTheLastAdministratorStays(t *testing.T) {
+func TestLastAdministratorCannotBeRemoved(t *testing.T) {
 	d := newDriver(t)
 	admin := User{Name: "admin", PasswordHash: HashPassword([]byte("salt"), "secret"), Tags: []string{Administrator}}
 	d.do(AppendPutUser(nil, admin))
@@ -87,7 +87,7 @@ func TestTheLastAdministratorStays(t *testing.T) {
 	}
 }
 
-func TestDeletedUsersAreTold(t *testing.T) {
+func TestEffectsListDeletedUsers(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u"}))
 	if len(d.fx.UsersDeleted) > 0 {
@@ -102,7 +102,7 @@ func TestDeletedUsersAreTold(t *testing.T) {
 }
 
 // RabbitMQ stores the hash of an empty password, but refuses logins with it.
-func TestAnEmptyPasswordLetsNobodyIn(t *testing.T) {
+func TestEmptyPasswordIsRefused(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "u", PasswordHash: HashPassword([]byte("salt"), "")}))
 	if d.state.VerifyPassword("u", "") {
@@ -112,7 +112,7 @@ func TestAnEmptyPasswordLetsNobodyIn(t *testing.T) {
 
 // A state restored from another broker's checkpoint has an access version that is unrelated to the
 // old state's.
-func TestARestoredStateSharesNoAccessVersionWithItsPredecessor(t *testing.T) {
+func TestRestoredStateGetsUnusedAccessVersion(t *testing.T) {
 	d := newDriver(t)
 	versions := map[uint64]bool{}
 	for range 20 {

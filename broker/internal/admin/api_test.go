@@ -18,7 +18,7 @@ import (
 // This imitates the recovery tests of amqp091-go v1.16.0 (internal/utils/http.go). They list
 // connections with a trailing slash, find one by connection_name, and delete it by its escaped
 // name.
-func TestAClientFindsItsConnectionAndDropsIt(t *testing.T) {
+func TestClientFindsAndClosesItsConnection(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	list := get[[]struct {
@@ -44,7 +44,7 @@ func TestAClientFindsItsConnectionAndDropsIt(t *testing.T) {
 	}
 }
 
-func TestErrorsAreRabbitMQs(t *testing.T) {
+func TestErrorResponsesMatchRabbitMQ(t *testing.T) {
 	s := newServer(newFake())
 	for _, path := range []string{
 		"/api/nope", "/api/", "/api/queues/nov", "/api/queues/%2f/nope", "/api/exchanges/nov", "/api/exchanges/%2f/nope",
@@ -172,7 +172,7 @@ func TestListsAreSortedBeforeTheyArePaged(t *testing.T) {
 	}
 }
 
-func TestColumnsAreChosen(t *testing.T) {
+func TestColumnsParameterSelectsFields(t *testing.T) {
 	s := newServer(newFake())
 	for path, want := range map[string]string{
 		"queues/%2f?columns=name,arguments.x-max-length,message_stats.publish,nothing": `[{"name":"a/b c","arguments":{"x-max-length":10},"message_stats":{"publish":7}},{"name":"q2","arguments":{},"message_stats":{"publish":0}}]`,
@@ -321,7 +321,7 @@ func TestConsumersAreListedWithTheirQueues(t *testing.T) {
 
 type table map[string]any // a named type, like the AMQP codec's table
 
-func TestAnyTableOfAClientBecomesJSON(t *testing.T) {
+func TestAllAMQPFieldTypesConvertToJSON(t *testing.T) {
 	deep := table{}
 	for range 200 {
 		deep = table{"t": deep}
@@ -404,7 +404,7 @@ func TestRatesComeFromTwoSamples(t *testing.T) {
 	}
 }
 
-func TestExchangesAndChannelsAreSampledWhileTheirRatesAreAskedFor(t *testing.T) {
+func TestExchangesAndChannelsAreSampledOnDemand(t *testing.T) {
 	s := newServer(newFake())
 	now := time.Unix(1000, 0)
 	sampled := func(rounds int) int {

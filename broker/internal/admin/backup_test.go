@@ -63,7 +63,7 @@ func ask(t *testing.T, method, url string, body io.Reader) *http.Response {
 	return answer
 }
 
-func TestABackupIsAStreamThatEndsWellOrBreaks(t *testing.T) {
+func TestBackupStreamCompletesOrReportsFailure(t *testing.T) {
 	_, address := started(t, newFake())
 	if code, text := fetch(t, address, "/api/backup?vhost=v&queue=q"); code != 200 || text != manyBytes+"vq" {
 		t.Errorf("backup: %d, %d bytes, want 200 and the whole backup", code, len(text))
@@ -80,7 +80,7 @@ func TestABackupIsAStreamThatEndsWellOrBreaks(t *testing.T) {
 	}
 }
 
-func TestARestoreTakesAStreamAndIsRefusedInTheMiddle(t *testing.T) {
+func TestRestoreCanBeRefusedDuringUpload(t *testing.T) {
 	f := newFake()
 	_, address := started(t, f)
 	post := func(query string) (int, string) {
@@ -114,7 +114,7 @@ func TestOnlyAdministratorsMakeAndRestoreBackups(t *testing.T) {
 	}
 }
 
-func TestAClientThatTakesNothingOfItsBackupKeepsNoServerFromClosing(t *testing.T) {
+func TestStalledBackupDoesNotBlockClose(t *testing.T) {
 	s, address := started(t, newFake())
 	ask(t, http.MethodGet, "http://"+address+"/api/backup?vhost=endless", nil)
 	ctx, cancel := context.WithTimeout(t.Context(), streamTimeout/2)

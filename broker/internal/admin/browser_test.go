@@ -6,7 +6,7 @@ import (
 )
 
 // A browser attaches its saved credentials to requests from any site's page.
-func TestAPageFromElsewhereChangesNothing(t *testing.T) {
+func TestCrossOriginChangesAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		name, header, value, method string
 		code                        int
@@ -38,7 +38,7 @@ func TestAPageFromElsewhereChangesNothing(t *testing.T) {
 
 // An attacker can point a DNS name to loopback. The attacker's page then has the same origin as the
 // API, and guest's password is well known.
-func TestGuestIsLetInByALoopbackNameOnly(t *testing.T) {
+func TestGuestRequiresLoopbackHostHeader(t *testing.T) {
 	s := newServer(newFake())
 	for host, code := range map[string]int{
 		"localhost": 200, "LocalHost:15672": 200, "127.0.0.1": 200, "127.0.0.2:8080": 200, "[::1]:15672": 200, "[::1]": 200,
@@ -57,7 +57,7 @@ func TestGuestIsLetInByALoopbackNameOnly(t *testing.T) {
 	}
 }
 
-func TestAProxyOnThisMachineMakesNobodyLocal(t *testing.T) {
+func TestRemoteClientsBehindLocalProxyAreNotLocal(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Token = "token"
 	for headers, code := range map[string]int{

@@ -7,7 +7,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-func TestRefusalsOverAMQPAreAnsweredByTheirKind(t *testing.T) {
+func TestAMQPErrorsMapToHTTPStatuses(t *testing.T) {
 	s := newServer(newFake())
 	for _, c := range []struct {
 		code   int

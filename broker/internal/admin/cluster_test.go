@@ -111,7 +111,7 @@ func TestChangesOfTheCluster(t *testing.T) {
 	}
 }
 
-func TestHowFarAChangeOfTheClusterIs(t *testing.T) {
+func TestClusterShowsRebalancingProgress(t *testing.T) {
 	f := newFake()
 	f.cluster.Brokers[2].State, f.cluster.Brokers[2].Leaves = "draining", true
 	f.groups[0].Moves, f.cluster.MovesLeft = &httpapi.Move{From: []string{"b3"}, To: []string{}}, 4
@@ -126,7 +126,7 @@ func TestHowFarAChangeOfTheClusterIs(t *testing.T) {
 	}
 }
 
-func TestOnlyAnAdministratorTransfers(t *testing.T) {
+func TestLeadershipTransferRequiresAdministrator(t *testing.T) {
 	f := newFake()
 	r := withBody(request(http.MethodPost, "/api/cluster/transfer"), `{"group": 0, "to": "b2"}`)
 	r.SetBasicAuth("admin", "secret") // Despite its name, this user is not an administrator.

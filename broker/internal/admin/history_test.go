@@ -18,7 +18,7 @@ func samplesOf(details any, now time.Time) (text string) {
 	return text
 }
 
-func TestThePastIsShownToWhoAsksForIt(t *testing.T) {
+func TestHistoryIsIncludedOnRequest(t *testing.T) {
 	f := newFake()
 	f.totals.Publish = 0
 	s := newServer(f)
@@ -66,7 +66,7 @@ func TestThePastIsShownToWhoAsksForIt(t *testing.T) {
 
 // The queue gets one message per second for four days. A new leader restarts the counter half an
 // hour before the end.
-func TestThePastOfACounterThatBeganAnew(t *testing.T) {
+func TestHistorySurvivesCounterReset(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	now := time.Unix(1_000_000_800, 0)
@@ -97,7 +97,7 @@ func TestThePastOfACounterThatBeganAnew(t *testing.T) {
 }
 
 // One broker has already taken its newest sample, and another has not.
-func TestThePastOfSeveralBrokersIsAddedUp(t *testing.T) {
+func TestHistoryIsSummedAcrossBrokers(t *testing.T) {
 	s, fakes := brokersOf()
 	for i, f := range fakes {
 		server := s
@@ -121,7 +121,7 @@ func TestThePastOfSeveralBrokersIsAddedUp(t *testing.T) {
 	}
 }
 
-func TestAnAnswerHasNotTooMuchPast(t *testing.T) {
+func TestOversizedHistoryRequestIsRefused(t *testing.T) {
 	f := newFake()
 	for i := range 200 {
 		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint("more", i)})
@@ -138,7 +138,7 @@ func TestAnAnswerHasNotTooMuchPast(t *testing.T) {
 	}
 }
 
-func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
+func TestTrimDropsLeastRecentlyChangedHistory(t *testing.T) {
 	queues := make(map[httpapi.QueueName]*sampled[queueSample])
 	for i := range 100 {
 		q := &sampled[queueSample]{}
@@ -175,7 +175,7 @@ func TestQueuesThatHaveNotChangedForLongestLoseTheirPastFirst(t *testing.T) {
 	}
 }
 
-func TestASilentLeaderGivesAnIdleQueueNoSeries(t *testing.T) {
+func TestStaleSamplesAllocateNoSeriesForIdleQueue(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	for i, stale := range []bool{false, true, false, true} {

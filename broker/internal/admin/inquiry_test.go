@@ -30,7 +30,7 @@ func brokersOf() (b1 *Server, fakes []*fakeSource) {
 	return servers["b1"], fakes
 }
 
-func TestABrokerThatDoesNotAnswer(t *testing.T) {
+func TestResponsesNameUnresponsiveBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	overview := func() httpapi.Overview { return get[httpapi.Overview](t, s, "/api/overview") }
 	if o := overview(); o.MessageStats.Publish.Total != 30 || o.ObjectTotals.Connections != 3 || o.ObjectTotals.Consumers != 6 || len(o.Brokers) != 3 {
@@ -70,7 +70,7 @@ func TestABrokerThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-func TestOneConnectionIsClosedAtOneBroker(t *testing.T) {
+func TestCloseConnectionAffectsOnlyOneBroker(t *testing.T) {
 	s, fakes := brokersOf()
 	fakes[0].connectionList = nil
 	for name := range fakes[0].others { // The broker timed out a moment ago.
@@ -102,7 +102,7 @@ func TestConsumersAreCountedOnce(t *testing.T) {
 	}
 }
 
-func TestAQuestionThatFailsEndsNothing(t *testing.T) {
+func TestAnswerRecoversFromPanic(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Source = nil
 	if got := s.Answer(marshal(question{Method: "GET", Path: "overview", User: "guest"})); got != nil {

@@ -55,7 +55,7 @@ func fetch(t *testing.T, address, path string) (int, string) {
 	return answer.StatusCode, string(text)
 }
 
-func TestAnswersThatNobodyReadsKeepNobodyOut(t *testing.T) {
+func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	f := newFake()
 	for i := range 4000 { // Several MB, more than a socket's buffers hold.
 		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint(strings.Repeat("n", 200), i)})
@@ -126,7 +126,7 @@ func (s *stuckSource) Import(ctx context.Context, d *definitions.File, by string
 }
 
 // Publishes block during an alarm, and declarations block without a majority.
-func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
+func TestBlockedRequestsDoNotDelayOtherKinds(t *testing.T) {
 	const message = `{"properties":{},"routing_key":"q","payload":"m","payload_encoding":"string"}`
 	const drain = `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`
 	stuck := []struct {
@@ -166,7 +166,7 @@ func TestWhatWaitsForABrokerHoldsUpNothingElse(t *testing.T) {
 	}
 }
 
-func TestNamesAreLookedForByShortExpressions(t *testing.T) {
+func TestNameFilterRejectsLargeExpressions(t *testing.T) {
 	s := newServer(newFake())
 	for text, code := range map[string]int{"^q": 200, strings.Repeat("a{1000}", 3000): 400, "(a{30}){30}b{200}": 400} {
 		w := serve(s, request("GET", "/api/queues?page=1&use_regex=true&name="+strings.ReplaceAll(text, "{", "%7B")))
@@ -176,7 +176,7 @@ func TestNamesAreLookedForByShortExpressions(t *testing.T) {
 	}
 }
 
-func TestLongAnswersAreCompressedForWhoTakesIt(t *testing.T) {
+func TestLongResponsesAreGzippedIfAccepted(t *testing.T) {
 	f := newFake()
 	for i := range 100 {
 		f.queueList = append(f.queueList, httpapi.Queue{Vhost: "/", Name: fmt.Sprint("more", i)})

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTheTokenIsForThisMachine(t *testing.T) {
+func TestTokenWorksOnlyFromLocalMachine(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Token = "secret"
 	for _, c := range []struct {
@@ -49,7 +49,7 @@ func TestAnOperatorSeesTheWholeCluster(t *testing.T) {
 }
 
 // A login over AMQP would fail, and count as a wrong password from this machine.
-func TestTheTokenIsRefusedWithoutALoginOverAMQP(t *testing.T) {
+func TestTokenIsRefusedBeforeAMQPLogin(t *testing.T) {
 	s := newServer(newFake())
 	s.config.Token = "secret"
 	for _, r := range []*http.Request{withBody(request("PUT", "/api/queues/%2f/new"), `{}`), request("GET", "/api/aliveness-test/%2f")} {

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestWhoMayMakePolicies(t *testing.T) {
+func TestPolicyRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
 	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}}, topology.User{Name: "stranger", Tags: []string{"policymaker"}})
 	f.permissions = append(f.permissions, topology.Permission{User: "maker", Vhost: "/"}, topology.Permission{User: "looker", Vhost: "/"})

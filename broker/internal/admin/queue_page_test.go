@@ -12,7 +12,7 @@ import (
 )
 
 // With many queues, the pages together equal the unpaged list.
-func TestAPageOfManyQueuesIsAPartOfTheList(t *testing.T) {
+func TestQueuePagesMatchUnpagedList(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	f.queueList = nil

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-func TestAQueuesRateIsRightOrAbsent(t *testing.T) {
+func TestUnknownQueueRatesAreOmitted(t *testing.T) {
 	f := newFake()
 	f.queueList = f.queueList[:1]
 	s, q := newServer(f), &f.queueList[0]
@@ -48,7 +48,7 @@ func TestAQueuesRateIsRightOrAbsent(t *testing.T) {
 	}
 }
 
-func TestTheOverviewsTotalsOutlastOtherBrokers(t *testing.T) {
+func TestOverviewTotalsSurvivePeerRestart(t *testing.T) {
 	s, fakes := brokersOf()
 	check := func(when, query string, want uint64) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestTheOverviewHasNoRatesWhileABrokerIsSilent(t *testing.T) {
 	}
 }
 
-func TestAnExchangesTotalsOutlastOtherBrokers(t *testing.T) {
+func TestExchangeTotalsSurvivePeerRestart(t *testing.T) {
 	s, fakes := brokersOf()
 	check := func(when, query string, want uint64, wantRate string) {
 		t.Helper()

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestWhoMayChangeRules(t *testing.T) {
+func TestLimitAndParameterRoutesCheckUserRights(t *testing.T) {
 	f := newFake()
 	f.users = append(f.users, topology.User{Name: "maker", Tags: []string{"policymaker"}}, topology.User{Name: "looker", Tags: []string{"management"}})
 	f.vhosts = append(f.vhosts, topology.Vhost{Name: "other"})

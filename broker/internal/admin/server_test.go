@@ -43,7 +43,7 @@ func TestProbesNeedNoPassword(t *testing.T) {
 	}
 }
 
-func TestAllElseNeedsAPassword(t *testing.T) {
+func TestAPIRequiresPassword(t *testing.T) {
 	s := newServer(newFake())
 	for _, path := range []string{"/", "/api/overview", "/api/nope"} {
 		r := request("GET", path)

@@ -28,7 +28,7 @@ func with(cookie *http.Cookie, method, path string) *http.Request {
 
 const signingIn = `{"username":"admin","password":"secret"}`
 
-func TestASessionStandsForThePassword(t *testing.T) {
+func TestSessionCookieReplacesPassword(t *testing.T) {
 	f := newFake()
 	s := newServer(f)
 	for kind, text := range map[string]string{"application/json": signingIn, "application/x-www-form-urlencoded": "username=admin&password=secret"} {
@@ -62,7 +62,7 @@ func TestASessionStandsForThePassword(t *testing.T) {
 	}
 }
 
-func TestASessionEnds(t *testing.T) {
+func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	for name, end := range map[string]func(*fakeSource, *http.Cookie){
 		"a changed password": func(f *fakeSource, _ *http.Cookie) { f.users[1].PasswordHash = []byte("other") },
 		"changed tags":       func(f *fakeSource, _ *http.Cookie) { f.users[1].Tags = []string{"administrator"} },

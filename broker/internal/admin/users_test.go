@@ -143,7 +143,7 @@ func TestVhostsAreManagedAsInRabbitMQ(t *testing.T) {
 	})
 }
 
-func TestAChangeThatIsNotDoneSaysWhy(t *testing.T) {
+func TestFailedChangeReturnsStatusAndReason(t *testing.T) {
 	f := newFake()
 	for err, want := range map[error]string{
 		fmt.Errorf("%w: the last one", httpapi.ErrRefused):   `409 {"error":"refused","reason":"the last one"}`,

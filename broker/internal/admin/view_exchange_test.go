@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/httpapi"
 )
 
-func TestWhichBindingAPathNames(t *testing.T) {
+func TestBindingIsFoundByPropertiesKey(t *testing.T) {
 	var list []httpapi.Binding
 	for _, key := range []string{"", "~", "a#", "a%23", "a b", "a+b", "c d", "100%", "e:f", "g%23"} {
 		list = append(list, httpapi.Binding{RoutingKey: key})

@@ -34,7 +34,7 @@ func withPeople() *fakeSource {
 }
 
 // The responses for each tag match RabbitMQ 3.10.8.
-func TestTagsSayWhatIsShown(t *testing.T) {
+func TestUserTagsControlAccessToRoutes(t *testing.T) {
 	connection, channel := "connections/"+url.PathEscape(peer), "channels/"+url.PathEscape(peer+" (1)")
 	read := []string{
 		"overview", "whoami", "vhosts", "connections", "channels", "queues", "exchanges", "bindings",
@@ -94,7 +94,7 @@ func TestTagsSayWhatIsShown(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotTheUsersOwnIsLeftOut(t *testing.T) {
+func TestListsOmitInaccessibleObjects(t *testing.T) {
 	f := withPeople()
 	f.queueList = append(f.queueList, httpapi.Queue{Vhost: "other", Name: "hidden", Ready: 100, Consumers: 1})
 	f.bindingList = append(f.bindingList, httpapi.Binding{Vhost: "other", Source: "amq.topic", Destination: "hidden"})

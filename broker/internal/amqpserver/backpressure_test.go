@@ -55,7 +55,7 @@ func TestSubmissionsOfAllConnectionsToAGroupAreBounded(t *testing.T) {
 
 // A connection's own submissions may be stuck, as acks are in a group without a majority.
 // The connection must still proceed when other connections make room.
-func TestRoomThatAnotherConnectionMakesIsUsed(t *testing.T) {
+func TestWaitersProceedWhenAnotherConnectionFreesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
 		full := newSender(&shared)
@@ -89,7 +89,7 @@ func TestRoomThatAnotherConnectionMakesIsUsed(t *testing.T) {
 
 // A submission that stops waiting must leave the list of waiters. Otherwise it would get the next
 // wakeup, and the other waiters would never wake.
-func TestSubmissionThatNeedNotWaitLeavesTheWaiters(t *testing.T) {
+func TestSubmissionThatStopsWaitingIsUnlisted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shared sharedWindow
 		full := newSender(&shared)

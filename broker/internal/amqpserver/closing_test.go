@@ -26,7 +26,7 @@ func line() []byte {
 }
 
 // The client publishes log lines and never reads its socket.
-func TestPublisherThatNeverReadsNoticesTheEnd(t *testing.T) {
+func TestForcedCloseDisconnectsPublisherThatNeverReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &closingGroup{}
 		s := newTestServer(withQueue(t, "q"), g)
@@ -53,7 +53,7 @@ func TestPublisherThatNeverReadsNoticesTheEnd(t *testing.T) {
 
 // Regression test: a client that disconnected during an alarm kept its unacked messages until the
 // alarm ended.
-func TestClientThatLeavesWhileItIsBlockedHoldsNothing(t *testing.T) {
+func TestDisconnectDuringAlarmReleasesChannels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &closingGroup{}
 		s := newTestServer(withQueue(t, "q"), g)

@@ -62,7 +62,7 @@ func (w *confirmsClient) settle(tag uint64, multiple bool, into map[uint64]bool)
 	}
 }
 
-func TestEachTagIsConfirmedOnceAndRightly(t *testing.T) {
+func TestEachTagGetsOneCorrectConfirm(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		c := &confirms{channel: 1}
@@ -134,7 +134,7 @@ func TestConfirmsInOrderAreOneFrame(t *testing.T) {
 	}
 }
 
-func TestConfirmsOutOfOrderAreSentAtOnceAndOnce(t *testing.T) {
+func TestOutOfOrderConfirmsAreNotDelayedOrRepeated(t *testing.T) {
 	c := &confirms{channel: 1}
 	c.markConfirmed(2, 3, false)
 	want := amqp.AppendAck(amqp.AppendAck(nil, 1, 2, false), 1, 3, false)

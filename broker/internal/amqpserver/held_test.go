@@ -81,7 +81,7 @@ func (c *pipedClient) closedWith() (code uint16) {
 	return 0
 }
 
-func TestWhoHoldsMostIsClosed(t *testing.T) {
+func TestConnectionHoldingMostMemoryIsClosed(t *testing.T) {
 	for name, hold := range map[string]func(c *pipedClient, channel uint16) []byte{
 		"headers without a body": func(_ *pipedClient, channel uint16) []byte {
 			return publishOn(channel, 10, amqp.Table{"x": strings.Repeat("x", 50_000)})
@@ -135,7 +135,7 @@ func running(s *Server) (n int) {
 
 // Regression test: an honest publisher of a large message was closed when many other clients held a
 // little each.
-func TestALargeMessageWithRoomIsNotRefused(t *testing.T) {
+func TestLargeMessageWithReservationIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, g := newHoldingServer(t, 200_000)
 		var clients []*pipedClient
@@ -158,7 +158,7 @@ func TestALargeMessageWithRoomIsNotRefused(t *testing.T) {
 	})
 }
 
-func TestWhoStopsInTheMiddleOfAMessageIsClosedFirst(t *testing.T) {
+func TestClientStalledMidMessageIsClosedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newHoldingServer(t, 200_000)
 		quiet, slow, transaction := pipeClient(t, s, 0), pipeClient(t, s, 0), pipeClient(t, s, 0)
@@ -228,7 +228,7 @@ func TestLargeMessagesWaitForMemory(t *testing.T) {
 }
 
 // Regression test: each client that read nothing cost as much memory as its largest message.
-func TestLargeBodiesThatNobodyTakesAreBounded(t *testing.T) {
+func TestMemoryForUnreadLargeBodiesIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newHoldingServer(t, 200_000)
 		s.held.bodies.maxBytes = 100_000
@@ -278,7 +278,7 @@ type slowGroup struct {
 
 func (g *slowGroup) Submit(s *gateway.Submission) { g.submitted <- s }
 
-func TestHugeMessagesKeepTheirRoomUntilTheyAreCommitted(t *testing.T) {
+func TestHugeMessagesKeepReservationUntilCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &slowGroup{submitted: make(chan *gateway.Submission, 3)}
 		s := newTestServer(withQueue(t, "q"), g)

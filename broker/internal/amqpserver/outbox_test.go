@@ -98,7 +98,7 @@ func TestOutboxHeartbeatOnlyWhenIdle(t *testing.T) {
 	}
 }
 
-func TestOutboxEndsWhenAllIsTaken(t *testing.T) {
+func TestOutboxDrainsBeforeEnding(t *testing.T) {
 	o := newOutbox()
 	o.send(0, &amqp.ConnectionCloseOk{})
 	o.end()
@@ -218,7 +218,7 @@ func TestInFlightIsBoundedInBytesAndCount(t *testing.T) {
 	})
 }
 
-func TestIdleOutboxKeepsLittle(t *testing.T) {
+func TestIdleOutboxFreesItsBuffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox()
 		o.sendFrames(make([]byte, 1<<20))

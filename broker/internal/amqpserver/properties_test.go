@@ -32,7 +32,7 @@ func TestCheckExpiration(t *testing.T) {
 	}
 }
 
-func TestExpirationsAreReadAsTheyAreChecked(t *testing.T) {
+func TestValidExpirationsAreEncodedInTheEnqueueOp(t *testing.T) {
 	for text, want := range map[string]time.Duration{"0": 0, "-0": 0, "+5": 5 * time.Millisecond, "007": 7 * time.Millisecond,
 		"315360000000": maxExpiration * time.Millisecond} {
 		if err := checkExpiration(text); err != nil {

@@ -80,7 +80,7 @@ func BenchmarkRouteAfterChange(b *testing.B) {
 }
 
 // Clients that declare temporary queues change the topology thousands of times a minute.
-func TestPublishersGoOnWithoutTheServersLockWhenTheTopologyChanges(t *testing.T) {
+func TestRoutingAfterTopologyChangeTakesNoServerLock(t *testing.T) {
 	s := newTestServer(nil, nil)
 	s.metadata = &changingBackend{fakeBackend: fakeBackend{topology: topology.New()}}
 	c := newPublisher(s)

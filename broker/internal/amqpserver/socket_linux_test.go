@@ -58,7 +58,7 @@ func expectSoon(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-func TestBlockedPublishersThatHaveLeftUseUpNoLimit(t *testing.T) {
+func TestDisconnectedBlockedPublishersDoNotCountTowardLimits(t *testing.T) {
 	t.Parallel()
 	g := &confirmingGroup{}
 	s := newTestServer(withQueue(t, "q"), g)

@@ -69,7 +69,7 @@ func TestLargeTransactionIsCommittedInParts(t *testing.T) {
 
 // Regression test: only bodies were counted, so 60,000 empty messages for 3,000 queues exhausted a
 // broker's memory.
-func TestTransactionCountsTheQueuesOfItsMessages(t *testing.T) {
+func TestTransactionSizeIncludesPerQueueOverhead(t *testing.T) {
 	s, _ := newHoldingServer(t, 1<<40)
 	c := &connection{server: s}
 	ch, tx := &channel{conn: c}, &transaction{}

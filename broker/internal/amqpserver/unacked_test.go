@@ -84,7 +84,7 @@ func takeUpTo(t *testing.T, seed uint64, u *unacked, model map[uint64]entry.Mess
 	}
 }
 
-func TestOneUnackedDeliveryPinsLittle(t *testing.T) {
+func TestOneUnackedDeliveryPinsOneChunk(t *testing.T) {
 	var u unacked
 	u.add(nil, 1, 1)
 	for i := range entry.MessageID(1_000_000) {

@@ -115,7 +115,7 @@ func readBody(t *testing.T, from net.Conn) (body []byte) {
 
 // Regression test: clients that didn't read their large messages used up the memory for bodies.
 // Other clients waited half a minute for each set of such clients to be disconnected.
-func TestAClientThatDoesNotReadDelaysNoOther(t *testing.T) {
+func TestStalledReaderDoesNotDelayOtherClients(t *testing.T) {
 	for name, c := range map[string]struct {
 		connect  socketPair
 		frameMax uint32
@@ -169,7 +169,7 @@ func (c slowClient) Read(b []byte) (int, error) {
 }
 
 // A body that is freed during a write has to be loaded again.
-func TestSlowClientsHaveALargeMessageReadAFewTimesOnly(t *testing.T) {
+func TestSlowClientsCauseFewBodyReloads(t *testing.T) {
 	s := newTestServer(nil, nil)
 	s.held.bodies.maxBytes = 1
 	message, start := &oneBody{body: make([]byte, 1<<20)}, time.Now()

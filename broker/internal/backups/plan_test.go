@@ -23,7 +23,7 @@ func withUsers(t *testing.T, ops []byte) *topology.State {
 	return s
 }
 
-func TestUsersComeBackAsTheyWere(t *testing.T) {
+func TestPlanRestoresUsers(t *testing.T) {
 	user := func(name, salt string, tags ...string) topology.User {
 		return topology.User{Name: name, PasswordHash: topology.HashPassword([]byte(salt), "secret"), Tags: tags}
 	}
@@ -72,7 +72,7 @@ func TestUsersComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestRulesComeBackAsTheyWere(t *testing.T) {
+func TestPlanRestoresRules(t *testing.T) {
 	vhost, user := topology.LimitOf{Name: "/"}, topology.LimitOf{User: true, Name: topology.Guest}
 	backup := topology.AppendPutLimit(topology.AppendPutLimit(nil, vhost, topology.MaxQueues, 5), user, topology.MaxChannels, 7)
 	backup = topology.AppendPutParameter(topology.AppendPutParameter(backup, topology.Parameter{Name: "g", Value: "1"}), topology.Parameter{Vhost: "/", Component: "shovel", Name: "s", Value: "{}"})

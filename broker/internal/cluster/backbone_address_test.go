@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-func TestAGivenAddressCountsUnlessItsBrokerHasLeftIt(t *testing.T) {
+func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
 	config := LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2"}}
 	m := foundingMembers(config, 0)
 	for _, address := range []string{"old", "new"} {

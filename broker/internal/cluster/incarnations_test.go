@@ -8,7 +8,7 @@ import (
 )
 
 // A broker may lose its data before another broker first meets it.
-func TestEveryBrokerIsToldOfThoseThatItHasNotMet(t *testing.T) {
+func TestBrokersShareKnownIncarnations(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2, b3 := n["b1"], n["b2"], n["b3"].Layout.incarnation()
 	b2.meet("b3", "b1")
@@ -23,7 +23,7 @@ func TestEveryBrokerIsToldOfThoseThatItHasNotMet(t *testing.T) {
 
 // b1 first meets a peer after the peer has lost its data, and mistakes it for a new broker. When
 // the peer comes back as a replacement, b1 must not trust it before it is admitted.
-func TestAReplacementIsNotTrustedByABrokerThatMetItAfterItsLoss(t *testing.T) {
+func TestReplacementIsNotTrustedBeforeAdmission(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b3 := n["b1"], n["b3"].Layout
 	n["b1"].meet("b3")
@@ -35,7 +35,7 @@ func TestAReplacementIsNotTrustedByABrokerThatMetItAfterItsLoss(t *testing.T) {
 }
 
 // Regression: a broker that had lost its data advised replacing a peer that was replaced long ago.
-func TestOnlyWhoKnewABrokerSaysThatItHasLostItsData(t *testing.T) {
+func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	var errors strings.Builder
 	for _, name := range []string{"b1", "b2"} {

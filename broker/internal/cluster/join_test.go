@@ -24,7 +24,7 @@ func removed(m *topology.Members, name string) *topology.Members {
 	return next
 }
 
-func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
+func TestSlotsStayUniqueAcrossJoinsAndRemovals(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	for identity := uint64(100); identity < 400; identity++ {
 		name := fmt.Sprint("n", identity%7)
@@ -61,7 +61,7 @@ func TestEachBrokerHasAPlaceOfItsOwnHoweverManyHaveLeft(t *testing.T) {
 
 // Regression: the others remembered the removed broker's incarnation and treated the new broker as
 // wiped.
-func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
+func TestRemovedBrokerMayRejoinWithNewData(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
 	b1.meet("b3")
@@ -93,7 +93,7 @@ func TestWhoWasRemovedMayJoinAgainWithOtherData(t *testing.T) {
 
 // While b1 was down, b3 was removed and a new broker joined under its name. The new b3 may lead the
 // topology, so b1 must accept its raft messages to learn the members.
-func TestABrokerThatWasAwayHearsWhoHasJoinedByAKnownName(t *testing.T) {
+func TestStaleBrokerAcceptsRaftFromARejoinedPeer(t *testing.T) {
 	const identity = 99
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
@@ -119,7 +119,7 @@ func TestABrokerThatWasAwayHearsWhoHasJoinedByAKnownName(t *testing.T) {
 }
 
 // A newly joined broker gets MsgWiped from a peer that remembers an earlier broker of that name.
-func TestABrokerThatHasJoinedKnowsItsOwnData(t *testing.T) {
+func TestJoinedBrokerIgnoresStaleMsgWiped(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b3 := n["b3"]
 	joined, err := Join(removed(b3.Layout.Members(), "b3"), "b3", "h:3", b3.Layout.identity)
@@ -135,7 +135,7 @@ func TestABrokerThatHasJoinedKnowsItsOwnData(t *testing.T) {
 
 // Regression: a broker joined quickly under a removed broker's name, and lost its links when the
 // others disconnected the removed broker.
-func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
+func TestDisconnectingARemovedBrokerKeepsItsSuccessor(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1 := n["b1"]
 	before := *b1.Layout.Members().Member(3)
@@ -159,7 +159,7 @@ func TestPartingWithABrokerLeavesWhoCameInItsPlace(t *testing.T) {
 }
 
 // Once a broker has left, broker numbers are no longer indexes into the list of names.
-func TestACutLinkIsThatOfTheBrokerWithTheNumber(t *testing.T) {
+func TestCutLinkReportsUseBrokerNumbers(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3", "b4")
 	b2 := n["b2"]
 	b2.SetMembers(removed(b2.Layout.Members(), "b1"))

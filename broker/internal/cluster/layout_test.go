@@ -31,7 +31,7 @@ func TestNoTwoBrokersMakeTheSameID(t *testing.T) {
 
 // A removed broker serves clients until its vote is no longer needed. Regression: during that time
 // its ids collided with another broker's.
-func TestABrokerThatWasRemovedMakesItsOwnIDs(t *testing.T) {
+func TestRemovedBrokerKeepsUniqueIDs(t *testing.T) {
 	names := []string{"b1", "b2", "b3"}
 	first := NewLayout(LayoutConfig{Self: "b1", Cluster: names}, nil, 0)
 	id, group := first.UniqueID(7), first.VolatileGroup("b1")
@@ -173,7 +173,7 @@ func ledBelow(id entry.GroupID) func(entry.GroupID) bool {
 }
 
 // The cluster has three brokers and five groups.
-func TestAQueueGoesWhereItsLocatorSays(t *testing.T) {
+func TestChooseGroupFollowsTheLocator(t *testing.T) {
 	config := LayoutConfig{Self: "b2", Cluster: []string{"b1", "b2", "b3"}, Groups: 5}
 	m := NewLayout(config, nil, 0) // b2 is the preferred leader of groups 1 and 4.
 	for _, c := range []struct {

@@ -25,7 +25,7 @@ func applied(t *testing.T, s *topology.State, next *topology.Members) *topology.
 	return s.Members()
 }
 
-func TestTheLeaderBringsTheMembersInLine(t *testing.T) {
+func TestAlignUpdatesTheMembers(t *testing.T) {
 	state, config := topology.New(), LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 2}
 	layout := NewLayout(config, nil, 5)
 	ids := layout.InitialVoters(0)
@@ -71,7 +71,7 @@ func TestTheLeaderBringsTheMembersInLine(t *testing.T) {
 }
 
 // The old ids of replaced brokers never vote. A group with two such ids would never elect a leader.
-func TestAGroupThatIsAddedBeginsWithTheIDsInUse(t *testing.T) {
+func TestAddedGroupUsesCurrentRaftIDs(t *testing.T) {
 	first := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 3, Groups: 1}, 0).NextVersion()
 	for i := range first.Brokers {
 		first.Brokers[i].RaftIDs = append(first.Brokers[i].RaftIDs, uint64(i+1))

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestABrokerOfTheFirstReleaseIsNamed(t *testing.T) {
+func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
 	const want = "upgrade all brokers to 0.2.0 first"
 	b := startNetwork(t, "b1", "b2", "b3")["b1"]
 	var log strings.Builder

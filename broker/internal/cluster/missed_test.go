@@ -28,7 +28,7 @@ func (n testNetwork) want(t *testing.T, missed map[string]int) {
 	}
 }
 
-func TestBrokersLearnOfACutLinkFromWhoReachesBothEnds(t *testing.T) {
+func TestThirdBrokerRelaysCutLinkReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		n["b1"].meet("b2", "b3")
@@ -62,7 +62,7 @@ func TestALinkIsCutForBothEndsAtOnce(t *testing.T) {
 	})
 }
 
-func TestADeadBrokerTellsNothing(t *testing.T) {
+func TestDeadBrokerDoesNotCountAsLiving(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		n["b1"].meet("b2")
@@ -77,7 +77,7 @@ func TestADeadBrokerTellsNothing(t *testing.T) {
 }
 
 // A restarted broker connects to its peers one by one. That must not look like a cut link.
-func TestABrokerThatComesIsNotMissed(t *testing.T) {
+func TestStartingBrokerIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		n["b1"].meet("b2")
@@ -99,7 +99,7 @@ func TestABrokerThatComesIsNotMissed(t *testing.T) {
 
 // After a pause a broker does not yet know which peers it misses. It must not report a dead peer as
 // alive.
-func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
+func TestDeadPeerIsNotReportedAliveAfterAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		n["b1"].meet("b2")
@@ -121,7 +121,7 @@ func TestADeadBrokerDoesNotLiveAfterAStandstill(t *testing.T) {
 }
 
 // The others notice one after the other that a broker has died.
-func TestWhoNoticesADeathFirstIsNotMissed(t *testing.T) {
+func TestFirstBrokerToNoticeADeadPeerIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2", "b3")
 		for name := range n {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhomAGroupCanNotDoWithout(t *testing.T) {
+func TestNeededOfReturnsEssentialVoters(t *testing.T) {
 	for _, c := range []struct {
 		what             string
 		voters, upToDate []uint64

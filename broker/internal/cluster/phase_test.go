@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAllBrokersStart(t *testing.T) {
+func TestAllRestartingChecksEveryPeersPhase(t *testing.T) {
 	const index = 7
 	type peer struct {
 		applied uint64
@@ -40,7 +40,7 @@ func TestAllBrokersStart(t *testing.T) {
 	}
 }
 
-func TestABrokerThatLeftHasToSayAgainThatItStarts(t *testing.T) {
+func TestPhaseIsForgottenWhenAPeerIsLost(t *testing.T) {
 	a := newAppliedIndexes()
 	a.set("b", 7, 7, PhaseServes)
 	a.peerLost("b")
@@ -54,7 +54,7 @@ func TestABrokerThatLeftHasToSayAgainThatItStarts(t *testing.T) {
 }
 
 // Two brokers start while the third can't be reached: it may have clients.
-func TestABrokerThatWasNotMetMayServe(t *testing.T) {
+func TestAllRestartingIsFalseWithAnUnreachablePeer(t *testing.T) {
 	n := startNetwork(t, "a", "b", "c")
 	n["a"].meet("b")
 	n["a"].applied.set("b", 7, 7, PhaseStarts)

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
+func TestPinnedGroupIsNotRebalanced(t *testing.T) {
 	five := []string{"b1", "b2", "b3", "b4", "b5"}
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: five, Groups: 5}, 0).NextVersion()
 	m.Cluster = 1
@@ -54,7 +54,7 @@ func TestAGroupStaysWhereAnOperatorPutsIt(t *testing.T) {
 	}
 }
 
-func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
+func TestPinRejectsInvalidPlacements(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}}, 0).NextVersion()
 	m.Brokers[4].State = topology.Draining
 	away := func(number uint64) bool { return number != 4 }
@@ -78,7 +78,7 @@ func TestAGroupIsNotPutWhereItCantBe(t *testing.T) {
 }
 
 // Group 1 gets a fourth copy on b4, which is up and never catches up.
-func TestAnOperatorEndsAMoveThatDoesNotFinish(t *testing.T) {
+func TestOperatorCanCancelAStuckRebalance(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3", "b4", "b5"}, Copies: 4, Groups: 1}, 0).NextVersion()
 	before := []uint64{1, 2, 3}
 	m.Groups[1].Before, m.Groups[1].Brokers = before, []uint64{1, 2, 3, 4}

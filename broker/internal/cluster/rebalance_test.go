@@ -42,7 +42,7 @@ func settle(t interface{ Fatalf(string, ...any) }, m *topology.Members) (*topolo
 	}
 }
 
-func TestAllBrokersGetTheirShare(t *testing.T) {
+func TestRebalanceSpreadsCopiesAndLeadersEvenly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(1, 5).Draw(t, "founders")]
 		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups")}, 0).NextVersion()
@@ -105,7 +105,7 @@ func spread(all []*share, of func(*share) int) int {
 }
 
 // An unreachable broker gets no new copies and keeps its existing ones.
-func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
+func TestUnreachableBrokerGetsNoNewCopies(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Brokers = append(m.Brokers, topology.Member{Number: 4, Name: "b4", State: topology.Active, RaftIDs: []uint64{4}})
 	m.Next = 5
@@ -122,7 +122,7 @@ func TestNothingMovesToABrokerThatIsAway(t *testing.T) {
 	}
 }
 
-func TestABrokerThatIsAwayGivesUpItsCopiesFirst(t *testing.T) {
+func TestUnreachableBrokerLosesSurplusCopiesFirst(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 6}, 0).NextVersion()
 	m.Copies = 2
 	for range m.Groups[1:] {
@@ -142,7 +142,7 @@ func TestABrokerThatIsAwayGivesUpItsCopiesFirst(t *testing.T) {
 	}
 }
 
-func TestNewGroupsGoToBrokersThatAreThere(t *testing.T) {
+func TestNewGroupsGoToReachableBrokers(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Copies: 2}, 0)
 	for g, p := range WithGroups(m, 6, func(number uint64) bool { return number != 3 }).Groups[len(m.Groups):] {
 		if slices.Contains(p.Brokers, 3) {
@@ -151,7 +151,7 @@ func TestNewGroupsGoToBrokersThatAreThere(t *testing.T) {
 	}
 }
 
-func TestNoCopyIsGivenUpByAMajorityThatIsAway(t *testing.T) {
+func TestNoCopyIsDroppedWithoutAReachableMajority(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0).NextVersion()
 	m.Copies = 2
 	if next := Rebalance(m, func(number uint64) bool { return number == 1 }, nobody); next != nil {
@@ -159,7 +159,7 @@ func TestNoCopyIsGivenUpByAMajorityThatIsAway(t *testing.T) {
 	}
 }
 
-func TestWhoLeavesStaysWhileTheOthersHaveNoMajority(t *testing.T) {
+func TestLeavingBrokerStaysWhileNeededForAMajority(t *testing.T) {
 	m := foundingMembers(LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}}, 0)
 	without2 := func(number uint64) bool { return number != 2 }
 	for name, want := range map[string]uint64{"b3": 0, "b2": 2} {
@@ -180,7 +180,7 @@ func TestWhoLeavesStaysWhileTheOthersHaveNoMajority(t *testing.T) {
 }
 
 // PredictBalanced predicts the steps of Rebalance, and terminates whichever brokers are unreachable.
-func TestMovesAheadAreCounted(t *testing.T) {
+func TestPredictBalancedCountsRemainingSteps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"b1", "b2", "b3", "b4", "b5"}[:rapid.IntRange(2, 5).Draw(t, "founders")]
 		m := foundingMembers(LayoutConfig{Self: "b1", Cluster: names, Groups: rapid.IntRange(1, 12).Draw(t, "groups"), Copies: rapid.IntRange(1, 3).Draw(t, "copies")}, 0).NextVersion()

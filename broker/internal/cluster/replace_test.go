@@ -31,7 +31,7 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 
 // A broker that comes back without its data gets MsgWiped. It is not trusted until it is
 // readmitted.
-func TestAWipedBrokerIsToldAndKeptOut(t *testing.T) {
+func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2 := n["b1"], n["b2"]
 	b1.RecordIncarnation("b2", 99)

@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-func TestALostEndOfAnAlarmIsAnnouncedAgain(t *testing.T) {
+func TestClearedAlarmIsAnnouncedRepeatedly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNetwork(t, "b1", "b2")
 		b1, b2 := n["b1"], n["b2"]

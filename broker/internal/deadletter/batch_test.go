@@ -25,7 +25,7 @@ func (b *countingBodies) Content(_ entry.GroupID, ref entry.Ref) (entry.Content,
 
 func (*countingBodies) Release() {}
 
-func TestMessagesThatDiedOutOfOrderAreReadByEntry(t *testing.T) {
+func TestDeadMessagesAreReadInLogOrder(t *testing.T) {
 	const entries, perBatch = 10, 512
 	var messages []Message
 	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(2 * perBatch) {

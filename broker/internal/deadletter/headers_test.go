@@ -180,7 +180,7 @@ func TestBehaviour23OnlyCompleteDeathsOfAClientAreKept(t *testing.T) {
 	}
 }
 
-func TestBehaviour23TimeOfADeathIsItsFirst(t *testing.T) {
+func TestBehaviour23RepeatedDeathKeepsFirstTime(t *testing.T) {
 	headers := amqp.Table{}
 	first, second := rejectedIn("q", "x", "k"), rejectedIn("q", "x", "k")
 	second.at = first.at.Add(time.Hour)

@@ -23,7 +23,7 @@ func (sourceGroup) Messages(context.Context, entry.QueueID, []entry.Range) ([]Me
 
 // Regression: dead letters timed out after waiting --publish-timeout for a leader, and the rejected
 // messages were stuck. If the source group had lost its leader too, they were dead-lettered twice.
-func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
+func TestDeadLettersNeverTimeOut(t *testing.T) {
 	now := time.Now()
 	gateways := make(map[entry.GroupID]*gateway.Client)
 	for id := entry.GroupID(1); id <= 2; id++ {
@@ -57,7 +57,7 @@ func TestDeadLettersWaitForLeadersAsLongAsItTakes(t *testing.T) {
 }
 
 // A relocating queue leaves its former group only when no dead letter is in flight to that group.
-func TestWhoMovesAQueueWaitsForDeadLettersThatWereRouted(t *testing.T) {
+func TestAwaitRoutedWaitsOnlyForEarlierDeadLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := New(Config{})
 		w.AwaitRouted()

@@ -27,7 +27,7 @@ func TestNothingIsDeadLetteredBeforeTheTopologyIsReady(t *testing.T) {
 
 // Regression: a group's leader lost contact with the topology's leader. It dropped dead letters for
 // queues declared after that, and messages rejected from such queues were stuck.
-func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
+func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 	for name, knows := range map[string]bool{"no route": true, "no queue": false} {
 		t.Run(name, func(t *testing.T) {
 			var behind atomic.Pointer[topology.State]
@@ -81,7 +81,7 @@ func TestNothingIsDroppedForWhatTheTopologyMayLack(t *testing.T) {
 }
 
 // Unroutable dead letters cost one refresh, however many wait together.
-func TestWhatNoQueueTakesIsDropped(t *testing.T) {
+func TestUnroutableDeadLettersAreDropped(t *testing.T) {
 	refreshes := 0
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
 		c.Refresh = func(context.Context) error {
@@ -105,7 +105,7 @@ func TestWhatNoQueueTakesIsDropped(t *testing.T) {
 }
 
 // Regression: routable dead letters waited while the refresh for an unroutable one was stuck.
-func TestWhatHasARouteDoesNotWaitForTheTopology(t *testing.T) {
+func TestRoutableDeadLettersDoNotWaitForRefresh(t *testing.T) {
 	refreshes := make(chan error)
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
 		c.Refresh = func(ctx context.Context) error {
@@ -135,7 +135,7 @@ func TestWhatHasARouteDoesNotWaitForTheTopology(t *testing.T) {
 
 // Regression: one group without a leader blocked all of a broker's dead letters, whatever their
 // target.
-func TestAGroupWithoutALeaderHoldsUpNoDeadLettersOfOthers(t *testing.T) {
+func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 	leaderless := gateway.NewClient(gateway.Config{Group: 2, Session: 7, Voters: 3})
 	u := newWorkerTest(t, 3, func(u *workerTest, c *deadletter.Config) {
 		c.Gateway = func(id entry.GroupID) *gateway.Client {

@@ -29,7 +29,7 @@ func TestRangesAreCutAtANumberOfIDs(t *testing.T) {
 
 // The remaining messages follow the blocked one in order of death. That differs from the order of
 // ids when a message of lower priority died first.
-func TestWhatIsLeftOfTheDeadIsBehindWhatWaits(t *testing.T) {
+func TestRangesFromKeepsOrderOfDeath(t *testing.T) {
 	ranges := []entry.Range{{First: 20, Last: 29}, {First: 3, Last: 5}, {First: 9, Last: 9}}
 	for id, want := range map[entry.MessageID]string{
 		20: "[{20 29} {3 5} {9 9}]", 25: "[{25 29} {3 5} {9 9}]", 3: "[{3 5} {9 9}]", 5: "[{5 5} {9 9}]", 9: "[{9 9}]",

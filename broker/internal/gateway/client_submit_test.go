@@ -87,7 +87,7 @@ func TestAWeaklyConfirmedSubmissionIsResubmitted(t *testing.T) {
 	}
 }
 
-func TestAWeakConfirmOfADeposedLeaderReachesNobody(t *testing.T) {
+func TestWeakConfirmFromDeposedLeaderIsIgnored(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.ledBy("b2", 1)
 	u.hand("a", replicate.QuorumLeader)
@@ -98,7 +98,7 @@ func TestAWeakConfirmOfADeposedLeaderReachesNobody(t *testing.T) {
 	u.expect(nil)
 }
 
-func TestWhatWasConfirmedIsNotNackedAtItsTimeout(t *testing.T) {
+func TestWeaklyConfirmedSubmissionDoesNotTimeOut(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.ledBy("b2", 1)
 	u.hand("a", replicate.QuorumLeader)

@@ -8,7 +8,7 @@ import (
 
 // Allocations are a proxy for work here: listing all pending calls would allocate more as their
 // number grows.
-func TestClosingAChannelCostsTheSameAmongMany(t *testing.T) {
+func TestCloseChannelCostIsIndependentOfChannelCount(t *testing.T) {
 	allocations := func(channels int) float64 {
 		u := newClientUnderTest(t, 1)
 		for i := 1; i <= channels; i++ {

@@ -13,7 +13,7 @@ import (
 
 // Regression test: on an overloaded machine, publishes queued for longer than --publish-timeout and
 // were nacked, although they were applied later.
-func TestAPublishBehindOthersOfALivingLeaderIsNotNacked(t *testing.T) {
+func TestPublishDoesNotTimeOutWhileResultsArrive(t *testing.T) {
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
 	w.Timeout = time.Minute
@@ -84,7 +84,7 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 
 // Without a leader, a transaction fails at its timeout. Its acks are still retried, like any other
 // acks. Otherwise the acked messages would be delivered again as new ones.
-func TestTheAcksOfATransactionThatIsGivenUpReachTheNextLeader(t *testing.T) {
+func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 	const q, channel = entry.QueueID(1), queue.ChannelID(1)
 	now := time.Now()
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})

@@ -8,7 +8,7 @@ import (
 )
 
 // A consumer may be gone before its delivery comes.
-func TestABodyThatIsNeverTakenCostsNoMore(t *testing.T) {
+func TestUntakenBodyDoesNotPinLaterMessages(t *testing.T) {
 	var b inlineBodies
 	put := func(index uint64) entry.Ref {
 		ref := entry.Ref{Index: index, Size: 1}

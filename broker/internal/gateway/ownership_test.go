@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-func TestARefusalConcernsDeliveriesOfEarlierEpochs(t *testing.T) {
+func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}
 	expect := func(id entry.MessageID, arrived, now uint32, want Ownership) {
@@ -38,7 +38,7 @@ func TestARefusalConcernsDeliveriesOfEarlierEpochs(t *testing.T) {
 // Regression test: a message was refused during an unfinished greeting, and delivered to the same
 // consumer again before the next pause. The new delivery was treated as reassigned, so no consumer
 // ever got it.
-func TestARefusalOfAnUnfinishedGreetingConcernsWhatCameBeforeThat(t *testing.T) {
+func TestRefusalFromUnfinishedGreetingSparesLaterDeliveries(t *testing.T) {
 	var o ownerships
 	mine := OwnershipKey{Channel: 1, Queue: 7}
 	o.refuse(mine, []entry.Range{{First: 1, Last: 2}}, 1)

@@ -64,7 +64,7 @@ func TestNothingIsDeliveredWhileABarrierIsPending(t *testing.T) {
 
 // Regression test: one paused broker stalled the consumers of all brokers for a second, because the
 // leader waited for its session until the link timed out.
-func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
+func TestRecoveryWaitsBrieflyForSilentFormerLeader(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2", "b3"} })
@@ -103,7 +103,7 @@ func TestALeaderThatFellSilentIsAwaitedShortly(t *testing.T) {
 
 // Regression test: on a busy machine the leader stopped waiting for live brokers, and delivered
 // their consumers' messages to other consumers too.
-func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
+func TestRecoveryWaitsForLiveBroker(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2", "b3"} })
@@ -145,7 +145,7 @@ func TestABrokerThatIsHeardIsAwaited(t *testing.T) {
 // Regression test: commits stalled for longer than the recovery timeout, and the leader stopped
 // waiting for resubmissions. It delivered a message whose requeue was still pending. When that
 // requeue was applied, a second consumer got the message too.
-func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
+func TestRecoveryWaitsForResubmissions(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
 	l.Round()
@@ -167,7 +167,7 @@ func TestASessionIsAwaitedUntilWhatItSubmittedAgainIsApplied(t *testing.T) {
 
 // Regression test: a Client was not told to resume when its session's backlog overflowed. Unless it
 // happened to send more, the session was dismissed after 5 s.
-func TestAClientWhoseBacklogIsFullIsTold(t *testing.T) {
+func TestBacklogOverflowTellsClientToResume(t *testing.T) {
 	l := newTestLoop(time.Now)
 	l.Round()
 	l.Submit(&raftgroup.Submission{}) // This keeps later submissions from completing.
@@ -204,7 +204,7 @@ func (h *incompleteHandler) AllSessionsKnown() bool { return !h.missing }
 
 // Regression test: a leader restarted and was re-elected before it had reached one of the brokers.
 // It redelivered messages that this broker's clients had acked.
-func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
+func TestRecoveryWaitsForUnreachedBroker(t *testing.T) {
 	now := time.Now()
 	l := newTestLoop(func() time.Time { return now })
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2"} })
@@ -244,7 +244,7 @@ func TestABrokerThatIsYetToBeReachedIsAwaited(t *testing.T) {
 }
 
 // Regression test: a broker first reached just as recovery began was in neither NeverReached nor Living.
-func TestABrokerThatIsMetWhileTheRecoveryBeginsIsAwaited(t *testing.T) {
+func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 	met := false
 	of := func(when bool) []string {
 		was := met

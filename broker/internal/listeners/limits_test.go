@@ -2,7 +2,7 @@ package listeners
 
 import "testing"
 
-func TestFilesAreShared(t *testing.T) {
+func TestShareFilesDividesDescriptors(t *testing.T) {
 	const gib = 1 << 30
 	for _, test := range []struct {
 		files         uint64

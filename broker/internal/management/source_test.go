@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestTheStateOfAQueueIsThatOfItsLeader(t *testing.T) {
+func TestQueueStateDependsOnLeaderAndMajority(t *testing.T) {
 	three := []string{"b1", "b2", "b3"}
 	for _, c := range []struct {
 		what           string
@@ -40,7 +40,7 @@ func TestLagIsNeverBelowZero(t *testing.T) {
 
 // Regression test: putting a permission for an unknown user returned 201 if the leader died before
 // reporting the result.
-func TestAResultThatWentAstrayIsReadFromTheState(t *testing.T) {
+func TestLostResultIsDerivedFromState(t *testing.T) {
 	state := topology.New()
 	ops := topology.AppendPutPermission(topology.AppendPutUser(nil, topology.User{Name: "u"}), topology.Permission{User: "u", Vhost: "/"})
 	batch := topology.AppendSubmission(topology.AppendBatch(nil, 1), 1, 1, ops)

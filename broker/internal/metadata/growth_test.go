@@ -25,7 +25,7 @@ func TestNothingIsAddedToAFullTopology(t *testing.T) {
 }
 
 // Most memory alarms are short, so a declare waits for the alarm to end instead of failing.
-func TestWhatIsNewWaitsForAMemoryAlarmToEnd(t *testing.T) {
+func TestTopologyGrowthWaitsForAMemoryAlarmToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := New(Config{}, topology.New())
 		m.SetMemoryAlarm(true)

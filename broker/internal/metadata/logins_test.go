@@ -24,7 +24,7 @@ func loginStore(t *testing.T) (m *Store, lines *bytes.Buffer) {
 
 func from(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 4000} }
 
-func TestGuessesAreSlowedAndNobodyElse(t *testing.T) {
+func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, lines := loginStore(t)
 		var guesses atomic.Int64
@@ -108,7 +108,7 @@ func TestRightLoginsWaitBehindWrongOnes(t *testing.T) {
 	}
 }
 
-func TestHangingUpEndsTheWaitButNotTheTurn(t *testing.T) {
+func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := loginStore(t)
 		ctx, hangUp := context.WithCancel(t.Context())
@@ -122,7 +122,7 @@ func TestHangingUpEndsTheWaitButNotTheTurn(t *testing.T) {
 	})
 }
 
-func TestAFewWrongPasswordsSlowNobody(t *testing.T) {
+func TestOccasionalWrongPasswordsAreNotThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := loginStore(t)
 		for range 60 { // A client that has the wrong password and tries again.
@@ -136,7 +136,7 @@ func TestAFewWrongPasswordsSlowNobody(t *testing.T) {
 	})
 }
 
-func TestOneMachinesAddressesCountAsOne(t *testing.T) {
+func TestNetworkOfGroupsAddressesByMachine(t *testing.T) {
 	if networkOf(from("2001:db8::1")) != networkOf(from("2001:db8::ffff:1")) || networkOf(from("2001:db8::1")) == networkOf(from("2001:db8:0:1::1")) {
 		t.Error("want IPv6 addresses grouped by /64 network")
 	}
@@ -145,7 +145,7 @@ func TestOneMachinesAddressesCountAsOne(t *testing.T) {
 	}
 }
 
-func TestNoMoreGuessersAreRemembered(t *testing.T) {
+func TestGuesserTableIsBounded(t *testing.T) {
 	m, _ := loginStore(t)
 	for i := range 3 * maxGuessers {
 		m.logins.refused(networkOf(from(net.IPv4(10, byte(i>>16), byte(i>>8), byte(i)).String())))

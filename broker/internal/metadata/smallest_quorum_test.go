@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-func TestTheSmallestNumberInUseIsKnown(t *testing.T) {
+func TestSmallestQuorumIsTrackedPerGroup(t *testing.T) {
 	a, b := &topology.Queue{Group: 1, AckQuorum: "2"}, &topology.Queue{Group: 1, AckQuorum: "4"}
 	others := []*topology.Queue{
 		{Group: 2, AckQuorum: "all"}, {Group: 2, AckQuorum: "1"}, {Group: 2}, {Group: entry.Volatile, AckQuorum: "2"},
@@ -29,7 +29,7 @@ func TestTheSmallestNumberInUseIsKnown(t *testing.T) {
 	}
 }
 
-func TestAnElectionIsToldWhatMayBeInUse(t *testing.T) {
+func TestSmallestQuorumAssumesTheWorstUntilCaughtUp(t *testing.T) {
 	m := New(Config{Layout: cluster.NewLayout(cluster.LayoutConfig{Self: "a", Cluster: []string{"a", "b", "c", "d", "e"}, Copies: 5}, nil, 0)}, topology.New())
 	if n := m.SmallestQuorum(1); n != 2 {
 		t.Errorf("SmallestQuorum = %d before the topology has caught up, want 2", n)

@@ -14,7 +14,7 @@ const (
 	atAll      = replicate.QuorumAll
 )
 
-func TestAckQuorumsMeanDisks(t *testing.T) {
+func TestAckQuorumsMapToDiskCounts(t *testing.T) {
 	for _, r := range []struct {
 		copies       int
 		name         string

@@ -13,7 +13,7 @@ import (
 
 // A delivery that includes its body needs no read from the copy on the consumer's broker. So that
 // copy need not learn of the commit at once.
-func TestFewBodiesGoToABrokerThatHasACopy(t *testing.T) {
+func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		remote       bool

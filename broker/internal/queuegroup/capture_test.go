@@ -31,7 +31,7 @@ func (u *leaderUnderTest) capture() (c *Capture, err error) {
 
 // A message that is consumed during a capture stays readable until the capture has passed it, and
 // no longer.
-func TestACaptureHoldsWhatIsConsumedMeanwhile(t *testing.T) {
+func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	const messages = 3 * holdChunk
 	publish := func(i int) {

@@ -7,7 +7,7 @@ import (
 
 // The clock advances one second per step. Wall clocks may be wrong; the last entry's time is known
 // from the log.
-func TestAGroupsTimeIsTheTimeThatPasses(t *testing.T) {
+func TestGroupClockFollowsElapsedTime(t *testing.T) {
 	const hour = 3600
 	for _, c := range []struct {
 		name string

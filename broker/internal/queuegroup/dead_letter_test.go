@@ -20,7 +20,7 @@ func (*deadLetterLog) IsTopologyReady() bool    { return true }
 
 // Regression: a resuming gateway repeated a rejection, and messages that other consumers had
 // received meanwhile were dead-lettered.
-func TestARejectionThatIsAskedAgainIsOfWhatItsHolderHas(t *testing.T) {
+func TestRepeatedRejectionSkipsReassignedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
@@ -50,7 +50,7 @@ func TestARejectionThatIsAskedAgainIsOfWhatItsHolderHas(t *testing.T) {
 
 // Regression: a repeated rejection was answered before the log marked the message as redelivered.
 // The next leader would have delivered it unmarked.
-func TestARejectionThatIsAskedAgainIsAnsweredOnceItIsInDoubt(t *testing.T) {
+func TestRepeatedRejectionWaitsForRedeliveredMark(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker
@@ -114,7 +114,7 @@ func TestALoopThatHasEndedAnswersNoRejection(t *testing.T) {
 
 // Regression: a leader dead-lettered a message above the length limit and was then lost or deposed.
 // The next leader had room for the message and delivered it.
-func TestWhatIsTooMuchIsCondemnedBeforeItIsDeadLettered(t *testing.T) {
+func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 	begin := func(t *testing.T) (*leaderUnderTest, *deposedConsensus) {
 		u := newLeaderUnderTest(t, "b1")
 		u.config.DeadLetters = &deadLetterLog{}
@@ -193,7 +193,7 @@ func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 }
 
 // Targets drop the dead letters up to the settled sequence, also when the next leader publishes them.
-func TestTheSettledSequenceStaysBelowADeadMessageThatIsLeft(t *testing.T) {
+func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker

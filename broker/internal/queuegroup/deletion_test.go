@@ -104,7 +104,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 
 // Regression: a new leader acted before other brokers had reported their clients. It deleted their
 // queue as unused, and a purge removed their unacked messages.
-func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
+func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, 1})
 	b1, b2 := u.peers[0], u.peers[1]
@@ -128,7 +128,7 @@ func TestANewLeaderHearsWhoUsesAQueueBeforeItDeletesOrPurges(t *testing.T) {
 
 // Regression: the leader held a deletion until the queue's dead letters had arrived, long after the
 // client was told that the deletion had failed.
-func TestADeletionDoesNotWaitAtTheLeader(t *testing.T) {
+func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker

@@ -18,7 +18,7 @@ func (fewCopies) ConfirmedIndex(replicate.Quorum) uint64 { return 0 }
 
 // Regression: nothing was delivered for up to --publish-timeout, because the ops that precede
 // deliveries waited for the ack quorum.
-func TestAGroupGivesOutWhatIsCommittedThoughItHasFewCopies(t *testing.T) {
+func TestDeliveryDoesNotWaitForAckQuorum(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(fewCopies{u.consensus})
 	u.peers[1].consume(1)
@@ -27,7 +27,7 @@ func TestAGroupGivesOutWhatIsCommittedThoughItHasFewCopies(t *testing.T) {
 }
 
 // Regression: a rejection was never answered, although its redelivered mark was committed.
-func TestADoubtThatIsCommittedEndsARejectionThoughThereAreFewCopies(t *testing.T) {
+func TestRejectionDoesNotWaitForAckQuorum(t *testing.T) {
 	u := newConfiguredLeader(t, raftgroup.Config{ConfirmTimeout: time.Minute}, "b1", "b2")
 	worker := &deadLetterLog{}
 	u.config.DeadLetters = worker

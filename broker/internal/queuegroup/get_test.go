@@ -11,7 +11,7 @@ import (
 
 // Regression: a get kept proposing a higher high-water mark after the leader could no longer log
 // anything.
-func TestAGetAboveTheMarkEndsWithTheLeader(t *testing.T) {
+func TestGetStopsRetryingWhenLeaderFails(t *testing.T) {
 	for name, end := range map[string]func(groupUnderTest){
 		"stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },
 		"follows": func(g groupUnderTest) {

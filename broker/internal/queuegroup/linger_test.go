@@ -24,7 +24,7 @@ func (c *countedOrder) Propose(payload []byte) (uint64, error) {
 
 // With a commit delay, publishes wait for up to that long after the last entry. They don't wait if
 // there are many, or if a request depends on them.
-func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
+func TestCommitDelayBatchesPublishes(t *testing.T) {
 	const many = 64 // A batch of this size doesn't wait.
 	var wakes []time.Duration
 	u := newConfiguredLeader(t, raftgroup.Config{
@@ -66,7 +66,7 @@ func TestPublishesWaitForCompanyWithACommitDelay(t *testing.T) {
 
 // Lingering acks delay neither a consumer's next message nor a client's request. A request sees the
 // client's earlier acks.
-func TestNobodyNoticesThatAcksWait(t *testing.T) {
+func TestRequestsFlushLingeringAcks(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ask  func(p *peerUnderTest)

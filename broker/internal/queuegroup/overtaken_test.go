@@ -4,7 +4,7 @@ import "testing"
 
 // Regression: a leader was killed while a message was in flight to one consumer and a later message
 // had reached another. The second consumer then got the earlier message unmarked.
-func TestWhatWasLostWithItsLeaderComesMarked(t *testing.T) {
+func TestDeliveryLostWithLeaderIsMarkedRedelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)

@@ -11,7 +11,7 @@ import (
 
 // Regression: a leader reassigned the deliveries of a paused broker, which still wrote them to its
 // clients when it woke up.
-func TestALeaderSaysWhatABrokerThatWasStoppedHasNoMore(t *testing.T) {
+func TestPausedBrokerLearnsOfReassignedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	now := time.Unix(1000, 0)

@@ -11,7 +11,7 @@ import (
 
 // Regression: a cut-off leader reported a queue as missing, although the new leader had created it
 // and the client's broker knew it.
-func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
+func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 	consume := func(p *peerUnderTest) (answers *[]error) {
 		answers = new([]error)
 		c := queue.Consumer{ID: 1, Channel: p.holder, Queue: newQueue, MaxUnwritten: 10}
@@ -98,7 +98,7 @@ func TestNobodyIsRefusedByWhoMayNotLead(t *testing.T) {
 
 // Only a confirmed leader, never a cut-off one, answers these questions: whether a queue is empty
 // or unused for a delete, its counts for a declare, and whether a get finds nothing.
-func TestWhatAQueueHasIsToldByWhoLeads(t *testing.T) {
+func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")
 		order = &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus, stalled: true}}

@@ -47,7 +47,7 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 
 // A client acks while its broker is away. Messages that other consumers get meanwhile stay with
 // them. The rest count as settled once the broker is back, and are not delivered.
-func TestNobodyIsGivenWhatIsAboutToBeSettled(t *testing.T) {
+func TestMessagesWithResubmittedAcksAreNotDelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
@@ -69,7 +69,7 @@ func TestNobodyIsGivenWhatIsAboutToBeSettled(t *testing.T) {
 
 // Regression: a message that a client had requeued went to a second client while the first one's
 // broker was away. When the broker came back, the message was requeued again and went to a third.
-func TestAnOldRequeueTakesNothingFromWhoHasItSince(t *testing.T) {
+func TestStaleRequeueSparesReassignedMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(1)
@@ -88,7 +88,7 @@ func TestAnOldRequeueTakesNothingFromWhoHasItSince(t *testing.T) {
 
 // The leader has applied a requeue and redelivered the message to the same consumer. Then the link
 // breaks, and the gateway, which saw neither, repeats the requeue.
-func TestARequeueThatIsRepeatedLeavesNothingWithNobody(t *testing.T) {
+func TestRepeatedRequeueDoesNotStrandMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
 	b2.consume(1)
@@ -106,7 +106,7 @@ func TestARequeueThatIsRepeatedLeavesNothingWithNobody(t *testing.T) {
 
 // The requeue of a message from basic.get is lost on a link. It is repeated, and the message
 // becomes ready.
-func TestARequeueThatWasLostOnALinkCounts(t *testing.T) {
+func TestRequeueLostOnLinkIsRetried(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	u.publish(1)
@@ -123,7 +123,7 @@ func TestARequeueThatWasLostOnALinkCounts(t *testing.T) {
 
 // A resuming gateway reports a channel that was opened while the link was broken, together with the
 // older channels.
-func TestAConsumerThatCameWhileALinkWasBrokenIsServed(t *testing.T) {
+func TestConsumerAttachedDuringLinkOutageIsServed(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b2 := u.peers[1]
 	b2.consume(1, prefetch(1))
@@ -157,7 +157,7 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 
 // Regression: a broker that had been paused was the first to report its messages to the next
 // leader. Other clients had since received and acked them, yet the broker delivered them again.
-func TestWhatOthersGotSinceABrokerWasGivenUpIsTheirs(t *testing.T) {
+func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
 		"reports once": func(*leaderUnderTest, *peerUnderTest) {},
 		"reports again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
@@ -191,7 +191,7 @@ func TestWhatOthersGotSinceABrokerWasGivenUpIsTheirs(t *testing.T) {
 
 // Regression: a leader logged b2's session for a consumer without messages, and was lost before b2
 // finished its report. The following leader then trusted b2's stale claims.
-func TestWhoIsNotHeardYetIsNotOnTheRoll(t *testing.T) {
+func TestUntrustedSessionIsLoggedOnlyAfterResume(t *testing.T) {
 	u, b1, b2 := givenUp(t, 1, func(b1 *peerUnderTest) {
 		b1.consume(3)
 		b1.expect("1r")
@@ -214,7 +214,7 @@ func TestWhoIsNotHeardYetIsNotOnTheRoll(t *testing.T) {
 
 // Regression: all brokers briefly lost one another. No message was reassigned, yet clients got all
 // their unacked messages again. b2 may become reachable only after the leader has changed.
-func TestWhatNobodyGotSinceABrokerWasGivenUpStaysItsOwn(t *testing.T) {
+func TestDismissedBrokerKeepsMessagesUnlessReassigned(t *testing.T) {
 	for _, living := range [][]string{{"b1", "b2"}, {"b1"}} {
 		t.Run(fmt.Sprint(living), func(t *testing.T) {
 			u, b1, b2 := givenUp(t, 3, func(*peerUnderTest) {})
@@ -233,7 +233,7 @@ func TestWhatNobodyGotSinceABrokerWasGivenUpStaysItsOwn(t *testing.T) {
 
 // Regression: a leader that lost all other brokers requeued their messages at once. The requeue
 // committed when they were back, and everything was redelivered.
-func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
+func TestIsolatedLeaderRequeuesNothing(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
@@ -258,7 +258,7 @@ func TestALeaderThatLostEverybodyTakesNothingBack(t *testing.T) {
 
 // Regression: the first of two brokers to come back restored the majority. The second came back a
 // moment later and had lost its unacked messages.
-func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
+func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2", "b3")
 	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)
@@ -288,7 +288,7 @@ func TestWhoIsBackLastKeepsWhatHeHadToo(t *testing.T) {
 
 // Regression: a dropped broker came back while its messages were being requeued. Its claim was
 // refused, and the messages were redelivered.
-func TestWhatIsOnItsWayBackStaysWhoseItWas(t *testing.T) {
+func TestClaimSucceedsWhileRequeueIsPending(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
 	u.setConsensus(order)

@@ -13,7 +13,7 @@ func asCarrier(c *queue.Consumer) {
 
 // The carrier replaces a queue's consumers, whose connections may take long to follow the queue. The
 // next leader learns of the carrier before it learns of those consumers.
-func TestWhatAnExpelledConsumerHasStaysItsOwn(t *testing.T) {
+func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, u.Loop.Term()})
 	b1, b2 := u.peers[0], u.peers[1]

@@ -11,7 +11,7 @@ import (
 
 // Regression: when a broker's link to the leader broke, all its unacked messages went to other
 // consumers, although both brokers were alive.
-func TestWhatABrokerHoldsStaysItsOwnWhenItsLinkBreaks(t *testing.T) {
+func TestBrokerKeepsUnackedMessagesWhenLinkBreaks(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b1.consume(1, prefetch(2))
@@ -33,7 +33,7 @@ func TestWhatABrokerHoldsStaysItsOwnWhenItsLinkBreaks(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-func TestWhatWasLostOnALinkComesAgainToWhomItWasSent(t *testing.T) {
+func TestLostDeliveriesAreResentToSameConsumer(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b1.consume(1, prefetch(3))
@@ -71,7 +71,7 @@ func TestWhatWasLostOnALinkComesAgainToWhomItWasSent(t *testing.T) {
 	b1.expect("")
 }
 
-func TestAcksThatWereLostOnALinkCount(t *testing.T) {
+func TestAcksLostOnLinkAreRetried(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2)
@@ -90,7 +90,7 @@ func TestAcksThatWereLostOnALinkCount(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-func TestAnAnswerToGetThatWasLostIsGivenAgain(t *testing.T) {
+func TestLostGetReplyIsResent(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	u.publish(3)
@@ -108,7 +108,7 @@ func TestAnAnswerToGetThatWasLostIsGivenAgain(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-func TestAConsumerWithoutAcksGetsEachMessageOnceWhateverItsLinkLoses(t *testing.T) {
+func TestNoAckConsumerGetsEachMessageOnceOverLossyLink(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2, withoutAcks)
@@ -135,7 +135,7 @@ func TestAConsumerWithoutAcksGetsEachMessageOnceWhateverItsLinkLoses(t *testing.
 
 // The consumer was cancelled before the leader knew. Regression: its lost message was never
 // delivered to any consumer.
-func TestWhatACancelledConsumerWithoutAcksLostGoesToOthers(t *testing.T) {
+func TestLostDeliveryOfCancelledNoAckConsumerIsRequeued(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2, withoutAcks)
@@ -153,7 +153,7 @@ func TestWhatACancelledConsumerWithoutAcksLostGoesToOthers(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-func TestWhatABrokerThatIsGoneHeldComesAgainMarked(t *testing.T) {
+func TestLostBrokersMessagesAreMarkedRedelivered(t *testing.T) {
 	for name, goes := range map[string]func(*leaderUnderTest, *peerUnderTest){
 		"the broker is lost":   func(u *leaderUnderTest, p *peerUnderTest) { u.BrokerLost(p.name) },
 		"the broker restarts":  func(_ *leaderUnderTest, p *peerUnderTest) { p.start(99) },
@@ -176,7 +176,7 @@ func TestWhatABrokerThatIsGoneHeldComesAgainMarked(t *testing.T) {
 	}
 }
 
-func TestAChannelThatClosedWhileItsLinkWasBrokenGivesAllBack(t *testing.T) {
+func TestChannelClosedDuringLinkOutageRequeuesItsMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2)
@@ -193,7 +193,7 @@ func TestAChannelThatClosedWhileItsLinkWasBrokenGivesAllBack(t *testing.T) {
 	}
 }
 
-func TestAConsumerHearsOfItsQueuesEndWhenItsLinkIsThereAgain(t *testing.T) {
+func TestResumeCancelsConsumerOfDeletedQueue(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	b1, b2 := u.peers[0], u.peers[1]
 	b2.consume(2)
@@ -208,7 +208,7 @@ func TestAConsumerHearsOfItsQueuesEndWhenItsLinkIsThereAgain(t *testing.T) {
 }
 
 // Losses on a link must neither shrink nor grow a consumer's limit of unwritten deliveries.
-func TestALinkThatBreaksLeavesTheCreditOfItsConsumers(t *testing.T) {
+func TestConsumerCreditSurvivesBrokenLink(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	b1 := u.peers[0]
 	b1.consume(1, func(c *queue.Consumer) { c.MaxUnwritten = 4 })

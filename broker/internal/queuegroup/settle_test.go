@@ -58,7 +58,7 @@ func (s *settleTest) arrive(n int) {
 
 // Regression: a broker died between the two gateway messages that carried an ack. The acked message
 // stayed unacked until the leader changed.
-func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
+func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
 		s := newSettleTest(t)
@@ -87,7 +87,7 @@ func TestWhatADyingBrokerAckedIsSettledOrGivenOutAgain(t *testing.T) {
 
 // Regression: a client requeued a message, but its broker was dropped. A second client got the
 // message and acked it. The late requeue then made it ready, and a third client got it.
-func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
+func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 	const q = entry.QueueID(1)
 	for _, noAck := range []bool{false, true} {
 		s := newSettleTest(t)
@@ -113,7 +113,7 @@ func TestALateRequeueLeavesWhatOthersHaveAcked(t *testing.T) {
 
 // If a no-ack consumer's channel closes before a message is written, the message is delivered
 // again. This holds however many gateway messages arrive before the consumer's broker dies.
-func TestWhatAConsumerWithoutAcksNeverGotIsGivenOutAgain(t *testing.T) {
+func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
 		s := newSettleTest(t)

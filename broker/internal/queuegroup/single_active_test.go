@@ -12,7 +12,7 @@ import (
 
 // Regression: a leader dropped the active consumer's broker, and was lost after a second consumer
 // took over. The first consumer became active again, so two were active.
-func TestWhoTookOverStaysActiveWithTheNextLeader(t *testing.T) {
+func TestPromotedConsumerStaysActiveAfterLeaderChange(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)

@@ -69,7 +69,7 @@ func TestAcksLinger(t *testing.T) {
 
 // Publishes with MayWait linger until publishLinger after the last entry. An isolated publish
 // never lingers.
-func TestPublishesWaitWhosePublishersGoOn(t *testing.T) {
+func TestPipelinedPublishesLinger(t *testing.T) {
 	now := time.Unix(0, 0)
 	l := New(Config{
 		Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) }, AckLinger: AckLinger,

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-func TestACheckpointSaysWhoTheMembersAre(t *testing.T) {
+func TestCheckpointRecordsMembers(t *testing.T) {
 	members := replicate.Members{Voters: []uint64{3, 5}, Learners: []uint64{7}}
 	state := func(w io.Writer) error { _, err := io.WriteString(w, "MMQC state"); return err }
 	var with, without bytes.Buffer

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAnUrgentCallWaitsForARoundOnly(t *testing.T) {
+func TestUrgentCallWaitsAtMostOneRound(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	var done []int
 	for i := range maxCalls + 2 {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestPublishesLingerAsEntriesTake(t *testing.T) {
+func TestLingerGrowsWithEntryLatency(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		submissions int

@@ -43,7 +43,7 @@ func (u *loopUnderTest) pass(ticks int) {
 	}
 }
 
-func TestALoopWithNothingToDoTicksNoMore(t *testing.T) {
+func TestIdleLoopStopsTicking(t *testing.T) {
 	u, _ := quiescentLoop(t)
 	u.pass(100)
 	if slices.Contains(u.consensus.calls, "tick") || slices.Contains(u.consensus.calls, "paused") {
@@ -54,7 +54,7 @@ func TestALoopWithNothingToDoTicksNoMore(t *testing.T) {
 	}
 }
 
-func TestWhatKeepsALoopTicking(t *testing.T) {
+func TestPendingWorkKeepsLoopTicking(t *testing.T) {
 	for name, begin := range map[string]func(*loopUnderTest, *calmElections){
 		"a submission without its quorum": func(u *loopUnderTest, _ *calmElections) { u.submit(1, atMajority, false) },
 		"an election":                     func(_ *loopUnderTest, e *calmElections) { e.busy = true },
@@ -90,7 +90,7 @@ func TestARousedLeaderProvesThatItLeads(t *testing.T) {
 	}
 }
 
-func TestALookLeavesALoopQuiescent(t *testing.T) {
+func TestReadOnlyCallLeavesLoopQuiescent(t *testing.T) {
 	u, _ := quiescentLoop(t)
 	looked := false
 	u.CallReadOnly(func() { looked = true })
@@ -104,7 +104,7 @@ func TestALookLeavesALoopQuiescent(t *testing.T) {
 	}
 }
 
-func TestAQuiescentLoopDoesInTimeWhatIsDue(t *testing.T) {
+func TestQuiescentLoopWakesForTimer(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.machine.(*completingMachine).due = u.clock.Add(time.Minute + 3*TickInterval/2)
 	for u.pass(30); u.Quiescent(); u.pass(1) {

@@ -9,7 +9,7 @@ import (
 
 // While a copy is being replaced, a majority of the remaining copies may be fewer disks than the
 // ack quorum promises.
-func TestAMajorityMayAskForMoreThanTheCommit(t *testing.T) {
+func TestMajorityQuorumMayNeedMoreCopiesThanCommit(t *testing.T) {
 	u := newLoopUnderTest(t, Config{})
 	u.submit(1, atMajority, false)
 	u.consensus.confirms[atMajority] = 0
@@ -65,7 +65,7 @@ func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {
 	u.expect("2 early")
 }
 
-func TestWhatWaitsTooLongForItsQuorumIsRefused(t *testing.T) {
+func TestQuorumWaitTimesOut(t *testing.T) {
 	u := newLoopUnderTest(t, Config{ConfirmTimeout: time.Minute})
 	u.submit(1, atAll, false)
 	u.consensus.commit = 1

@@ -8,7 +8,7 @@ import (
 )
 
 // The file is never synced, so a page whose write failed may read back as the disk's old content.
-func TestACheckpointThatReadsOtherwiseFromTheDiskIsRefused(t *testing.T) {
+func TestCorruptedStateFileIsRefused(t *testing.T) {
 	s, err := newStateFile(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

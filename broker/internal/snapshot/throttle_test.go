@@ -27,7 +27,7 @@ func throttled(seconds int, commits float64) float64 {
 	return taken
 }
 
-func TestMirrorsGetMoreThanClientsCommitAndLeaveTheRest(t *testing.T) {
+func TestCatchUpRateFollowsCommitRate(t *testing.T) {
 	for _, commits := range []float64{1 << 20, 20 << 20, 40 << 20, 100 << 20} {
 		want := max(minThrottleRate, throttleShare*commits)
 		if got := throttled(4, commits); got < 0.95*want || got > 1.1*want {

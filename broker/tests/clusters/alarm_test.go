@@ -10,7 +10,7 @@ import (
 )
 
 // A starting broker receives replicated entries before it serves clients.
-func TestAnAlarmIsToldOfBeforeABrokerIsReady(t *testing.T) {
+func TestStartingBrokerAnnouncesItsAlarm(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5)
 	c.Leader(0)

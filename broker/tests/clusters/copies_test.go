@@ -13,7 +13,7 @@ import (
 
 // Quorums count only the group's members: a larger number is refused, and a majority of the members
 // is enough.
-func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
+func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -46,7 +46,7 @@ func TestQuorumsAndTransfersAreOfAGroupsMembers(t *testing.T) {
 	}
 }
 
-func TestABrokerThatStartsWithOtherCopiesSaysSo(t *testing.T) {
+func TestStartReportsMismatchedCopiesFlag(t *testing.T) {
 	t.Parallel()
 	bt.Admit(t)
 	addresses := make(map[string]string)
@@ -81,7 +81,7 @@ func TestABrokerThatStartsWithOtherCopiesSaysSo(t *testing.T) {
 
 // Two of a group's three brokers are gone. The remaining brokers serve the other groups, even after
 // a restart.
-func TestAGroupWithoutALeaderKeepsNoBrokerFromServing(t *testing.T) {
+func TestLeaderlessGroupDoesNotBlockOtherGroups(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })
 	c.Leader(bt.FirstGroup)

@@ -17,7 +17,7 @@ import (
 // Regression: a broker without a majority rejected correct passwords with 401, took 30 seconds to
 // answer a declare, and reported that it was ready. A broker that started alone let clients wait
 // for ever.
-func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
+func TestBrokerReportsMissingMajority(t *testing.T) {
 	t.Parallel()
 	taken := make(map[string]string)
 	address := func(name string) string {
@@ -88,7 +88,7 @@ func TestABrokerWithoutAMajoritySaysSo(t *testing.T) {
 
 // Regression: a broker that was stopped while waiting for the others warned of unfinished work in
 // every group, although it never had clients.
-func TestABrokerThatHadNoClientsLeavesNothingUndone(t *testing.T) {
+func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

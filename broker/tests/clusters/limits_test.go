@@ -11,7 +11,7 @@ import (
 )
 
 // Vhost and user limits apply to the whole cluster: connections and channels of all brokers count.
-func TestLimitsCountWhatIsAtAllBrokers(t *testing.T) {
+func TestConnectionAndChannelLimitsAreClusterWide(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	c.Leader(1)

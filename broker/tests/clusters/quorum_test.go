@@ -6,7 +6,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-func TestAllWaitForABrokerThatIsDown(t *testing.T) {
+func TestQuorumAllWaitsForStoppedBroker(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)

@@ -11,7 +11,7 @@ import (
 )
 
 // Regression: if the backbone address was in use, Start waited for loops that never ran.
-func TestAStartWhoseBackboneAddressIsTakenSaysSo(t *testing.T) {
+func TestStartReportsBackboneAddressInUse(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 
 // Two of three brokers are lost. The third continues with its own data, and new brokers join it. A
 // lost broker comes back and is refused.
-func TestOneBrokerSurvivesItsCluster(t *testing.T) {
+func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 3, 2 })
 	const queues, each = 9, 50
@@ -100,7 +100,7 @@ func TestOneBrokerSurvivesItsCluster(t *testing.T) {
 	}
 }
 
-func TestWhoIsNoSurvivorIsToldWhy(t *testing.T) {
+func TestOpenSurvivorExplainsRefusals(t *testing.T) {
 	t.Parallel()
 	alone, cluster := bt.StartFormedCluster(t, 1, bt.Standalone), bt.StartFormedCluster(t, 3)
 	alone.Stop("b1")
@@ -161,7 +161,7 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 
 // This broker dropped its copy of a group and then got it back. The others were lost before the
 // copy had caught up.
-func TestASurvivorLeadsWhatItHadGivenUp(t *testing.T) {
+func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	p := bt.Confirming(t, c.Address("b1"))
@@ -184,7 +184,7 @@ func TestASurvivorLeadsWhatItHadGivenUp(t *testing.T) {
 }
 
 // Together the lost brokers are a majority of the abandoned cluster.
-func TestLostBrokersThatComeBackTogetherAreLeftOut(t *testing.T) {
+func TestReturningMajorityOfLostBrokersIsRefused(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	c.Stop("b1", "b2", "b3")

@@ -8,7 +8,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-func TestExchangesThatAreNotDurableGoWhenAllBrokersRestart(t *testing.T) {
+func TestTransientExchangesAreDeletedWhenAllBrokersRestart(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	ch := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))

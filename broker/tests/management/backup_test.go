@@ -50,7 +50,7 @@ func bodiesOf(all []bt.Message) (bodies []string) {
 
 // Each group has one copy, so two of the three groups are read from other brokers. The target
 // cluster has a different size.
-func TestABackupBringsEverythingBack(t *testing.T) {
+func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 3, 1 })
 	b1 := c.Brokers["b1"]
@@ -157,7 +157,7 @@ func TestABackupBringsEverythingBack(t *testing.T) {
 	}
 }
 
-func TestARestoreChangesNothingWhereSomethingIsDifferent(t *testing.T) {
+func TestConflictingRestoreChangesNothing(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1).Brokers["b1"]
 	for _, b := range []*broker.Broker{from, to} {
@@ -191,7 +191,7 @@ func TestARestoreChangesNothingWhereSomethingIsDifferent(t *testing.T) {
 
 // A restore that finds damage deletes the queues that it created, so it can be retried with an
 // intact file.
-func TestARestoreThatBreaksOffCanBeTriedAgain(t *testing.T) {
+func TestFailedRestoreCanBeRetried(t *testing.T) {
 	t.Parallel()
 	from, to := bt.StartCluster(t, 1).Brokers["b1"], bt.StartCluster(t, 1)
 	ch := bt.OpenChannel(t, bt.Dial(t, from.AMQPAddr().String()))
@@ -217,7 +217,7 @@ func TestARestoreThatBreaksOffCanBeTriedAgain(t *testing.T) {
 
 // A fanout puts each message into two queues in one entry, and one consumer takes them in order. So
 // in any consistent state both queues end with the same message and have no gap.
-func TestABackupUnderLoadIsAStateThatThereWas(t *testing.T) {
+func TestBackupUnderLoadIsConsistent(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
 	setup := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
@@ -308,7 +308,7 @@ func numbersIn(t testing.TB, saved []byte) map[string][]int {
 }
 
 // Random client operations are checked against a model: a list of bodies for each queue.
-func TestRandomBacklogsComeBackInOrder(t *testing.T) {
+func TestRandomBacklogsAreRestoredInOrder(t *testing.T) {
 	t.Parallel()
 	from := bt.StartCluster(t, 2, func(c *broker.Config) { c.Groups, c.Copies = 3, 1 })
 	random := rand.New(rand.NewPCG(1, 2))

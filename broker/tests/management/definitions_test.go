@@ -11,7 +11,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-func TestDefinitionsAsPeopleHaveThem(t *testing.T) {
+func TestImportOfRealWorldDefinitions(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	bt.Request(t, b, bt.Guest, "PUT", "vhosts/alone", "", 201)
@@ -75,7 +75,7 @@ func TestDefinitionsAsPeopleHaveThem(t *testing.T) {
 }
 
 // Both are salted hashes of "example", in RabbitMQ's format.
-func TestPasswordsComeWithTheirHashes(t *testing.T) {
+func TestPasswordHashesAreImportedAndExported(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	for algorithm, hash := range map[string]string{

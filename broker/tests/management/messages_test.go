@@ -41,7 +41,7 @@ func publishAll(t testing.TB, ch *amqp091.Channel, exchange, key string, bodies 
 }
 
 // Browsing messages at any broker has no effect on their delivery.
-func TestMessagesAreLookedAtWithoutBeingDelivered(t *testing.T) {
+func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -92,7 +92,7 @@ func TestMessagesAreLookedAtWithoutBeingDelivered(t *testing.T) {
 
 // Dead letters go back to the queue where they died, with their original routing. Messages without
 // such a queue stay.
-func TestDeadLettersGoBack(t *testing.T) {
+func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	ch := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
@@ -186,7 +186,7 @@ func TestRetryingNeedsTheRightToPublish(t *testing.T) {
 
 // If the target queue refuses a message, the message stays in its source queue and is not
 // duplicated.
-func TestMessagesThatNoQueueTakesStay(t *testing.T) {
+func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 1)
 	b := c.Brokers["b1"]
@@ -220,7 +220,7 @@ func TestMessagesThatNoQueueTakesStay(t *testing.T) {
 }
 
 // Moving messages survives changes of leader. Each message arrives once, and in order.
-func TestMovedMessagesAreThereOnceWhoeverLeads(t *testing.T) {
+func TestMovedMessagesArriveOnceAcrossLeaderChanges(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
 	ch := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))

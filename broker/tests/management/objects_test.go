@@ -67,7 +67,7 @@ func TestQueuesAreDeclaredAndFilledOverHTTP(t *testing.T) {
 	}
 }
 
-func TestAVhostIsAlive(t *testing.T) {
+func TestAlivenessCheckPassesOnHealthyVhost(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	for range 2 {
@@ -78,7 +78,7 @@ func TestAVhostIsAlive(t *testing.T) {
 	bt.AwaitEmpty(t, b, "aliveness-test")
 }
 
-func TestAVhostThatConfirmsNothingIsNotAlive(t *testing.T) {
+func TestAlivenessCheckFailsWithoutConfirm(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.PublishTimeout, c.AckQuorum = 300*time.Millisecond, "all" })
 	leader := c.PreferredLeader(bt.FirstGroup)
@@ -92,7 +92,7 @@ func TestAVhostThatConfirmsNothingIsNotAlive(t *testing.T) {
 	}
 }
 
-func TestLargeHeadersBoundWhatIsGotOverHTTP(t *testing.T) {
+func TestHTTPGetCountsHeadersTowardsSizeLimit(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/q", "{}", 201)
@@ -264,7 +264,7 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 	})
 }
 
-func TestAProtectedVhostStays(t *testing.T) {
+func TestProtectedVhostCannotBeDeleted(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	bt.Request(t, b, bt.Guest, "PUT", "vhosts/kept", "", 201)

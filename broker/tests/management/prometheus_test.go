@@ -76,7 +76,7 @@ func TestMetricsUnderRabbitMQsNames(t *testing.T) {
 	}
 }
 
-func TestABrokerDoesWithoutATakenMetricsPort(t *testing.T) {
+func TestBrokerStartsWhenMetricsPortIsInUse(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

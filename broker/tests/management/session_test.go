@@ -11,7 +11,7 @@ import (
 
 // A login session from one broker is valid on all brokers, even for requests that run over AMQP. It
 // also ends on all of them.
-func TestASessionIsGoodAtEveryBroker(t *testing.T) {
+func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	b1, b2 := c.Brokers["b1"], c.Brokers["b2"]

@@ -23,7 +23,7 @@ func TestEachQueueDeletionIsCountedOnce(t *testing.T) {
 	}
 }
 
-func TestAQueueIsDeclaredWithItsVhostsType(t *testing.T) {
+func TestQueueGetsDefaultTypeOfVhost(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)

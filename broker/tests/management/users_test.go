@@ -11,7 +11,7 @@ import (
 )
 
 // A change made through any broker is in effect on all brokers when the request returns.
-func TestUsersAreTheWholeClusters(t *testing.T) {
+func TestUserChangesApplyOnAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3)
 	b1, b2, b3 := c.Brokers["b1"], c.Brokers["b2"], c.Brokers["b3"]
@@ -66,7 +66,7 @@ func TestTheFirstAdministrator(t *testing.T) {
 	bt.Request(t, c.Brokers["b1"], "root:new", "GET", "users", "", 200)
 }
 
-func TestTheFirstAdministratorOfABrokerAlone(t *testing.T) {
+func TestStandaloneBrokerCreatesFirstAdministrator(t *testing.T) {
 	t.Parallel()
 	var config broker.Config
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { config = *c })

@@ -14,7 +14,7 @@ import (
 
 // Two brokers join a cluster of three while clients publish and consume. The new brokers get their
 // share of the queues, and reconnect after a restart.
-func TestBrokersJoinWhileClientsGoOn(t *testing.T) {
+func TestBrokersJoinWithActiveClients(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
 	p := bt.Confirming(t, c.Address("b1"))
@@ -65,7 +65,7 @@ func TestBrokersJoinWhileClientsGoOn(t *testing.T) {
 	}
 }
 
-func TestWhoCanNotJoinIsToldWhy(t *testing.T) {
+func TestJoinExplainsRefusals(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	for _, test := range []struct {

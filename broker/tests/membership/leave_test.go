@@ -14,7 +14,7 @@ import (
 
 // While clients publish, a broker is drained, stopped, started and given its share again. Then it
 // is removed. It can't start with its old data, and joins again with an empty directory.
-func TestABrokerLeavesWhileClientsGoOn(t *testing.T) {
+func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 5 })
 	p := bt.Confirming(t, c.Address("b1"))

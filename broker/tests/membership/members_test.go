@@ -52,7 +52,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 
 // The only copy moves away from the group's founder and back. The founder's log is then empty, and
 // must not be mistaken for the group's log.
-func TestTheOnlyCopyComesBack(t *testing.T) {
+func TestSingleCopyMovesAwayAndBack(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Copies = 1 })
 	founder := c.Group("b1", bt.FirstGroup).Members[0]

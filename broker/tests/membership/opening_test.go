@@ -14,7 +14,7 @@ import (
 
 // A single broker has messages and clients when others join it. The clients keep their connections,
 // and the broker restarts with its old flags.
-func TestABrokerAloneBecomesACluster(t *testing.T) {
+func TestStandaloneBrokerBecomesACluster(t *testing.T) {
 	t.Parallel()
 	const secret, each = "of what was one broker", 300
 	c := bt.StartFormedCluster(t, 1, bt.Standalone)
@@ -54,7 +54,7 @@ func TestABrokerAloneBecomesACluster(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-func TestABrokerIsOpenedOnceAndWhereOthersReachIt(t *testing.T) {
+func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 1, bt.Standalone)
 	const secret = "of what was one broker"
@@ -97,7 +97,7 @@ func TestABrokerIsOpenedOnceAndWhereOthersReachIt(t *testing.T) {
 }
 
 // After a removal, a queue's ack quorum may exceed the number of brokers.
-func TestWhoWantsAllBrokersIsConfirmedWhenOneIsRemoved(t *testing.T) {
+func TestAckQuorumIsCappedAfterBrokerRemoval(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	p := bt.Confirming(t, c.Address("b1"))

@@ -30,7 +30,7 @@ func TestADeadBrokerIsRemovedAfterAnotherHasJoined(t *testing.T) {
 	c.AwaitCopies(3)
 }
 
-func TestABrokerJoinsByTheNameOfOneThatWasRemoved(t *testing.T) {
+func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 4)
 	c.Stop("b2")
@@ -49,7 +49,7 @@ func TestABrokerJoinsByTheNameOfOneThatWasRemoved(t *testing.T) {
 }
 
 // While b2 is away, b1 needs b3 for a majority. So b3 leaves only when b2 is back.
-func TestARemovedBrokerStaysWhileTheOthersAreNoMajority(t *testing.T) {
+func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	c.Stop("b2")
@@ -71,7 +71,7 @@ func TestARemovedBrokerStaysWhileTheOthersAreNoMajority(t *testing.T) {
 }
 
 // The first b3 died and was removed, and another broker has joined under its name.
-func TestTheFirstOfANameIsToldOfItsRemovalAtEachStart(t *testing.T) {
+func TestRemovedBrokerCannotRestartAfterItsNameIsReused(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 4)
 	first := c.Configs["b3"]

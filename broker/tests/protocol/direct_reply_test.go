@@ -86,7 +86,7 @@ func nobodyWaits(t testing.TB, address, name string) {
 }
 
 // The expected answers come from RabbitMQ 3.10.8.
-func TestBehaviour22WhatIsRefused(t *testing.T) {
+func TestBehaviour22DirectReplyToRefusals(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	client := bt.Requester(t, address)

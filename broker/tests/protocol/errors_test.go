@@ -66,7 +66,7 @@ func TestBehaviour01NotFound(t *testing.T) {
 	})
 }
 
-func TestBehaviour02DeletingWhatIsMissingIsOk(t *testing.T) {
+func TestBehaviour02DeletingMissingObjectsSucceeds(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	c := bt.OpenChannelRaw(t, address)

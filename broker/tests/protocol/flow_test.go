@@ -271,7 +271,7 @@ func TestTransactions(t *testing.T) {
 	bt.Call[*amqp.TxCommitOk](c, &amqp.TxCommit{})
 }
 
-func TestClientThatDoesNotReadCostsBoundedMemory(t *testing.T) {
+func TestMemoryIsBoundedWhenClientStopsReading(t *testing.T) {
 	_, address := bt.StartBroker(t)
 	for name, do := range map[string]func(*bt.Raw){
 		"its deliveries": func(c *bt.Raw) {
@@ -364,7 +364,7 @@ func TestPrefetchSharedAcrossGroups(t *testing.T) {
 	}
 }
 
-func TestWithoutAcksTheSharedPrefetchIsThatOfAGroup(t *testing.T) {
+func TestSharedPrefetchIsPerGroupForNoAckConsumers(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 4 })
 	c := bt.OpenChannelRaw(t, address)

@@ -60,7 +60,7 @@ func TestBehaviour07Permissions(t *testing.T) {
 	}
 }
 
-func TestBehaviour07PermissionsTakenAwayCount(t *testing.T) {
+func TestBehaviour07RevokingPermissionsTakesEffect(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t)
 	bt.AddUser(t, b, ".*", ".*", ".*")

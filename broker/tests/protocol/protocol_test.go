@@ -134,7 +134,7 @@ func TestBehaviour18Tune(t *testing.T) {
 	}
 }
 
-func TestBehaviour18SmallFramesAreKept(t *testing.T) {
+func TestBehaviour18SmallFrameMaxIsRespected(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	c := bt.OpenRaw(t, address, bt.RawOptions{FrameMax: 4096})
@@ -285,7 +285,7 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 	}
 }
 
-func TestBehaviour27AnyTrafficCounts(t *testing.T) {
+func TestBehaviour27AnyTrafficCountsAsHeartbeat(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	c := bt.OpenRaw(t, address, bt.RawOptions{Heartbeat: 1})

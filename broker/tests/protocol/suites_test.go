@@ -28,7 +28,7 @@ func TestBehaviourTheAnswerToADeleteComesBeforeTheCancel(t *testing.T) {
 	}
 }
 
-func TestBehaviourAWaitingConsumerIsBeforeAGet(t *testing.T) {
+func TestBehaviourWaitingConsumerIsServedBeforeGet(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	c := bt.OpenChannelRaw(t, address)
@@ -55,7 +55,7 @@ func TestBehaviourAWaitingConsumerIsBeforeAGet(t *testing.T) {
 	}
 }
 
-func TestBehaviourAFullQueueDropsWhatWasRequeuedAtItsHead(t *testing.T) {
+func TestBehaviourFullQueueDropsRequeuedMessageFirst(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	c := bt.OpenChannelRaw(t, address)
@@ -137,7 +137,7 @@ func TestBehaviourCCAndBCC(t *testing.T) {
 
 // A message expires from d1 to d0, and from d0 to w. The consumer of w republishes it to d1 with
 // the headers that it arrived with.
-func TestBehaviourAMessageThatIsPublishedAgainHasNotDied(t *testing.T) {
+func TestBehaviourRepublishingIsNotADeadLetterCycle(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	ch := bt.OpenChannel(t, bt.Dial(t, address))

@@ -156,7 +156,7 @@ func TestBehaviour23DeadLettersKeepTheOrderOfRejections(t *testing.T) {
 	bt.AwaitEmpty(t, b, "work")
 }
 
-func TestBehaviour23OnlyRejectionDeadLetters(t *testing.T) {
+func TestBehaviour23OnlyRejectedMessagesAreDeadLettered(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)

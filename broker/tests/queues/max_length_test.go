@@ -43,7 +43,7 @@ func TestBehaviourMaxLengthDropsTheHead(t *testing.T) {
 	}
 }
 
-func TestBehaviourMaxLengthCountsWhatIsReady(t *testing.T) {
+func TestBehaviourMaxLengthCountsReadyMessages(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)

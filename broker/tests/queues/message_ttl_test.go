@@ -40,7 +40,7 @@ func TestMessagesExpireByTheirQueuesTTL(t *testing.T) {
 }
 
 // An unacked message stays with its consumer, while the ready messages behind it expire.
-func TestMessagesExpireBehindAConsumer(t *testing.T) {
+func TestReadyMessagesExpireBehindUnackedMessage(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)
@@ -86,7 +86,7 @@ func TestMessagesExpireFromTheHead(t *testing.T) {
 	bt.AwaitEmpty(t, b, "q")
 }
 
-func TestMessagesReturnedAfterTheirTimeAreGone(t *testing.T) {
+func TestMessagesRequeuedAfterTheirTTLExpire(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)
@@ -105,7 +105,7 @@ func TestMessagesReturnedAfterTheirTimeAreGone(t *testing.T) {
 }
 
 // With a TTL of 0, a message survives only if a consumer takes it at once.
-func TestMessagesWithoutAnyTime(t *testing.T) {
+func TestMessagesWithZeroTTL(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	c := bt.NewClient(t, b)

@@ -28,7 +28,7 @@ func queueIn(c bt.Client, b *broker.Broker, g entry.GroupID) string {
 	return ""
 }
 
-func TestWhatAProducerPublishesAgainIsThereOnce(t *testing.T) {
+func TestRepublishedMessagesAreEnqueuedOnce(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	first, second := bt.NewProducer(t, b.AMQPAddr().String(), "p"), bt.NewProducer(t, b.AMQPAddr().String(), "p")
@@ -142,7 +142,7 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 }
 
 // A dead letter keeps its producer's headers, but doesn't count as a duplicate.
-func TestADeadLetterIsNoDuplicateOfItself(t *testing.T) {
+func TestDeadLetterIsNotTreatedAsDuplicate(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	p := bt.NewProducer(t, address, "p")
@@ -188,7 +188,7 @@ func TestATransactionOfAProducerIsEnqueuedOnce(t *testing.T) {
 	p.ExpectSequences("q", 9001)
 }
 
-func TestAMandatoryPublishComesAgain(t *testing.T) {
+func TestReturnedPublishDoesNotUseUpItsSequence(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	p := bt.NewProducer(t, address, "p")
@@ -215,7 +215,7 @@ func TestAMandatoryPublishComesAgain(t *testing.T) {
 }
 
 // Each group deduplicates on its own.
-func TestAProducersPublishToSeveralGroups(t *testing.T) {
+func TestEachGroupDeduplicatesSeparately(t *testing.T) {
 	t.Parallel()
 	b, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
 	p := bt.NewProducer(t, address, "p")
@@ -232,7 +232,7 @@ func TestAProducersPublishToSeveralGroups(t *testing.T) {
 	p.ExpectSequences(two, queue.ProducerWindow+2, 3)
 }
 
-func TestInMemoryQueuesKnowProducersToo(t *testing.T) {
+func TestInMemoryQueuesDeduplicate(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
 	p := bt.NewProducer(t, address, "p")
@@ -244,7 +244,7 @@ func TestInMemoryQueuesKnowProducersToo(t *testing.T) {
 }
 
 // The bodies span several frames, or are large enough to be submitted alone.
-func TestLargeMessagesOfAProducerAreThereOnce(t *testing.T) {
+func TestLargeMessagesAreDeduplicated(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t, func(c *broker.Config) { c.FrameMax = 4096 })
 	p := bt.NewProducer(t, address, "p")

@@ -90,7 +90,7 @@ func quietly(c bt.Client, name string, arguments amqp091.Table) error {
 
 // Clients use a queue just as it expires. Either the deletion wins, and they get an error or a new
 // queue, or the queue stays.
-func TestAQueueIsNotDeletedUnderItsUsers(t *testing.T) {
+func TestQueueExpiryIsSafeWithConcurrentUse(t *testing.T) {
 	t.Parallel()
 	b := bt.StartIn(t, t.TempDir())
 	for i := range 40 {

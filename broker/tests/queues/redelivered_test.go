@@ -50,7 +50,7 @@ func TestAPlannedStopMarksOnlyUnackedMessagesAsRedelivered(t *testing.T) {
 
 // A killed broker leaves only its disk. Any stored message may have been delivered, but messages
 // published after the restart were not.
-func TestAKillMarksAllThatMayHaveBeenDeliveredAsRedelivered(t *testing.T) {
+func TestKillMarksStoredMessagesAsRedelivered(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	oneHeld(t, data)

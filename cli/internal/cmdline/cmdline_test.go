@@ -50,7 +50,7 @@ func TestFlagsMayFollowArguments(t *testing.T) {
 	}
 }
 
-func TestTimesAreReadAsPeopleWriteThem(t *testing.T) {
+func TestParseTimeAcceptsDaysAndWeeks(t *testing.T) {
 	for text, want := range map[string]time.Duration{"90s": 90 * time.Second, "1d12h": 36 * time.Hour, "2w": 14 * 24 * time.Hour, "0": 0, " 5m ": 5 * time.Minute, "-1s": -time.Second} {
 		if got, err := parseTime(text); got != want || err != nil {
 			t.Errorf("parseTime(%q) = %v, %v; want %v", text, got, err, want)

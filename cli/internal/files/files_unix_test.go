@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestALinkAndAPipeStayWhatTheyAre(t *testing.T) {
+func TestWriteAtomicallyPreservesSymlinksAndPipes(t *testing.T) {
 	dir := t.TempDir()
 	target, link := filepath.Join(dir, "target"), filepath.Join(dir, "link")
 	if err := os.WriteFile(target, []byte("old"), 0o600); err != nil {

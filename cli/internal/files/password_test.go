@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestAPasswordIsTheSameHoweverItWasSaved(t *testing.T) {
+func TestReadPasswordNormalizesEncodings(t *testing.T) {
 	for _, saved := range []string{
 		"s3crét", "s3crét\n", "\ufeffs3crét\r\n", "s3crét\n\n  \n", "\ns3crét\r",
 		"\xff\xfes\x003\x00c\x00r\x00\xe9\x00t\x00\r\x00\n\x00", "s\x003\x00c\x00r\x00\xe9\x00t\x00",
@@ -24,7 +24,7 @@ func TestAPasswordIsTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestBlanksInAPasswordAreTold(t *testing.T) {
+func TestBlanksInAPasswordCauseAWarning(t *testing.T) {
 	for password, want := range map[string]string{"a b": "", " a": "with a space", "a\u00a0": "with a space", "a\u00a0b": "no-break space"} {
 		var told strings.Builder
 		WarnOfBlanks(cli.NewContext(&cli.App{ErrWriter: &told}, nil, nil), "--flag", password)

@@ -58,7 +58,7 @@ func TestQueues(t *testing.T) {
 	}
 }
 
-func TestTheAPICanSayNo(t *testing.T) {
+func TestAPIErrorsGetExitCodes(t *testing.T) {
 	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/queues": "<html>"})
 	clitest.Run(t, "", "queues", "--api", strings.Replace(url, "http://", "http://guest:x@", 1)).Want(t, exit.Refused, `refused the login of user "guest"`)

@@ -68,7 +68,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 }
 
 // An interrupted backup creates no file, and leaves an existing file unchanged.
-func TestABackupThatBreaksOffLeavesNoFile(t *testing.T) {
+func TestAnInterruptedBackupLeavesNoFile(t *testing.T) {
 	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	dir := t.TempDir()

@@ -62,7 +62,7 @@ func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
 	return v
 }
 
-func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
+func TestCommandsWaitForClusterChanges(t *testing.T) {
 	t.Parallel()
 	b4 := func(state string, change ...func(*httpapi.Broker)) httpapi.Broker {
 		b := httpapi.Broker{Name: "b4", Number: 4, State: state, Running: true}
@@ -134,7 +134,7 @@ func TestAChangeOfTheClusterIsWaitedFor(t *testing.T) {
 	}
 }
 
-func TestARefusedChangeOfTheClusterSaysWhy(t *testing.T) {
+func TestARefusedClusterChangeIsExplained(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		line   string
@@ -169,7 +169,7 @@ func TestChangesOfTheClusterAsJSON(t *testing.T) {
 	clitest.Run(t, "", "set", "copies", "3", "--json", "--api", url).Want(t, exit.OK).WantOut(t, "{\n  \"copies\": 3\n}\n")
 }
 
-func TestTheBrokersGoOnWhenTheCommandIsInterrupted(t *testing.T) {
+func TestAClusterChangeOutlivesAnInterruptedCommand(t *testing.T) {
 	t.Parallel()
 	f := &changingCluster{views: []httpapi.Cluster{viewOf(2, httpapi.Broker{Name: "b4", Number: 4, State: "draining", Leaves: true, Copies: 2})}}
 	asked := make(chan struct{})
@@ -192,7 +192,7 @@ func TestTheBrokersGoOnWhenTheCommandIsInterrupted(t *testing.T) {
 	p.Stderr.WaitFor(t, "to take it back: mirrormq drain b4 --undo")
 }
 
-func TestStatusSaysWhatChanges(t *testing.T) {
+func TestStatusShowsChangesInProgress(t *testing.T) {
 	broker := func(name, state string, change ...func(*httpapi.Broker)) httpapi.Broker {
 		b := httpapi.Broker{Name: name, Number: 9, State: state, Running: true, Copies: 1}
 		for _, f := range change {

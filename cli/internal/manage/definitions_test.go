@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestDefinitionsGoFromOneBrokerToAnother(t *testing.T) {
+func TestExportedDefinitionsImportIntoAnotherBroker(t *testing.T) {
 	t.Parallel()
 	amqpURL, from := clitest.StartBroker(t)
 	clitest.Shell{URL: amqpURL}.Run(t, "", "queue", "declare", "orders").Want(t, exit.OK)

@@ -45,7 +45,7 @@ func TestAPictureFitsAnyTerminal(t *testing.T) {
 	}
 }
 
-func TestWhatMattersMostIsOnASmallTerminal(t *testing.T) {
+func TestASmallTerminalShowsTheMostImportantRows(t *testing.T) {
 	var got strings.Builder
 	for _, l := range fit(crowded(t), ui.Size{Width: 80, Height: 24}) {
 		got.WriteString(l.text + "\n")

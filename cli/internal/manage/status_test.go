@@ -76,7 +76,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	}
 }
 
-func TestStatusAddsTheCluster(t *testing.T) {
+func TestStatusIncludesTheClusterState(t *testing.T) {
 	t.Parallel()
 	url := clitest.FakeAPI(t, map[string]string{"/api/overview": overviewAnswer, "/api/nodes": strings.Replace(nodesAnswer, "}]}]", `}]},{"name":"b3","running":false}]`, 1), "/api/cluster": clusterAnswer})
 	r := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK) // b3 is down, but b1's status still succeeds.
@@ -132,7 +132,7 @@ func TestStatusIsWatchedUntilInterrupted(t *testing.T) {
 	clitest.Run(t, "", "status", "--watch", "--api", "http://127.0.0.1:1").Want(t, exit.Connect)
 }
 
-func TestHowLongAgo(t *testing.T) {
+func TestAgoFormatsElapsedTime(t *testing.T) {
 	now := time.Now()
 	for d, want := range map[time.Duration]string{
 		-time.Second: "0s", 1500 * time.Millisecond: "1s", 61 * time.Second: "1m1s", 25 * time.Hour: "1d1h", 3*time.Hour + 5*time.Minute: "3h5m",
@@ -143,7 +143,7 @@ func TestHowLongAgo(t *testing.T) {
 	}
 }
 
-func TestTransferSaysWhatTheBrokerSays(t *testing.T) {
+func TestTransferPrintsTheBrokersResponse(t *testing.T) {
 	t.Parallel()
 	code, answer := 0, ""
 	var sent string

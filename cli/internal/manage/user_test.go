@@ -15,7 +15,7 @@ import (
 )
 
 // Changing a user's tags keeps the password, whichever of RabbitMQ's algorithms hashed it.
-func TestTagsLeaveThePassword(t *testing.T) {
+func TestSettingTagsKeepsThePassword(t *testing.T) {
 	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	sum := sha512.Sum512([]byte("saltsecret"))
@@ -87,7 +87,7 @@ func TestUsersAndVhosts(t *testing.T) {
 	}
 }
 
-func TestWhereAPasswordComesFrom(t *testing.T) {
+func TestPasswordInputSources(t *testing.T) {
 	t.Parallel()
 	_, api := clitest.StartBroker(t)
 	add := []string{"user", "add", "u", "--api", api}

@@ -19,7 +19,7 @@ func threeBrokers(state string) httpapi.Cluster {
 		httpapi.Broker{Name: "b3", Number: 3, State: state, Running: true, MayStop: true})
 }
 
-func TestStatusSaysWhyAChangeWaitsAndHowToGetOut(t *testing.T) {
+func TestStatusExplainsBlockedChanges(t *testing.T) {
 	for want, change := range map[string]func(*httpapi.Cluster){
 		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to give that up: mirrormq drain b3": func(v *httpapi.Cluster) {
 			v.Groups[0].Moves = &httpapi.Move{To: []string{"b2", "b3"}}

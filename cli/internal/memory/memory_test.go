@@ -103,7 +103,7 @@ func TestTheLimitFollowsTheControlGroup(t *testing.T) {
 	})
 }
 
-func TestGOMEMLIMITComesFirst(t *testing.T) {
+func TestGOMEMLIMITTakesPrecedence(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(123 << 30))
 	t.Setenv("GOMEMLIMIT", "off")
 	followLimit(t.Context(), slog.New(slog.DiscardHandler), memlimit.Limit(1<<30))

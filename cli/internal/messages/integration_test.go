@@ -109,7 +109,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	c.Run(t, "", "get", q).Want(t, exit.Empty, "holds no message")
 }
 
-func TestWhoPublishesOnIntoNothingIsTold(t *testing.T) {
+func TestPublishWarnsOfUnroutableMessagesWhileRunning(t *testing.T) {
 	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	r, w := io.Pipe()
@@ -142,7 +142,7 @@ func TestUnroutableMessagesAreAnError(t *testing.T) {
 	c.Run(t, "", "publish", "--exchange", "amq.topic", "-k", "a b", "x").Want(t, exit.Undelivered, "mirrormq bind amq.topic QUEUE --routing-key 'a b'")
 }
 
-func TestMessagesThatCantBeSentAreWrongUsage(t *testing.T) {
+func TestUnsendableMessagesAreUsageErrors(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -152,7 +152,7 @@ func TestMessagesThatCantBeSentAreWrongUsage(t *testing.T) {
 	c.Run(t, "", "consume", q, "--timeout", "-1s").Want(t, exit.Usage)
 }
 
-func TestNoAckTakesNoMoreThanItWasToldTo(t *testing.T) {
+func TestNoAckRespectsTheCountFlag(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -200,7 +200,7 @@ func TestTopologyCommands(t *testing.T) {
 	}
 }
 
-func TestFollowAcknowledgesWhatItPrintedWhenInterrupted(t *testing.T) {
+func TestAnInterruptedFollowAcksPrintedMessages(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -216,7 +216,7 @@ func TestFollowAcknowledgesWhatItPrintedWhenInterrupted(t *testing.T) {
 	c.Run(t, "", "get", q).Want(t, exit.Empty)
 }
 
-func TestAnInterruptedPublisherSaysWhatIsConfirmed(t *testing.T) {
+func TestAnInterruptedPublisherReportsItsConfirmCount(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -253,7 +253,7 @@ type brokenPipe struct{}
 
 func (brokenPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
-func TestWaitingHasAnEnd(t *testing.T) {
+func TestConsumeStopsAtItsTimeout(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
@@ -263,7 +263,7 @@ func TestWaitingHasAnEnd(t *testing.T) {
 	c.Run(t, "", "consume", q+"-missing").Want(t, exit.NotFound, "no queue '"+q+"-missing'")
 }
 
-func TestTheBrokerSaysNo(t *testing.T) {
+func TestBrokerRefusalsGetExitCodes(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	wrong := strings.Replace(c.URL, "guest:guest@", "guest:wrong@", 1)

@@ -104,7 +104,7 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestDoubtfulBodiesAreTold(t *testing.T) {
+func TestSuspiciousBodiesCauseAWarning(t *testing.T) {
 	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	for stdin, want := range map[string]string{
@@ -119,7 +119,7 @@ func TestDoubtfulBodiesAreTold(t *testing.T) {
 	}
 }
 
-func TestReadingLinesEndsWithTheCommand(t *testing.T) {
+func TestReadingLinesStopsOnCancel(t *testing.T) {
 	r, w := io.Pipe()
 	b := &bodies{left: 10}
 	b.readLines(r)

@@ -6,7 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-func TestWhatWasPrintedIsKnownWhenItComesAgain(t *testing.T) {
+func TestRedeliveriesOfPrintedMessagesAreRecognized(t *testing.T) {
 	message := func(producer any, sequence any, redelivered bool) *client.Delivery {
 		return &client.Delivery{Redelivered: redelivered, Message: client.Message{
 			MessageID: "same", Headers: client.Headers{"x-producer": producer, "x-producer-sequence": sequence},

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 )
 
-func TestProgressIsForWhoWaitsForTheCommand(t *testing.T) {
+func TestProgressIsShownOnlyInTheForeground(t *testing.T) {
 	t.Parallel()
 	url, _ := clitest.StartBroker(t)
 	publish := `"$0" publish --declare q x --count 10 --rate 10 --url ` + url

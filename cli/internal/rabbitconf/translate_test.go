@@ -63,7 +63,7 @@ func TestSettingsBecomeFlags(t *testing.T) {
 	}
 }
 
-func TestWhatHasNoCounterpartIsNamed(t *testing.T) {
+func TestUntranslatableSettingsAreListed(t *testing.T) {
 	for text, want := range map[string]string{
 		"cluster_partition_handling = autoheal":          "without a majority",
 		"log.file = /x":                                  "standard error",

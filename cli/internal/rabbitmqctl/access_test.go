@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/localaccess"
 )
 
-func TestAStoppedBrokerLeavesNoAccess(t *testing.T) {
+func TestAStoppedBrokerRemovesItsAccessFile(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	clitest.ServeAt(t, data).End(t)

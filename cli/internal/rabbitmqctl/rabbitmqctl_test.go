@@ -113,7 +113,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 	clitest.Run(t, "", "rabbitmqctl", "-q", "ping").Want(t, exitUnavailable)
 }
 
-func TestFailedChecksEndWith69(t *testing.T) {
+func TestFailedChecksExitWithCode69(t *testing.T) {
 	t.Setenv("MIRRORMQ_API", clitest.FakeAPI(t, map[string]string{"/api/nodes": `[{"name":"b1","mem_alarm":true}]`}))
 	for check, text := range map[string]string{"check_running": "not running", "check_alarms": "Memory alarm", "check_local_alarms": "Memory alarm"} {
 		clitest.Run(t, "", "rabbitmq-diagnostics", check).Want(t, 69, text)
@@ -160,7 +160,7 @@ func begins(text, want string) bool {
 }
 
 // Managing the broker without a password requires read access to its data directory.
-func TestTheTokenIsItsOwners(t *testing.T) {
+func TestOnlyTheOwnerCanReadTheToken(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	s := clitest.ServeAt(t, data)
 	defer s.End(t)

@@ -40,7 +40,7 @@ func contents(t *testing.T, dir string) string {
 	return all.String()
 }
 
-func TestCheckLeavesTheDataAsTheyAre(t *testing.T) {
+func TestCheckDoesNotChangeTheData(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "a", "data")
 	check := func(want string) {
 		t.Helper()
@@ -114,7 +114,7 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 
 // A broker with a bad configuration or a damaged log can't start until an operator repairs it.
 // systemd must not keep restarting it every five seconds.
-func TestSystemdLeavesAloneWhatDoesNotMendItself(t *testing.T) {
+func TestSystemdDoesNotRestartAfterPermanentErrors(t *testing.T) {
 	unit, err := os.ReadFile("../../../packaging/linux/mirrormq.service")
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestSystemdLeavesAloneWhatDoesNotMendItself(t *testing.T) {
 	}
 }
 
-func TestCheckTellsAllThatIsWrong(t *testing.T) {
+func TestCheckReportsAllErrors(t *testing.T) {
 	t.Parallel()
 	path := writeConfig(t, "max-mesage-size: 1MiB\nheartbeat: 5\nlog-level: bogus\nstop-timeout: 0s\nname: b1\n")
 	clitest.Run(t, "", "serve", "--check", "--config", path).
@@ -135,7 +135,7 @@ func TestCheckTellsAllThatIsWrong(t *testing.T) {
 		Want(t, exit.Failure, path+":1: amqp", path+":2: http", path+":3: data directory", path+":4: tls for clients: open /missing.pem")
 }
 
-func TestWhatVariablesSayWrongIsTheirs(t *testing.T) {
+func TestErrorsNameTheEnvironmentVariable(t *testing.T) {
 	t.Setenv("MIRRORMQ_HEARTBEAT", "70000s")
 	t.Setenv("MIRRORMQ_GROUPS", "999")
 	t.Setenv("MIRRORMQ_LOGLEVEL", "debug")
@@ -146,7 +146,7 @@ func TestWhatVariablesSayWrongIsTheirs(t *testing.T) {
 	}
 }
 
-func TestCheckSaysUntilWhenCertificatesAreValid(t *testing.T) {
+func TestCheckPrintsCertificateExpiry(t *testing.T) {
 	t.Parallel()
 	a := testcert.NewAuthority(t)
 	for _, c := range []struct {

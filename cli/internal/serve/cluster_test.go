@@ -102,7 +102,7 @@ func (l *localBrokers) kill(t *testing.T, name string) {
 	l.Stderr.WaitFor(t, name+" has died: signal: killed")
 }
 
-func TestAClusterLosesABrokerAndNothingElse(t *testing.T) {
+func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 	t.Parallel()
 	l := clusterAt(t)
 	clitest.Run(t, "a\nb\n", "publish", "--declare", "q", "--url", l.urls()).Want(t, exit.OK, "2 messages published, 2 confirmed")
@@ -182,7 +182,7 @@ func TestABrokerThatDiedIsStartedAgain(t *testing.T) {
 	}
 }
 
-func TestABrokerThatComesBackIsCountedAndStopped(t *testing.T) {
+func TestAManuallyRestartedBrokerIsAdopted(t *testing.T) {
 	t.Parallel()
 	l := clusterAt(t)
 	l.kill(t, "b2")
@@ -291,7 +291,7 @@ func TestBrokersDoNotOutliveTheirParent(t *testing.T) {
 	}
 }
 
-func TestAClusterLooksWhetherItsPortsAreFree(t *testing.T) {
+func TestAClusterChecksThatItsPortsAreFree(t *testing.T) {
 	t.Parallel()
 	held, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -336,7 +336,7 @@ func TestAClusterSaysWhyItDoesNotStart(t *testing.T) {
 	}
 }
 
-func TestDataOfOthersIsTold(t *testing.T) {
+func TestServeAndClusterWarnOfEachOthersDataDirectories(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	for _, dir := range []string{"b1", "b2"} {

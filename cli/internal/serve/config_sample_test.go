@@ -33,7 +33,7 @@ func TestTheSampleConfigurationLoads(t *testing.T) {
 	}
 }
 
-func TestCheckTakesTheSampleConfiguration(t *testing.T) {
+func TestCheckAcceptsTheSampleConfiguration(t *testing.T) {
 	t.Parallel()
 	// The sample's addresses and directory may be in use on this machine.
 	clitest.Run(t, "", "serve", "--check", "--config", sampleConfig, "--data", t.TempDir(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").Want(t, exit.OK)

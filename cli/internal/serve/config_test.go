@@ -54,7 +54,7 @@ func TestServeDefaults(t *testing.T) {
 	}
 }
 
-func TestCommandLineBeatsVariableBeatsFileBeatsDefault(t *testing.T) {
+func TestPrecedenceOfFlagsVariablesAndFile(t *testing.T) {
 	path := writeConfig(t, "# a comment\nname: file\ndata: file\namqp: 127.0.0.1:1\nheartbeat: 5s\nmax-message-size: 1MiB\ngroups: 3\n")
 	t.Setenv("MIRRORMQ_NAME", "variable")
 	t.Setenv("MIRRORMQ_DATA", "variable")
@@ -69,7 +69,7 @@ func TestCommandLineBeatsVariableBeatsFileBeatsDefault(t *testing.T) {
 	}
 }
 
-func TestEveryServeFlagHasAVariableAndAPlaceInTheFile(t *testing.T) {
+func TestEveryServeFlagHasAVariableAndAConfigKey(t *testing.T) {
 	for _, f := range serveFlags() {
 		name := f.Names()[0]
 		if name == "check" {
@@ -126,7 +126,7 @@ func TestConfigFilesAreCheckedWithLineNumbers(t *testing.T) {
 	}
 }
 
-func TestAConfigFileMeansTheSameHoweverItWasSaved(t *testing.T) {
+func TestConfigFileEncodingsAreEquivalent(t *testing.T) {
 	const text = "name: b1\nlog-level: warn\nhttp: \"-\"\npublish-timeout: 48h\ncluster: b1=h:1,b2=h:2\n"
 	utf16 := "\xff\xfe"
 	for _, b := range []byte(text) {
@@ -156,7 +156,7 @@ func TestAConfigFileMeansTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestVariablesTakeTimesAsFlagsDo(t *testing.T) {
+func TestVariablesParseDurationsLikeFlags(t *testing.T) {
 	t.Setenv("MIRRORMQ_PUBLISH_TIMEOUT", "1d")
 	t.Setenv("MIRRORMQ_STOP_TIMEOUT", "")
 	if c, err := configOf(t, "--heartbeat", "10m"); err != nil || c.Heartbeat != 10*time.Minute || c.PublishTimeout != 24*time.Hour {
@@ -168,7 +168,7 @@ func TestVariablesTakeTimesAsFlagsDo(t *testing.T) {
 	}
 }
 
-func TestServeRefusesWhatMakesNoSense(t *testing.T) {
+func TestServeRefusesInvalidFlags(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"extra", "unexpected argument"},
 		{"--cluster a=b", "is not NAME=HOST:PORT"},

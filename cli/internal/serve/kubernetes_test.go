@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/pods"
 )
 
-func TestServeTakesWhatKubernetesGivesIt(t *testing.T) {
+func TestServeAcceptsTheKubernetesArguments(t *testing.T) {
 	secrets := map[string]string{"mirrormq/cluster-secret": strings.Repeat("5", 64), "mirrormq/admin-password": "secret"}
 	all, err := pods.Read("../../../"+pods.Manifests, "shop", secrets)
 	if err != nil {

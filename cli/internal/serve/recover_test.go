@@ -76,7 +76,7 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 	}
 }
 
-func TestRecoverSaysWhatItNeeds(t *testing.T) {
+func TestRecoverExplainsWrongUsage(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)

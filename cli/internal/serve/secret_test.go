@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 )
 
-func TestServeRepeatsNoPasswordOfAURI(t *testing.T) {
+func TestServeRedactsPasswordsInURIs(t *testing.T) {
 	t.Parallel()
 	definitions := func(component, name, value string) string {
 		path := filepath.Join(t.TempDir(), "definitions.json")

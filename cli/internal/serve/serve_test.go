@@ -78,7 +78,7 @@ func TestProfiler(t *testing.T) {
 	s.End(t)
 }
 
-func TestABrokerThatStoppedForItsDiskSaysWhatToDo(t *testing.T) {
+func TestDiskErrorsGetAHint(t *testing.T) {
 	for cause, want := range map[error]string{
 		syscall.ENOSPC: "make room",
 		syscall.EDQUOT: "make room",

@@ -52,7 +52,7 @@ func save(t *testing.T, path string, lines ...string) {
 	}
 }
 
-func TestAHangupReadsTheConfigurationAgain(t *testing.T) {
+func TestSIGHUPReloadsTheConfiguration(t *testing.T) {
 	t.Parallel()
 	config, log := filepath.Join(t.TempDir(), "mirrormq.yaml"), clitest.NewWatched()
 	a := testcert.NewAuthority(t)

@@ -44,7 +44,7 @@ func supervise(t *testing.T) (next func() string) {
 	}
 }
 
-func TestASupervisorIsToldHowTheBrokerStands(t *testing.T) {
+func TestTheSupervisorReceivesTheBrokersStatus(t *testing.T) {
 	next := supervise(t)
 	told := func(want string) {
 		t.Helper()
@@ -98,7 +98,7 @@ func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	}
 }
 
-func TestCtrlCOfABrokerThatWaitsForOthersIsAnInterruption(t *testing.T) {
+func TestCtrlCWhileWaitingForAMajorityExitsWith130(t *testing.T) {
 	t.Parallel()
 	p := serveWithoutMajority(t)
 	p.Stderr.WaitFor(t, "clients are refused until most brokers can be reached")

@@ -2,7 +2,7 @@ package ui
 
 import "testing"
 
-func TestATerminalObeysNoMessage(t *testing.T) {
+func TestControlCharactersAreEscapedForTerminals(t *testing.T) {
 	for text, want := range map[string]string{
 		"plain, ünïcode 👩‍🚀\ttabs\r\nlines\n": "plain, ünïcode 👩‍🚀\ttabs\r\nlines\n",
 		"\x1b]0;title\a":          `\u001b]0;title\u0007`,

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestOutputIsPlainWhereNobodyWatches(t *testing.T) {
+func TestOutputIsPlainWithoutATerminal(t *testing.T) {
 	var b bytes.Buffer
 	if err := Table(&b, []string{"A", "LONG"}, [][]string{{"1", "2"}, {"333", "4"}}); err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func TestOutputIsPlainWhereNobodyWatches(t *testing.T) {
 	}
 }
 
-func TestCommandsBeginAsTheProgramWasCalled(t *testing.T) {
+func TestAsTypedUsesTheInvokedProgramName(t *testing.T) {
 	called := os.Args[0]
 	defer func() { os.Args[0] = called }()
 	os.Args[0] = "./mirrormq"

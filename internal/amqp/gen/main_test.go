@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTheCommittedFileIsWhatTheGeneratorMakes(t *testing.T) {
+func TestGeneratedMethodsAreUpToDate(t *testing.T) {
 	want, err := generate()
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func TestTheCodeCompilesForOtherSystems(t *testing.T) {
 	}
 }
 
-func TestAFaultOfOneSystemIsFound(t *testing.T) {
+func TestPlatformSpecificCompileErrorIsFound(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod":         "module example.org/faulty\n\ngo 1.26\n",

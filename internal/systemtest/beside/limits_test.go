@@ -106,7 +106,7 @@ func TestLimitsOfQueues(t *testing.T) {
 	a.declare("more", "")
 }
 
-func TestWhatIsNoLimit(t *testing.T) {
+func TestInvalidLimitValuesAreRefused(t *testing.T) {
 	a := start(t)
 	a.expect("PUT", "vhost-limits/%2f/max-queues", `{}`, 400, "[{key_missing,value}]")
 	a.expect("PUT", "vhost-limits/%2f/max-foo", `{"value":1}`, 400, `Unrecognised terms [{<<\"max-foo\">>,1}] in limits`)

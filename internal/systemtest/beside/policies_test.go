@@ -56,7 +56,7 @@ func TestPoliciesOfQueues(t *testing.T) {
 	}
 }
 
-func TestWhichPolicyCounts(t *testing.T) {
+func TestPrecedenceOfPolicies(t *testing.T) {
 	a := start(t)
 	a.put("usual", "(?!amq\\\\.).*", `"max-length":9`)
 	a.expect("PUT", "policies/%2f/limit", `{"pattern":"^q","priority":2,"definition":{"delivery-limit":3}}`, 201, "") // Does not apply to classic queues.
@@ -69,7 +69,7 @@ func TestWhichPolicyCounts(t *testing.T) {
 	}
 }
 
-func TestAPolicyCanSayWhereWhatHasNoRouteGoes(t *testing.T) {
+func TestPolicySetsAnAlternateExchange(t *testing.T) {
 	a := start(t)
 	a.expect("PUT", "exchanges/%2f/lost", `{"type":"direct","durable":true}`, 201, "")
 	a.declare("found", "")
@@ -79,7 +79,7 @@ func TestAPolicyCanSayWhereWhatHasNoRouteGoes(t *testing.T) {
 	a.has("found", "x")
 }
 
-func TestWhatIsNoPolicy(t *testing.T) {
+func TestInvalidPolicyRequestsAreRefused(t *testing.T) {
 	a := start(t)
 	for _, c := range []struct{ body, want string }{
 		{`{}`, `[{key_missing,pattern},{key_missing,definition}]`},

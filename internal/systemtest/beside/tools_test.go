@@ -51,7 +51,7 @@ var tools = []struct{ name, path, fields string }{
 	{"rabbitmqadmin 2: feature flags", "feature-flags", ":l"},
 }
 
-func TestToolsFindWhatTheyRead(t *testing.T) {
+func TestResponsesHaveTheFieldsThatToolsRead(t *testing.T) {
 	a := start(t)
 	a.expect("PUT", "queues/%2f/orders", `{"durable":true}`, 201, "")
 	a.publish("orders", "one", "two")

@@ -29,7 +29,7 @@ const (
 	tolerance = 0.15
 )
 
-func TestTheDashboardsShowWhatIsRight(t *testing.T) {
+func TestDashboardsMatchClientCounts(t *testing.T) {
 	if *binary == "" {
 		t.Skip("make dashboards runs it")
 	}

@@ -94,7 +94,7 @@ func newBed(t *testing.T, hosts int) *bed {
 }
 
 // A namespace outlives its name while anything refers to it, such as a closing socket.
-func TestHostsAreMadeAgainAtOnce(t *testing.T) {
+func TestHostsCanBeRecreatedImmediately(t *testing.T) {
 	first := newBed(t, 2)
 	held, err := os.Open("/run/netns/h2")
 	first.must(err)

@@ -22,7 +22,7 @@ var (
 // publishers is the number of concurrent publishers, so that one fsync covers several.
 const publishers = 3
 
-func TestConfirmedMessagesStayWhenThereIsNoRoom(t *testing.T) {
+func TestConfirmedMessagesSurviveAFullDisk(t *testing.T) {
 	if *rounds == 0 {
 		t.Skip("skipped: make storage runs it")
 	}

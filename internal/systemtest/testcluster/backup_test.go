@@ -17,7 +17,7 @@ import (
 // A backup that is read slowly holds all messages that were queued when it began, even if they are
 // consumed and the log is compacted meanwhile. Afterwards the disk space is freed. The backup is
 // restored into a cluster of another size.
-func TestABackupHasWhatIsConsumedWhileItRuns(t *testing.T) {
+func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")
 	asked := r.cluster.Brokers[r.random.IntN(3)] // It may have no copy of a group.

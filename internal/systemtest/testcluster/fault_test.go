@@ -18,7 +18,7 @@ func TestALeaderIsKilled(t *testing.T) {
 	r.judge()
 }
 
-func TestALeaderIsPausedAndHearsThatItLeadsNoMore(t *testing.T) {
+func TestPausedLeaderStepsDownOnResume(t *testing.T) {
 	r := start(t, 3, quorum("majority"))
 	lasts := 3 * time.Second
 	if *long {
@@ -92,7 +92,7 @@ func (r *run) killAll() {
 
 // With an ack quorum of 2 of 5, a confirmed message may be on only one mirror. That mirror must
 // become the leader.
-func TestTheOneMirrorThatHasAllIsPromoted(t *testing.T) {
+func TestTheOneMirrorWithAllMessagesIsPromoted(t *testing.T) {
 	onlyLong(t)
 	r := start(t, 5, quorum(2))
 	seen := 0

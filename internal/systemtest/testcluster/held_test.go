@@ -15,7 +15,7 @@ import (
 // Regression test: a leader that had lost all peers requeued the messages that their clients held.
 // Those entries were committed when the links came back, so clients of healthy brokers got their
 // messages twice. The in-memory queues of healthy brokers were deleted too.
-func TestWhatClientsHaveStaysTheirsWhenAllLinksBreak(t *testing.T) {
+func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 	const queue, messages = "held", 10
 	r := startBrokers(t, directory(t), 3)
 	c := r.cluster

@@ -6,7 +6,7 @@ import (
 )
 
 // All other tests here rely on the ledger, so it must detect every kind of violation.
-func TestTheLedgerFindsWhatShouldNotBe(t *testing.T) {
+func TestLedgerDetectsViolations(t *testing.T) {
 	publish := func(l *Ledger, n int) []message {
 		p, at := l.publisher(), l.connected(0)
 		var messages []message

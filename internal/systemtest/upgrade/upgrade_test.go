@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-func TestDataOfReleasesOpensWhole(t *testing.T) {
+func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 	manifests, err := filepath.Glob("testdata/*/*.json")
 	if err != nil || len(manifests) == 0 {
 		t.Fatalf("no data sets: %v", err)
