@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -73,4 +74,15 @@ func TestASlowLeaderGetsTwiceAsLongForTheNextGreeting(t *testing.T) {
 	u.expect(nil)
 	u.tickAfter(time.Second)
 	u.expect([]uint64{1})
+}
+
+func TestARefusalThatOverlapsAPauseDropsTheHeldDelivery(t *testing.T) {
+	u := newPausableClient(t)
+	u.tickAfter(2 * pause.Threshold)
+	for range 2 { // The leader answers the greeting from before the pause, and then the next one.
+		u.ledBy("b2", 1)
+		u.Receive("b2", &Message{Kind: MsgReassigned, Group: u.Group, Term: 1, Ranges: []entry.Range{{First: 1, Last: 1}}})
+		u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1})
+	}
+	u.answerCheck(Reassigned)
 }

@@ -100,6 +100,12 @@ func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now 
 // reassigned handles MsgReassigned: it forgets the messages that a channel no longer owns.
 // REQUIRES: mu held.
 func (c *Client) reassigned(m *Message) {
+	if c.mu.ownerships.known(c.mu.epoch) && c.Pause.Epoch() != c.mu.epoch {
+		// The process paused during this resume. A refusal in the old epoch would not cover the
+		// deliveries that are held now, so the Client repeats its claims in the new epoch.
+		c.resume()
+		return
+	}
 	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, c.mu.epoch)
 	if ch := c.mu.channels[m.Channel]; ch != nil {
 		for _, r := range m.Ranges {

@@ -40,7 +40,8 @@ func TestPausedBrokerLearnsOfReassignedMessages(t *testing.T) {
 	b2.Tick()
 	u.run()
 	judge(gateway.Unknown, gateway.Unknown, gateway.Unknown, gateway.Unknown) // The session is gone.
-	b2.LinkRestored("b1")
+	u.clock = u.clock.Add(time.Second)
+	b2.Tick()
 	u.run()
 	judge(gateway.Reassigned, gateway.Reassigned, gateway.Reassigned, gateway.Owned)
 	if judged != 1 {
