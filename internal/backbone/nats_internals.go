@@ -108,6 +108,9 @@ const (
 	// about to be redialed, looks the same.
 	routeCheck = 500 * time.Millisecond
 	deadChecks = 4
+	// forgottenChecks gives a busy server 5 s to dial by itself. Redialing closes the routes that
+	// it has rebuilt so far.
+	forgottenChecks = 10
 	// idleRouteCheck replaces routeCheck while all peers are up.
 	idleRouteCheck = 2 * time.Second
 	// startPause is the time between attempts to start the server.
@@ -239,14 +242,14 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 }
 
 // isForgotten reports whether the server lacks a route to broker n, although that broker has
-// accepted our login in deadChecks consecutive checks. The error says why a login failed.
+// accepted our login in forgottenChecks consecutive checks. The error says why a login failed.
 func (b *Backbone) isForgotten(ctx context.Context, n uint8) (bool, error) {
 	for checks := 0; ; checks++ {
 		r, s := b.roster(), b.embedded()
 		if !s.atStart.has(n) || b.epochs[n].Load() != 0 && !b.detours.has(n) || s.hasRoutes(r.names[n]) {
 			return false, nil // The peer is the side that dials, or is connected directly.
 		}
-		if checks == deadChecks {
+		if checks == forgottenChecks {
 			return true, nil
 		}
 		probe, err := openRoute(ctx, b.config, r.addresses[n])
