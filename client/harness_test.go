@@ -217,7 +217,7 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	case v := <-c:
 		return v
 	case <-time.After(patience):
-		t.Fatalf("timed out waiting for %s", what)
+		t.Fatalf("timed out waiting for %s, which may be a BROKEN PROMISE", what)
 		panic("unreachable after Fatalf")
 	}
 }

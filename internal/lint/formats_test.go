@@ -23,8 +23,8 @@ type format struct {
 
 // noFormats are constants whose names only look like format versions.
 var noFormats = map[string]bool{
-	"broker/internal/amqpserver/handshake.go compatibleVersion": true, "internal/admin/view_node.go compatibleVersion": true,
-	"broker/version.go Version": true,
+	"broker/internal/amqpserver/handshake.go compatibleVersion": true,
+	"broker/version.go Version":                                 true,
 }
 
 func TestFormatConstantsMatchTheDocs(t *testing.T) {

@@ -20,7 +20,7 @@ echo '--- PASS: TestA (0.00s)'
 `
 
 func TestOnlyAnUnsteadyTestPassesAfterAFailure(t *testing.T) {
-	const failure = "--- FAIL: TestA (0.00s)\n"
+	const failure = "--- FAIL: TestA (0.00s)\nFAIL\n"
 	type result struct {
 		runs             int
 		passed, unsteady bool
@@ -33,6 +33,7 @@ func TestOnlyAnUnsteadyTestPassesAfterAFailure(t *testing.T) {
 		{"fails once", "client.test", "1", failure, result{runs: 4, passed: true, unsteady: true}},
 		{"fails in the last run too", "client.test", "1|4", failure, result{runs: 4}},
 		{"loses a message", "client.test", "1", failure + systemtest.BrokenPromise, result{runs: 1}},
+		{"exits early", "client.test", "1", "--- FAIL: TestA (0.00s)", result{runs: 1}},
 		{"races", "client.test", "1", failure + "WARNING: DATA RACE", result{runs: 1}},
 		{"panics", "client.test", "1", failure + "panic: nil map", result{runs: 1}},
 		{"fails outside a test", "client.test", "1", "a goroutine leaked", result{runs: 1}},

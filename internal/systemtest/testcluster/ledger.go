@@ -125,7 +125,7 @@ func (c Counts) bad() int {
 
 func (c Counts) String() string {
 	var verdict string
-	if c.Lost+c.Doubled+c.Reordered+c.Damaged > 0 {
+	if c.bad() > 0 {
 		verdict = systemtest.BrokenPromise
 	}
 	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged, %d of them needlessly, %d late without a flag, %d late from before a fault, %d nacked; "+
