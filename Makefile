@@ -75,11 +75,11 @@ test: ## run the tests
 # - The models of queue, log and replicate run on one goroutine, so a few seeds are enough.
 # - TestMessagesWaitWhileALinkIsFull has 24 MiB in flight. The detector checks each copied byte,
 #   so leaders time out before anything is confirmed.
-RACE := $(GOTEST) -race -short -timeout 20m
+RACE := $(GOTEST) -race -timeout 20m
 race: export CGO_ENABLED = 1
 race: ## run the tests under the race detector
-	$(RACE) $$($(GO) list ./... | grep -vE '/internal/systemtest/(crashtest|testcluster|install|installed)$$|/internal/lint(/systems)?$$|/(bench|elect|log|queue|replicate)$$') -skip '^TestMessagesWaitWhileALinkIsFull$$'
-	$(RACE) ./bench
+	$(RACE) -short $$($(GO) list ./... | grep -vE '/internal/systemtest/(crashtest|testcluster|install|installed)$$|/internal/lint(/systems)?$$|/(client|elect|log|queue|replicate)$$') -skip '^TestMessagesWaitWhileALinkIsFull$$'
+	$(RACE) ./client
 	$(RACE) ./queue -rapid.checks=20
 	$(RACE) ./log -model.seeds=1 -disk.seeds=1
 	$(RACE) ./replicate -sim.runs=2

@@ -33,11 +33,11 @@ func drainQueue(t testing.TB, ch *amqp091.Channel, queue string) (all []bt.Messa
 		if !ok {
 			return all
 		}
-		all = append(all, bt.Message{amqp091.Publishing{
+		all = append(all, bt.Message{Publishing: amqp091.Publishing{
 			Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: d.DeliveryMode, Priority: d.Priority,
 			CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, Expiration: d.Expiration, MessageId: d.MessageId, Timestamp: d.Timestamp,
 			Type: d.Type, UserId: d.UserId, AppId: d.AppId, Body: d.Body,
-		}, d.Redelivered, d.Exchange, d.RoutingKey})
+		}, Redelivered: d.Redelivered, Exchange: d.Exchange, Key: d.RoutingKey})
 	}
 }
 
