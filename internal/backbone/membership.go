@@ -3,6 +3,7 @@ package backbone
 import (
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/processors"
 	"github.com/mirrormq/mirrormq/internal/pulse"
 )
 
@@ -86,6 +87,7 @@ func (m *membership) run() {
 	ticker := pulse.New(interval)
 	defer ticker.Stop()
 	last := time.Now()
+	starvation := processors.NewStarvation()
 	m.helloAll()
 	for {
 		select {
@@ -106,6 +108,9 @@ func (m *membership) run() {
 			// Don't use the ticker's timestamp: it is stale after a pause of this process.
 			now := time.Now()
 			late := now.Sub(last) - interval
+			if starvation.Look(now, late) {
+				m.markBusy(now)
+			}
 			if late < lateAfter {
 				late = 0
 			}
@@ -113,6 +118,14 @@ func (m *membership) run() {
 			interval = m.tick(now, late)
 			ticker.Next(interval)
 		}
+	}
+}
+
+// markBusy makes a starved broker as tolerant as one that has just paused twice. Its other threads
+// may wait long for a processor even while the ticks are nearly on time.
+func (m *membership) markBusy(now time.Time) {
+	for _, n := range m.b.roster().others {
+		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
 	}
 }
 

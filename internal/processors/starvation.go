@@ -58,7 +58,7 @@ func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
 // Look reports whether the process counts as starved. late is how long ago this call was due.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
-	if late >= lateLook || now.Sub(s.sampledAt) >= sampleEvery {
+	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)
 	}
 	return now.Before(s.until)
