@@ -28,7 +28,6 @@ import (
 //   - After a power failure each dirty page has the old bytes, the new bytes, or some sectors of
 //     each.
 type disk struct {
-	osFiles
 	dir string
 
 	mu struct {
