@@ -54,8 +54,8 @@ var (
 //	sim_log_test.go       checkpoints and bodies
 //	sim_broker_test.go    a broker's process
 //	sim_life_test.go      its life: start, crash, pause, stop
-//	sim_move_test.go      copies of groups that go from one broker to another
-//	sim_rehome_test.go    queues that go from one group to another
+//	sim_rebalance_test.go copies of groups that go from one broker to another
+//	sim_relocate_test.go  queues that go from one group to another
 //	sim_leave_test.go     brokers that are removed, and rejoin as new members
 //	sim_client_test.go    clients and their pending work
 //	sim_publisher_test.go publishers

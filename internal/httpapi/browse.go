@@ -25,10 +25,10 @@ type BrowsedMessage struct {
 
 // Moved is the result of moving one batch of messages. It is a MirrorMQ extension.
 type Moved struct {
-	Moved    int     `json:"moved"`
-	Homeless int     `json:"without_queue"` // not moved: no target queue
-	Refused  int     `json:"refused"`       // not moved: the target queue is full
-	Looked   int     `json:"looked_at"`
-	Next     *string `json:"next"`  // "after" for the next request; null at the end
-	Until    string  `json:"until"` // the last selected id; pass it with the next request
+	Moved        int     `json:"moved"`
+	WithoutQueue int     `json:"without_queue"` // not moved: no target queue
+	Refused      int     `json:"refused"`       // not moved: the target queue is full
+	Looked       int     `json:"looked_at"`
+	Next         *string `json:"next"`  // "after" for the next request; null at the end
+	Until        string  `json:"until"` // the last selected id; pass it with the next request
 }

@@ -16,11 +16,11 @@ type Cluster struct {
 
 	// Copies is how many brokers should have each queue group. Releases before 0.3.0 leave it out.
 	Copies int `json:"copies,omitempty"`
-	// MovesLeft counts the queue group copies that must still move to balance the cluster.
-	MovesLeft int `json:"moves_left"`
-	// QueuesMoving counts the queues that are moving to another group. Clients use the new group
+	// RebalancesLeft counts the queue group copies that must still move to balance the cluster.
+	RebalancesLeft int `json:"moves_left"`
+	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
 	// while the old group forwards the remaining messages.
-	QueuesMoving int `json:"queues_moving"`
+	QueuesRelocating int `json:"queues_moving"`
 
 	FormatLevel       uint64 `json:"format_level"`
 	PromotionsTotal   uint64 `json:"promotions_total"`
@@ -68,13 +68,13 @@ type Broker struct {
 // ClusterGroup is a group with its members.
 type ClusterGroup struct {
 	Group
-	Kind      string   `json:"kind"` // topology or queues
-	Preferred string   `json:"preferred_leader"`
-	Members   []string `json:"members"` // the preferred leader first
-	LastTerm  uint64   `json:"last_term"`
-	Lag       uint64   `json:"lag"`
-	Mirrors   []Mirror `json:"mirrors"` // empty if another broker leads the group
-	Moves     *Move    `json:"moves,omitempty"`
+	Kind      string     `json:"kind"` // topology or queues
+	Preferred string     `json:"preferred_leader"`
+	Members   []string   `json:"members"` // the preferred leader first
+	LastTerm  uint64     `json:"last_term"`
+	Lag       uint64     `json:"lag"`
+	Mirrors   []Mirror   `json:"mirrors"` // empty if another broker leads the group
+	Rebalance *Rebalance `json:"moves,omitempty"`
 	// Fixed says that an operator has chosen the members.
 	Fixed bool `json:"fixed,omitempty"`
 
@@ -82,8 +82,8 @@ type ClusterGroup struct {
 	Latency time.Duration `json:"-"` // recent latency of the entries that this broker wrote as leader
 }
 
-// Move lists the brokers that are giving up their copy of a queue group, and those getting one.
-type Move struct {
+// Rebalance lists the brokers that are giving up their copy of a queue group, and those getting one.
+type Rebalance struct {
 	From []string `json:"from"`
 	To   []string `json:"to"`
 }
@@ -144,9 +144,9 @@ type GroupPlace struct {
 	Brokers []string `json:"brokers"`
 }
 
-// QueueMove is the request and response of POST /api/cluster/move. Group is the queue's target
+// Relocation is the request and response of POST /api/cluster/move. Group is the queue's target
 // group.
-type QueueMove struct {
+type Relocation struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue"`
 	Group uint32 `json:"group"`

@@ -139,7 +139,7 @@ func (s *Server) place(w http.ResponseWriter, r *http.Request, _ []string) {
 
 // relocateQueue relocates a queue to another group. It responds once clients use the new group.
 func (s *Server) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
-	var m httpapi.QueueMove
+	var m httpapi.Relocation
 	if !decode(w, r, &m) {
 		return
 	}

@@ -114,15 +114,15 @@ func TestChangesOfTheCluster(t *testing.T) {
 func TestClusterShowsRebalancingProgress(t *testing.T) {
 	f := newFake()
 	f.cluster.Brokers[2].State, f.cluster.Brokers[2].Leaves = "draining", true
-	f.groups[0].Moves, f.cluster.MovesLeft = &httpapi.Move{From: []string{"b3"}, To: []string{}}, 4
+	f.groups[0].Rebalance, f.cluster.RebalancesLeft = &httpapi.Rebalance{From: []string{"b3"}, To: []string{}}, 4
 	first, third := &f.cluster.Brokers[1], &f.cluster.Brokers[2]
 	first.Copies, first.CopiesAhead, first.Leads, third.Copies, third.MayStop = 2, 3, 1, 1, true
 	v := get[httpapi.Cluster](t, newServer(f), "/api/cluster")
 	if b1, b3 := v.Brokers[0], v.Brokers[2]; b1.Copies != 2 || b1.CopiesAhead != 3 || b1.Leads != 1 || b1.MayStop || b3.Copies != 1 || !b3.MayStop || !b3.Leaves {
 		t.Errorf("brokers: %+v, want the fake's shares, with b3 leaving and free to stop", v.Brokers)
 	}
-	if m := v.Groups[1].Moves; v.MovesLeft != 4 || v.Groups[0].Moves != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {
-		t.Errorf("%d moves left, groups: %+v; want 4, and only group 1 leaving b3", v.MovesLeft, v.Groups)
+	if m := v.Groups[1].Rebalance; v.RebalancesLeft != 4 || v.Groups[0].Rebalance != nil || m == nil || len(m.From) != 1 || m.From[0] != "b3" || m.To == nil || len(m.To) != 0 {
+		t.Errorf("%d moves left, groups: %+v; want 4, and only group 1 leaving b3", v.RebalancesLeft, v.Groups)
 	}
 }
 

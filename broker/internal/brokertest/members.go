@@ -106,7 +106,7 @@ func (c *Cluster) AwaitCopies(copies int) {
 	c.Eventually(fmt.Sprint(copies, " copies of each group"), func() bool {
 		for _, name := range c.Running() {
 			for _, g := range c.Status(name).Groups {
-				if g.Kind == "queues" && (len(g.Members) != copies || g.Moves != nil || (g.Role != httpapi.RoleNone) != slices.Contains(g.Members, name)) {
+				if g.Kind == "queues" && (len(g.Members) != copies || g.Rebalance != nil || (g.Role != httpapi.RoleNone) != slices.Contains(g.Members, name)) {
 					return false
 				}
 			}

@@ -92,7 +92,7 @@ func (s *Source) Cluster() httpapi.Cluster {
 	}
 	v.FormatLevel, v.Copies = s.Metadata.FormatLevel(), s.Layout.Copies()
 	s.topology(func(state *topology.State) {
-		v.QueuesMoving, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
+		v.QueuesRelocating, v.ClusterName = len(state.Relocating()), cmp.Or(state.ClusterName(), s.Name)
 	})
 	members := s.Metadata.Members()
 	if members != nil {

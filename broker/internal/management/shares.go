@@ -20,7 +20,7 @@ func (s *Source) ClusterWithShares() httpapi.Cluster {
 	members := s.Layout.Members()
 	reaches := s.Membership.Reaches
 	then, steps := cluster.PredictBalanced(members, reaches)
-	v.MovesLeft = steps
+	v.RebalancesLeft = steps
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
 		b := &members.Brokers[i]
@@ -100,7 +100,7 @@ func (s *Source) withPlacement(group httpapi.Group) httpapi.ClusterGroup {
 	if int(id) >= len(members.Groups) {
 		return g
 	}
-	p, change := members.Groups[id], httpapi.Move{From: []string{}, To: []string{}}
+	p, change := members.Groups[id], httpapi.Rebalance{From: []string{}, To: []string{}}
 	g.Fixed = p.Fixed
 	if len(p.Before) == 0 {
 		return g
@@ -114,7 +114,7 @@ func (s *Source) withPlacement(group httpapi.Group) httpapi.ClusterGroup {
 		}
 	}
 	if len(change.From)+len(change.To) > 0 {
-		g.Moves = &change
+		g.Rebalance = &change
 	}
 	return g
 }

@@ -44,9 +44,9 @@ type Moved struct {
 	Part
 	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// Homeless counts messages without a target queue; they stay. Refused counts messages whose
+	// WithoutQueue counts messages without a target queue; they stay. Refused counts messages whose
 	// target was full; they stay too, unless the target dead-lettered them.
-	Homeless, Refused int
+	WithoutQueue, Refused int
 }
 
 // Move moves the next part of the selected messages.
@@ -87,7 +87,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	defer timeout.Stop()
 	select {
 	case r := <-ended:
-		done.Moved, done.Homeless, done.Refused = r.moved, r.homeless, r.refused
+		done.Moved, done.WithoutQueue, done.Refused = r.moved, r.homeless, r.refused
 		if r.next > 0 {
 			done.Next = r.next
 		}

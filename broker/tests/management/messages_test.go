@@ -121,10 +121,10 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 		t.Helper()
 		return bt.Decode[httpapi.Moved](t, bt.Request(t, c.Brokers["b2"], bt.Guest, "POST", "queues/%2f/dead/messages/"+path, body, 200))
 	}
-	if done := retry("retry", `{"match":"ONE 2"}`); done.Moved != 1 || done.Homeless != 0 || done.Next != nil {
+	if done := retry("retry", `{"match":"ONE 2"}`); done.Moved != 1 || done.WithoutQueue != 0 || done.Next != nil {
 		t.Errorf("retrying one match returned %+v, want 1 moved", done)
 	}
-	if done := retry("retry", `{}`); done.Moved != 3 || done.Homeless != 3 || done.Next != nil {
+	if done := retry("retry", `{}`); done.Moved != 3 || done.WithoutQueue != 3 || done.Next != nil {
 		t.Errorf("retrying all returned %+v, want 3 moved and 3 homeless", done)
 	}
 	for _, name := range []string{"one", "two"} {

@@ -37,7 +37,7 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 		do()
 		publish()
 		c.Eventually(what, func() bool {
-			return done(c.Member("b2", "b4")) && c.Status("b2").MovesLeft == 0
+			return done(c.Member("b2", "b4")) && c.Status("b2").RebalancesLeft == 0
 		})
 		publish()
 		p.ExpectAcks(first, uint64(sent))

@@ -169,10 +169,10 @@ func rebalancingLeft(v *httpapi.Cluster) string {
 	var parts []string
 	for i := range v.Groups {
 		g := &v.Groups[i]
-		if g.Moves == nil {
+		if g.Rebalance == nil {
 			continue
 		}
-		from, to := strings.Join(g.Moves.From, " "), strings.Join(g.Moves.To, " ")
+		from, to := strings.Join(g.Rebalance.From, " "), strings.Join(g.Rebalance.To, " ")
 		switch {
 		case from == "":
 			parts = append(parts, fmt.Sprintf("group %d gets a copy on %s", g.ID, to))
@@ -182,8 +182,8 @@ func rebalancingLeft(v *httpapi.Cluster) string {
 			parts = append(parts, fmt.Sprintf("group %d moves from %s to %s", g.ID, from, to))
 		}
 	}
-	if v.MovesLeft > 0 {
-		parts = append(parts, ui.Plural(v.MovesLeft, "move")+" left")
+	if v.RebalancesLeft > 0 {
+		parts = append(parts, ui.Plural(v.RebalancesLeft, "move")+" left")
 	}
 	return strings.Join(parts, ", ")
 }
@@ -214,7 +214,7 @@ func describeChanges(v *httpapi.Cluster) string {
 	if moves := rebalancingLeft(v); moves != "" {
 		parts = append(parts, moves)
 	}
-	if n := v.QueuesMoving; n > 0 {
+	if n := v.QueuesRelocating; n > 0 {
 		parts = append(parts, ui.Plural(n, "queue")+" on the way to another group")
 	}
 	return strings.Join(parts, ", ")

@@ -52,11 +52,11 @@ func (f *changingCluster) serve(t *testing.T) (url string) {
 // viewOf returns a cluster of b1 and the given brokers. If moves is positive, a group's copy is
 // moving off b4.
 func viewOf(moves int, brokers ...httpapi.Broker) httpapi.Cluster {
-	v := httpapi.Cluster{Name: "b1", MovesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
+	v := httpapi.Cluster{Name: "b1", RebalancesLeft: moves, Brokers: append([]httpapi.Broker{{Name: "b1", Number: 1, State: "active", Running: true, Copies: 3, CopiesAhead: 3}}, brokers...)}
 	g := httpapi.ClusterGroup{Kind: "queues", Members: []string{"b1", "b2", "b3"}}
 	g.ID, g.Leader = 2, "b1"
 	if moves > 0 {
-		g.Moves = &httpapi.Move{From: []string{"b4"}, To: []string{"b1"}}
+		g.Rebalance = &httpapi.Rebalance{From: []string{"b4"}, To: []string{"b1"}}
 	}
 	v.Groups = []httpapi.ClusterGroup{g}
 	return v

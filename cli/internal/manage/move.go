@@ -86,7 +86,7 @@ func relocateQueue(c *cli.Context) error {
 	if err != nil || n == 0 {
 		return exit.Usagef("%q: a queue group's number, from 1 on", args[1])
 	}
-	move := httpapi.QueueMove{Vhost: c.String("vhost"), Queue: args[0], Group: uint32(n)}
+	move := httpapi.Relocation{Vhost: c.String("vhost"), Queue: args[0], Group: uint32(n)}
 	o := clusterChange{
 		path: "move", body: move, what: "queue " + args[0] + " moves",
 		left: func(*httpapi.Cluster) (string, error) { return "", nil },
@@ -104,12 +104,12 @@ func leftToPlace(v *httpapi.Cluster, wanted httpapi.GroupPlace) (string, error) 
 		return "", nil
 	}
 	g := &v.Groups[i]
-	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Moves != nil && slices.Contains(g.Moves.From, name) })
+	destination := slices.DeleteFunc(slices.Clone(g.Members), func(name string) bool { return g.Rebalance != nil && slices.Contains(g.Rebalance.From, name) })
 	switch {
 	case !slices.Equal(destination, wanted.Brokers):
 		return "", exit.Errorf(exit.Refused, "another command has moved it elsewhere, or one of its new brokers was drained or lost: see mirrormq status",
 			"group %d goes to %s: %w", g.ID, strings.Join(destination, ", "), errOvertaken)
-	case g.Moves != nil:
+	case g.Rebalance != nil:
 		return rebalancingLeft(v), nil
 	}
 	return "", nil

@@ -77,7 +77,7 @@ func retry(c *cli.Context) error {
 	var moved atomic.Int64
 	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return fmt.Sprintf("%d messages have gone", moved.Load()) })
 	err = eachPart(c, path, func(part *httpapi.Moved) {
-		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.Homeless, done.Refused+part.Refused
+		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.WithoutQueue, done.Refused+part.Refused
 		moved.Store(int64(done.Moved))
 	})
 	bar.Stop()

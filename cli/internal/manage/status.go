@@ -88,7 +88,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 			return nil, err
 		}
 	}
-	if !bare && v.cluster != nil && v.cluster.MovesLeft > 0 { // Only a group's leader knows the progress of a new copy.
+	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new copy.
 		if whole := new(httpapi.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
 		}

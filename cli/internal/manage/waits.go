@@ -25,14 +25,14 @@ func waits(v *httpapi.Cluster) []string {
 // is not moving.
 func rebalancingWaits(v *httpapi.Cluster, g *httpapi.ClusterGroup) string {
 	down := brokersWhere(v, func(b *httpapi.Broker) bool { return !b.Running && slices.Contains(g.Members, b.Name) })
-	if v.MovesLeft > 0 && 2*len(down) >= len(g.Members) && (g.Leader == "" || slices.Contains(down, g.Leader)) {
+	if v.RebalancesLeft > 0 && 2*len(down) >= len(g.Members) && (g.Leader == "" || slices.Contains(down, g.Leader)) {
 		return fmt.Sprintf("group %d has no majority, and can't move: start %s; if they are lost for good, see mirrormq recover", g.ID, strings.Join(down, ", "))
 	}
-	if g.Moves == nil || len(g.Moves.To) == 0 {
+	if g.Rebalance == nil || len(g.Rebalance.To) == 0 {
 		return ""
 	}
-	name, state := g.Moves.To[0], ""
-	for _, to := range g.Moves.To {
+	name, state := g.Rebalance.To[0], ""
+	for _, to := range g.Rebalance.To {
 		i := slices.IndexFunc(g.Mirrors, func(m httpapi.Mirror) bool { return m.Name == to && (!m.Heard || m.Behind || m.Lag > 0) })
 		if slices.Contains(down, to) {
 			name, state = to, " ("+to+" is DOWN)"
@@ -80,7 +80,7 @@ func drainedToo(v *httpapi.Cluster, b *httpapi.Broker) string {
 
 // isChanging reports whether groups move, or a broker joins, leaves or is being drained.
 func isChanging(v *httpapi.Cluster) bool {
-	return v.MovesLeft > 0 || slices.ContainsFunc(v.Brokers, func(b httpapi.Broker) bool {
+	return v.RebalancesLeft > 0 || slices.ContainsFunc(v.Brokers, func(b httpapi.Broker) bool {
 		return b.State == "joining" || b.State == "draining" && !isDrained(v, &b)
 	})
 }

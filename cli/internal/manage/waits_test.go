@@ -22,11 +22,11 @@ func threeBrokers(state string) httpapi.Cluster {
 func TestStatusExplainsBlockedChanges(t *testing.T) {
 	for want, change := range map[string]func(*httpapi.Cluster){
 		"group 2 and later moves wait until b3 has its copy (b3 SILENT); to give that up: mirrormq drain b3": func(v *httpapi.Cluster) {
-			v.Groups[0].Moves = &httpapi.Move{To: []string{"b2", "b3"}}
+			v.Groups[0].Rebalance = &httpapi.Rebalance{To: []string{"b2", "b3"}}
 			v.Groups[0].Mirrors = []httpapi.Mirror{{Name: "b2", Heard: true}, {Name: "b3"}}
 		},
 		"group 2 has no majority, and can't move: start b2, b3": func(v *httpapi.Cluster) {
-			v.MovesLeft, v.Groups[0].Leader, v.Brokers[1].Running, v.Brokers[2].Running = 1, "", false, false
+			v.RebalancesLeft, v.Groups[0].Leader, v.Brokers[1].Running, v.Brokers[2].Running = 1, "", false, false
 		},
 		"b3 can't join while it is down: start it, or mirrormq remove b3": func(v *httpapi.Cluster) {
 			v.Brokers[2].State, v.Brokers[2].Running = "joining", false

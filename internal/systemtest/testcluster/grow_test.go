@@ -168,8 +168,8 @@ func (g *growing) settles(copies int) {
 	g.until("the copies are balanced", func() bool {
 		g.wait(lookPause)
 		view, err := g.asked().view(g.ctx)
-		if err != nil || view.MovesLeft > 0 {
-			left = fmt.Sprint(view.MovesLeft, " moves left, ", err)
+		if err != nil || view.RebalancesLeft > 0 {
+			left = fmt.Sprint(view.RebalancesLeft, " moves left, ", err)
 			return false
 		}
 		for _, group := range view.Groups {

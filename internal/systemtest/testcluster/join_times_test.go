@@ -127,7 +127,7 @@ func (r *run) measureJoin() (took time.Duration, idle, meanwhile float64) {
 		for {
 			r.must(base.Sleep(ctx, lookPause))
 			view, err := brokers[0].view(ctx)
-			if err == nil && state(view, b) == "active" && view.MovesLeft == 0 {
+			if err == nil && state(view, b) == "active" && view.RebalancesLeft == 0 {
 				return
 			}
 		}
