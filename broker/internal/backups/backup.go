@@ -44,7 +44,7 @@ func (s *Store) Backup(ctx context.Context, selected topology.Selection, w io.Wr
 	case errors.Is(err, queuegroup.ErrCapturing):
 		return fmt.Errorf("%w: another backup is under way", httpapi.ErrRefused)
 	case errors.Is(err, bodies.ErrNoCopy):
-		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask others before all are upgraded: %w", httpapi.ErrRefused, err)
+		return fmt.Errorf("%w: this broker lacks copies of some queues, and can't ask another broker: %w", httpapi.ErrRefused, err)
 	case err != nil:
 		return err
 	}
@@ -134,11 +134,10 @@ func (s *Store) captureInOrder(ctx context.Context, groups []entry.GroupID, sele
 
 // capture captures groups concurrently. On an error it still returns the successful captures.
 func (s *Store) capture(ctx context.Context, groups []entry.GroupID, selected topology.Selection) ([]bodies.Backlog, error) {
-	elsewhere := s.Metadata.FormatLevel() >= 1
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup
 	for i, id := range groups {
-		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected, elsewhere) })
+		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, selected) })
 	}
 	capturing.Wait()
 	return slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil }), errors.Join(errs...)

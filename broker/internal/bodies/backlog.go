@@ -36,9 +36,8 @@ const (
 
 // Backlog returns the current messages of a group's selected queues, including all that were
 // confirmed before the call. It reads the local copy if that has caught up. Otherwise it reads from
-// another broker if elsewhere is true, which requires that all brokers support it. The group keeps
-// running meanwhile.
-func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection, elsewhere bool) (Backlog, error) {
+// another broker. The group keeps running meanwhile.
+func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topology.Selection) (Backlog, error) {
 	w := s.Gateways.Get(id)
 	if w == nil {
 		return nil, fmt.Errorf("no gateway to group %d", id)
@@ -51,7 +50,7 @@ func (s *Source) Backlog(ctx context.Context, id entry.GroupID, selected topolog
 		return nil, fmt.Errorf("group %d has no leader that a majority follows: %w", id, err)
 	}
 	b, err := s.captureHere(ctx, id, o.Index, selected)
-	if err == nil || errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil || !elsewhere {
+	if err == nil || errors.Is(err, queuegroup.ErrCapturing) || s.Peers == nil {
 		return b, err
 	}
 	return s.captureElsewhere(ctx, id, o.Index, selected)
