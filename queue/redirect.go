@@ -12,7 +12,7 @@ type PublishOp struct {
 	head, tail []byte // the bytes before the queue count, and after the queue ids
 }
 
-// Append appends the op for some of its queues.
+// Append appends the op with only the given queues.
 func (p *PublishOp) Append(dst []byte, queues []entry.QueueID) []byte {
 	dst = binary.AppendUvarint(append(dst, p.head...), uint64(len(queues)))
 	for _, q := range queues {

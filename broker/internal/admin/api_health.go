@@ -109,7 +109,7 @@ func (s *Server) checkPort(args []string) object {
 		ports = append(ports, l.Port)
 	}
 	if err != nil {
-		return wrongParameter("want a port's number")
+		return wrongParameter("the port must be a number")
 	}
 	if !slices.Contains(ports, wanted) {
 		return failed("No active listener", "missing", wanted, "ports", ports)
@@ -141,7 +141,7 @@ func (s *Server) checkCertificates(args []string) object {
 	number, err := strconv.Atoi(args[0])
 	days := map[string]int{"day": 1, "week": 7, "month": 30, "year": 365}[strings.TrimSuffix(strings.ToLower(args[1]), "s")]
 	if err != nil || number < 0 || days == 0 {
-		return wrongParameter("want a number and days, weeks, months or years")
+		return wrongParameter("want a number and a unit: days, weeks, months or years")
 	}
 	ends := s.config.Source.Node().CertificateEnds
 	if ends.IsZero() || ends.After(time.Now().AddDate(0, 0, number*days)) {

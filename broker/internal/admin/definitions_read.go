@@ -62,7 +62,7 @@ func readDefinitions(text []byte, in definedIn) (*definitions.File, error) {
 func notDefinitions(text []byte, err error) error {
 	var malformed *json.SyntaxError
 	if !errors.As(err, &malformed) {
-		return errors.New("not_json: definitions are an object: {…}")
+		return errors.New("not_json: definitions must be a JSON object: {…}")
 	}
 	before := text[:min(max(int(malformed.Offset)-1, 0), len(text))]
 	line := bytes.Count(before, []byte("\n")) + 1

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// signIn sends credentials as a browser's page does.
+// signIn sends credentials as the web page does.
 func signIn(s *Server, kind, text string) *httptest.ResponseRecorder {
 	r := withBody(httptest.NewRequest("POST", "/api/login", nil), text)
 	r.RemoteAddr, r.Host = "192.0.2.9:40000", "broker.example:15672"
@@ -46,7 +46,7 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 		r := with(cookie, "PUT", "/api/vhosts/v")
 		r.Header.Set("Origin", "http://elsewhere.example")
 		if w := serve(s, r); w.Code != 403 {
-			t.Errorf("for another site's page: %d, want 403", w.Code)
+			t.Errorf("for a cross-origin request: %d, want 403", w.Code)
 		}
 	}
 	w := signIn(s, "application/json", `{"username":"admin","password":"wrong"}`)
@@ -54,7 +54,7 @@ func TestSessionCookieReplacesPassword(t *testing.T) {
 		t.Errorf("with a wrong password: %d %v, want 401 without WWW-Authenticate or a cookie", w.Code, w.Header())
 	}
 	if w := signIn(s, "application/json", `{"username":"guest","password":"guest"}`); w.Code != 401 {
-		t.Errorf("guest from elsewhere: %d, want 401", w.Code)
+		t.Errorf("guest from a remote address: %d, want 401", w.Code)
 	}
 	f.users[1].Tags = nil
 	if w := signIn(s, "application/json", signingIn); w.Code != 401 || !strings.Contains(body(w), "Not management user") || len(w.Result().Cookies()) > 0 {
@@ -89,7 +89,7 @@ func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	f := newFake()
 	guest := &http.Cookie{Name: cookieName("key", false), Value: newSession("key", &f.users[0], 0, time.Now())}
 	if w := serve(newServer(f), with(guest, "GET", "/api/whoami")); w.Code != 401 {
-		t.Errorf("guest's session from elsewhere: %d, want 401", w.Code)
+		t.Errorf("guest's session from a remote address: %d, want 401", w.Code)
 	}
 }
 

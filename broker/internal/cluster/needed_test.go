@@ -13,8 +13,8 @@ func TestNeededOfReturnsEssentialVoters(t *testing.T) {
 	}{
 		{"all voters are up to date", []uint64{1, 2, 3}, []uint64{1, 2, 3}, []uint64{1}},
 		{"one of three voters is down", []uint64{1, 2, 3}, []uint64{1, 3}, []uint64{1, 3}},
-		{"two copies", []uint64{1, 2}, []uint64{1, 2}, []uint64{1, 2}},
-		{"four", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3, 4}, []uint64{1}},
+		{"two voters", []uint64{1, 2}, []uint64{1, 2}, []uint64{1, 2}},
+		{"four voters", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3, 4}, []uint64{1}},
 		{"one of four voters is down", []uint64{1, 2, 3, 4}, []uint64{1, 2, 3}, []uint64{1, 2, 3}},
 		{"the leader is the only voter", []uint64{1}, []uint64{1}, []uint64{1}},
 		{"no majority", []uint64{1, 2, 3}, []uint64{1}, []uint64{1, 2, 3}},

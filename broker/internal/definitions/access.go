@@ -55,7 +55,7 @@ func (p *plan) planUsers(d *File) error {
 		}
 	}
 	if !manages {
-		return fmt.Errorf("%w: users: nobody would be left who may manage users: one needs a password and the tag administrator", httpapi.ErrInvalid)
+		return fmt.Errorf("%w: users: this would leave no administrator: one needs a password and the tag administrator", httpapi.ErrInvalid)
 	}
 	// Put managers first. Otherwise a user might still be the only manager and could not be demoted.
 	slices.SortStableFunc(p.newUsers, topology.ManagersFirst)

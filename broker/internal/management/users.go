@@ -13,7 +13,7 @@ import (
 )
 
 // errLastAdministrator is returned for a change that would leave no administrator to undo it.
-var errLastAdministrator = errors.New("nobody would be left who may manage users: this is the last administrator with a password")
+var errLastAdministrator = errors.New("this is the last administrator with a password: add another one first")
 
 func (s *Source) Users() (users []topology.User) {
 	s.topology(func(state *topology.State) {

@@ -2,7 +2,7 @@ package raftgroup
 
 import "github.com/mirrormq/mirrormq/internal/base"
 
-// reads holds the reads that wait until a majority confirms that this broker still leads: raft's
+// reads queues read requests until a majority confirms that this broker still leads: raft's
 // ReadIndex (Ongaro's thesis, section 6.4). A leader that was cut off may have been replaced
 // without knowing, and may have stale state. So it must wait before it reports a queue's counts, or
 // that a queue does not exist.
@@ -16,12 +16,12 @@ type read struct {
 	f     func()
 }
 
-// AfterReadIndex runs f once all earlier submissions are applied or refused, and this broker is
-// known to have led after the call. If this broker loses leadership first, f may be dropped or may
+// AfterReadIndex runs f once all earlier submissions are applied or refused, and leadership has
+// been confirmed since the call. If this broker loses leadership first, f may be dropped or may
 // still run, so f must check Term and Err.
 //
 // If submissions are pending, their commit confirms leadership at no extra cost. Otherwise the loop
-// asks the mirrors, once for all reads of a round: one round trip and no write. A single broker
+// asks the mirrors once for all waiting reads: one round trip and no write. A single broker
 // need not ask.
 func (l *Loop) AfterReadIndex(f func()) {
 	if l.term == 0 || l.err != nil || len(l.pending) > 0 {

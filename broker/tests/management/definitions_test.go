@@ -21,12 +21,12 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		want             string // a part of the answer
 	}{
 		{"nothing", "", `{}`, 200, `"made":0`},
-		{"a list", "", `[]`, 400, "definitions are an object"},
+		{"a list", "", `[]`, 400, "definitions must be a JSON object"},
 		{"a comment", "", "{\n  // mine\n}", 400, "line 2, column 3"},
 		{"a trailing comma", "", "{\"vhosts\": [\n {\"name\":\"a\"},\n]}", 400, "line 3, column 1"},
 		{"a byte-order mark", "", "\ufeff{\"vhosts\":[{\"name\":\"mark\"}]}", 200, `"made":1`},
 		{"another encoding", "", "{\"vhosts\":[{\"name\":\"caf\xe9\"}]}", 400, "UTF-8"},
-		{"few fields", "", `{"vhosts":[{"name":"few"}],"queues":[{"name":"q","vhost":"few"}],"exchanges":[{"name":"x","vhost":"few","type":"fanout"}]}`, 200, `"made":3`},
+		{"optional fields omitted", "", `{"vhosts":[{"name":"few"}],"queues":[{"name":"q","vhost":"few"}],"exchanges":[{"name":"x","vhost":"few","type":"fanout"}]}`, 200, `"made":3`},
 		{"null for optional fields", "", `{"vhosts":[{"name":"null","tags":null}],"policies":null,"users":[{"name":"n","password":"p","tags":null,"hashing_algorithm":null}],"queues":[{"name":"q","vhost":"null","durable":null,"arguments":null}]}`, 200, `"made":3`},
 		{"a string instead of a boolean", "", `{"vhosts":[{"name":"text"}],"queues":[{"name":"a","vhost":"text"},{"name":"b","vhost":"text","durable":"true"}]}`, 400, "queues[1] 'b' in 'text': durable: want true or false, not string"},
 		{"a string instead of a number", "", `{"queues":[{"name":"q","vhost":"/","arguments":{"x-message-ttl":"60000"}}]}`, 400, "queues[0] 'q' in '/': invalid arg 'x-message-ttl' for queue 'q'"},
@@ -50,13 +50,13 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		{"an undefined default queue type", "", `{"vhosts":[{"name":"type","default_queue_type":"undefined"}],"queues":[{"name":"q","vhost":"type"}]}`, 200, `"made":2`},
 		{"a vhost as rabbitmqctl writes it", "", `{"vhosts":[{"name":"ctl","limits":[],"metadata":{"description":"d","tags":["t"],"default_queue_type":"quorum"}}],"queues":[{"name":"q","vhost":"ctl"}]}`, 200, `"made":2`},
 		{"a duplicate permission", "", `{"permissions":[{"user":"ops","vhost":"/","configure":".*","write":"","read":""},{"user":"ops","vhost":"/","configure":"^a","write":"","read":""}]}`, 200, `"made":2`},
-		{"a long text", "", `{"vhosts":[{"name":"long","description":"` + strings.Repeat("d", 1<<20) + `"}]}`, 400, "vhosts[0] 'long': its description and tags have 1048576 bytes"},
+		{"an oversized description", "", `{"vhosts":[{"name":"long","description":"` + strings.Repeat("d", 1<<20) + `"}]}`, 400, "vhosts[0] 'long': its description and tags have 1048576 bytes"},
 		{"a newline as a name", "", `{"queues":[{"name":"\n","vhost":"/"}]}`, 400, "queues[0] '\\n' in '/': its name"},
 		{"a table in a table", "", `{"queues":[{"name":"deep","vhost":"/","arguments":{"x-meta":{"team":"shop","list":[{"a":1}]}}}]}`, 200, `"made":1`},
 		{"a number for a password", "", `{"users":[{"name":"u","password":5}]}`, 400, "users[0] 'u': password: want text"},
 		{"a legacy MD5 hash", "", `{"rabbit_version":"3.5.7","users":[{"name":"old","password_hash":"AQIDBAA9mbR4hJU+NcLEn/+xnLw=","tags":"management"}]}`, 200, `"made":1`},
 		{"a long argument", "", `{"queues":[{"name":"q","vhost":"/","arguments":{"` + strings.Repeat("k", 300) + `":1}}]}`, 400, "queues[0] 'q' in '/': "},
-		{"no administrator left", "", `{"users":[{"name":"guest","password":"p","tags":""},{"name":"ops","password":"p","tags":""}]}`, 400, "nobody would be left who may manage users"},
+		{"no administrator left", "", `{"users":[{"name":"guest","password":"p","tags":""},{"name":"ops","password":"p","tags":""}]}`, 400, "this would leave no administrator"},
 	} {
 		if got := bt.Request(t, b, bt.Guest, "POST", "definitions"+c.path+"?report=true", c.text, c.code); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -74,7 +74,7 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 	bt.Request(t, b, "old:example", "GET", "whoami", "", 200)
 }
 
-// Both are salted hashes of "example", in RabbitMQ's format.
+// The two values below are salted hashes of "example", in RabbitMQ's format.
 func TestPasswordHashesAreImportedAndExported(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
