@@ -66,10 +66,9 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 // With a quorum of 2 among 5, only the leader and one mirror may have a confirmed message. When the
 // leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
 func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other clusters in this process would make its brokers time out.
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
-			t.Parallel()
 			c := startCluster(t, 5, func(c *broker.Config) { c.Copies = 5 })
 			leader := c.PreferredLeader(bt.FirstGroup)
 			mirrors := c.Others(leader)

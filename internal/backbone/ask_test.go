@@ -43,7 +43,7 @@ func (c *cluster) ask(config Config, addresses []string, patience time.Duration)
 }
 
 func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other clusters in this process would make its brokers time out.
 	var answered atomic.Int64
 	c := newCluster(t, 3, answering(&answered))
 	c.startAll()

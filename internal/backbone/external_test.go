@@ -147,7 +147,7 @@ func newNATS(t *testing.T, options server.Options) *server.Server {
 }
 
 func TestBrokersJoinThroughExternalNATS(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other clusters in this process would make its brokers time out.
 	s := newNATS(t, server.Options{Username: "broker", Password: "secret"})
 	var answered atomic.Int64
 	c := newCluster(t, 4, func(c *Config) {

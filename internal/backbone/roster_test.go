@@ -209,7 +209,7 @@ func (c *cluster) awaitIdle() {
 }
 
 func TestARemovedBrokerIsIgnored(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other clusters in this process would make its brokers time out.
 	c := newCluster(t, 3, func(c *Config) { c.Window = 1 << 20 })
 	w := c.wire()
 	c.startAll()
@@ -331,7 +331,7 @@ func TestRestartedFounderReconnectsToJoinedBrokers(t *testing.T) {
 }
 
 func TestJoinedBrokerRelaysBetweenFounders(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other clusters in this process would make its brokers time out.
 	c := newCluster(t, 3, func(config *Config) { config.Detours = func() bool { return true } })
 	w := c.wire()
 	c.late("b3")
