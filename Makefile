@@ -202,10 +202,13 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 
 # Both builds run from fresh copies. Most of an idle broker's memory is pages of its binary, and their
 # number depends on the page cache. With five rounds, a build failed against its own copy.
+# Idle brokers get a longer warm-up: about 6 s after its start, a broker releases memory once, and a
+# measurement that included this moment only sometimes varied by 20 %.
 no-worse: build ## fail if this build is slower or costs more than the build at the path OLD (13 minutes)
-	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" && cp "$(OLD)" "$$copies/old" && \
-	"$$copies/new" bench compare --against "old=$$copies/old" --no-worse --scenario one-broker,cluster,steady,idle --driver lean \
-	--rounds 9 --duration 5s --warm-up 2s $(ARGS)
+	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" && cp "$(OLD)" "$$copies/old" || exit; \
+	compare() { "$$copies/new" bench compare --against "old=$$copies/old" --no-worse --driver lean --duration 5s "$$@" $(ARGS); }; \
+	compare --scenario one-broker,cluster,steady --rounds 9 --warm-up 2s; loaded=$$?; \
+	compare --scenario idle --rounds 5 --warm-up 8s && exit $$loaded
 
 scaling: build ## measure a message's cost by the number of cores, queues and connections
 	MIRRORMQ=./$(BINARY) bench/scaling $(ARGS)
