@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/admin"
 	"github.com/mirrormq/mirrormq/broker/internal/alarms"
@@ -47,13 +48,13 @@ var ErrDefinitions = definitions.ErrFile
 // Broker is one running MirrorMQ broker.
 type Broker struct {
 	config    Config
+	tuning    tuning
 	logger    *slog.Logger
 	life      *lifecycle.State
 	session   entry.SessionID // identifies this process to the groups' leaders
 	pause     *pause.Detector
 	counters  *queuegroup.Counters
-	earlyTick chan struct{}    // wakes tickGateways
-	raft      replicate.Config // the settings that all durable groups share
+	earlyTick chan struct{} // wakes tickGateways
 
 	gateways base.Table[entry.GroupID, *gateway.Client]   // one for every group, local or remote
 	servers  base.Table[entry.GroupID, *gateway.Server]   // one for each local group
@@ -82,11 +83,22 @@ type Broker struct {
 	stopError error
 }
 
+// tuning holds the settings that users can't configure. Zero values select the defaults.
+type tuning struct {
+	raft            replicate.Config // the settings that all durable groups share
+	checkpointBytes int64            // raftgroup.CheckpointConfig.MinBytes
+	keepRelocated   time.Duration    // relocation.Config.Keep
+	connect         cluster.Connector
+}
+
 // newBroker returns a broker without parts.
-func newBroker(ctx context.Context, c Config) *Broker {
+func newBroker(ctx context.Context, c Config, t tuning) *Broker {
+	if t.raft.Recent == nil {
+		t.raft.Recent = recentBudget(c.MemoryLimit)
+	}
 	return &Broker{
-		config: c, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
-		counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1), raft: replicate.Config{Recent: recentBudget(c.MemoryLimit)},
+		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
+		counters: new(queuegroup.Counters), earlyTick: make(chan struct{}, 1),
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
@@ -24,15 +23,12 @@ type catchupTest struct {
 
 // newCatchupTest starts the cluster. With a short log, the test needs far less data.
 func newCatchupTest(t *testing.T, shortLog bool) *catchupTest {
-	c := &catchupTest{testCluster: &testCluster{bt.NewCluster(t, 3)}, passingMB: 100}
+	c := &catchupTest{testCluster: newCluster(t, 3), passingMB: 100}
+	c.tuning.CheckpointBytes = 1 << 20
 	if shortLog {
-		c.Launch, c.passingMB = broker.StartWithShortLog, 4
+		c.tuning.RetainBytes, c.passingMB = 1<<20, 4
 	}
 	c.Start(c.Names...)
-	for _, name := range c.Names {
-		g := c.Brokers[name].Groups().Get(1)
-		g.Loop().Call(func() { g.Checkpoints().SetMinBytes(1 << 20) })
-	}
 	c.leader = c.PreferredLeader(bt.FirstGroup)
 	others := c.Others(c.leader)
 	c.away, c.third = others[0], others[1]

@@ -1,9 +1,12 @@
 package broker_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
@@ -11,21 +14,72 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/metadata"
 	"github.com/mirrormq/mirrormq/elect"
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/entry"
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
 // testCluster adds fault injection and checks that need access to a broker's internals.
-type testCluster struct{ *bt.Cluster }
+type testCluster struct {
+	*bt.Cluster
+	tuning  broker.Tuning // for the brokers that start from now on
+	dropped sync.Map      // the set of raftLinks that lose their messages
+}
+
+// raftLink is the way of raft messages from one broker to another.
+type raftLink struct{ from, to string }
+
+// newCluster prepares n brokers, but starts none.
+func newCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
+	t.Helper()
+	c := &testCluster{Cluster: bt.NewCluster(t, n, change...)}
+	c.tuning.Connect = c.connectBackbone
+	c.Launch = func(ctx context.Context, config broker.Config) (*broker.Broker, error) {
+		return c.tuning.Start(ctx, config)
+	}
+	return c
+}
 
 func startCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
 	t.Helper()
-	return &testCluster{bt.StartCluster(t, n, change...)}
+	c := newCluster(t, n, change...)
+	c.Start(c.Names...)
+	return c
 }
 
 func startFormedCluster(t testing.TB, n int, change ...func(*broker.Config)) *testCluster {
 	t.Helper()
-	return &testCluster{bt.StartFormedCluster(t, n, change...)}
+	c := startCluster(t, n, change...)
+	for _, b := range c.Brokers {
+		bt.AwaitFormed(t, b)
+	}
+	return c
+}
+
+// connectBackbone starts a real backbone, with a raftFilter in front of the broker.
+func (c *testCluster) connectBackbone(ctx context.Context, config backbone.Config) (cluster.Backbone, error) {
+	filter := &raftFilter{Handler: config.Handler, to: config.Name, dropped: &c.dropped}
+	config.Handler = filter
+	started, err := backbone.Start(ctx, config)
+	filter.backbone.Store(started)
+	return started, err
+}
+
+// raftFilter discards the raft messages that arrive on dropped links.
+type raftFilter struct {
+	backbone.Handler
+	to       string
+	dropped  *sync.Map
+	backbone atomic.Pointer[backbone.Backbone] // nil until the backbone has started
+}
+
+func (f *raftFilter) Message(class backbone.Class, from string, payload []byte) {
+	_, dropped := f.dropped.Load(raftLink{from, f.to})
+	if b := f.backbone.Load(); b != nil && dropped && class == backbone.Replication {
+		b.Consumed(class, from, len(payload))
+		return
+	}
+	f.Handler.Message(class, from, payload)
 }
 
 // cut disconnects a broker from the backbone for good. To the others it looks killed, but it keeps
@@ -42,14 +96,14 @@ func (c *testCluster) cut(name string) {
 // it is alive.
 func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	for _, name := range names {
-		c.Brokers[name].Cluster().SetTrusted(from, false)
+		c.dropped.Store(raftLink{from, name}, true)
 	}
 }
 
 // acceptRaftFrom ends dropRaftFrom.
 func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	for _, name := range names {
-		c.Brokers[name].Cluster().SetTrusted(from, true)
+		c.dropped.Delete(raftLink{from, name})
 	}
 }
 

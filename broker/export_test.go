@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -25,12 +24,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pause"
 	"github.com/mirrormq/mirrormq/internal/topology"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // This file exports internals to the tests of package broker_test. Those tests can't be in package
 // broker, because brokertest imports it. A test that needs no internals belongs in broker/tests.
 
-func init() { keepRelocated = 50 * time.Millisecond }
+// shortKeep lets relocations finish quickly.
+const shortKeep = 50 * time.Millisecond
 
 func (b *Broker) Config() Config                                        { return b.config }
 func (b *Broker) Log() *log.Log                                         { return b.log }
@@ -90,7 +91,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		out = os.Stderr
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	b := newBroker(t.Context(), Config{Groups: groups, Data: t.TempDir(), Logger: logger}.withDefaults())
+	b := newBroker(t.Context(), Config{Groups: groups, Data: t.TempDir(), Logger: logger}.withDefaults(), tuning{keepRelocated: shortKeep})
 	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = cluster.NewLayout(b.config.layout(), nil, 1)
@@ -141,18 +142,17 @@ type withoutServer struct{ events }
 func (withoutServer) OnDeleted(_, _ []string)     {}
 func (withoutServer) OnMembers(*topology.Members) {}
 
-// StartWithShortLog is like Start, but the log retains only 1 MiB for a mirror that is away.
-func StartWithShortLog(ctx context.Context, c Config) (*Broker, error) {
-	c, err := c.complete()
-	if err != nil {
-		return nil, err
-	}
-	b := newBroker(ctx, c)
-	b.raft.RetainUnreachable, b.raft.RetainFollower = 1<<20, 1<<20
-	if err := b.start(ctx); err != nil {
-		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
-		defer cancel()
-		return nil, errors.Join(err, b.Stop(stopping))
-	}
-	return b, nil
+// Tuning holds the settings that tests can change but users can't.
+type Tuning struct {
+	Connect         cluster.Connector
+	CheckpointBytes int64  // how much the log grows between checkpoints
+	RetainBytes     uint64 // how much of the log is kept for a mirror that is away
+}
+
+// Start is like the function Start, but uses these settings. Relocations finish quickly.
+func (t Tuning) Start(ctx context.Context, c Config) (*Broker, error) {
+	return startTuned(ctx, c, tuning{
+		raft:            replicate.Config{RetainUnreachable: t.RetainBytes, RetainFollower: t.RetainBytes},
+		checkpointBytes: t.CheckpointBytes, keepRelocated: shortKeep, connect: t.Connect,
+	})
 }

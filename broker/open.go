@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/cluster"
 	"github.com/mirrormq/mirrormq/broker/internal/deadletter"
@@ -53,7 +52,7 @@ type stores struct {
 
 // openRaft creates a durable group's raft node and checkpointer.
 func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from raftgroup.CheckpointInfo) (*replicate.Node, *raftgroup.Checkpointer, error) {
-	c := b.raft
+	c := b.tuning.raft
 	c.Group, c.Log, c.Promised = g, in.entries, in.promises.Of(g)
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
@@ -67,7 +66,9 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
 	}
 	l.SetConsensus(raftgroup.Raft{Node: node})
-	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At})
+	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
+		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.tuning.checkpointBytes,
+	})
 	if err := b.cluster.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
 	}
@@ -86,7 +87,7 @@ func (b *Broker) clusterConfig(layout *cluster.Layout, link *membership.Link, pa
 	c := b.config
 	return cluster.Config{
 		Runtime: b.runtime(), Layout: layout, Data: c.Data, Log: b.log, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
-		Link: link.Config(), Given: configured, StartsAlone: len(c.Cluster) == 0,
+		Link: link.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
 		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b},
 	}
 }
@@ -164,9 +165,6 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 	})
 }
 
-// keepRelocated is Config.Keep of the relocator. Shorter in tests.
-var keepRelocated = time.Minute
-
 // newRelocator returns the worker that carries the messages of relocated queues to their new
 // groups.
 func (b *Broker) newRelocator() *relocation.Worker {
@@ -177,6 +175,6 @@ func (b *Broker) newRelocator() *relocation.Worker {
 			quorums := b.metadata.AckQuorums()
 			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // No publisher would resend a lost message.
 		},
-		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: keepRelocated, Logger: b.logger,
+		IsFlushed: b.metadata.IsFlushed, Finish: b.metadata.FinishRelocation, Keep: b.tuning.keepRelocated, Logger: b.logger,
 	})
 }

@@ -22,8 +22,8 @@ type twoGroups struct {
 
 func startTwoGroups(t *testing.T, arguments amqp.Table) *twoGroups {
 	t.Helper()
-	b, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 2 })
-	bt.AwaitFormed(t, b)
+	b := startFormedCluster(t, 1, bt.Standalone, func(c *broker.Config) { c.Groups = 2 }).Brokers["b1"]
+	address := b.AMQPAddr().String()
 	c := bt.Confirming(t, address)
 	c.Declare("q", bt.DurableQueue, func(m *amqp.QueueDeclare) { m.Arguments = arguments })
 	return &twoGroups{c, b, address, bt.OpenChannelRaw(t, address)}

@@ -3,9 +3,13 @@ package broker
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -107,6 +111,27 @@ func (b *simBroker) empty() {
 	b.disk, b.promises = newSimDisk(s, b), new(cluster.Promises)
 }
 
+// recordIncarnations writes the first incarnation of each broker into the data directory, unless
+// the directory already has one. For a broker that joined, the topology has the incarnation.
+func (b *simBroker) recordIncarnations() error {
+	incarnations := make(map[string]uint64)
+	for i, other := range b.s.brokers {
+		incarnations[other.name] = uint64(i + 1)
+	}
+	path := filepath.Join(b.data, "peers.json")
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, &incarnations)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if content, err = json.Marshal(incarnations); err != nil {
+		return err
+	}
+	return os.WriteFile(path, content, 0o600)
+}
+
 func (s *simulation) broker(name string) *simBroker {
 	return s.brokers[slices.IndexFunc(s.brokers, func(b *simBroker) bool { return b.name == name })]
 }
@@ -135,11 +160,10 @@ func (p *simProcess) open() error {
 	b := newBroker(context.Background(), Config{
 		Name: p.of.name, Data: p.of.data, Cluster: names, Groups: s.plan.groups, Copies: s.plan.copies, AckQuorum: s.plan.usual,
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
-	})
-	b.raft = replicate.Config{
+	}, tuning{checkpointBytes: s.plan.checkpoint, keepRelocated: shortKeep, raft: replicate.Config{
 		Recent:          replicate.NewBudget(64<<10, 32<<10), // Too small to cache everything.
 		RetainReachable: s.plan.keep, RetainUnreachable: s.plan.keep, RetainFollower: s.plan.keep,
-	}
+	}})
 	p.broker = b
 	b.layout = cluster.NewLayout(b.config.layout(), p.of.members, 0)
 	b.listeners, b.link, b.pause = new(listeners.Set), b.newLink(nil), pause.New(time.Now)
@@ -149,12 +173,12 @@ func (p *simProcess) open() error {
 		p.backbone.begin(c)
 		return p.backbone, nil
 	}
-	var err error
-	if s.processor.without(func() { b.cluster, err = cluster.New(config) }); err != nil {
+	err := p.of.recordIncarnations()
+	if err != nil {
 		return err
 	}
-	for i, other := range s.brokers { // For brokers that joined, the members hold the incarnation.
-		b.cluster.RecordIncarnation(other.name, uint64(i+1))
+	if s.processor.without(func() { b.cluster, err = cluster.New(config) }); err != nil {
+		return err
 	}
 	p.backbone = newSimBackbone(s.network, p)
 	if err := b.cluster.Start(context.Background()); err != nil {
@@ -181,7 +205,6 @@ func (p *simProcess) openGroups() error {
 		return err
 	}
 	b.metadata.Join(node, checkpoints, simTopologyEntries{p.of.disk})
-	p.elects(entry.Topology, checkpoints)
 
 	if m := b.metadata.Members(); m != nil {
 		events{b}.OnMembers(m)
@@ -217,7 +240,6 @@ func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Bodies: p.bodies[id]})
 	b.config.Clock = time.Now // No other broker shares the in-memory group.
 	p.groups[id] = g
-	p.elects(id, keep)
 	l.SetMachine(&simMachine{Group: g, p: p, model: p.s.model.groups[id]})
 	return nil
 }
@@ -273,13 +295,6 @@ func (p *simProcess) newTimer(wake func()) func(time.Duration) bool {
 			}
 		})
 		return true
-	}
-}
-
-// elects sets a group's checkpoint interval from the plan.
-func (p *simProcess) elects(id entry.GroupID, keep *raftgroup.Checkpointer) {
-	if n := p.s.plan.checkpoint; n > 0 {
-		keep.SetMinBytes(n)
 	}
 }
 

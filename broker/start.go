@@ -18,12 +18,16 @@ import (
 // Start opens the data directory, applies its log, and serves. It returns when clients can connect.
 // An error says what is wrong and where, and leaves nothing running.
 func Start(ctx context.Context, c Config) (*Broker, error) {
+	return startTuned(ctx, c, tuning{})
+}
+
+func startTuned(ctx context.Context, c Config, t tuning) (*Broker, error) {
 	c, err := c.complete()
 	if err != nil {
 		return nil, err
 	}
 	warnOfMessageSize(c)
-	b := newBroker(ctx, c)
+	b := newBroker(ctx, c, t)
 	if err := b.start(ctx); err != nil {
 		stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
 		defer cancel()

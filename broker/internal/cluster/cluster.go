@@ -38,6 +38,9 @@ type Backbone interface {
 	RemovePeer(name string)
 }
 
+// Connector joins a backbone.
+type Connector func(context.Context, backbone.Config) (Backbone, error)
+
 // Log is the part of the broker's log that a Cluster uses.
 type Log interface {
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
@@ -108,7 +111,7 @@ type Config struct {
 	// StartsAlone starts the broker without a backbone; Open adds one.
 	StartsAlone bool
 	// Connect joins the backbone; nil for backbone.Start.
-	Connect func(context.Context, backbone.Config) (Backbone, error)
+	Connect Connector
 	// Data is the directory for the other brokers' incarnations and for incoming checkpoints.
 	Data string
 	Log  Log
@@ -290,9 +293,6 @@ func (c *Cluster) others() []string {
 
 // Trusted reports whether another broker is reachable and takes part in the cluster.
 func (c *Cluster) Trusted(name string) bool { return c.peers.trusted(name) }
-
-// SetTrusted sets whether this broker accepts raft messages from a reachable broker.
-func (c *Cluster) SetTrusted(name string, trusted bool) { c.peers.setTrusted(name, trusted) }
 
 // Incarnation returns the incarnation that another broker announced, or 0 if it is unreachable.
 func (c *Cluster) Incarnation(name string) uint64 { return c.peers.get(name).incarnation }

@@ -51,11 +51,6 @@ func (p *peers) record(name string, incarnation uint64) (known uint64) {
 	return known
 }
 
-// RecordIncarnation stores a broker's incarnation in memory, unless one is already known.
-func (c *Cluster) RecordIncarnation(name string, incarnation uint64) {
-	c.peers.record(name, incarnation)
-}
-
 // shareIncarnations sends the known incarnations to a broker. Otherwise, if a third broker lost its
 // data before the receiver first met it, the receiver would mistake it for a new broker.
 func (c *Cluster) shareIncarnations(to string) {

@@ -117,15 +117,6 @@ func (p *peers) down(name string) {
 	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, p.now(), 0
 }
 
-func (p *peers) setTrusted(name string, trusted bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.byName[name].state = peerAway
-	if trusted {
-		p.mu.byName[name].state = peerTrusted
-	}
-}
-
 // admit trusts the wiped brokers that are among the members now, and returns them.
 func (p *peers) admit(m replicate.Members) (admitted []string) {
 	p.mu.Lock()

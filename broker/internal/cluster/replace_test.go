@@ -34,7 +34,7 @@ func TestOnlyABrokerWithoutDataBecomesAReplacement(t *testing.T) {
 func TestWipedBrokerIsNotifiedAndExcluded(t *testing.T) {
 	n := startNetwork(t, "b1", "b2", "b3")
 	b1, b2 := n["b1"], n["b2"]
-	b1.RecordIncarnation("b2", 99)
+	b1.peers.record("b2", 99)
 	b1.meet("b2")
 	if b1.Trusted("b2") || b1.AcceptsRaft("b2") || b1.mayReceiveRaft("b2") {
 		t.Error("a wiped broker is trusted or exchanges raft messages")

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"io"
 	"log/slog"
 
@@ -53,15 +54,16 @@ type CheckpointConfig struct {
 	Logger *slog.Logger
 	// Last is the position of the newest checkpoint in the log.
 	Last entry.Position
+	// MinBytes is how much the log must grow between checkpoints. Zero means minCheckpointBytes.
+	MinBytes int64
 }
 
 // Checkpointer writes a durable group's checkpoints, and installs checkpoints that another
 // broker sends (raft's InstallSnapshot). Its methods are called on the group's loop, unless
 // they say otherwise.
 type Checkpointer struct {
-	config   CheckpointConfig
-	state    Snapshotter
-	minBytes int64
+	config CheckpointConfig
+	state  Snapshotter
 	// committed is set by OnCommitted. It is nil for a single broker.
 	committed func(size int)
 
@@ -81,7 +83,8 @@ type readyCheckpoint struct {
 }
 
 func NewCheckpointer(c CheckpointConfig) *Checkpointer {
-	return &Checkpointer{config: c, minBytes: minCheckpointBytes, applied: c.Last, last: c.Last}
+	c.MinBytes = cmp.Or(c.MinBytes, minCheckpointBytes)
+	return &Checkpointer{config: c, applied: c.Last, last: c.Last}
 }
 
 // SetState sets the state machine to checkpoint. It is separate from NewCheckpointer because a
@@ -94,9 +97,6 @@ func (k *Checkpointer) OnCommitted(f func(size int)) { k.committed = f }
 
 // State returns the value given to SetState. Safe from any goroutine.
 func (k *Checkpointer) State() Snapshotter { return k.state }
-
-// SetMinBytes replaces minCheckpointBytes, for tests.
-func (k *Checkpointer) SetMinBytes(n int64) { k.minBytes = n }
 
 // Group returns the group's id. Safe from any goroutine.
 func (k *Checkpointer) Group() entry.GroupID { return k.config.Group }
@@ -190,7 +190,7 @@ func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 }
 
 func (k *Checkpointer) due() bool {
-	return k.requested && k.grown > 0 || k.grown >= max(k.minBytes, checkpointRatio*k.lastSize)
+	return k.requested && k.grown > 0 || k.grown >= max(k.config.MinBytes, checkpointRatio*k.lastSize)
 }
 
 func (k *Checkpointer) writing() bool {

@@ -1,6 +1,7 @@
 package relocation
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -32,7 +33,7 @@ type Config struct {
 	// Finish records in the topology that a queue's former group has none of its messages.
 	Finish func(context.Context, *topology.Queue) error
 	// Keep is the minimum time for which a former group keeps a queue. It lets a broker's own
-	// publishes, such as dead letters, reach the group that they were routed to.
+	// publishes, such as dead letters, reach the group that they were routed to. Zero means a minute.
 	Keep   time.Duration
 	Logger *slog.Logger
 }
@@ -59,6 +60,7 @@ type Worker struct {
 
 // New returns a worker. Call Run to start it.
 func New(c Config) *Worker {
+	c.Keep = cmp.Or(c.Keep, time.Minute)
 	w := &Worker{config: c, wake: make(chan struct{}, 1)}
 	w.mu.carriers = make(map[entry.QueueID]*carrier)
 	return w
