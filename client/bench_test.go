@@ -178,7 +178,7 @@ func processorTime() time.Duration {
 }
 
 // bareRounds returns a function that publishes n messages as benchBare does, and
-// waits for all.
+// waits for all confirms.
 func bareRounds(b *testing.B, publishing func(int64) amqp091.Publishing) (round func(n int), end func()) {
 	conn, err := amqp091.Dial(startNull(b))
 	if err != nil {
@@ -225,7 +225,7 @@ func inOrder(b *testing.B) (pending chan<- *amqp091.DeferredConfirmation, wait f
 }
 
 // sdkRounds returns a function that publishes n messages with the SDK, and waits
-// for all.
+// for all confirms.
 func sdkRounds(b *testing.B, config client.ProducerConfig, m client.Message) (round func(n int)) {
 	p := producer(b, dial(b, startNull(b), client.Config{}), config)
 	ctx := context.Background()

@@ -15,13 +15,13 @@ const (
 // returnsBuffer is how many returned messages a channel buffers.
 const returnsBuffer = 256
 
-// channel is a producer's AMQP channel over one connection. Only the producer's
-// send publishes on it.
+// channel is a producer's AMQP channel on one connection. Only the producer's
+// send method publishes on it.
 type channel struct {
 	*amqp.Channel
 	session *session
 	closed  chan *amqp.Error // receives the reason when the channel closes, and is then closed
-	why     *amqp.Error      // the reason, once send has received it from closed
+	why     *amqp.Error      // the reason, once the send method has received it from closed
 	// returns receives unroutable messages. The library's reader sends a return before it completes
 	// the message's confirmation. So once a confirmation is done, any return for it has already
 	// arrived.
@@ -47,7 +47,7 @@ func openChannel(s *session) (*channel, error) {
 }
 
 // encoder converts messages to publishings. It reuses its header table, so a publishing is valid
-// only until the next one.
+// only until the next message is encoded.
 type encoder struct {
 	name     string
 	producer any // the name, boxed once; nil if the producer is not idempotent

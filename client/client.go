@@ -16,7 +16,7 @@ type Client struct {
 	counts    counters
 	consuming *link
 
-	// running ends when the client is closed; users counts its running consumers.
+	// running is cancelled when the client is closed. users counts the running consumers.
 	running context.Context
 	cancel  context.CancelFunc
 	users   sync.WaitGroup
@@ -93,7 +93,7 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 	case closed:
 		fresh.close()
 		return nil, ErrClosed
-	case l != nil: // Another producer was faster.
+	case l != nil: // Another producer has opened the connection meanwhile.
 		fresh.close()
 		return l, nil
 	}
@@ -137,7 +137,7 @@ func (c *Client) shutdown(ctx context.Context) error {
 	}
 	c.mu.Unlock()
 
-	// Consumers first: their handlers may still publish.
+	// Stop the consumers first, because their handlers may still publish.
 	c.cancel()
 	err := wait(ctx, &c.users)
 	for _, p := range producers {

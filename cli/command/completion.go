@@ -84,7 +84,7 @@ func wordsCommand() *cli.Command {
 	return hidden(&cli.Command{
 		Name: "words", Usage: "print the completions of the last word", ArgsUsage: "[WORD …]",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "line", Usage: "`TEXT` up to the cursor, as bash has it"},
+			&cli.StringFlag{Name: "line", Usage: "`TEXT` up to the cursor, as bash passes it"},
 			&cli.StringFlag{Name: "replaces", Usage: "`TEXT` at the end of the line that bash replaces"},
 		},
 		Action: func(c *cli.Context) error {

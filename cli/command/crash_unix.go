@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// abortOnCrash makes a panic, a fatal runtime error and a watchdog's signal end the process by
-// SIGABRT. By default Go ends it with exit code 2, which means wrong usage here: a supervisor would
-// not start the broker again.
+// abortOnCrash makes the process end with SIGABRT after a panic, a fatal runtime error or a
+// watchdog's signal. By default Go exits with code 2, which means wrong usage here, so a supervisor
+// would not start the broker again.
 //
 // The process dumps core only with GOTRACEBACK=crash. A core holds messages and secrets, may fill
 // the data directory's disk, and keeps the sockets open while it is written.

@@ -12,7 +12,7 @@ import (
 
 // The main goroutine stays on the first thread until Main has decided whether to re-execute the
 // program. The brokers of mirrormq cluster rely on Linux's parent-death signal. That setting is per
-// thread, and exec keeps only the calling thread's.
+// thread, and exec keeps only the setting of the calling thread.
 func init() { runtime.LockOSThread() }
 
 // Main executes the command line of this process and returns its exit code. A non-empty version

@@ -11,7 +11,7 @@ import (
 type typedWord struct {
 	raw        string
 	quote      byte // the open quote: ' or ", or 0 for none
-	redirected bool // it names a file: > word
+	redirected bool // the word is the target of a redirection: > word
 }
 
 // splitLine splits a command line into words like a shell, but handles only quotes, backslashes and
@@ -79,9 +79,9 @@ func variableAt(text string) string {
 	return text[:end]
 }
 
-// complete returns the escaped string that bash must substitute for replaced so that the word
-// becomes text. replaced is a suffix of the word: bash completes only the part after the last : or
-// =.
+// complete returns the escaped string that bash must insert so that the word becomes text. The
+// argument replaced is the suffix of the word that bash overwrites: bash completes only the part
+// after the last ":" or "=".
 func (w *typedWord) complete(text, replaced string) string {
 	kept, _ := splitLine(strings.TrimSuffix(w.raw, replaced))
 	text = strings.TrimPrefix(text, kept[0])

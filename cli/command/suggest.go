@@ -20,7 +20,7 @@ type suggester struct {
 	app   *cli.App
 	path  []string // the command and its subcommands
 	at    *cli.Command
-	given map[string]string // values of flags by their first name
+	given map[string]string // flag values, keyed by the flag's first name
 	args  []string
 	// ask fetches object names from a broker. things is the kind of object, such as "queues".
 	ask func(s *suggester, things, prefix string) []suggestion

@@ -34,7 +34,7 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c.Join("b4")
 	publish()
 	c.Join("b5")
-	c.Eventually("every broker's share", func() bool {
+	c.Eventually("every broker to get its share of copies and leaders", func() bool {
 		return !slices.ContainsFunc(c.Names, func(name string) bool {
 			copies, leads := 0, 0
 			for _, g := range c.Status(name).Groups {
@@ -50,7 +50,7 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	})
 	c.AwaitCopies(3)
 	publish()
-	c.Eventually("the preferred leaders", func() bool {
+	c.Eventually("the preferred brokers to lead the queue groups", func() bool {
 		return !slices.ContainsFunc(c.Status("b1").Groups, func(g httpapi.ClusterGroup) bool { return g.Kind == "queues" && g.Leader != g.Preferred })
 	})
 	c.Stop("b4", "b5")
@@ -73,7 +73,7 @@ func TestJoinExplainsRefusals(t *testing.T) {
 		change func(*broker.Config)
 		want   string
 	}{
-		{"another secret", func(c *broker.Config) { c.ClusterSecret = "of another" }, "secret"},
+		{"wrong cluster secret", func(c *broker.Config) { c.ClusterSecret = "of another" }, "secret"},
 		{"the name of a running broker", func(c *broker.Config) { c.Name, c.Groups = "b2", 0 }, "has a broker called b2"},
 		{"both Cluster and Join", func(c *broker.Config) { c.Cluster = map[string]string{"b4": bt.FreeAddress(t)} }, "give one"},
 	} {

@@ -29,7 +29,7 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 			sent++
 		}
 	}
-	// under runs do between publishes, and waits until done holds and all publishes are confirmed.
+	// under calls do between publishes, then waits until done is true and all publishes are confirmed.
 	under := func(what string, do func(), done func(b4 httpapi.Broker) bool) {
 		t.Helper()
 		first := uint64(sent + 1)
@@ -48,18 +48,18 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 		return func() { c.Post("b2", action, httpapi.Member{Broker: "b4"}, 200) }
 	}
 
-	under("joined", func() { c.Join("b4") }, hasShare)
-	under("drained", change("drain"), func(b4 httpapi.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
+	under("b4 to join and get its share", func() { c.Join("b4") }, hasShare)
+	under("b4 to be drained", change("drain"), func(b4 httpapi.Broker) bool { return b4.MayStop && b4.Copies == 0 && b4.Leads == 0 })
 	c.Stop("b4")
-	under("away", func() {}, func(b4 httpapi.Broker) bool { return b4.Copies == 0 })
+	under("the stopped b4 to have no copies", func() {}, func(b4 httpapi.Broker) bool { return b4.Copies == 0 })
 	c.Start("b4")
-	under("back", change("undrain"), hasShare)
+	under("b4 to get its share back after the undrain", change("undrain"), hasShare)
 	place := func() { c.Post("b2", "place", httpapi.GroupPlace{Group: 2, Brokers: []string{"b4", "b3", "b1"}}, 200) }
-	under("placed", place, func(httpapi.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
+	under("the copy of group 2 to move from b2 to b4", place, func(httpapi.Broker) bool { return !c.HasCopy("b2", 2) && c.HasCopy("b4", 2) })
 	removed := c.Brokers["b4"]
-	under("removed", change("remove"), isRemoved)
+	under("b4 to be removed", change("remove"), isRemoved)
 	if err := <-removed.Failed(); !errors.Is(err, broker.ErrRemoved) {
-		t.Errorf("the removed broker ends with %v, want ErrRemoved", err)
+		t.Errorf("the removed broker stopped with %v, want ErrRemoved", err)
 	}
 	c.Stop("b4")
 	if b, err := broker.Start(t.Context(), c.Configs["b4"]); err == nil || !strings.Contains(err.Error(), "removed from") {
@@ -69,11 +69,11 @@ func TestBrokerLeavesWithActiveClients(t *testing.T) {
 	config := c.Configs["b4"]
 	config.Data = t.TempDir()
 	c.Configs["b4"] = config
-	under("joined again", func() { c.Start("b4") }, hasShare)
+	under("b4 to join again and get its share", func() { c.Start("b4") }, hasShare)
 	c.Stop("b4")
-	under("removed while away", change("remove"), isRemoved)
+	under("the stopped b4 to be removed", change("remove"), isRemoved)
 	if b, err := broker.Start(t.Context(), c.Configs["b4"]); !errors.Is(err, broker.ErrRemoved) {
-		t.Errorf("starting a broker that was removed while away returned %v, %v; want ErrRemoved", b, err)
+		t.Errorf("starting a broker that was removed while it was stopped returned %v, %v; want ErrRemoved", b, err)
 	}
 
 	reader := bt.Confirming(t, c.Address("b3"))
@@ -99,7 +99,7 @@ func TestABrokerIsNotRemovedWithTheOnlyCopyOfQueues(t *testing.T) {
 		}
 	}
 	c.Stop("b3")
-	c.Eventually("b3 to be away", func() bool { return !c.Reaches("b1", "b3") })
+	c.Eventually("b1 to lose contact with b3", func() bool { return !c.Reaches("b1", "b3") })
 	reason := c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 409)
 	if len(lost) == 0 || !strings.Contains(reason, strings.Join(lost[:min(len(lost), 10)], ", ")) {
 		t.Errorf("the removal returned %v, want a refusal that names the queues %q", reason, lost)
@@ -119,7 +119,7 @@ func TestTwoOfThreeBrokersMayNotBothBeStopped(t *testing.T) {
 	p.Publish("", "q", "all three are up to date")
 	p.ExpectAck(1)
 	if c.Member("b1", "b2").MayStop {
-		t.Error("b2 may be stopped, want it to wait while b3 is drained")
+		t.Error("b2 is reported as safe to stop, want it to wait while b3 is drained")
 	}
 	c.Post("b1", "undrain", httpapi.Member{Broker: "b3"}, 200)
 	c.Eventually("b2 to be drained", func() bool { return c.Member("b1", "b2").MayStop })

@@ -22,7 +22,7 @@ func TestGroupsAreAddedWhileTheClusterRuns(t *testing.T) {
 	config.Groups = 4
 	c.Configs["b1"] = config
 	c.Start("b1")
-	c.Eventually("the groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
+	c.Eventually("b1 and b2 to have 4 queue groups", func() bool { return groups("b1") == 4 && groups("b2") == 4 })
 	p := bt.Confirming(t, c.Address("b2"))
 	c.Leader(bt.FirstGroup + 3) // New queues need the group to have a leader.
 	for n := range 8 {

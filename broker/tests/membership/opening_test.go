@@ -86,7 +86,7 @@ func TestOpenRefusesInvalidOrRepeatedRequests(t *testing.T) {
 	c.Stop("b1")
 	c.Start("b1") // With its old flags.
 	if reason := c.Post("b1", "open", httpapi.Opening{Backbone: at, Secret: secret}, 409); !strings.Contains(reason, "already in a cluster") {
-		t.Error("the broker is alone again after a restart, want it open")
+		t.Error("the broker is standalone again after a restart, want it still in a cluster")
 	}
 	c.Stop("b1")
 	config := c.Configs["b1"]

@@ -39,21 +39,21 @@ func TestNewBrokerReusesNameOfRemovedBroker(t *testing.T) {
 	old := c.Brokers["b3"] // It may still be running.
 	joinAgain(c, "b3")
 	if err := <-old.Failed(); !errors.Is(err, broker.ErrRemoved) {
-		t.Errorf("the first b3 ends with %v, want ErrRemoved", err)
+		t.Errorf("the first b3 stopped with %v, want ErrRemoved", err)
 	}
 	if err := old.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
-	c.Start("b2") // It was away all the time.
-	c.Eventually("b2 and the new b3 to meet", func() bool { return c.Reaches("b2", "b3") && c.Reaches("b3", "b2") })
+	c.Start("b2") // b2 has missed both the removal and the join.
+	c.Eventually("b2 and the new b3 to reach each other", func() bool { return c.Reaches("b2", "b3") && c.Reaches("b3", "b2") })
 }
 
-// While b2 is away, b1 needs b3 for a majority. So b3 leaves only when b2 is back.
+// While b2 is stopped, b1 needs b3 for a majority. So b3 leaves only when b2 is back.
 func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)
 	c.Stop("b2")
-	c.Eventually("b2 to be away", func() bool { return !c.Reaches("b1", "b2") })
+	c.Eventually("b1 to lose contact with b2", func() bool { return !c.Reaches("b1", "b2") })
 	p := bt.Confirming(t, c.Address("b1"))
 	p.Declare("q", bt.DurableQueue)
 	c.Post("b1", "remove", httpapi.Member{Broker: "b3"}, 200)
@@ -64,7 +64,7 @@ func TestRemovedBrokerStaysUntilOthersHaveMajority(t *testing.T) {
 	}
 	c.Start("b2")
 	if err := <-c.Brokers["b3"].Failed(); !errors.Is(err, broker.ErrRemoved) {
-		t.Errorf("b3 ends with %v, want ErrRemoved", err)
+		t.Errorf("b3 stopped with %v, want ErrRemoved", err)
 	}
 	p.Publish("", "q", "m")
 	p.ExpectAcks(21, 21)
@@ -84,8 +84,8 @@ func TestRemovedBrokerCannotRestartAfterItsNameIsReused(t *testing.T) {
 			err = errors.Join(<-b.Failed(), b.Stop(t.Context()))
 		}
 		if !errors.Is(err, broker.ErrRemoved) {
-			t.Errorf("the first b3 ends with %v, want ErrRemoved", err)
+			t.Errorf("the first b3 stopped with %v, want ErrRemoved", err)
 		}
 	}
-	c.Eventually("the other b3 to take part", func() bool { return c.Reaches("b1", "b3") })
+	c.Eventually("b1 to reach the new b3", func() bool { return c.Reaches("b1", "b3") })
 }

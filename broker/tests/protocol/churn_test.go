@@ -100,7 +100,7 @@ func TestChurnLosesAndDoublesNothing(t *testing.T) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.confirmed) != publishers*each {
-		t.Errorf("%d confirmed of %d", len(l.confirmed), publishers*each)
+		t.Errorf("%d messages were confirmed, want %d", len(l.confirmed), publishers*each)
 	}
 	for body := range l.confirmed {
 		if l.acked[body] != 1 {
@@ -108,7 +108,7 @@ func TestChurnLosesAndDoublesNothing(t *testing.T) {
 		}
 	}
 	if len(l.fresh) > 0 {
-		t.Errorf(bt.BrokenPromise+"delivered again without being marked: %v", l.fresh)
+		t.Errorf(bt.BrokenPromise+"these messages were delivered again without the redelivered flag: %v", l.fresh)
 	}
 }
 
@@ -139,7 +139,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 	return nil
 }
 
-// testSeed replays a run when it isn't 0.
+// testSeed, if it is not 0, replays the run that had this seed.
 var testSeed uint64
 
 // drain consumes all remaining messages.
@@ -164,7 +164,7 @@ func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
 }
 
 // consumeForAWhile runs one consumer's connection. It acks only messages that it will not requeue,
-// and ends in a random way.
+// and disconnects in a randomly chosen way.
 func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) error {
 	c, err := amqp091.Dial(url)
 	if err != nil {

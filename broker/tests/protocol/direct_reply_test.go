@@ -18,7 +18,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	bt.Receive[*amqp.BasicDeliver](server, 1)
 	p, _ := server.Content()
 	if p.CorrelationID != "c" || p.Type != "t" {
-		t.Errorf("the other properties became %+v", p)
+		t.Errorf("the properties are %+v, want the correlation id and the type unchanged", p)
 	}
 	client.Publish("", "rpc", "", bt.WantsReply)
 	client.Publish("", "rpc", strings.Repeat("x", 300_000), bt.WantsReply)
@@ -62,7 +62,7 @@ func TestBehaviour22DirectReplyTo(t *testing.T) {
 	client.Publish("", "rpc", "two", bt.WantsReply)
 	again := bt.ExpectRequest(server, "two")
 	if again == name {
-		t.Error("a second consumer has the first one's name")
+		t.Error("the second consumer got the first consumer's reply name, want a new name")
 	}
 	// Closing the channel also removes the name.
 	bt.Call[*amqp.ChannelCloseOk](client, &amqp.ChannelClose{})

@@ -14,7 +14,7 @@ import (
 // refusal is a client's action and the error that it should cause.
 type refusal struct {
 	name string
-	// do leaves the client waiting for the error.
+	// do sends the methods that cause the error. It does not read the error.
 	do   func(c *bt.Raw)
 	code uint16
 	text string
@@ -71,7 +71,7 @@ func TestBehaviour02DeletingMissingObjectsSucceeds(t *testing.T) {
 	_, address := bt.StartBroker(t)
 	c := bt.OpenChannelRaw(t, address)
 	if ok := bt.Call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: "nope"}); ok.MessageCount != 0 {
-		t.Errorf("%d messages in a missing queue", ok.MessageCount)
+		t.Errorf("deleting a missing queue reported %d messages, want 0", ok.MessageCount)
 	}
 	bt.Call[*amqp.ExchangeDeleteOk](c, &amqp.ExchangeDelete{Exchange: "nope"})
 	if ok := bt.Call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "nope"}); ok.ConsumerTag != "nope" {
@@ -98,9 +98,9 @@ func TestBehaviour03InequivalentArguments(t *testing.T) {
 			inequivalent + "'durable' for queue 'q' in vhost '/': received 'false' but current is 'true'"},
 		{"auto_delete", queue(func(m *amqp.QueueDeclare) { m.AutoDelete = true }), 406,
 			inequivalent + "'auto_delete' for queue 'q' in vhost '/': received 'true' but current is 'false'"},
-		{"another value", queue(func(m *amqp.QueueDeclare) { m.Arguments["x-expires"] = int32(5) }), 406,
+		{"argument with a different value", queue(func(m *amqp.QueueDeclare) { m.Arguments["x-expires"] = int32(5) }), 406,
 			inequivalent + "'x-expires' for queue 'q' in vhost '/': received '5' but current is '60000'"},
-		{"no value", queue(func(m *amqp.QueueDeclare) { m.Arguments = nil }), 406,
+		{"missing argument", queue(func(m *amqp.QueueDeclare) { m.Arguments = nil }), 406,
 			inequivalent + "'x-expires' for queue 'q' in vhost '/': received none but current is the value '60000' of type 'signedint'"},
 		{"exchange type", sends(&amqp.ExchangeDeclare{Exchange: "x", Type: "fanout", Durable: true}), 406,
 			inequivalent + "'type' for exchange 'x' in vhost '/': received 'fanout' but current is 'direct'"},
@@ -169,9 +169,9 @@ func TestBehaviour05ExclusiveConsumer(t *testing.T) {
 	const text = "ACCESS_REFUSED - queue 'q' in vhost '/' in exclusive use"
 	runRefusals(t, address, false, []refusal{
 		{"a second consumer", sends(&amqp.BasicConsume{Queue: "q"}), 403, text},
-		{"a second exclusive one", sends(&amqp.BasicConsume{Queue: "q", Exclusive: true}), 403, text},
+		{"a second exclusive consumer", sends(&amqp.BasicConsume{Queue: "q", Exclusive: true}), 403, text},
 	})
-	// An exclusive consumer can't join an existing consumer.
+	// An exclusive consumer is refused if the queue already has a consumer.
 	d := bt.OpenChannelRaw(t, address)
 	d.Declare("r", bt.DurableQueue)
 	bt.Call[*amqp.BasicConsumeOk](d, &amqp.BasicConsume{Queue: "r"})
@@ -242,16 +242,16 @@ func TestBehaviour21PublishChecks(t *testing.T) {
 	}
 	const failed = "PRECONDITION_FAILED - "
 	runRefusals(t, address, false, []refusal{
-		{"too large", func(c *bt.Raw) { c.Publish("", "k", string(make([]byte, 100_001))) }, 406,
+		{"body too large", func(c *bt.Raw) { c.Publish("", "k", string(make([]byte, 100_001))) }, 406,
 			failed + "message size 100001 is larger than configured max size 100000"},
-		{"another user", func(c *bt.Raw) {
+		{"user_id of another user", func(c *bt.Raw) {
 			c.Publish("", "k", "body", func(_ *amqp.BasicPublish, p *amqp.Properties) { p.UserID = "a" })
 		}, 406, failed + "user_id property set to 'a' but authenticated user was 'guest'"},
-		{"no number", expiring("foo"), 406, failed + "invalid expiration 'foo': no_integer"},
-		{"empty", expiring(""), 406, failed + "invalid expiration '': no_integer"},
-		{"negative", expiring("-1"), 406, failed + "invalid expiration '-1': {value_negative,-1}"},
-		{"fraction", expiring("10.5"), 406, failed + `invalid expiration '10.5': {leftover_string,".5"}`},
-		{"too long", expiring("315360000001"), 406, failed + "invalid expiration '315360000001': {value_too_large,315360000001}"},
+		{"non-numeric expiration", expiring("foo"), 406, failed + "invalid expiration 'foo': no_integer"},
+		{"empty expiration", expiring(""), 406, failed + "invalid expiration '': no_integer"},
+		{"negative expiration", expiring("-1"), 406, failed + "invalid expiration '-1': {value_negative,-1}"},
+		{"fractional expiration", expiring("10.5"), 406, failed + `invalid expiration '10.5': {leftover_string,".5"}`},
+		{"expiration too large", expiring("315360000001"), 406, failed + "invalid expiration '315360000001': {value_too_large,315360000001}"},
 	})
 	c := bt.OpenChannelRaw(t, address)
 	c.Declare("q")

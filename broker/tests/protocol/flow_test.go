@@ -94,7 +94,7 @@ func TestPublishToQueuesOfSeveralGroupsIsConfirmedOnce(t *testing.T) {
 	for len(confirmed) < messages {
 		ack := bt.Receive[*amqp.BasicAck](c, 1)
 		if confirmed[ack.DeliveryTag] {
-			t.Fatalf("%+v came twice", ack)
+			t.Fatalf("the confirm %+v arrived twice, want it once", ack)
 		}
 		for tag := uint64(1); tag <= ack.DeliveryTag; tag++ {
 			if tag == ack.DeliveryTag || ack.Multiple {
@@ -261,7 +261,7 @@ func TestTransactions(t *testing.T) {
 	bt.Receive[*amqp.TxCommitOk](c, 1)
 	for _, want := range []int{1, 300_000} {
 		if _, _, body := other.Get("out"); len(body) != want {
-			t.Errorf("%d bytes, want %d", len(body), want)
+			t.Errorf("the committed message has %d bytes, want %d", len(body), want)
 		}
 	}
 	if ok, _, body := other.Get("in"); body != "1" || !ok.Redelivered {
@@ -285,7 +285,7 @@ func TestMemoryIsBoundedWhenClientStopsReading(t *testing.T) {
 			b := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{RoutingKey: "nowhere", Mandatory: true})
 			b = amqp.AppendContent(b, 1, 4096, []byte{0, 0}, make([]byte, 4000))
 			b = bytes.Repeat(b, 256)
-			// 200 MB, if the broker read them all.
+			// The loop sends 200 MB, unless the broker stops reading.
 			c.Socket.Timeout = 2 * time.Second
 			for range 200 {
 				if _, err := c.Socket.Write(b); err != nil {
@@ -303,7 +303,7 @@ func TestMemoryIsBoundedWhenClientStopsReading(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 80<<20 {
-			t.Errorf("a client that does not read %s costs %d MiB", name, grown>>20)
+			t.Errorf("a client that does not read %s grew the heap by %d MiB, want at most 80", name, grown>>20)
 		}
 		c.Socket.Close()
 	}

@@ -157,12 +157,12 @@ func TestBehaviour11UnknownDeliveryTag(t *testing.T) {
 		{"ack of tag 0", sends(&amqp.BasicAck{}), 406, text + "0"},
 		{"nack", sends(&amqp.BasicNack{DeliveryTag: 5}), 406, text + "5"},
 		{"reject", sends(&amqp.BasicReject{DeliveryTag: 5}), 406, text + "5"},
-		{"twice", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2}), 406, text + "2"},
+		{"double ack", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2}), 406, text + "2"},
 		{"multiple ack of a settled tag", held(&amqp.BasicAck{DeliveryTag: 2}, &amqp.BasicAck{DeliveryTag: 2, Multiple: true}), 406, text + "2"},
 		{"multiple ack beyond the last tag", held(&amqp.BasicAck{DeliveryTag: 9, Multiple: true}), 406, text + "9"},
 	})
 	c := bt.OpenChannelRaw(t, address)
-	c.Send(1, &amqp.BasicAck{Multiple: true}, &amqp.BasicNack{Multiple: true}) // Settling all is valid with nothing unacked.
+	c.Send(1, &amqp.BasicAck{Multiple: true}, &amqp.BasicNack{Multiple: true}) // Settling all deliveries is valid even if there are none.
 	c.ExpectSilence()
 	held(&amqp.BasicAck{DeliveryTag: 2, Multiple: true})(c)
 	c.Send(1, &amqp.BasicAck{Multiple: true})
@@ -291,7 +291,7 @@ func TestBehaviour26ConsumerCancelNotify(t *testing.T) {
 	other := bt.OpenChannelRaw(t, address)
 	bt.Call[*amqp.QueueDeleteOk](other, &amqp.QueueDelete{Queue: "q"})
 	if m := bt.Receive[*amqp.BasicCancel](c, 1); m.ConsumerTag != "one" || !m.NoWait {
-		t.Errorf("basic.cancel is %+v, want the tag one with no-wait", m)
+		t.Errorf("basic.cancel is %+v, want the tag 'one' and no-wait", m)
 	}
 	old.ExpectSilence()
 	// The tag is free again.

@@ -81,7 +81,7 @@ func TestBehaviour17MalformedFrames(t *testing.T) {
 			unexpected + "content body of 4 bytes is longer than the announced 3"},
 		{"content on channel 0", bt.RawFrame(3, 0, []byte("abc"), 0xce), 505, unexpected + "type 3, all octets = <<>>"},
 		{"unknown method", bt.RawFrame(1, 1, []byte{0, 99, 0, 1}, 0xce), 503, "COMMAND_INVALID - unknown method 1 of class 99"},
-		{"method of a server", amqp.AppendMethod(nil, 1, &amqp.BasicQosOk{}), 503, "COMMAND_INVALID - unimplemented method"},
+		{"method that only a server sends", amqp.AppendMethod(nil, 1, &amqp.BasicQosOk{}), 503, "COMMAND_INVALID - unimplemented method"},
 		{"connection's method on a channel", amqp.AppendMethod(nil, 1, &amqp.ConnectionClose{}), 503, "COMMAND_INVALID - unimplemented method"},
 		{"channel's method on channel 0", amqp.AppendMethod(nil, 0, &amqp.BasicQos{}), 504, "CHANNEL_ERROR - unexpected method in connection state running"},
 	} {
@@ -281,7 +281,7 @@ func TestBehaviour27Heartbeats(t *testing.T) {
 		beats++
 	}
 	if took := time.Since(quiet); beats < 2 || took < 2*time.Second || took > 6*time.Second {
-		t.Errorf("%d heartbeats and a disconnect after %v, want at least 2 and 2s to 6s", beats, took)
+		t.Errorf("got %d heartbeats and a disconnect after %v, want at least 2 heartbeats and a disconnect after 2s to 6s", beats, took)
 	}
 }
 

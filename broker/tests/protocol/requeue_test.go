@@ -10,7 +10,7 @@ import (
 
 const returnsPrefetch = 10
 
-// expectInOrder consumes and expects the queue's first messages, first to last.
+// expectInOrder starts a consumer and checks that it gets the queue's first messages in order.
 func expectInOrder(c *bt.Raw, what string) {
 	c.T.Helper()
 	bt.Call[*amqp.BasicQosOk](c, &amqp.BasicQos{PrefetchCount: returnsPrefetch})
@@ -35,7 +35,7 @@ func TestRequeuedMessagesAreDeliveredFirst(t *testing.T) {
 	bt.Call[*amqp.QueueDeclareOk](p, &amqp.QueueDeclare{Queue: "q", Passive: true})
 	for range 20 {
 		c := bt.OpenChannelRaw(t, address)
-		expectInOrder(c, "at first")
+		expectInOrder(c, "on the first channel")
 		bt.Call[*amqp.ChannelCloseOk](c, &amqp.ChannelClose{})
 		c.OpenChannel(1)
 		expectInOrder(c, "on the next channel")

@@ -24,7 +24,7 @@ func TestBehaviourTheAnswerToADeleteComesBeforeTheCancel(t *testing.T) {
 	bt.Call[*amqp.BasicConsumeOk](c, &amqp.BasicConsume{Queue: "q", ConsumerTag: "one"})
 	bt.Call[*amqp.QueueDeleteOk](c, &amqp.QueueDelete{Queue: "q"})
 	if m := bt.Receive[*amqp.BasicCancel](c, 1); m.ConsumerTag != "one" {
-		t.Errorf("the cancelled consumer is %q, want one", m.ConsumerTag)
+		t.Errorf("the cancelled consumer is %q, want 'one'", m.ConsumerTag)
 	}
 }
 

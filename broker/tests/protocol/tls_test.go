@@ -23,10 +23,10 @@ func TestTLSAsksForTheClientsCertificate(t *testing.T) {
 		c.AMQPS, c.TLSCert, c.TLSKey, c.TLSClientCA = "127.0.0.1:0", server.CertFile, server.KeyFile, a.CAFile
 	})
 	url := "amqps://guest:guest@" + b.AMQPSAddr().String() + "/"
-	for name, certificates := range map[string][]tls.Certificate{"none": nil, "of another authority": {otherClient}} {
+	for name, certificates := range map[string][]tls.Certificate{"no certificate": nil, "a certificate from another CA": {otherClient}} {
 		if c, err := amqp091.DialTLS(url, &tls.Config{RootCAs: a.Roots(), Certificates: certificates}); err == nil {
 			c.Close()
-			t.Errorf("a client with the certificate %s got in", name)
+			t.Errorf("a client with %s could connect, want a refusal", name)
 		}
 	}
 	c, err := amqp091.DialTLS(url, &tls.Config{RootCAs: a.Roots(), Certificates: []tls.Certificate{known}})
@@ -64,7 +64,7 @@ func TestPlainClientOnTheTLSPortIsDropped(t *testing.T) {
 	for {
 		if _, err := c.Socket.Read(make([]byte, 100)); err != nil {
 			if e, ok := err.(net.Error); ok && e.Timeout() {
-				t.Error("the socket stays open")
+				t.Error("the socket is still open, want the broker to close it")
 			}
 			return
 		}

@@ -65,7 +65,7 @@ func (u *deadLetterBench) declareQueues(queues int) {
 	}
 }
 
-// measure reports the CPU time of broker and client from the call of kill until n dead letters have come.
+// measure calls kill and reports the CPU time that broker and client use until n dead letters arrive.
 func (u *deadLetterBench) measure(n int, kill func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage

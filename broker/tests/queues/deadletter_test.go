@@ -46,14 +46,14 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	bt.Must(t, bt.Next(t, c.Subscribe("work")).Reject(false))
 	d := bt.Next(t, c.Subscribe("dead.old"))
 	if d.Exchange != "dlx" || d.RoutingKey != "old.key" || string(d.Body) != "a" || d.Redelivered {
-		t.Errorf("got %q from %q with %q, redelivered %v; want a from dlx with old.key, not redelivered", d.Body, d.Exchange, d.RoutingKey, d.Redelivered)
+		t.Errorf("got %q from %q with key %q, redelivered %v; want 'a' from dlx with old.key, not redelivered", d.Body, d.Exchange, d.RoutingKey, d.Redelivered)
 	}
 	if d.ContentType != "text/plain" || d.DeliveryMode != 2 || d.Priority != 3 || d.CorrelationId != "c" ||
 		d.MessageId != "m" || d.Timestamp.Unix() != 1700000000 || d.Headers["mine"] != "yes" {
 		t.Errorf("the dead letter's properties changed: %+v", d)
 	}
 	if d.Expiration != "" {
-		t.Errorf("expiration %q is still there", d.Expiration)
+		t.Errorf("the dead letter has the expiration %q, want none", d.Expiration)
 	}
 	deaths := d.Headers["x-death"].([]any)
 	death := deaths[0].(amqp091.Table)
@@ -64,7 +64,7 @@ func TestBehaviour23RejectedMessagesGoToTheDeadLetterExchange(t *testing.T) {
 	delete(death, "time")
 	want := "map[count:1 exchange:in original-expiration:60000 queue:work reason:rejected routing-keys:[old.key]]"
 	if got := fmt.Sprint(map[string]any(death)); len(deaths) != 1 || got != want {
-		t.Errorf("x-death is %d deaths, the first %s, want %s", len(deaths), got, want)
+		t.Errorf("x-death has %d entries and the first is %s, want only %s", len(deaths), got, want)
 	}
 
 	c.Send("in", "other.key", amqp091.Publishing{Body: []byte("b")})
@@ -112,7 +112,7 @@ func TestBehaviour23DeadLettersCrossGroups(t *testing.T) {
 		for i, target := range targets {
 			for _, body := range [][]byte{[]byte("small"), large, nil} {
 				if d := bt.Next(t, target); !slices.Equal(d.Body, body) || !slices.Equal(deathCounts(d), []string{source + " rejected 1"}) {
-					t.Errorf("target %d: got %d bytes, %q, want %d", i, len(d.Body), deathCounts(d), len(body))
+					t.Errorf("target %d: got %d bytes with the deaths %q, want %d bytes and one rejection", i, len(d.Body), deathCounts(d), len(body))
 				}
 			}
 		}
@@ -238,7 +238,7 @@ func TestBehaviour23RejectInATransactionTakesEffectAtCommit(t *testing.T) {
 	bt.Must(t, other.Ack(false))
 	c.Send("", "dead", amqp091.Publishing{Body: []byte("committed")})
 	if n := c.Messages("work"); n != 0 {
-		t.Errorf("%d messages are ready again after a rollback", n)
+		t.Errorf("%d messages are ready again after a rollback, want 0", n)
 	}
 	bt.Must(t, c.TxCommit())
 	bodies := []string{string(bt.Next(t, dead).Body), string(bt.Next(t, dead).Body)}
@@ -279,7 +279,7 @@ func TestBehaviour23DeadLettersOutliveStopAndCrash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := bt.NewClient(t, bt.StartIn(t, data))
 			if left := c.Messages("work"); left != 0 {
-				t.Errorf(bt.BrokenPromise+"%d messages are in their queue again", left)
+				t.Errorf(bt.BrokenPromise+"%d rejected messages are back in their queue, want 0", left)
 			}
 			dead := c.Subscribe("dead")
 			for i := range n {

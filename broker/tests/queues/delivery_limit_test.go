@@ -36,7 +36,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		back(connection, d)
 		if i < 2 {
 			// Wait for the requeue before the next step.
-			bt.Eventually(t, "the message is requeued", func() bool { return c.Messages("q") == 2 })
+			bt.Eventually(t, "the message to be requeued", func() bool { return c.Messages("q") == 2 })
 		}
 	}
 	d := bt.Next(t, c.Subscribe("dead"))
@@ -44,7 +44,7 @@ func TestBehaviourDeliveryLimit(t *testing.T) {
 		t.Errorf(bt.BrokenPromise+"the dead letter is %q with %v, want poison with one delivery_limit death", d.Body, d.Headers)
 	}
 	if d := bt.Next(t, c.Subscribe("q")); string(d.Body) != "behind" || d.Redelivered {
-		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want behind, not redelivered", d.Body, d.Redelivered)
+		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want 'behind', not redelivered", d.Body, d.Redelivered)
 	}
 
 	// Without a dead-letter exchange the message is dropped.

@@ -39,7 +39,7 @@ func TestBehaviourMaxLengthDropsTheHead(t *testing.T) {
 	deliveries := c.Subscribe("none")
 	c.PublishConfirmed("none", bt.Texts("taken")...)
 	if d := bt.Next(t, deliveries); string(d.Body) != "taken" {
-		t.Errorf(bt.BrokenPromise+"got %q, want taken", d.Body)
+		t.Errorf(bt.BrokenPromise+"got %q, want 'taken'", d.Body)
 	}
 }
 
@@ -181,8 +181,8 @@ func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	}
 }
 
-// A producer's refused publish is enqueued in none of its queues, so the same sequence may be used
-// again.
+// If a producer's publish is refused, none of its target queues gets the message. So the producer
+// may use the same sequence number again.
 func TestARejectedSequenceMayBePublishedAgain(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)

@@ -56,7 +56,7 @@ func TestReadyMessagesExpireBehindUnackedMessage(t *testing.T) {
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
 	bt.Must(t, held.Ack(false))
 	if d := bt.Next(t, deliveries); string(d.Body) != "new" || d.Redelivered {
-		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want new, not redelivered", d.Body, d.Redelivered)
+		t.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want 'new', not redelivered", d.Body, d.Redelivered)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestMessagesRequeuedAfterTheirTTLExpire(t *testing.T) {
 	bt.AwaitEmpty(t, b, "q")
 	c.PublishConfirmed("q", amqp091.Publishing{Body: []byte("new")})
 	if d := bt.Next(t, deliveries); string(d.Body) != "new" {
-		t.Errorf(bt.BrokenPromise+"got %q, want new", d.Body)
+		t.Errorf(bt.BrokenPromise+"got %q, want 'new'", d.Body)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestMessagesWithZeroTTL(t *testing.T) {
 		deliveries := c.Subscribe(q)
 		c.PublishConfirmed(q, bt.Expiring("taken", "0"))
 		if d := bt.Next(t, deliveries); string(d.Body) != "taken" {
-			t.Errorf(bt.BrokenPromise+"%s: got %q, want taken", q, d.Body)
+			t.Errorf(bt.BrokenPromise+"%s: got %q, want 'taken'", q, d.Body)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func TestProducersOfTwoUsersAreDistinct(t *testing.T) {
 	shop.ExpectSequences("q", 1, 1<<40, 1, 2)
 }
 
-// Other publishes in the same submission are confirmed.
+// Only the publish below the window is nacked. The others in the same submission are confirmed.
 func TestAPublishBelowTheWindowIsNackedAlone(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
@@ -83,7 +83,7 @@ func TestAPublishBelowTheWindowIsNackedAlone(t *testing.T) {
 	p.ExpectSequences("q", queue.ProducerWindow+10, 0, 11, 0, 0, 0, 12, 0, 0, 0)
 }
 
-// Publishes of several channels go in one submission, and not all are confirmed.
+// Publishes from several channels share one submission, and some of them are nacked.
 func TestANackReachesTheChannelThatPublished(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
@@ -106,7 +106,7 @@ func TestANackReachesTheChannelThatPublished(t *testing.T) {
 				bt.Must(t, err)
 				defer func() {
 					if !plain.Wait() {
-						t.Error("a publish of another channel is nacked")
+						t.Error("a publish on another channel was nacked, want an ack")
 					}
 				}()
 			}
@@ -183,7 +183,7 @@ func TestATransactionOfAProducerIsEnqueuedOnce(t *testing.T) {
 	p.ExpectSequences("q", 1, 2, 9000)
 	err := transact(9001, 3)
 	if e, ok := err.(*amqp091.Error); !ok || e.Code != 406 || !strings.Contains(e.Reason, "partial tx completion") {
-		t.Errorf("committing a too old sequence returned %v, want 406 partial tx completion", err)
+		t.Errorf("committing a sequence number that is too old returned %v, want 406 partial tx completion", err)
 	}
 	p.ExpectSequences("q", 9001)
 }

@@ -46,7 +46,7 @@ func TestBehaviourUsedQueuesDontExpire(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t)
 	c := bt.NewClient(t, b)
-	const life = 2000 // This tolerates a machine that stalls for half as long.
+	const life = 2000 // In ms. The test still passes if the machine stalls for half this time.
 	uses := map[string]func(){
 		"get":     func() { c.ExpectEmpty("get") },
 		"passive": func() { c.Messages("passive") },
@@ -114,7 +114,7 @@ func TestQueueExpiryIsSafeWithConcurrentUse(t *testing.T) {
 				t.Errorf(bt.BrokenPromise+"got %q, want 'there'", d.Body)
 			}
 		case tag := <-cancelled:
-			t.Fatalf("%s was cancelled", tag)
+			t.Fatalf("consumer %s was cancelled, want its queue to stay", tag)
 		}
 	}
 }

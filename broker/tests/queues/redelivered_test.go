@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// oneHeld is a broker with messages 0 to 9, of which a client holds the first.
+// oneHeld starts a broker and publishes messages 0 to 9. The client holds message 0 unacked.
 func oneHeld(t *testing.T, data string) (*broker.Broker, *bt.Raw) {
 	t.Helper()
 	b := bt.StartIn(t, data)
@@ -25,13 +25,13 @@ func oneHeld(t *testing.T, data string) (*broker.Broker, *bt.Raw) {
 	return b, c
 }
 
-// expectGets gets a range of messages. Messages numbered below redelivered must be marked.
+// expectGets gets a range of messages. Those numbered below redelivered must have the redelivered flag.
 func expectGets(c *bt.Raw, from, to, redelivered int) {
 	c.T.Helper()
 	for i := from; i < to; i++ {
 		ok, properties, body := c.Get("q")
 		if body != fmt.Sprint(i) || ok.Redelivered != (i < redelivered) {
-			c.T.Errorf(bt.BrokenPromise+"got %q, redelivered %v, want %d", body, ok.Redelivered, i)
+			c.T.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want message %d, marked only if it may have been delivered before", body, ok.Redelivered, i)
 		}
 		if _, counted := properties.Headers["x-delivery-count"]; counted != (i == 0 && redelivered == 1) {
 			c.T.Errorf("message %d has headers %v, want x-delivery-count only on a requeued message", i, properties.Headers)
@@ -48,8 +48,8 @@ func TestAPlannedStopMarksOnlyUnackedMessagesAsRedelivered(t *testing.T) {
 	expectGets(c, 0, 10, 1)
 }
 
-// A killed broker leaves only its disk. Any stored message may have been delivered, but messages
-// published after the restart were not.
+// A killed broker leaves only its disk. Any stored message may have been delivered, so it is marked
+// as redelivered. Messages published after the restart are not marked.
 func TestKillMarksStoredMessagesAsRedelivered(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()

@@ -38,7 +38,7 @@ func TestBehaviourSingleActiveConsumer(t *testing.T) {
 			bt.Next(t, next2)
 			bt.Must(t, connection.Close())
 			bt.ExpectRange(t, third, 13, 16)
-			bt.ExpectNoDelivery(t, "the first", first)
+			bt.ExpectNoDelivery(t, "the first consumer", first)
 
 			// A consumer that comes back goes to the end of the line.
 			again := c.Subscribe(name)

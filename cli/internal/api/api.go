@@ -82,11 +82,11 @@ var ErrBrokeOff = errors.New("the connection broke")
 
 // ErrCutOff is returned when a broker can't reach a majority. It has changed nothing, so the next
 // broker can be tried.
-var ErrCutOff = errors.New("it reaches no majority of the brokers")
+var ErrCutOff = errors.New("it can't reach a majority of the brokers")
 
-// TryEach runs fn with each API of --api in turn, until one is reached. A silent broker goes to
-// the end of the list before fn sends it anything. Otherwise it would use up the timeout, and might
-// execute the request later.
+// TryEach runs fn with each API of --api in turn, until one is reached. A silent broker is moved to
+// the end of the list before fn sends it anything. Otherwise that broker would use up the timeout,
+// and might execute the request later.
 func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Client) error) error {
 	var errs []error
 	code, hint := exit.Connect, ""
@@ -115,8 +115,8 @@ func TryEach(ctx context.Context, c *cli.Context, fn func(context.Context, *Clie
 	return &exit.Error{Code: code, Err: errors.Join(errs...), Hint: cmp.Or(hint, "is the broker running, with --http? start one with: mirrormq serve; or name another with --api")}
 }
 
-// silentTime is the timeout of the health probe that is sent while other brokers remain to be
-// tried.
+// silentTime is the timeout of the health probe. The probe is sent only while there are other
+// brokers left to try.
 const silentTime = time.Second
 
 // isSilent reports whether a health probe times out after silentTime. That happens if the broker is
@@ -159,7 +159,7 @@ func New(address string) (*Client, error) {
 		if !strings.Contains(address, "@") { // There is no password in it.
 			shown = " " + strconv.Quote(address)
 		}
-		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api%s: no HTTP URL", shown)
+		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api%s: not an HTTP URL", shown)
 	}
 	if port, _ := strconv.Atoi(u.Port()); port > math.MaxUint16 {
 		return nil, exit.Errorf(exit.Usage, "URLs look like "+DefaultURL, "--api: port %d: 65535 is the last", port)
@@ -168,7 +168,7 @@ func New(address string) (*Client, error) {
 	if u.User != nil {
 		a.User = u.User.Username()
 		a.password, _ = u.User.Password()
-		u.User = nil // It must not show up in an error.
+		u.User = nil // The password must not appear in an error.
 	}
 	if path := u.Query().Get("cacertfile"); path != "" { // As in AMQP URLs.
 		authorities, err := certificates.ReadAuthorities(path)
@@ -251,7 +251,7 @@ func (a *Client) DoRaw(ctx context.Context, method, path string, sent io.Reader,
 	defer func() { _ = answer.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(answer.Body, MaxAnswer))
 	if err != nil {
-		return exit.Errorf(exit.Connect, "", "%s broke off: %w", a.Host(), err)
+		return exit.Errorf(exit.Connect, "", "the response from %s was cut short: %w", a.Host(), err)
 	}
 	switch answer.StatusCode {
 	case http.StatusOK:

@@ -99,7 +99,7 @@ func ServeAt(t *testing.T, data string, more ...string) *Served {
 		}
 	}
 	if s.AMQP == "" || s.HTTP == "" {
-		t.Fatalf("no addresses in: %s", text)
+		t.Fatalf("want the AMQP and HTTP addresses in the log: %s", text)
 	}
 	return s
 }

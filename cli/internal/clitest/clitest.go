@@ -59,8 +59,8 @@ func (r Result) WantOut(t *testing.T, stdout string) {
 	}
 }
 
-// WantMessages fails the test if a successful command printed unexpected output. A message was then
-// lost, duplicated or reordered.
+// WantMessages fails the test if a successful command printed unexpected output. Such output means
+// that a message was lost, duplicated or reordered.
 func (r Result) WantMessages(t *testing.T, bodies string) Result {
 	t.Helper()
 	if r.Code == exit.OK && r.Stdout != bodies {

@@ -115,8 +115,8 @@ func permute(app *cli.App, args []string) []string {
 	return out
 }
 
-// oneForm replaces an alias of a repeatable flag with its main name, because urfave/cli refuses -H
-// a=1 --header b=2.
+// oneForm replaces an alias of a repeatable flag with its main name, because urfave/cli refuses a
+// mix such as "-H a=1 --header b=2".
 func oneForm(command *cli.Command, arg string) string {
 	repeated, is := FlagOf(command, arg).(*cli.StringSliceFlag)
 	if !is {

@@ -102,9 +102,9 @@ func usageError(c *cli.Context, parsing error, _ bool) error {
 func ValueError(command *cli.Command, name string, said error) error {
 	switch FlagOf(command, name).(type) {
 	case *cli.IntFlag, *cli.Int64Flag, *cli.UintFlag:
-		return errors.New("a whole number is wanted")
+		return errors.New("expected a whole number")
 	case *cli.Float64Flag:
-		return errors.New("a number is wanted")
+		return errors.New("expected a number")
 	case *cli.BoolFlag:
 		return errors.New("write true or false")
 	}

@@ -120,7 +120,7 @@ func noFlag(c *cli.Context, name string) error {
 		return exit.Usagef("no such flag: %s; did you mean %s?", given, dashed(near))
 	}
 	if slices.ContainsFunc(c.App.Commands, func(command *cli.Command) bool { return FlagOf(command, name) != nil }) && len(flags) <= 1 {
-		return exit.Usagef("%s belongs behind the command: mirrormq COMMAND %s …", given, given)
+		return exit.Usagef("%s must come after the command: mirrormq COMMAND %s …", given, given)
 	}
 	return exit.Usagef("no such flag: %s", given)
 }

@@ -25,7 +25,7 @@ func parseTime(text string) (time.Duration, error) {
 	if _, err := strconv.ParseFloat(text, 64); err == nil {
 		return 0, fmt.Errorf("the unit is missing: write %ss for seconds, or ms, m, h, d", text)
 	}
-	return 0, errors.New("no time: write 500ms, 30s, 5m, 2h or 7d")
+	return 0, errors.New("not a duration: write 500ms, 30s, 5m, 2h or 7d")
 }
 
 // timeFlag is a DurationFlag that uses parseTime.

@@ -27,9 +27,9 @@ const (
 	Connect     = 3   // no broker can be reached, or the connection broke
 	NotFound    = 4   // no such queue, exchange, vhost or file
 	Undelivered = 5   // messages were returned as unroutable, or nacked
-	Timeout     = 6   // the time given by --timeout is over
+	Timeout     = 6   // --timeout has expired
 	Empty       = 7   // get: the queue holds no message
-	Refused     = 8   // the broker refused: login, permission, lock, other properties
+	Refused     = 8   // the broker refused: login, permission, lock, conflicting properties
 	Damaged     = 9   // a log (serve, log verify) or a backup (restore) is damaged
 	Interrupted = 130 // ended by a signal before it was done
 )
@@ -120,16 +120,16 @@ func notFoundHint(reason string) string {
 	case ui.BlanksAround(of[2]) != "":
 		return ui.BlanksAround(of[2])
 	case of[1] == "exchange":
-		return "see mirrormq exchange list, or make it with the type that you need: mirrormq exchange declare " + ui.ShellWord(of[2]) + " --type topic"
+		return "see mirrormq exchange list, or create it with the type that you need: mirrormq exchange declare " + ui.ShellWord(of[2]) + " --type topic"
 	default:
-		return "see mirrormq queue list, or make it: mirrormq queue declare " + ui.ShellWord(of[2])
+		return "see mirrormq queue list, or create it: mirrormq queue declare " + ui.ShellWord(of[2])
 	}
 }
 
 // refusals maps a broker's reasons for refusing a declaration to hints.
 var refusals = []struct{ says, hint string }{
-	{"inequivalent arg", "it exists with other properties: declare it with the same, or delete it first"},
-	{"got longstr", "NAME=5 is a text; write NAME:=5 for a number"},
+	{"inequivalent arg", "it exists with other properties: declare it with the same ones, or delete it first"},
+	{"got longstr", "NAME=5 is a string; write NAME:=5 for a number"},
 	{"unknown exchange type", "--type is direct, fanout, topic or headers"},
 	{"unsupported queue type", "--type is classic or quorum"},
 }

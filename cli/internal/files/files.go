@@ -60,7 +60,7 @@ func OpenInput(c *cli.Context, path string) (io.ReadCloser, error) {
 	return file, err
 }
 
-// OpenNamed opens the file at path, which a flag has named.
+// OpenNamed opens the file at path. Its errors name the flag that gave the path.
 func OpenNamed(flag, path string) (*os.File, error) {
 	if path == "" {
 		return nil, exit.Usagef("%s: the path is empty", flag)

@@ -22,7 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/bytesize"
 )
 
-// streamSilence is how long a broker may be silent in a backup or a restore.
+// streamSilence is how long a broker may transfer no data during a backup or a restore.
 const streamSilence = 5 * time.Minute
 
 // BackupCommand returns the command "backup".
@@ -59,7 +59,7 @@ Examples:
 			case c.Bool("check"):
 				return checkBackup(c, args[0])
 			case args[0] == "-" && c.Bool("json"):
-				return exit.Usagef("--json: standard output gets the backup")
+				return exit.Usagef("--json: the backup already goes to standard output")
 			case args[0] == "-" && ui.IsTerminal(c.App.Writer):
 				return exit.Usagef("a backup can't be written to a terminal: name a file")
 			}
@@ -111,7 +111,7 @@ func makeBackup(c *cli.Context, path string) error {
 func inWords(s *backup.Summary) string {
 	text := ui.Plural(s.Messages, "message") + " in " + ui.Plural(len(s.Queues), "queue") + ", " + bytesize.Format(s.Size)
 	if s.LeftOut > 0 {
-		text += "; left out, since they end with a connection or a broker: " + ui.Plural(s.LeftOut, "queue")
+		text += "; left out, because they last only as long as a connection or a broker: " + ui.Plural(s.LeftOut, "queue")
 	}
 	return text
 }
@@ -250,7 +250,7 @@ func checkBackup(c *cli.Context, path string) error {
 	if err := ui.Table(c.App.Writer, []string{"VHOST", "QUEUE", "MESSAGES", "SIZE"}, rows); err != nil {
 		return err
 	}
-	ui.Say(c, "%s is whole: %s, made %s by %s of release %s", path, inWords(summary), summary.Created.Local().Format(time.DateTime), summary.Broker, summary.Version)
+	ui.Say(c, "%s is intact: %s, made %s by %s of release %s", path, inWords(summary), summary.Created.Local().Format(time.DateTime), summary.Broker, summary.Version)
 	return nil
 }
 

@@ -26,7 +26,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm()&0o077 != 0 {
 		t.Errorf("stat of the backup: %v, %v; want a file that only its owner can access", info, err)
 	}
-	checked := clitest.Run(t, "", "backup", "--check", file).Want(t, exit.OK, " is whole: 4 messages in 2 queues, ", " by b1 of release ")
+	checked := clitest.Run(t, "", "backup", "--check", file).Want(t, exit.OK, " is intact: 4 messages in 2 queues, ", " by b1 of release ")
 	for _, line := range []string{"/      a      3 ", "/      b      1 "} {
 		if !strings.Contains(checked.Stdout, line) {
 			t.Errorf("%q is missing in\n%s", line, checked.Stdout)

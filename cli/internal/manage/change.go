@@ -84,7 +84,7 @@ func (o *clusterChange) do(c *cli.Context) (*httpapi.Cluster, error) {
 		return a.Do(ctx, http.MethodPost, "cluster/"+o.path, o.body, &json.RawMessage{})
 	})
 	if errors.Is(err, context.Canceled) {
-		return nil, exit.Errorf(exit.Interrupted, "mirrormq status shows whether the change has begun", "interrupted while the brokers were asked")
+		return nil, exit.Errorf(exit.Interrupted, "mirrormq status shows whether the change has begun", "interrupted while the request was being sent")
 	}
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 		case c.Context.Err() != nil:
 		case time.Since(answered) > unreachableTime:
 			f := exit.Classify(err)
-			return nil, exit.Errorf(f.Code, "see mirrormq status at another broker", "%s, and the brokers go on, but their progress is unknown: %w", o.what, f.Err)
+			return nil, exit.Errorf(f.Code, "see mirrormq status at another broker", "%s, and the brokers continue, but their progress is unknown: %w", o.what, f.Err)
 		}
 		select {
 		case <-ticker.C:
@@ -140,11 +140,11 @@ func (o *clusterChange) await(c *cli.Context) (*httpapi.Cluster, error) {
 			if c.Context.Err() != nil {
 				code, why = exit.Interrupted, "interrupted"
 			}
-			hint := "mirrormq status shows how far it is"
+			hint := "mirrormq status shows the progress"
 			if o.undo != "" {
-				hint += "; to take it back: " + o.undo
+				hint += "; to undo it: " + o.undo
 			}
-			return nil, exit.Errorf(code, hint, "%s; the brokers go on: %s", why, left.Load())
+			return nil, exit.Errorf(code, hint, "%s; the brokers continue: %s", why, left.Load())
 		}
 	}
 }

@@ -95,11 +95,11 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 	}{
 		{"drain b4", []httpapi.Cluster{viewOf(0, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(0, b4("draining")), viewOf(0, b4("draining", mayStop))}, exit.OK, "b4 may be stopped: it leads nothing, and has no copy", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{viewOf(0, b4("draining", keeps))}, exit.OK, "It keeps its copies of 3 queue groups", `drain {"broker":"b4"}`},
-		{"drain b4 --timeout 2s", []httpapi.Cluster{viewOf(2, b4("draining", busy))}, exit.Timeout, "the brokers go on: b4 leads 1 group and has 2 queue groups to give away; group 2 moves from b4 to b1, 2 moves left", `drain {"broker":"b4"}`},
+		{"drain b4 --timeout 2s", []httpapi.Cluster{viewOf(2, b4("draining", busy))}, exit.Timeout, "the brokers continue: b4 leads 1 group and has 2 queue groups to give away; group 2 moves from b4 to b1, 2 moves left", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{viewOf(0), viewOf(2, b4("active", busy)), viewOf(2, b4("draining", busy)), viewOf(2, b4("active", busy))}, exit.Refused, "b4 is active again", `drain {"broker":"b4"}`},
 		{"drain b4", []httpapi.Cluster{pair}, exit.Refused, "group 2 has two copies", `drain {"broker":"b4"}`},
 		{"drain b4 --undo", []httpapi.Cluster{viewOf(2, b4("active", busy))}, exit.OK, "b4 gets its share again", `undrain {"broker":"b4"}`},
-		{"remove b4", []httpapi.Cluster{viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("draining", leaves)), viewOf(0)}, exit.OK, "b4 is no member of the cluster any more", `remove {"broker":"b4"}`},
+		{"remove b4", []httpapi.Cluster{viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("draining", leaves)), viewOf(0)}, exit.OK, "b4 is no longer a member of the cluster", `remove {"broker":"b4"}`},
 		{"remove b4", []httpapi.Cluster{viewOf(0), viewOf(2, b4("draining", leaves, busy)), viewOf(0, b4("active"))}, exit.Refused, "b4 stays a member", `remove {"broker":"b4"}`},
 		{"remove b1", []httpapi.Cluster{viewOf(0)}, exit.Refused, "it stops when it is removed", ""},
 		{"set copies 4", []httpapi.Cluster{viewOf(3), viewOf(0), four}, exit.OK, "each queue group is on 4 brokers", `settings {"copies":4}`},
@@ -188,8 +188,8 @@ func TestAClusterChangeOutlivesAnInterruptedCommand(t *testing.T) {
 	if code := p.Signal(t, os.Interrupt); code != exit.Interrupted {
 		t.Errorf("exit code %d, want 130", code)
 	}
-	p.Stderr.WaitFor(t, "interrupted; the brokers go on")
-	p.Stderr.WaitFor(t, "to take it back: mirrormq drain b4 --undo")
+	p.Stderr.WaitFor(t, "interrupted; the brokers continue")
+	p.Stderr.WaitFor(t, "to undo it: mirrormq drain b4 --undo")
 }
 
 func TestStatusShowsChangesInProgress(t *testing.T) {

@@ -65,7 +65,7 @@ func definitionsPath(c *cli.Context) string {
 // withoutVhost rewords a not-found error to name the missing vhost.
 func withoutVhost(c *cli.Context, err error) error {
 	if vhost := c.String("vhost"); vhost != "" && exit.IsNotFound(err) {
-		return exit.Errorf(exit.NotFound, "see mirrormq vhost list, or make it: mirrormq vhost add "+ui.ShellWord(vhost), "there is no vhost %q", vhost)
+		return exit.Errorf(exit.NotFound, "see mirrormq vhost list, or create it: mirrormq vhost add "+ui.ShellWord(vhost), "there is no vhost %q", vhost)
 	}
 	return err
 }
@@ -111,7 +111,7 @@ func importDefinitions(c *cli.Context) error {
 	})
 	var f *exit.Error
 	if errors.As(err, &f) && f.Code == exit.Usage {
-		return exit.Errorf(exit.Usage, "nothing of the file took effect", "%s: %w", args[0], f.Err)
+		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%s: %w", args[0], f.Err)
 	}
 	if err != nil {
 		return withoutVhost(c, err)

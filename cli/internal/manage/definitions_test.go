@@ -31,7 +31,7 @@ func TestExportedDefinitionsImportIntoAnotherBroker(t *testing.T) {
 	clitest.Run(t, `{"queues":[{"name":"orders","arguments":{"x-max-length":1}},{"name":"amq.x"}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
 		Want(t, exit.OK, "passed over: queues[0] 'orders' in 'shop': the existing object is kept", "queues[1] 'amq.x'", "made or changed 0")
 	clitest.Run(t, `{"queues":[{"name":"q","durable":1}]}`, "definitions", "import", "-", "--vhost", "shop", "--api", to).
-		Want(t, exit.Usage, "-: queues[0] 'q' in 'shop': durable: want true or false", "nothing of the file took effect")
+		Want(t, exit.Usage, "-: queues[0] 'q' in 'shop': durable: want true or false", "nothing in the file was applied")
 	clitest.Run(t, "", "definitions", "import", file+"x", "--api", to).Want(t, exit.NotFound)
 	clitest.Run(t, "", "definitions", "export", "--vhost", "none", "--api", to).Want(t, exit.NotFound, `there is no vhost "none"`)
 }

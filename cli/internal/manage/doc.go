@@ -3,5 +3,5 @@
 //
 //	change.go, waits.go   request a change of the cluster, wait for it, and say what blocks it
 //	listing.go, lists.go  lists of exchanges, bindings and clients
-//	screen.go             pictures that fit a terminal
+//	screen.go             full-screen output that fits a terminal
 package manage

@@ -95,5 +95,5 @@ func undrain(c *cli.Context, name string) error {
 	if err != nil {
 		return noSuchBroker(name, err)
 	}
-	return ui.Report(c, brokerNamed(v, name), "%s gets its share again; mirrormq status shows how far it is", name)
+	return ui.Report(c, brokerNamed(v, name), "%s gets its share again; mirrormq status shows the progress", name)
 }

@@ -16,7 +16,7 @@ type flagWord struct {
 	word string
 }
 
-// flagWords names the properties that are set, "-" for none.
+// flagWords returns the names of the properties that are set, or "-" if none is.
 func flagWords(flags ...flagWord) string {
 	var words []string
 	for _, f := range flags {

@@ -54,7 +54,7 @@ func placeGroup(c *cli.Context) error {
 	}
 	n, err := strconv.ParseUint(args[0], 10, 32)
 	if err != nil || n == 0 {
-		return exit.Usagef("%q: a queue group's number, from 1 on", args[0])
+		return exit.Usagef("%q: a queue group's number must be 1 or higher", args[0])
 	}
 	brokers := args[1:]
 	switch auto := c.Bool("auto"); {
@@ -84,7 +84,7 @@ func relocateQueue(c *cli.Context) error {
 	}
 	n, err := strconv.ParseUint(args[1], 10, 32)
 	if err != nil || n == 0 {
-		return exit.Usagef("%q: a queue group's number, from 1 on", args[1])
+		return exit.Usagef("%q: a queue group's number must be 1 or higher", args[1])
 	}
 	move := httpapi.Relocation{Vhost: c.String("vhost"), Queue: args[0], Group: uint32(n)}
 	o := clusterChange{

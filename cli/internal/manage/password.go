@@ -36,7 +36,7 @@ func newPassword(c *cli.Context, whose string) (string, error) {
 
 // askTwice prompts for a new password and its confirmation. It allows three attempts.
 func askTwice(whose string, ask func(prompt string) (string, error)) (string, error) {
-	prompt := fmt.Sprintf("New password of %s: ", whose)
+	prompt := fmt.Sprintf("New password for %s: ", whose)
 	for range 3 {
 		first, err := ask(prompt)
 		if err != nil {
@@ -45,16 +45,16 @@ func askTwice(whose string, ask func(prompt string) (string, error)) (string, er
 		if first == "" {
 			return "", exit.Usagef("the password must not be empty")
 		}
-		again, err := ask("Once more: ")
+		again, err := ask("Repeat the password: ")
 		if err != nil {
 			return "", err
 		}
 		if first == again {
 			return first, nil
 		}
-		prompt = fmt.Sprintf("The two differ. New password of %s: ", whose)
+		prompt = fmt.Sprintf("The passwords differ. New password for %s: ", whose)
 	}
-	return "", exit.Usagef("the two differ")
+	return "", exit.Usagef("the passwords differ")
 }
 
 // errNoTerminal is returned when a script omits --password-stdin.

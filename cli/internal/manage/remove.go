@@ -55,7 +55,7 @@ func remove(c *cli.Context, name string) error {
 	if err != nil {
 		return noSuchBroker(name, err)
 	}
-	return ui.Report(c, request, "%s is no member of the cluster any more; once it has ended, its data directory can be deleted", name)
+	return ui.Report(c, request, "%s is no longer a member of the cluster; once it has exited, its data directory can be deleted", name)
 }
 
 // leftToRemove describes what must still happen before a broker is removed.

@@ -41,5 +41,5 @@ func replace(ctx context.Context, c *cli.Context, a *api.Client, name string) er
 	if err := a.Do(ctx, http.MethodPost, "cluster/replace", request, &request); err != nil {
 		return exit.IfNotFound(err, "see mirrormq status for the list of brokers; a broker can't replace itself", "there is no other broker %q", name)
 	}
-	return ui.Report(c, request, "%s is a member again, and gets its data from the others; mirrormq status shows how far it is", name)
+	return ui.Report(c, request, "%s is a member again, and gets its data from the others; mirrormq status shows the progress", name)
 }

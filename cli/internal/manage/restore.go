@@ -98,7 +98,7 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Re
 		answer, err := a.Send(ctx, http.MethodPost, "restore?"+part.Encode(), io.NopCloser(body), size)
 		switch {
 		case err != nil && body.count.Load() > 0:
-			return causeOr(ctx, exit.Errorf(exit.Connect, "the broker's log says how far it came", "%s: %w: %w", a.Host(), api.ErrBrokeOff, err))
+			return causeOr(ctx, exit.Errorf(exit.Connect, "the broker's log shows how much was restored", "%s: %w: %w", a.Host(), api.ErrBrokeOff, err))
 		case err != nil:
 			return causeOr(ctx, err)
 		}
@@ -115,7 +115,7 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored httpapi.Re
 	return restored, err
 }
 
-// bytesLine shows n bytes of total, which is 0 if unknown.
+// bytesLine formats the progress as n out of total bytes. total is 0 if unknown.
 func bytesLine(n, total int64, took time.Duration) string {
 	line := bytesize.Format(n)
 	if total > 0 {

@@ -75,7 +75,7 @@ func retry(c *cli.Context) error {
 	}
 	var done retried
 	var moved atomic.Int64
-	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return fmt.Sprintf("%d messages have gone", moved.Load()) })
+	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return fmt.Sprintf("%d messages moved", moved.Load()) })
 	err = eachPart(c, path, func(part *httpapi.Moved) {
 		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.WithoutQueue, done.Refused+part.Refused
 		moved.Store(int64(done.Moved))
@@ -83,7 +83,7 @@ func retry(c *cli.Context) error {
 	bar.Stop()
 	if err != nil {
 		f := exit.Classify(err)
-		return exit.Errorf(f.Code, "run it again to move the remaining messages; none is duplicated", "%s: %w", numbered(done.Moved, "message has gone", "messages have gone"), f.Err)
+		return exit.Errorf(f.Code, "run it again to move the remaining messages; none is duplicated", "%s: %w", numbered(done.Moved, "message was moved", "messages were moved"), f.Err)
 	}
 	if err := ui.Report(c, done, "%s", done); err != nil || done.Refused == 0 {
 		return err
@@ -93,12 +93,12 @@ func retry(c *cli.Context) error {
 
 // String describes how many messages were moved, and why others were not.
 func (r retried) String() string {
-	parts := []string{numbered(r.Moved, "message has gone", "messages have gone")}
+	parts := []string{numbered(r.Moved, "message was moved", "messages were moved")}
 	if r.WithoutQueue > 0 {
 		parts = append(parts, numbered(r.WithoutQueue, "has no queue to go to and stays", "have no queue to go to and stay"))
 	}
 	if r.Refused > 0 {
-		parts = append(parts, numbered(r.Refused, "has met a full queue", "have met a full queue"))
+		parts = append(parts, numbered(r.Refused, "was refused by a full queue", "were refused by a full queue"))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -17,7 +17,7 @@ func TestDeadLettersAreRetried(t *testing.T) {
 	s.Run(t, "one\ntwo\nthree\n", "publish", "orders").Want(t, exit.OK)
 	s.Run(t, "", "publish", "dead", "never in orders").Want(t, exit.OK)
 	s.Run(t, "", "queue", "declare", "elsewhere").Want(t, exit.OK)
-	clitest.Run(t, "", "retry", "dead", "--match", "TWO", "--to", "elsewhere", "--api", api).Want(t, exit.OK, "1 message has gone")
+	clitest.Run(t, "", "retry", "dead", "--match", "TWO", "--to", "elsewhere", "--api", api).Want(t, exit.OK, "1 message was moved")
 	printed := func(text string, r clitest.Result) {
 		t.Helper()
 		if r.Want(t, exit.OK); !strings.Contains(r.Stdout, text) {

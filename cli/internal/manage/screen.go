@@ -10,9 +10,9 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
-// ANSI escape sequences. A picture is drawn on the alternate screen, so that the terminal's
-// contents are restored on exit. Line wrapping is turned off, because the terminal may draw a
-// character wider than we expect.
+// ANSI escape sequences. A picture (one full screen) is drawn on the alternate screen, so that the
+// terminal's contents are restored on exit. Line wrapping is turned off, because the terminal may
+// draw a character wider than we expect.
 const (
 	openScreen  = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 	closeScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"

@@ -87,7 +87,7 @@ func TestAPictureIsPaintedOverTheLastOne(t *testing.T) {
 		3: toTopLeft + "\x1b[1;31mfull\x1b[0m\r\nabc" + ui.ClearLine + "\r\n" + clearBelow,
 	} {
 		if got := paint(picture, ui.Size{Width: 4, Height: height}, true); got != want {
-			t.Errorf("%d lines: got %q, want %q", height, got, want)
+			t.Errorf("terminal of %d lines: got %q, want %q", height, got, want)
 		}
 	}
 }

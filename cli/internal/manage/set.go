@@ -53,7 +53,7 @@ func set(c *cli.Context, things string, put func(*httpapi.ClusterSettings, int))
 	}
 	n, err := strconv.Atoi(args[0])
 	if err != nil || n < 1 {
-		return exit.Usagef("%q: a number from 1 on", args[0])
+		return exit.Usagef("%q: a number of 1 or higher is required", args[0])
 	}
 	var wanted httpapi.ClusterSettings
 	put(&wanted, n)

@@ -67,7 +67,7 @@ PROMOTED  GROUP  FROM  TO  TERM  BECAUSE        LEADERLESS  POSITIONS (TERM/INDE
 	}
 	v.Brokers[1].Address = "127.0.0.1:2"
 	if err := printCluster(&out, &v, nil, now, 0); err != nil || !strings.Contains(out.String(), "can't reach the loopback address of b2") {
-		t.Errorf("want a warning of b2's address, got %v: %s", err, out.String())
+		t.Errorf("want a warning about b2's loopback address, got %v: %s", err, out.String())
 	}
 	v.Brokers[1].DeadLink = "replication"
 	out.Reset()
@@ -82,7 +82,7 @@ func TestStatusIncludesTheClusterState(t *testing.T) {
 	r := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK) // b3 is down, but b1's status still succeeds.
 	for _, want := range []string{"Broker b1  running", "b2 lacks 1,200", "2 seen", "12 ms"} {
 		if !strings.Contains(r.Stdout, want) {
-			t.Errorf("no %q in: %s", want, r.Stdout)
+			t.Errorf("want %q in: %s", want, r.Stdout)
 		}
 	}
 	if strings.Contains(r.Stdout, "Broker b3") || strings.Contains(r.Stdout, "APPLIED") {
@@ -103,7 +103,7 @@ func TestStatusNamesRunningBrokersThatAreNotCounted(t *testing.T) {
 		url := clitest.FakeAPI(t, map[string]string{"/api/overview": string(overview), "/api/nodes": nodesAnswer, "/api/cluster": clusterAnswer})
 		got := clitest.Run(t, "", "status", "--api", url).Want(t, exit.OK).Stdout
 		if !strings.Contains(got, want) || strings.Contains(got, "without") != (want != "") {
-			t.Errorf("%s counted: want the note %q, got %s", counted, want, got)
+			t.Errorf("when the overview counts %s: want the note %q, got %s", counted, want, got)
 		}
 	}
 }
@@ -173,6 +173,6 @@ func TestTransferPrintsTheBrokersResponse(t *testing.T) {
 			t.Errorf("the command sent %q, want a transfer of group 1 to b3", sent)
 		}
 	}
-	clitest.Run(t, "", "transfer", "x", "b3").Want(t, exit.Usage, `"x" is no group's number`)
+	clitest.Run(t, "", "transfer", "x", "b3").Want(t, exit.Usage, `"x" is not a group number`)
 	clitest.Run(t, "", "transfer", "1").Want(t, exit.Usage, "a broker's name")
 }

@@ -35,7 +35,7 @@ Examples:
 			}
 			group, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil {
-				return exit.Usagef("%q is no group's number; see mirrormq status", args[0])
+				return exit.Usagef("%q is not a group number; see mirrormq status", args[0])
 			}
 			return api.With(c, func(ctx context.Context, a *api.Client) error { return transfer(ctx, c, a, uint32(group), args[1]) })
 		},

@@ -39,7 +39,7 @@ func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.Ac
 }
 
 // nameAction returns an action that calls f with the API and the command's only argument. If the
-// argument is missing, the error uses the parameter what to describe it.
+// argument is missing, the error describes it with the text in the parameter "what".
 func nameAction(what string, f func(ctx context.Context, c *cli.Context, a *api.Client, name string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		args, err := cmdline.Positional(c, what)

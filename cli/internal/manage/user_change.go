@@ -47,7 +47,7 @@ func (p *passwordSetter) addUser(ctx context.Context, c *cli.Context, a *api.Cli
 	}
 	ui.WarnOfBlanks(c, name)
 	return ui.Report(c, userResult{name, splitTags(c.String("tags"))},
-		"user %q is there; let it use a vhost with: mirrormq user permit %s", name, ui.ShellWord(name))
+		"user %q was created; let it use a vhost with: mirrormq user permit %s", name, ui.ShellWord(name))
 }
 
 // put prompts for a password, and sets it together with the user's tags. --timeout starts
@@ -96,7 +96,7 @@ Examples:
 			if err := p.put(ctx, a, c, name, u.Tags); err != nil {
 				return err
 			}
-			return ui.Report(c, userResult{name, u.Tags}, "user %q has another password", name)
+			return ui.Report(c, userResult{name, u.Tags}, "user %q has a new password", name)
 		}),
 	}
 }

@@ -28,7 +28,7 @@ func TestSettingTagsKeepsThePassword(t *testing.T) {
 	clitest.Run(t, "", "user", "list", "--api", as).Want(t, exit.OK)
 }
 
-// A tour of users and vhosts against a broker.
+// The test runs the user and vhost commands against a real broker.
 func TestUsersAndVhosts(t *testing.T) {
 	t.Parallel()
 	amqpURL, api := clitest.StartBroker(t)
@@ -43,7 +43,7 @@ func TestUsersAndVhosts(t *testing.T) {
 	}
 	clitest.Run(t, "", "declare", "queue", "q", "--url", amqpURL).Want(t, exit.OK)
 
-	run("secret\n", "user add shop --password-stdin").Want(t, exit.OK, `user "shop" is there`, "mirrormq user permit shop")
+	run("secret\n", "user add shop --password-stdin").Want(t, exit.OK, `user "shop" was created`, "mirrormq user permit shop")
 	run("secret\n", "user add shop --password-stdin").Want(t, exit.Refused, `there is a user "shop" already`, "hint: ")
 	publish("shop:secret").Want(t, exit.Refused, "access to vhost '/' refused for user 'shop'")
 	clitest.Run(t, "", "user", "permit", "shop", "--configure", "", "--read", "^none$", "--api", api).Want(t, exit.OK, `may use vhost "/"`)
@@ -65,7 +65,7 @@ func TestUsersAndVhosts(t *testing.T) {
 	publish("shop:secret").Want(t, exit.Refused, `refused the login of user "shop"`)
 	publish("shop:new").Want(t, exit.OK)
 
-	run("", "vhost add test --description try").Want(t, exit.OK, `vhost "test" is there; guest may do everything in it`)
+	run("", "vhost add test --description try").Want(t, exit.OK, `vhost "test" was created; guest may do everything in it`)
 	run("", "vhost add test").Want(t, exit.Refused, "already")
 	run("", "user permit shop --vhost test").Want(t, exit.OK)
 	clitest.Run(t, "", "publish", "--declare", "here", "x", "--url", as("shop:new")+"test").Want(t, exit.OK)
@@ -109,7 +109,7 @@ func TestAPasswordIsAskedForTwice(t *testing.T) {
 	}{
 		{[]string{"a", "a"}, "a"},
 		{[]string{"a", "b", "c", "c"}, "c"},
-		{[]string{"a", "b", "a", "b", "a", "b"}, "the two differ"},
+		{[]string{"a", "b", "a", "b", "a", "b"}, "the passwords differ"},
 		{[]string{""}, "the password must not be empty"},
 		{nil, "nothing more"},
 	} {

@@ -88,14 +88,14 @@ func vhostAdd(ctx context.Context, c *cli.Context, a *api.Client, name string) e
 		return err
 	}
 	ui.WarnOfBlanks(c, name)
-	return ui.Report(c, map[string]string{"name": name}, "vhost %q is there; %s may do everything in it", name, a.User)
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q was created; %s may do everything in it", name, a.User)
 }
 
 func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
 	if err := a.Do(ctx, http.MethodDelete, api.VhostPath(name), nil, nil); err != nil {
 		return exit.IfNotFound(err, cmp.Or(ui.BlanksAround(name), "see mirrormq vhost list"), "there is no vhost %q", name)
 	}
-	return ui.Report(c, map[string]string{"name": name}, "vhost %q is deleted with all that was in it", name)
+	return ui.Report(c, map[string]string{"name": name}, "vhost %q was deleted with everything in it", name)
 }
 
 // confirm asks for confirmation if there is a terminal and --yes is not set.

@@ -73,7 +73,7 @@ func TestTheNextBrokerIsAskedIfOneIsSilentOrCutOff(t *testing.T) {
 	alone.Groups[0].Kind, alone.Groups[0].Leader, alone.Brokers[1].Running, alone.Brokers[2].Running = "topology", "", false, false
 	cutOff := (&changingCluster{views: []httpapi.Cluster{alone}, code: http.StatusServiceUnavailable}).serve(t)
 	well := (&changingCluster{views: []httpapi.Cluster{viewOf(0)}}).serve(t)
-	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no member")
+	clitest.Run(t, "", "remove", "b3", "--api", silent.URL+","+cutOff+","+well).Want(t, exit.OK, "b3 is no longer a member")
 	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
 	clitest.Run(t, "", "remove", "b3", "--api", cutOff+","+cutOff).Want(t, exit.Timeout, "no majority")
 }

@@ -31,7 +31,7 @@ type bodies struct {
 	lines <-chan line // nil without a reader
 	typed bool        // the input is a terminal
 	stop  context.CancelFunc
-	// warning is a warning about a suspicious body that was published anyway.
+	// warning describes a suspicious body that was published anyway.
 	warning string
 }
 
@@ -63,7 +63,7 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 	case c.IsSet("size"):
 		size, err := bytesize.Parse(c.String("size"))
 		if err != nil || size > maxBody {
-			return nil, 0, exit.Usagef("--size: %q is no size up to 512MiB", c.String("size"))
+			return nil, 0, exit.Usagef("--size: %q is not a size of at most 512MiB", c.String("size"))
 		}
 		b.size = int(size)
 		b.body = fillerText(b.size)
@@ -128,9 +128,9 @@ func (b *bodies) close() { b.stop() }
 func warningFor(text []byte, number int64) string {
 	switch {
 	case savedtext.Check(text) != nil:
-		return fmt.Sprintf("message %d is not UTF-8 text, and was published as it is: if it should be, save the file as UTF-8", number)
+		return fmt.Sprintf("message %d is not UTF-8 text, and was published as it is: if it is meant to be text, save the file as UTF-8", number)
 	case bytes.IndexByte(text, '\r') >= 0:
-		return fmt.Sprintf("message %d has carriage returns in it: if lines end in them, save the file with line ends of Unix or Windows", number)
+		return fmt.Sprintf("message %d has carriage returns in it: if they are line endings, save the file with Unix or Windows line endings", number)
 	}
 	return ""
 }
@@ -140,8 +140,8 @@ func warningFor(text []byte, number int64) string {
 const maxHeldBlanks = 100
 
 // readLines reads lines in a goroutine of its own, so that an interrupted
-// command need not wait for the next one. A read of standard input can't be
-// interrupted: the goroutine may outlive close, until its next line.
+// command need not wait for the next line. A read of standard input can't be
+// interrupted: the goroutine may outlive close, until the next line arrives.
 //
 // Trailing blank lines, which editors often leave, are not published unless the input is a
 // terminal.

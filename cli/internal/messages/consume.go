@@ -95,7 +95,7 @@ func consume(c *cli.Context) error {
 		return exit.Usagef("--count %d: at least 1", k.count)
 	}
 	if k.timeout < 0 {
-		return exit.Usagef("--timeout %v: not below 0", k.timeout)
+		return exit.Usagef("--timeout %v: must not be negative", k.timeout)
 	}
 	prefetch := c.Int("prefetch")
 	if prefetch < 0 || prefetch > 65535 {

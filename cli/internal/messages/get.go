@@ -87,7 +87,7 @@ func get(c *cli.Context) error {
 	})
 }
 
-// settleAll settles everything up to a tag. Closing the channel waits until
+// settleAll settles all deliveries up to tag. Closing the channel waits until
 // the broker has done so.
 func settleAll(s *session, tag uint64, requeue, noAck bool) error {
 	var err error

@@ -92,7 +92,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	headers, _ := m.Properties["headers"].(map[string]any)
 	for _, name := range []string{"x-producer", "x-producer-sequence"} {
 		if headers[name] == nil {
-			t.Errorf("no header %s: a resent message would be duplicated", name)
+			t.Errorf("header %s is missing, so a resent message would be duplicated", name)
 		}
 		delete(headers, name)
 	}

@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/client"
 const maxPrinted = 1 << 17
 
 // publication identifies a message as MirrorMQ does, by producer name and sequence number. Message
-// ids won't do, because publishers need not keep them unique.
+// ids are not suitable, because publishers need not keep them unique.
 type publication struct {
 	producer string
 	sequence int64

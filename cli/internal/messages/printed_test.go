@@ -27,7 +27,7 @@ func TestRedeliveriesOfPrintedMessagesAreRecognized(t *testing.T) {
 		{&client.Delivery{Redelivered: true}, false}, // No headers identify this message.
 	} {
 		if p.has(c.d) != c.want {
-			t.Errorf("headers %+v: want has to return %t", c.d.Headers, c.want)
+			t.Errorf("headers %+v: has() returned the wrong result, want %t", c.d.Headers, c.want)
 		}
 	}
 	for n := range int64(maxPrinted) {

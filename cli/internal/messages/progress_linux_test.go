@@ -29,7 +29,7 @@ func TestProgressIsShownOnlyInTheForeground(t *testing.T) {
 			t.Parallel()
 			text := onTerminal(t, script)
 			if drawn := strings.Contains(text, "0%"); drawn != want || !strings.Contains(text, "10 messages published") {
-				t.Errorf("progress %t, want %t: %q", drawn, want, text)
+				t.Errorf("progress bar drawn = %t, want %t and a summary; output: %q", drawn, want, text)
 			}
 		})
 	}

@@ -120,13 +120,13 @@ func newPublisher(c *cli.Context) (*publisher, []string, error) {
 		return nil, nil, exit.Usagef("--window %d: at least 1", p.window)
 	}
 	if p.timeout < 0 {
-		return nil, nil, exit.Usagef("--timeout %v: not below 0", p.timeout)
+		return nil, nil, exit.Usagef("--timeout %v: must not be negative", p.timeout)
 	}
 	if p.rate < 0 {
-		return nil, nil, exit.Usagef("--rate %v: not below 0", p.rate)
+		return nil, nil, exit.Usagef("--rate %v: must not be negative", p.rate)
 	}
 	if ttl := c.Duration("expiration"); ttl < 0 {
-		return nil, nil, exit.Usagef("--expiration %v: not below 0", ttl)
+		return nil, nil, exit.Usagef("--expiration %v: must not be negative", ttl)
 	}
 	if priority := c.Uint("priority"); priority > 255 {
 		return nil, nil, exit.Usagef("--priority %d: from 0 to 255", priority)

@@ -37,7 +37,7 @@ type publisher struct {
 	settled atomic.Int64 // acked, nacked or returned
 	nacked  atomic.Int64
 
-	returns struct { // owned by settle until it is joined
+	returns struct { // owned by settle until its goroutine ends
 		count int64
 		first *client.UnroutableError
 		since time.Time

@@ -31,7 +31,7 @@ func DeclareCommand() *cli.Command {
 			Flags: amqpFlags(
 				&cli.StringFlag{Name: "type", Usage: "`TYPE`: classic or quorum; MirrorMQ mirrors both"},
 				&cli.StringFlag{Name: "ack-quorum", Usage: "confirm publishes at `QUORUM`: leader, a number, majority or all"},
-				&cli.BoolFlag{Name: "transient", Usage: "not durable: gone with the broker"},
+				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
 				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create it; exit code 4 if it is missing"},
 				argFlag("queue"), jsonFlag(),
@@ -44,7 +44,7 @@ func DeclareCommand() *cli.Command {
    mirrormq exchange declare orders --type direct --arg alternate-exchange=unrouted`,
 			Flags: amqpFlags(
 				&cli.StringFlag{Name: "type", Value: "direct", Usage: "`TYPE`: direct, fanout, topic, headers"},
-				&cli.BoolFlag{Name: "transient", Usage: "not durable: gone with the broker"},
+				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
 				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
 				&cli.BoolFlag{Name: "internal", Usage: "reached through bindings only, not by publishers"},
 				&cli.BoolFlag{Name: "passive", Usage: "don't create it; exit code 4 if it is missing"},

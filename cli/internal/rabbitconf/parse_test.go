@@ -36,7 +36,7 @@ func TestIncludedFilesAreReadInPlace(t *testing.T) {
 		"include loop": "include itself", "a = $(b)\nb = $(a)": "refers to itself", "a = $(NO_SUCH_NAME)": "variable NO_SUCH_NAME",
 	} {
 		if _, err := Parse("-", text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %s", text, err, want)
+			t.Errorf("%q: got the error %v, want one with %s", text, err, want)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func (t *translator) listens(flag string) bool {
 	return slices.ContainsFunc(t.Flags, func(f Flag) bool { return f.Name == flag && f.Value != "-" })
 }
 
-// certificatePrefix returns the prefix of the options that give the broker's certificate, "" if it needs none.
+// certificatePrefix returns the prefix of the options that give the broker's certificate, or "" if none is needed.
 func (t *translator) certificatePrefix() string {
 	switch {
 	case t.listens("amqps"):

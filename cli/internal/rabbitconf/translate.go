@@ -62,10 +62,10 @@ func Translate(settings []Setting) Translation {
 		t.set("amqp", "-", settings[i], "RabbitMQ had no TCP port")
 	}
 	if !t.has("amqp") {
-		t.set("amqp", "0.0.0.0:5672", Setting{Key: "listeners.tcp.default", Value: "5672"}, "RabbitMQ's default: for other machines, too")
+		t.set("amqp", "0.0.0.0:5672", Setting{Key: "listeners.tcp.default", Value: "5672"}, "RabbitMQ's default: other machines can connect too")
 	}
 	if !t.has("http") && !t.has("https") {
-		t.set("http", "0.0.0.0:15672", Setting{Key: "management.tcp.port", Value: "15672"}, "the default of RabbitMQ's management plugin: for other machines, too")
+		t.set("http", "0.0.0.0:15672", Setting{Key: "management.tcp.port", Value: "15672"}, "the default of RabbitMQ's management plugin: other machines can connect too")
 	}
 	if !t.has("http") {
 		t.set("http", "127.0.0.1:15672", Setting{}, "for rabbitmqctl on this machine; - for none")
@@ -159,7 +159,7 @@ func listener(flag string) func(*translator, Setting) {
 			t.set(flag, "-", s, "")
 			return
 		case strings.HasPrefix(s.Value, "unix:"), strings.HasPrefix(s.Value, "local:"):
-			t.leave(s, "clients come over TCP only")
+			t.leave(s, "clients connect over TCP only")
 			return
 		}
 		host, port := "0.0.0.0", s.Value
@@ -192,7 +192,7 @@ func part(flag, otherPort string) func(*translator, Setting) {
 	}
 }
 
-// olderListener translates management.listener.port and .ip, which are for HTTPS if .ssl says so.
+// olderListener translates management.listener.port and .ip, which apply to HTTPS if .ssl is true.
 func olderListener(t *translator, s Setting) {
 	if t.values["management.listener.ssl"] == "true" {
 		part("https", "15672")(t, s)
@@ -258,7 +258,7 @@ func (t *translator) addUser() {
 	why := ""
 	switch {
 	case user.Value == "guest", user.Line == 0 && password.Line > 0:
-		why = "guest is there from the beginning, for loopback alone: choose another name"
+		why = "guest exists by default, for loopback only: choose another name"
 	case strings.HasPrefix(password.Value, "encrypted:"):
 		why = "the password is encrypted: write it into a file, and name it with admin-password-file"
 	case user.Line > 0 && password.Value == "":

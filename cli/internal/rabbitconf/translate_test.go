@@ -83,7 +83,7 @@ func TestUntranslatableSettingsAreListed(t *testing.T) {
 			found = found || strings.Contains(why, want)
 		}
 		if !found {
-			t.Errorf("%s: flags %v, left out %v; want %s", text, flags, left, want)
+			t.Errorf("%s: flags %v, left out %v; want a reason with %s", text, flags, left, want)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 		"a = 1\n\nnonsense":         "line 3: want key = value",
 	} {
 		if _, err := Parse("-", text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %s", text, err, want)
+			t.Errorf("%q: got the error %v, want one with %s", text, err, want)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestLossesThatWeakenSecurityAreMarked(t *testing.T) {
 			}
 		}
 		if err != nil || got != c.want {
-			t.Errorf("%q: risky %q, %v, want %q", c.text, got, err, c.want)
+			t.Errorf("%q: the risky settings are %q (error %v), want %q", c.text, got, err, c.want)
 		}
 	}
 }

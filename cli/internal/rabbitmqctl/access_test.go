@@ -17,7 +17,7 @@ func TestAStoppedBrokerRemovesItsAccessFile(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	clitest.ServeAt(t, data).End(t)
 	if _, err := localaccess.Read(data); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("reading the access after the stop: got %v, want no such file", err)
+		t.Errorf("reading the access file after the stop: got %v, want no such file", err)
 	}
 }
 

@@ -201,7 +201,7 @@ func setPolicy(ctx context.Context, x *ctl, args []string) error {
 	priority := cmp.Or(x.options["priority"], "0")
 	x.say("Setting policy %q for pattern %q to \"%s\" with priority %q for vhost %q ...", args[0], args[1], args[2], priority, x.vhost())
 	if !json.Valid([]byte(args[2])) {
-		return fail(exitUnavailable, "JSON decoding error. Reason: it is no JSON")
+		return fail(exitUnavailable, "JSON decoding error. Reason: the definition is not JSON")
 	}
 	n, err := strconv.Atoi(priority)
 	if err != nil {
@@ -307,6 +307,6 @@ func importDefinitions(ctx context.Context, x *ctl, args []string) error {
 	if err := asInvalid(x.api.DoRaw(ctx, http.MethodPost, "definitions", bytes.NewReader(text), nil)); err != nil {
 		return err
 	}
-	x.say("Successfully started definition import. All of it is made.")
+	x.say("Successfully started definition import. The import is complete.")
 	return nil
 }

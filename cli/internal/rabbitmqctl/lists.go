@@ -39,7 +39,7 @@ var (
 	vhostColumns = parseColumns("name description tags default_queue_type tracing cluster_state")
 )
 
-// chosen returns the columns that args request, or the columns in usual if args is empty.
+// chosen returns the columns that args request, or the default columns (usual) if args is empty.
 func chosen(all []column, args []string, usual string) ([]column, error) {
 	var names []string
 	for _, arg := range args { // "name,messages" and "name messages" are equivalent.

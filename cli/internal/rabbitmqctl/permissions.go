@@ -36,7 +36,7 @@ func clearTopicPermissions(ctx context.Context, x *ctl, args []string) error {
 	switch {
 	case len(args) == 1:
 		x.say("Clearing topic permissions for user %q in vhost %q ...", args[0], x.vhost())
-	case args[1] == "": // The path would stand for all exchanges.
+	case args[1] == "": // With an empty name, the API path would mean all exchanges.
 		return fail(exitUsage, "the exchange is empty.")
 	default:
 		x.say("Clearing topic permissions on %q for user %q in vhost %q ...", args[1], args[0], x.vhost())

@@ -74,7 +74,7 @@ type ctl struct {
 	quiet, headers bool
 }
 
-// valueOptions lists the options that take a value, and switches the options that don't. Both map
+// valueOptions lists the options that take a value, and switches lists those that don't. Both map
 // to keys of ctl.options.
 var (
 	valueOptions = map[string]string{
@@ -259,7 +259,7 @@ func (x *ctl) connectToAny(ctx context.Context, addresses []string) error {
 		if err != nil {
 			return err
 		}
-		deadline, _ := ctx.Deadline() // Every command has one.
+		deadline, _ := ctx.Deadline() // Every command has a deadline.
 		wait := time.Until(deadline)
 		if left := len(addresses) - i; left > 1 {
 			wait = min(answerTime, wait/time.Duration(left))

@@ -8,7 +8,7 @@ import (
 )
 
 // Patterns are used instead of a URI parser, because errors often quote malformed URIs. They also
-// hide the user name, where NATS puts its token, and the key file password in the query of
+// hide the user name, because NATS puts its token there, and the key file password in the query of
 // RabbitMQ's URIs.
 var (
 	userInfo      = regexp.MustCompile(`://\S*@`)

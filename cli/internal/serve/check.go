@@ -76,7 +76,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	if o.FreeDisk >= 0 {
 		wait := ""
 		if o.FreeDisk < c.DiskFreeLimit {
-			wait = ", and so they would now"
+			wait = ", so they would wait now"
 		}
 		add("disk", "%s free; publishers wait below %s%s", bytesize.Format(o.FreeDisk), bytesize.Format(c.DiskFreeLimit), wait)
 	}
@@ -89,7 +89,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	}
 	backbone := o.Backbone
 	if o.Awaited {
-		backbone += " doesn't lead to this machine yet: the broker waits until it does"
+		backbone += " doesn't point to this machine yet: the broker waits until it does"
 	}
 	for _, l := range [][2]string{{"amqp", c.AMQP}, {"amqps", c.AMQPS}, {"http", c.HTTP}, {"https", c.HTTPS}, {"prometheus", c.Prometheus}, {"backbone", backbone}} {
 		if l[1] != "" && l[1] != "-" {
@@ -98,7 +98,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 	}
 	add("connections", "up to %s", ui.Thousands(o.MaxConnections))
 	if o.Copies == 0 {
-		add("queues", "as the cluster has them; ack quorum %s, fsync %s", c.AckQuorum, c.Fsync)
+		add("queues", "copies and groups as set in the cluster; ack quorum %s, fsync %s", c.AckQuorum, c.Fsync)
 	} else {
 		add("queues", "each on %s, in %s; ack quorum %s, fsync %s", ui.Plural(o.Copies, "broker"), ui.Plural(o.Groups, "group"), c.AckQuorum, c.Fsync)
 	}
@@ -106,7 +106,7 @@ func outlook(o broker.Outlook, now time.Time) (lines [][2]string) {
 		valid := "valid until"
 		switch {
 		case now.After(certificate.Expiry):
-			valid = "others refuse it: it has expired on"
+			valid = "others refuse it: it expired on"
 		case now.Before(certificate.Start):
 			valid = "others refuse it as not yet valid: is the clock right? It is valid until"
 		}

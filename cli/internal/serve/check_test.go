@@ -46,7 +46,7 @@ func TestCheckDoesNotChangeTheData(t *testing.T) {
 		t.Helper()
 		r := clitest.Run(t, "", "serve", "--check", "--data", data, "--amqp", "127.0.0.1:0", "--http", "-").Want(t, exit.OK)
 		if !strings.Contains(r.Stdout, want) || r.Stderr != "" {
-			t.Errorf("no %q in: %s%s", want, r.Stdout, r.Stderr)
+			t.Errorf("want %q in: %s%s", want, r.Stdout, r.Stderr)
 		}
 	}
 	check(data + ": new")
@@ -154,13 +154,13 @@ func TestCheckPrintsCertificateExpiry(t *testing.T) {
 		want string
 	}{
 		{time.Now().Add(time.Hour), ": valid until "},
-		{time.Now().Add(-time.Hour), ": others refuse it: it has expired on "},
+		{time.Now().Add(-time.Hour), ": others refuse it: it expired on "},
 	} {
 		own := a.IssueUntil("b1", c.end)
 		r := clitest.Run(t, "", "serve", "--check", "--data", t.TempDir(), "--amqp", "-", "--http", "-",
 			"--amqps", "127.0.0.1:0", "--tls-cert", own.CertFile, "--tls-key", own.KeyFile).Want(t, exit.OK)
 		if want := own.CertFile + c.want + c.end.UTC().Format(time.DateOnly); !strings.Contains(r.Stdout, want) || r.Stderr != "" {
-			t.Errorf("no %q in: %s%s", want, r.Stdout, r.Stderr)
+			t.Errorf("want %q in: %s%s", want, r.Stdout, r.Stderr)
 		}
 	}
 }

@@ -14,5 +14,5 @@ func askToStop(p *os.Process) {
 	_ = p.Signal(syscall.SIGCONT)
 }
 
-// isRunning reports whether a process exists and may be stopped by this one.
+// isRunning reports whether a process exists and may be stopped by the current process.
 func isRunning(p *os.Process) bool { return p.Signal(syscall.Signal(0)) == nil }

@@ -64,7 +64,7 @@ Examples:
 
 // runCluster runs a cluster until a signal, or until no broker is left.
 func runCluster(c *cli.Context) error {
-	signal.Ignore(syscall.SIGPIPE) // As serve does.
+	signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of the output exits.
 	out := newPrefixes(c.App.ErrWriter)
 	brokers, err := planCluster(c, out)
 	if err != nil {
@@ -78,7 +78,7 @@ func runCluster(c *cli.Context) error {
 	stopListening := l.killOnSignal(ctx)
 	defer stopListening()
 	if files.IsDirectory(filepath.Join(l.data, "log", "wal")) {
-		l.say("%s is the data directory of a single broker, too, whose messages these don't have: %s serve --data %s starts it", l.data, ui.ProgramName(), ui.ShellWord(l.data))
+		l.say("%s is also the data directory of a single broker; this cluster doesn't have its messages: %s serve --data %s starts that broker", l.data, ui.ProgramName(), ui.ShellWord(l.data))
 	}
 	l.run(ctx)
 	switch cause := context.Cause(ctx); {
@@ -100,7 +100,7 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 		return nil, exit.Usagef("--data is empty")
 	}
 	if info, err := os.Stat(c.String("data")); err == nil && !info.IsDir() {
-		return nil, exit.Usagef("--data %s is no directory", c.String("data"))
+		return nil, exit.Usagef("--data %s is not a directory", c.String("data"))
 	}
 	if arg := c.Args().First(); arg != "" && arg[0] != '-' {
 		return nil, exit.Usagef("unexpected argument %q: the number of brokers is --brokers; only flags of serve may follow --", arg)
@@ -249,7 +249,7 @@ func (l *localCluster) killOnSignal(ctx context.Context) (stop func()) {
 		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 		defer signal.Stop(signals)
-		l.say("stopping the brokers; once more to kill them")
+		l.say("stopping the brokers; send the signal again to kill them")
 		select {
 		case <-signals:
 			close(l.kill)

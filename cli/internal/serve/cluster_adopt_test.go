@@ -21,7 +21,7 @@ func TestAStalePIDIsNotAdopted(t *testing.T) {
 			t.Fatal(err)
 		}
 		if adopted := b.successor(t.Context()) != nil; adopted != want {
-			t.Errorf("adopted: %t, want %t: only a running broker's file counts", adopted, want)
+			t.Errorf("adopted = %t, want %t: only the access file of a running broker may lead to adoption", adopted, want)
 		}
 	}
 }

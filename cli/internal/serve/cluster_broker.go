@@ -170,7 +170,7 @@ func (b *localBroker) wasRemoved() bool {
 // isMember returns false once the broker has exited because it was removed from the cluster.
 func (b *localBroker) isMember() bool { return !base.IsClosed(b.ended) || !b.removed }
 
-// unlessAsked returns nil if our stop signal ended the process before it was able to shut down
+// unlessAsked returns nil if our stop signal ended the process before the process could shut down
 // cleanly. Otherwise it returns err.
 func unlessAsked(err error) error {
 	var ended *exec.ExitError

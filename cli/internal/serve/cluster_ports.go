@@ -20,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/freeport"
 )
 
-// portFlags say where the brokers listen, in the order of clusterPorts' result.
+// portFlags lists the flags for the brokers' ports, in the order of clusterPorts' result.
 var portFlags = []string{"amqp-port", "http-port", "backbone-port"}
 
 // clusterPorts returns the addresses of n brokers, in the order of portFlags. It checks that the

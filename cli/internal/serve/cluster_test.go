@@ -126,7 +126,7 @@ func TestALocalClusterSurvivesAKilledBroker(t *testing.T) {
 	r := clitest.Run(t, "", "status", "--api", l.http[second]).Want(t, exit.OK)
 	for _, want := range []string{leader + `\s+DOWN`, `queues +` + first + `|` + second, "0 unclean"} {
 		if !regexp.MustCompile(want).MatchString(r.Stdout) {
-			t.Errorf("no %q in: %s", want, r.Stdout)
+			t.Errorf("want %q in: %s", want, r.Stdout)
 		}
 	}
 	// Use JSON: on a slow machine, later promotions may push this one out of the table.
@@ -199,7 +199,7 @@ func TestAManuallyRestartedBrokerIsAdopted(t *testing.T) {
 	l.kill(t, "b3")
 	code := l.Signal(t, os.Interrupt)
 	if text := l.Stderr.WaitFor(t, ""); code != exit.OK || strings.Contains(text, "too few") {
-		t.Errorf("exit code %d, want 0, and two brokers counted as enough: %s", code, text)
+		t.Errorf("exit code %d, want 0 and no warning about too few brokers: %s", code, text)
 	}
 	if isRunning(b2.Cmd.Process) {
 		t.Fatal("b2 still runs, want it stopped with the cluster")
@@ -245,7 +245,7 @@ func TestAClusterGoesOnWithoutARemovedBroker(t *testing.T) {
 			}
 			clitest.Run(t, "", "remove", "b3", "--api", l.http["b1"]).Want(t, exit.OK)
 			if !dead {
-				l.Stderr.WaitFor(t, "b3 is no member of its cluster any more")
+				l.Stderr.WaitFor(t, "b3 is no longer a member of its cluster")
 			}
 			if code := l.Signal(t, syscall.SIGTERM); code != exit.OK {
 				t.Fatalf("exit code %d, want 0: %s", code, l.Stderr.WaitFor(t, ""))
@@ -306,12 +306,12 @@ func TestAClusterChecksThatItsPortsAreFree(t *testing.T) {
 		t.Errorf("the error does not name the process that holds the port: %s", r.Stderr)
 	}
 	if _, err := os.Stat(data); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a broker was started: %v", err)
+		t.Errorf("stat of the data directory returned %v, want no directory because no broker should start", err)
 	}
 	// The suggested command works.
 	offer := regexp.MustCompile(`take other ports: mirrormq (cluster .* --data '(.*)' --amqp-port (\d+) .* -- --log-level debug)\n`).FindStringSubmatch(r.Stderr)
 	if offer == nil || offer[2] != data {
-		t.Fatalf("no command in: %s", r.Stderr)
+		t.Fatalf("want a suggested command in: %s", r.Stderr)
 	}
 	p := clitest.Start(t, strings.Fields(strings.Replace(offer[1], "'"+data+"'", t.TempDir(), 1))...)
 	p.Stderr.WaitFor(t, "1 broker is ready")
@@ -328,7 +328,7 @@ func TestAClusterSaysWhyItDoesNotStart(t *testing.T) {
 	p := clitest.Start(t, "cluster", "--brokers", "1", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0", "--", "--groups", "x")
 	<-p.Ended
 	text := p.Stderr.WaitFor(t, "b1 did not start: exit status 2")
-	if !strings.Contains(text, "b1 | mirrormq: ") || !strings.Contains(text, "a whole number is wanted") {
+	if !strings.Contains(text, "b1 | mirrormq: ") || !strings.Contains(text, "expected a whole number") {
 		t.Errorf("want b1's error about the invalid number, got: %s", text)
 	}
 	if code := p.Cmd.ProcessState.ExitCode(); code != exit.Failure {
@@ -352,7 +352,7 @@ func TestServeAndClusterWarnOfEachOthersDataDirectories(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(single, "log", "wal"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	clusterIn(t, single).Stderr.WaitFor(t, "is the data directory of a single broker, too")
+	clusterIn(t, single).Stderr.WaitFor(t, "is also the data directory of a single broker")
 }
 
 func TestClusterFlags(t *testing.T) {
@@ -379,7 +379,7 @@ func TestASecondSignalKillsBrokersThatDoNotStop(t *testing.T) {
 	out.WaitFor(t, "b1 | deaf\n")
 	stop := l.killOnSignal(ctx)
 	cancel(nil)
-	out.WaitFor(t, "once more to kill")
+	out.WaitFor(t, "send the signal again to kill")
 	if base.IsClosed(done) {
 		t.Fatal("the cluster stopped, although its broker ignores the first signal")
 	}

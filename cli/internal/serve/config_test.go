@@ -172,7 +172,7 @@ func TestServeRefusesInvalidFlags(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"extra", "unexpected argument"},
 		{"--cluster a=b", "is not NAME=HOST:PORT"},
-		{"--cluster a=b:1,a=b:2", "is in it twice"},
+		{"--cluster a=b:1,a=b:2", "is listed twice"},
 		{"--join x", "join: address \"x\": write HOST:PORT"},
 		{"--copies 3", "copies 3: a broker alone has one"},
 		{"--copies 0", "--copies 0: at least 1"},
@@ -184,7 +184,7 @@ func TestServeRefusesInvalidFlags(t *testing.T) {
 		{"--frame-max 4095", "from 4.0 KiB"},
 		{"--heartbeat 0s", "must be above 0"},
 		{"--heartbeat 60", `--heartbeat "60": the unit is missing: write 60s`},
-		{"--groups 1.5", `--groups "1.5": a whole number is wanted`},
+		{"--groups 1.5", `--groups "1.5": expected a whole number`},
 		{"--groups 0", "at least 1"},
 		{"--channel-max 0", "at least 1"},
 		{"--log-level loud", "use debug"},

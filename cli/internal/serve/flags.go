@@ -186,7 +186,7 @@ func parseCluster(list string) (map[string]string, error) {
 			return nil, exit.Usagef("--cluster: %q is not NAME=HOST:PORT", item)
 		}
 		if _, twice := brokers[name]; twice {
-			return nil, exit.Usagef("--cluster: %q is in it twice", name)
+			return nil, exit.Usagef("--cluster: %q is listed twice", name)
 		}
 		brokers[name] = address
 	}
@@ -214,7 +214,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 		if c.String(flag) == "" {
 			hint := ""
 			if flag != "data" {
-				hint = "for no such listener write --" + flag + " -"
+				hint = "to disable this listener, write --" + flag + " -"
 			}
 			errs = append(errs, exit.Errorf(exit.Usage, hint, "--%s is empty", flag))
 		}

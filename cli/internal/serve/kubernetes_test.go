@@ -34,7 +34,7 @@ func TestServeAcceptsTheKubernetesArguments(t *testing.T) {
 		}
 		for _, other := range all {
 			if address := config.Cluster[other.Name]; address != other.Name+"."+other.Service+".shop.svc:6222" {
-				t.Errorf("%s looks for %s at %q, want the pod's DNS name", pod.Name, other.Name, address)
+				t.Errorf("%s has %s at the address %q, want the pod's DNS name", pod.Name, other.Name, address)
 			}
 		}
 	}

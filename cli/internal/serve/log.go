@@ -61,7 +61,7 @@ func logDirectory(c *cli.Context) (string, error) {
 		return "", exit.Errorf(exit.NotFound, "", "%w", err)
 	}
 	if !info.IsDir() {
-		return "", exit.Errorf(exit.Usage, "name the directory that serve was given with --data", "%s is no directory", args[0])
+		return "", exit.Errorf(exit.Usage, "name the directory that serve was given with --data", "%s is not a directory", args[0])
 	}
 	// The broker keeps its log in a directory of its own below --data.
 	if inner := filepath.Join(args[0], "log"); files.IsDirectory(inner) {

@@ -58,7 +58,7 @@ func recoverCluster(c *cli.Context) error {
 	s, err := broker.OpenSurvivor(c.String("data"), c.String("name"))
 	switch {
 	case errors.Is(err, log.ErrLocked):
-		return exit.Errorf(exit.Failure, "", "the broker runs: stop it first: %w", err)
+		return exit.Errorf(exit.Failure, "", "the broker is running: stop it first: %w", err)
 	case errors.Is(err, log.ErrDamaged):
 		return exit.Errorf(exit.Damaged, "choose another broker", "%w", err)
 	case err != nil:
@@ -81,7 +81,7 @@ func recoverCluster(c *cli.Context) error {
 		answer, _ = files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
 	}
 	if strings.TrimSpace(answer) != s.Cluster {
-		return exit.Errorf(exit.Refused, "the cluster's name is "+s.Cluster, "%q is another name; nothing was changed", strings.TrimSpace(answer))
+		return exit.Errorf(exit.Refused, "the cluster's name is "+s.Cluster, "%q is not the cluster's name; nothing was changed", strings.TrimSpace(answer))
 	}
 	if err := s.Begin(c.String("backbone")); err != nil {
 		return exit.Errorf(exit.Failure, "repair the cause and do it again before the broker starts", "%w", err)
@@ -148,7 +148,7 @@ func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) 
 	}
 	for _, o := range others {
 		if lacks, _ := s.Lacks(o); len(lacks) > 0 {
-			p.Line("%s has more of %s: what %s lacks of it is lost", o.Broker, groupsNamed(lacks), s.Broker)
+			p.Line("%s has more data in %s: the part that %s lacks will be lost", o.Broker, groupsNamed(lacks), s.Broker)
 		}
 	}
 	p.Line("Confirmed messages that only other brokers have are lost. Exclusive and other queues in memory are gone.")

@@ -66,7 +66,7 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 	}
 	line := []string{"recover", "--data", data[0], "--name", "b1", "--backbone", "127.0.0.1:1", file}
 	before, err := os.ReadFile(filepath.Join(data[0], "members.json"))
-	clitest.Run(t, "b1\n", line...).Want(t, exit.Refused, "no copy", "b3 has more of groups 0, 2", "type the name of the old cluster, b1,b2,b3", "nothing was changed")
+	clitest.Run(t, "b1\n", line...).Want(t, exit.Refused, "no copy", "b3 has more data in groups 0, 2", "type the name of the old cluster, b1,b2,b3", "nothing was changed")
 	if after, again := os.ReadFile(filepath.Join(data[0], "members.json")); string(after) != string(before) || (err == nil) != (again == nil) {
 		t.Errorf("members.json changed from %s to %s, want it unchanged", before, after)
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // howToMakeASecret is the hint for a secret that is too short.
-const howToMakeASecret = "make one: openssl rand -hex 32 > FILE; all brokers get the same"
+const howToMakeASecret = "create one: openssl rand -hex 32 > FILE; give all brokers the same secret"
 
 // clusterSecret returns the brokers' shared secret, from --cluster-secret or --cluster-secret-file.
 func clusterSecret(c *cli.Context) (string, error) {

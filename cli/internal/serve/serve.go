@@ -131,7 +131,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	case errors.Is(failed, broker.ErrNewcomer):
 		return failed
 	case errors.Is(failed, broker.ErrRemoved): // The operator asked for this, so a supervisor should not restart the broker.
-		ui.Say(c, "%s is no member of its cluster any more, and has ended; its data directory can be deleted", c.String("name"))
+		ui.Say(c, "%s is no longer a member of its cluster, and has stopped; its data directory can be deleted", c.String("name"))
 		return nil
 	case errors.Is(failed, broker.ErrLost):
 		return startError(failed)
@@ -153,7 +153,7 @@ func startError(err error) error {
 	case errors.Is(err, broker.ErrLost):
 		return exit.Errorf(exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory", "%w", err)
 	case errors.Is(err, broker.ErrDefinitions):
-		return exit.Errorf(exit.Usage, "nothing of the file took effect", "%w", err)
+		return exit.Errorf(exit.Usage, "nothing in the file was applied", "%w", err)
 	case errors.Is(err, log.ErrLocked):
 		return exit.Errorf(exit.Failure, "another broker uses this --data directory; stop it, or give this one another", "%w", err)
 	case errors.Is(err, log.ErrDamaged):
@@ -173,13 +173,13 @@ func diskHint(err error) string {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return "make room in the file system of --data, 16 MiB at least, and start the broker again; nothing that was confirmed is lost"
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS):
-		return "the disk of --data can't be read or written (see dmesg): start the broker again when it can"
+		return "the disk of --data can't be read or written (see dmesg): start the broker again when the disk works"
 	}
 	return ""
 }
 
-// startProfiler serves Go's profiler at address, if there is one. The function
-// it returns stops it and waits.
+// startProfiler serves Go's profiler at address, unless address is empty or "-". The returned
+// function stops the profiler and waits for it.
 func startProfiler(address string, logger *slog.Logger) (stop func(), err error) {
 	if address == "" || address == "-" {
 		return func() {}, nil
@@ -204,7 +204,7 @@ func startProfiler(address string, logger *slog.Logger) (stop func(), err error)
 	}()
 	logger.Info("profiler is on", "address", "http://"+l.Addr().String()+"/debug/pprof/")
 	return func() {
-		_ = server.Close() // A profile under way is cut off.
+		_ = server.Close() // This interrupts any running profile.
 		<-done
 	}, nil
 }

@@ -119,8 +119,8 @@ func TestABrokerOutlivesTheReaderOfItsLog(t *testing.T) {
 	}
 }
 
-// Exit code 2 would keep a supervisor from starting the broker again. SIGABRT is the watchdog's
-// signal, and SIGSEGV stands for a fatal error.
+// After exit code 2, a supervisor would not start the broker again. SIGABRT is the watchdog's
+// signal, and SIGSEGV simulates a fatal error.
 func TestACrashDoesNotLookLikeWrongUsage(t *testing.T) {
 	t.Setenv("GOTRACEBACK", "")
 	for _, s := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {

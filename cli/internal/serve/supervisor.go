@@ -68,10 +68,10 @@ func (s *supervisor) watched(b supervised) { s.asked.Store(&b) }
 
 // reloading announces a reload. Call ready when the reload is done.
 func (s *supervisor) reloading() {
-	s.tell(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() + "STATUS=taking up the configuration")
+	s.tell(daemon.SdNotifyReloading + "\n" + daemon.SdNotifyMonotonicUsec() + "STATUS=reloading the configuration")
 }
 
-// stopping announces a stop, and extends the supervisor's timeout to cover patience.
+// stopping announces a stop, and extends the supervisor's timeout to cover the given stop time.
 func (s *supervisor) stopping(patience time.Duration) {
 	s.release()
 	s.tell(fmt.Sprintf("%s\nSTATUS=stopping\nEXTEND_TIMEOUT_USEC=%d", daemon.SdNotifyStopping, (patience + 5*time.Second).Microseconds()))

@@ -15,8 +15,8 @@ import (
 // message must arrive exactly once.
 func TestTheTour(t *testing.T) {
 	t.Parallel()
-	t.Run("typed at once", func(t *testing.T) { tour(t, "") })
-	t.Run("typed while messages flow", func(t *testing.T) {
+	t.Run("without pauses", func(t *testing.T) { tour(t, "") })
+	t.Run("kill while messages flow", func(t *testing.T) {
 		tour(t, `until [ "$(wc -l < got)" -ge 500 ]; do sleep 0.1; done; kill`)
 	})
 }
@@ -51,7 +51,7 @@ func tour(t *testing.T, kill string) {
 	}
 	for _, want := range []string{"DOWN", "0 unclean"} {
 		if !strings.Contains(string(out), want) {
-			t.Errorf("no %q in:\n%s\n%s", want, out, said.WaitFor(t, ""))
+			t.Errorf("want %q in:\n%s\n%s", want, out, said.WaitFor(t, ""))
 		}
 	}
 	if !strings.Contains(l.Stderr.WaitFor(t, " has died: signal: killed"), "start it again with: ") {
@@ -73,7 +73,7 @@ func tourCommands(t *testing.T) string {
 		}
 	}
 	if strings.Count(script, "\nkill -9 ") != 1 {
-		t.Fatalf("no tour in README: %s", script)
+		t.Fatalf("want exactly one kill -9 in the README's tour: %s", script)
 	}
 	return script
 }

@@ -101,7 +101,7 @@ func (b *besideWriter) Write(text []byte) (int, error) {
 func MessagesLine(total int64, counts ...*atomic.Int64) func(took time.Duration, width int) string {
 	return func(took time.Duration, width int) string {
 		n := int64(0)
-		for _, count := range counts { // Use the first non-zero count: without confirms nothing is settled.
+		for _, count := range counts { // Use the first non-zero count: without confirms, the settled count stays 0.
 			if n = count.Load(); n > 0 {
 				break
 			}

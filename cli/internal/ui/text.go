@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// BlankWarning ends the text of BlanksAround.
+// BlankWarning is the last part of the warning that BlanksAround returns.
 const BlankWarning = "begins or ends with a blank, which counts"
 
 // BlanksAround returns a warning about the first name that begins or ends with white space, or ""
@@ -59,7 +59,7 @@ func Thousands[N int | int64 | uint64](n N) string {
 	return s
 }
 
-// PerSecond prints n things in d as a rate.
+// PerSecond formats the rate of n events in the duration d.
 func PerSecond(n int64, d time.Duration) string {
 	if d <= 0 {
 		return "0/s"
