@@ -22,7 +22,7 @@ type conn struct {
 // natsConn is a connection to NATS. It passes incoming messages to conn.receive and
 // conn.noResponders, calling each from a single goroutine.
 type natsConn interface {
-	// publish sends an item, or buffers it until flush. Only the writer goroutine calls the two.
+	// publish sends an item, or buffers it until flush. Only the writer goroutine calls both methods.
 	publish(item) error
 	flush() error
 	close()
@@ -217,8 +217,8 @@ func (c *conn) disconnected(err error) {
 	c.out.lostAll("the connection to NATS is lost")
 }
 
-// failed logs asynchronous errors, mostly of messages that NATS dropped because this
-// broker was slow. The gap in a link's numbers reveals such a loss.
+// failed logs asynchronous errors. Most are about messages that NATS dropped because this broker
+// was slow. The gap in a link's numbers reveals such a loss.
 func (c *conn) failed(err error) {
 	c.b.config.Logger.Warn("NATS reports an error", "class", c.class.String(), "err", err)
 }

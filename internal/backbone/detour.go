@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Detours. While the route to a peer is cut, a broker that both ends reach relays their frames. The
-// relay only forwards. A link's numbers, acks and credit are end to end, so losses on a detour are
-// detected like any others.
+// Detours. While the route between two brokers is cut, a third broker relays their frames. The
+// relay, which both ends can reach, only forwards. A link's numbers, acks and credit are end to end,
+// so losses on a detour are detected like any others.
 //
 // A hello says whether its sender has recently received a direct hello from the recipient. Each end
 // thus knows whether both directions work. If not, both ends also send their hellos through all
@@ -18,8 +18,8 @@ const (
 	// detourAfter is how long the direct route must be silent to count as cut. It is shorter than the
 	// time after which package cluster moves leadership away from a partly reachable broker.
 	detourAfter = 300 * time.Millisecond
-	// provedAfter is how long only relayed hellos must arrive before a detour is used. If the peer
-	// was merely paused or slow, its direct hellos arrive along with the relayed ones.
+	// A detour is used once all hellos have come through relays for provedAfter. If the peer was
+	// merely paused or slow, its direct hellos arrive along with the relayed ones.
 	provedAfter = 200 * time.Millisecond
 	// After a pause of this process, busyProvedAfter replaces provedAfter until busyFor has passed.
 	// On a busy machine hellos are late on every path, and each change of path breaks the links.
@@ -149,9 +149,9 @@ func (m *membership) choosePath(n uint8, now time.Time) {
 	switch {
 	case !m.b.detours.take(n, via):
 	case via == noDetour:
-		m.b.config.Logger.Info("a broker is no longer reached by way of another", "broker", m.b.name(n))
+		m.b.config.Logger.Info("a broker is no longer reached through a relay", "broker", m.b.name(n))
 	default:
-		m.b.config.Logger.Warn("the way to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "by way of", m.b.name(via))
+		m.b.config.Logger.Warn("the route to a broker is cut: another broker relays the traffic", "broker", m.b.name(n), "by way of", m.b.name(via))
 	}
 }
 

@@ -20,12 +20,12 @@ func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 		"a start without hellos":     {{500, noHello, false, noDetour}, {1900, 2, false, noDetour}},
 		"the direct route works":     {{2000, noDetour, true, noDetour}, {2300, noHello, false, noDetour}},
 		"cut, without a relay":       {{2000, noDetour, true, noDetour}, {2301, noHello, false, noDetour}},
-		"cut":                        {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
+		"cut, with a relay":          {{2000, noDetour, true, noDetour}, {2250, 3, false, noDetour}, {2301, noHello, false, noDetour}, {2450, noHello, false, 3}},
 		"the peer was paused":        {{2000, noDetour, true, noDetour}, {2500, 3, false, noDetour}, {2501, noDetour, false, noDetour}, {2600, 3, false, noDetour}, {2601, noDetour, true, noDetour}, {2801, 3, true, noDetour}},
 		"cut in one direction":       {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
-		"the relay is lost too":      {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
+		"the first relay is lost":    {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
 		"the route recovers briefly": {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
-		"back": {
+		"the route stays recovered": {
 			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2690, 3, true, 3}, {2750, noDetour, true, 3}, {2980, 3, true, 3}, {3000, noDetour, true, 3}, {3250, 3, true, 3},
 			{3290, noDetour, true, 3}, {3501, noDetour, true, noDetour},
 		},
@@ -145,7 +145,7 @@ func (r *recorder) awaitPath(t testing.TB, to string, detour bool) {
 	defer ticker.Stop()
 	for r.b.Detour(to) != "" != detour {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: the path to %s is a detour: %t, want %t", r.b.config.Name, to, !detour, detour)
+			t.Fatalf("%s: uses a detour to %s = %t, want %t", r.b.config.Name, to, !detour, detour)
 		}
 		<-ticker.C
 	}
@@ -158,7 +158,7 @@ func TestLateHellosOnABusyMachineCauseNoDetour(t *testing.T) {
 	for since := time.Duration(0); since <= busyProvedAfter; since += helloEvery {
 		w.hello(paused.Add(since), 3, false)
 		if got, want := w.choose(paused.Add(since)) == 3, since == busyProvedAfter; got != want {
-			t.Fatalf("%v after a pause the detour is taken: %v, want %v", since, got, want)
+			t.Fatalf("%v after a pause: uses the detour = %v, want %v", since, got, want)
 		}
 	}
 }

@@ -19,7 +19,7 @@
 // From one group's loop to another broker's, a message passes through seven goroutines: the class's
 // writer, the server's reader, the route's writer, the other server's reader, the client's writer,
 // our reader, the loop. Each step takes 2 to 3 µs in a trace, and the route's two system calls take
-// as much again. When messages come one at a time, the cost therefore depends on their number, and
+// as much again. When messages come one at a time, the cost thus depends on the message count, and
 // on whether each goroutine runs on the same thread as the previous one (package processors).
 //
 // # Classes
@@ -46,8 +46,8 @@
 // A broker that joins or starts dials all the brokers it knows. A running NATS server does not dial
 // new brokers; they dial it. It stops dialing brokers that left, and follows changes of address.
 //
-// The slot of a joined broker may be reused after its removal, while that broker is still running
-// and unaware of it. Hellos from and to joined brokers therefore carry a hash of both ends' names.
+// The slot of a joined broker may be reused after its removal, while that broker still runs and is
+// unaware of the removal. Hellos from and to joined brokers therefore carry a hash of both ends' names.
 //
 // A broker without a slot can't subscribe or send. It can use [Ask] to send one request to a
 // member and get the answer. Ask opens its own route, as a NATS server would, so the caller must
@@ -96,8 +96,8 @@
 //
 // sender is a broker's number, and epoch is a random number that it chose at startup. heard is the
 // recipient's epoch as the sender hears it, or 0. A peer is up when its hello echoes this broker's
-// epoch, which proves that both directions work, unless a link to it stays closed. Hellos between
-// founders omit the hash, and also the byte before it if that is 0.
+// epoch, which proves that both directions work. The exception is a peer whose link stays closed.
+// Hellos between founders omit the hash, and also the byte before the hash if that byte is 0.
 //
 // # Detours
 //
@@ -112,8 +112,8 @@
 //
 //  1. The sender opens a generation (open, repeated until it is acked), and numbers its
 //     frames from 1.
-//  2. The receiver acks how many bytes have arrived, which paces the sender's writes, and how
-//     many its owner has consumed, which bounds what the sender accepts.
+//  2. The receiver acks two counts. The bytes that have arrived pace the sender's writes. The
+//     bytes that the receiver's owner has consumed limit how much the sender accepts.
 //  3. A receiver that misses a number answers gap, and ignores the rest of the generation. A
 //     sender whose frames are not acked sends probes, which reveal a lost last frame too.
 //  4. A gap, a lost peer, a lost connection or an unanswered probe ends the generation. The

@@ -92,7 +92,7 @@ func (e *embedded) setRoutes(routes []*url.URL) error {
 func (e *embedded) hasRoutes(name string) bool {
 	routes, err := e.Routez(nil)
 	if err != nil {
-		return true // It never fails.
+		return true // The call never fails.
 	}
 	found := 0
 	for _, r := range routes.Routes {

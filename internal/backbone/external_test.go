@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// externalServer runs the embedded version of nats-server as a separate process.
+// externalServer runs nats-server, in the version that the broker embeds, as a separate process.
 type externalServer struct {
 	t       *testing.T
 	address string
@@ -102,7 +102,7 @@ func TestLinksWorkOverExternalNATS(t *testing.T) {
 	took := b1.last("down", "b3").at.Sub(killed)
 	t.Logf("down after %v", took)
 	if took > 600*time.Millisecond {
-		t.Errorf("the peer was down after %v, want at most 600ms", took)
+		t.Errorf("the peer was reported down after %v, want at most 600ms", took)
 	}
 	b1.awaitCount(t, "broken", "b3", 1)
 

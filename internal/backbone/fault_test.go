@@ -22,7 +22,7 @@ func TestACutRouteIsDownAtOnceAndHeals(t *testing.T) {
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
 	t.Logf("down after %v", took)
 	if took > 500*time.Millisecond {
-		t.Errorf("the peer was down after %v, want at most 500ms", took)
+		t.Errorf("the peer was reported down after %v, want at most 500ms", took)
 	}
 	// b3 still hears both ends, but relays nothing.
 	if err := b1.b.SendLink(Gateway, []string{"b3"}, []byte("still here")); err != nil {
@@ -78,7 +78,7 @@ func TestABrokerIsDownWhileTheLinkOfAClassIsDead(t *testing.T) {
 	}
 }
 
-func TestARestartedBrokerDoesNotGetAroundACut(t *testing.T) {
+func TestARouteStaysCutAfterABrokerRestarts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	w := c.wire()
@@ -91,7 +91,7 @@ func TestARestartedBrokerDoesNotGetAroundACut(t *testing.T) {
 	c.live["b3"].awaitCount(t, "up", "b2", ups+1)
 	c.live["b2"].awaitUp(t, "b3")
 	if n := c.live["b1"].count("up", "b2"); n != 1 {
-		t.Errorf("b2 was up %d times for b1, want 1", n)
+		t.Errorf("b1 saw b2 come up %d times, want 1", n)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestPeerTimesOutOnABlackholedRoute(t *testing.T) {
 	took := max(b1.last("down", "b2").at.Sub(cut), b2.last("down", "b1").at.Sub(cut))
 	t.Logf("down after %v", took)
 	if took > 1600*time.Millisecond {
-		t.Errorf("the peer was down after %v, want at most 1.6s", took)
+		t.Errorf("the peer was reported down after %v, want at most 1.6s", took)
 	}
 	b1.awaitCount(t, "broken", "b2", 1)
 	c.live["b3"].awaitCount(t, "message", "b1", 1)

@@ -6,9 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// frame is one encoded data frame. The links that it goes to share it; its buffer
-// returns to the pool when the last of them has written it. Invariant: its bytes do not
-// change once it is in a queue.
+// frame is one encoded data frame, shared by all links that send it. Its buffer returns to the pool
+// when the last link has written it. Invariant: its bytes do not change once it is in a queue.
 type frame struct {
 	buffer  []byte // room for a line and a header, then the payload, then room for lineEnd
 	bytes   []byte // the part of buffer that is sent
@@ -16,8 +15,8 @@ type frame struct {
 	refs    atomic.Int32
 }
 
-// setHeader puts the header in front of the payload. REQUIRES: it fits into the space
-// that gather left.
+// setHeader puts the header in front of the payload. REQUIRES: the header fits into the space that
+// gather reserved.
 func (f *frame) setHeader(header []byte) {
 	start := len(f.buffer) - f.payload - len(header)
 	copy(f.buffer[start:], header)

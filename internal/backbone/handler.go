@@ -43,8 +43,8 @@ type Handler interface {
 	// LinkReset reports that an incoming link has a new generation, so messages may be missing at
 	// this point in the stream. It runs on the goroutine that calls Message.
 	LinkReset(c Class, from string)
-	// LinkBroken reports that a suffix of the messages passed to SendLink for that peer so far may
-	// have been lost.
+	// LinkBroken reports that, from some point on, the messages passed to SendLink for that peer so
+	// far may have been lost.
 	LinkBroken(c Class, to string)
 	// LinkWritable says that a link which refused a message with ErrFull has half of
 	// its window free again.
@@ -81,8 +81,8 @@ type Refusal struct {
 	Err error
 }
 
-// SendError lists the recipients that did not get a message; all others did. errors.Is
-// finds the errors of all refusals.
+// SendError lists the recipients that did not get a message; all others did. errors.Is matches the
+// error of any refusal.
 type SendError struct{ Refusals []Refusal }
 
 // Error names each refused recipient.

@@ -180,7 +180,7 @@ func (r *recorder) last(what, peer string) happening {
 
 func (r *recorder) awaitUp(t testing.TB, peers ...string) {
 	t.Helper()
-	r.await(t, fmt.Sprintf("%v up", peers), func() bool {
+	r.await(t, fmt.Sprintf("the peers %v to come up", peers), func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, p := range peers {
@@ -194,7 +194,7 @@ func (r *recorder) awaitUp(t testing.TB, peers ...string) {
 
 func (r *recorder) awaitCount(t testing.TB, what, peer string, n int) {
 	t.Helper()
-	r.await(t, fmt.Sprintf("%d × %s %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
+	r.await(t, fmt.Sprintf("%d %s events for the peer %s", n, what, peer), func() bool { return r.count(what, peer) >= n })
 }
 
 // usedPorts holds the addresses given to tests, so that no other test takes a stopped broker's
@@ -316,7 +316,7 @@ func (r *recorder) awaitOpen(t testing.TB, class Class, to string) {
 	defer ticker.Stop()
 	for !r.b.Writable(class, to, 0) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: the %s link to %s does not open", r.b.config.Name, class, to)
+			t.Fatalf("%s: timed out waiting for the %s link to %s to open", r.b.config.Name, class, to)
 		}
 		<-ticker.C
 	}

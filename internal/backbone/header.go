@@ -57,7 +57,7 @@ type control struct {
 	generation         uint32 // open, probe, ack, gap
 	number             uint64 // probe: number of the last frame written
 	received           uint64 // ack: bytes that have arrived in this generation
-	consumed           int64  // ack: cost consumed in this generation, less the unconsumed cost of earlier ones
+	consumed           int64  // ack: cost consumed in this generation, minus the unconsumed cost of earlier ones
 }
 
 // data is a data frame's header after its head.
@@ -225,9 +225,8 @@ func parseData(b []byte) (d data, payload []byte, err error) {
 	return d, payload, nil
 }
 
-// isPart reports whether a frame of this size, which begins with b, is a data frame
-// with only a part of a message. REQUIRES: b is the frame's first dataFixed bytes, or
-// all of it.
+// isPart reports whether a frame is a data frame that holds only part of a message. size is the
+// frame's length. REQUIRES: b is the frame's first dataFixed bytes, or the whole frame.
 func isPart(b []byte, size int) bool {
 	return len(b) == dataFixed && kind(b[0]) == kindData &&
 		size-dataHeaderSize(int(b[dataFixed-1])) < int(binary.LittleEndian.Uint32(b[headSize:]))

@@ -16,7 +16,7 @@ type inLink struct {
 	ackedReceived uint64 // received, as of the last ack
 	consumed      int64  // cost consumed; starts at minus the unconsumed cost of earlier generations
 	ackedConsumed int64  // consumed, as of the last ack
-	partial       []byte // a message of several frames. Invariant: len < cap == its total
+	partial       []byte // an incomplete message of several frames. Invariant: len < cap == its total size
 
 	// Across generations: messages delivered to the owner and not yet consumed.
 	sizes      fifo[uint32]
@@ -164,8 +164,8 @@ func (in *incoming) probe(from uint8, epoch uint64, c control) {
 	}
 }
 
-// consumed records bytes that the owner has consumed. They belong to the oldest
-// messages first, those of earlier generations included.
+// consumed records bytes that the owner has consumed. They count toward the oldest messages first,
+// including messages of earlier generations.
 func (in *incoming) consumed(from uint8, bytes int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -200,7 +200,7 @@ func (in *incoming) forget(n uint8) {
 	in.mu.links[n] = inLink{}
 }
 
-// tick sends the acks that were delayed as too small, and reports whether it sent any.
+// tick sends the acks that were delayed because they covered few bytes. It reports whether it sent any.
 func (in *incoming) tick() (any bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -182,6 +182,6 @@ func (l *ledger) report(t *testing.T) {
 			t.Errorf("a link broke its guarantees: %s", f)
 		}
 	}
-	t.Logf("%d accepted, %d arrived, %d of them reported as perhaps lost, %d links broken",
+	t.Logf("%d messages accepted, %d arrived, %d reported as possibly lost; %d links broken",
 		l.accepted, l.arrived, l.excused, l.broken)
 }

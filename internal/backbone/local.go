@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// reconnectWait is the time between attempts to connect to the embedded server
-	// again.
+	// reconnectWait is the time between attempts to reconnect to the embedded server.
 	reconnectWait = 50 * time.Millisecond
 	// handshakeTime bounds the handshake.
 	handshakeTime = 10 * time.Second
@@ -53,8 +52,8 @@ var (
 type local struct {
 	c *conn
 
-	// pending buffers the items for the next write, line is a buffer for a PUB line. Only
-	// the writer's goroutine uses them.
+	// pending buffers the items for the next write. line is a buffer for a PUB line. Only the
+	// writer's goroutine uses them.
 	pending, line []byte
 	// requests is the prefix that marks a join request's line; nil if this connection gets none.
 	requests []byte
@@ -82,8 +81,8 @@ func newLocal(c *conn) (*local, error) {
 	return l, nil
 }
 
-// run reads, and connects again when the connection is lost. The server closes a
-// connection from which nothing is read for 10 s, as while this process is paused.
+// run reads, and reconnects when the connection is lost. The server closes a connection whose
+// client reads nothing for 10 s, for example while this process is paused.
 func (l *local) run(r *bufio.Reader) {
 	defer close(l.done)
 	for {
@@ -171,8 +170,8 @@ func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User) err
 		case "-ERR":
 			return fmt.Errorf("%w: %s", errProtocol, line)
 		case "MSG", "HMSG":
-			// The subscription is active already. This message is lost, like those
-			// just before it.
+			// The subscription is already active. This message is dropped, like the messages that were
+			// sent just before the subscription.
 			size, err := payloadSize(rest)
 			if err != nil {
 				return err
@@ -241,8 +240,8 @@ func (l *local) message(r *bufio.Reader, rest []byte) error {
 	}
 	head, err := r.Peek(min(size, dataFixed))
 	if err == nil && size <= r.Size() && isPart(head, size) {
-		// A part is copied into the memory of the whole message straight from the
-		// read buffer.
+		// A partial message is copied straight from the read buffer into the buffer of the whole
+		// message.
 		if part, err := r.Peek(size); err == nil {
 			l.c.receive(part)
 		}

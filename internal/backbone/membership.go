@@ -16,7 +16,7 @@ const (
 	deadAfter  = 3 * time.Second        // a link closed this long is dead; a route reconnects in 1 s
 )
 
-// event is news about a peer, for the membership's goroutine.
+// event reports a change of a peer to the membership's goroutine.
 type event struct {
 	kind        eventKind
 	peer        uint8
@@ -121,8 +121,8 @@ func (m *membership) run() {
 	}
 }
 
-// markBusy makes a starved broker as tolerant as one that has just paused twice. Its other threads
-// may wait long for a processor even while the ticks are nearly on time.
+// markBusy gives a CPU-starved broker the longer timeouts of a broker that has just paused twice.
+// Other threads may wait long for a processor even while the ticks are nearly on time.
 func (m *membership) markBusy(now time.Time) {
 	for _, n := range m.b.roster().others {
 		m.peers[n].paused, m.path(n).paused = [2]time.Time{now, now}, now
@@ -151,9 +151,9 @@ func (m *membership) handle(e event, now time.Time) {
 		if m.path(e.peer).hello(now, e.via, e.direct); e.via != noDetour {
 			m.choosePath(e.peer, now) // Choose now, before the direct route is reported lost again.
 		}
-		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it lost us or was restarted")
+		m.apply(e.peer, p.hello(now, e.epoch, e.incarnation, e.heard == m.b.epoch), "it no longer hears this broker, or was restarted")
 	case eventLeave:
-		m.apply(e.peer, p.leave(now, e.epoch), "it leaves")
+		m.apply(e.peer, p.leave(now, e.epoch), "it announced its stop")
 		m.b.control(Beats, e.peer, kindLeft, control{yours: e.epoch})
 	case eventUnreachable:
 		if m.b.detours.has(e.peer) {
@@ -244,7 +244,7 @@ func (m *membership) checkLinks(n uint8, now time.Time) {
 	name, isUp := m.b.name(n), m.b.epochs[n].Load() != 0
 	switch {
 	case isUp && longest > deadAfter:
-		m.b.config.Logger.Warn("a broker lives, but counts as down: one of the links to it stays closed", "broker", name, "class", class.String())
+		m.b.config.Logger.Warn("a broker is alive, but counts as down: one of the links to it stays closed", "broker", name, "class", class.String())
 		m.b.epochs[n].Store(0)
 		m.b.dead[n].Store(uint32(class) + 1)
 		for _, c := range m.b.conns {

@@ -69,8 +69,8 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 		name  string
 		stale []string
 	}{
-		{"resolves to the dialing broker", []string{"127.0.0.2", "127.0.0.1"}},
-		{"resolves to a third broker", []string{"127.0.0.3", "127.0.0.3", "127.0.0.3"}},
+		{"name resolves to the dialing broker", []string{"127.0.0.2", "127.0.0.1"}},
+		{"name resolves to a third broker", []string{"127.0.0.3", "127.0.0.3", "127.0.0.3"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -91,7 +91,7 @@ func TestPeerIsRedialedAfterStaleDNSAnswers(t *testing.T) {
 			c.awaitMesh()
 			redialed.await(t)
 			for self, r := range c.live {
-				r.awaitServer(t, "has routes to all", func(name string) bool { return r.b.embedded().hasRoutes(name) })
+				r.awaitServer(t, "has routes to all peers", func(name string) bool { return r.b.embedded().hasRoutes(name) })
 				if r.b.embedded() != servers[self] {
 					t.Errorf("%s has restarted its server, want only a redial", self)
 				}
@@ -136,7 +136,7 @@ func TestRefusedLoginTriggersNoRedial(t *testing.T) {
 	b1.awaitServer(t, "has dialed each route three times", func(string) bool { return dials.count.Load() >= 3*(classes+1) })
 }
 
-// dialLogger records a server's attempts to dial, which only its debug log shows.
+// dialLogger records a server's dial attempts, which appear only in its debug log.
 type dialLogger struct {
 	server.Logger
 	count atomic.Int64

@@ -104,8 +104,8 @@ func (l *serverLogger) Tracef(string, ...any) {}
 
 const (
 	// routeCheck is the interval between checks for dead routes and forgotten brokers. A problem must
-	// show in deadChecks consecutive checks, because a closing route, or a paused broker that is
-	// about to be redialed, looks the same.
+	// show in deadChecks consecutive checks. In a single check, a closing route looks dead, and a
+	// paused broker that is about to be redialed looks forgotten.
 	routeCheck = 500 * time.Millisecond
 	deadChecks = 4
 	// forgottenChecks gives a busy server 5 s to dial by itself. Redialing closes the routes that
@@ -145,7 +145,7 @@ func (b *Backbone) watchRoutes() {
 		case <-ticker.C:
 		case name := <-forgotten:
 			err := b.embedded().redial(name)
-			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped, as it does after a name has resolved to the wrong host", "broker", name, "err", err)
+			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped dialing it, which happens after a name has resolved to the wrong host", "broker", name, "err", err)
 			continue
 		case <-b.members.stop:
 			return
@@ -161,7 +161,7 @@ func (b *Backbone) watchRoutes() {
 			}
 		}
 		if err := b.embedded().updateRoutes(b.config.Name, b.roster()); err != nil {
-			b.config.Logger.Error("the NATS server goes on dialing an address that a broker has left", "err", err)
+			b.config.Logger.Error("the NATS server keeps dialing an address that a broker no longer uses", "err", err)
 		}
 		if len(found) == 0 {
 			ticker.Next(b.checkInterval())
@@ -175,7 +175,7 @@ func (b *Backbone) watchRoutes() {
 func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 	routes, err := e.Routez(nil)
 	if err != nil {
-		return nil // It never fails.
+		return nil // The call never fails.
 	}
 	for _, r := range routes.Routes {
 		// Skip the default account's routes, which are unused. Skip Ask's routes too: their names are

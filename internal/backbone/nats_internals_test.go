@@ -115,7 +115,7 @@ func leaveDeadRoute(t *testing.T, b *Backbone, id string, class Class) {
 			return
 		}
 	}
-	t.Fatal("the server forgets routes that close before they are registered: restarting it is no longer needed")
+	t.Fatal("the server now drops routes that close before they are registered: watchRoutes no longer needs to restart it")
 }
 
 // closeUnregistered interleaves three goroutines on one processor. The first holds the server's
@@ -252,7 +252,7 @@ func TestNoRedialWhileTheServerStillDials(t *testing.T) {
 	for _, mode := range []wire{wireCut, wirePasses} {
 		w[[2]string{"b1", "b2"}].set(mode)
 		if is, _ := b1.b.isForgotten(t.Context(), 1); is {
-			t.Errorf("b2 counts as forgotten with the proxy in mode %d, want it left to the server", mode)
+			t.Errorf("b2 counts as forgotten with the proxy in mode %d, want the server to keep dialing it", mode)
 		}
 	}
 }

@@ -32,7 +32,7 @@ type outLink struct {
 	queue      fifo[*frame]
 
 	writableDue bool      // ErrFull was returned, so LinkWritable has to follow
-	progress    time.Time // when an ack last reported progress, or when one was first due
+	progress    time.Time // when an ack last reported progress, or when an ack first became due
 	heard       time.Time // when an ack last came
 }
 
@@ -258,7 +258,7 @@ func (o *outgoing) request(n uint8, k kind, c control) {
 	})
 }
 
-// up opens the link to a peer that is up, down ends it.
+// up opens the link to a peer that has come up. down closes the link.
 func (o *outgoing) up(n uint8, epoch uint64) { o.restart(n, linkOpening, epoch) }
 func (o *outgoing) down(n uint8)             { o.restart(n, linkDown, 0) }
 

@@ -64,8 +64,8 @@ func (p *peer) hello(now time.Time, epoch, incarnation uint64, hearsUs bool) cha
 		p.heardAt = now
 		return change{}
 	case hearsUs:
-		// Only a process that has heard this one is known to be alive now. A
-		// hello of another epoch may be from a dead process.
+		// Only a process that has heard this broker's epoch is known to be alive now. A hello with
+		// another epoch may come from a dead process.
 		replaced := p.up
 		if replaced {
 			p.retire(p.epoch, now)

@@ -22,11 +22,11 @@ func TestHellosDeterminePeerLiveness(t *testing.T) {
 		"a peer is up only if both directions work": {
 			{"the peer does not hear us", hello(0, 7, false), change{answer: true}},
 			{"the peer hears us", hello(100, 7, true), change{up: true, answer: true}},
-			{"still", hello(200, 7, true), change{}},
+			{"the peer still hears us", hello(200, 7, true), change{}},
 			{"the peer no longer hears us", hello(300, 7, false), change{down: true, answer: true}},
 			{"the peer hears us again", hello(400, 7, true), change{up: true, answer: true}},
 		},
-		"silence": {
+		"a silent peer goes down": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
 			{"silence at the limit", tick(1000, 0), change{}},
 			{"silence beyond the limit", tick(1001, 0), change{down: true}},
@@ -45,16 +45,16 @@ func TestHellosDeterminePeerLiveness(t *testing.T) {
 			{"a late hello from the old epoch", hello(120, 7, true), change{}},
 			{"the old epoch is accepted after retireFor", hello(120+5001, 7, true), change{down: true, up: true, answer: true}},
 		},
-		"a leave": {
+		"a peer announces its stop": {
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
 			{"a leave from another epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 6) }, change{}},
 			{"a leave from the current epoch", func(p *peer, at func(int) time.Time) change { return p.leave(at(50), 7) }, change{down: true}},
 			{"a late hello", hello(60, 7, true), change{}},
 		},
 		"an unreachable peer": {
-			{"not up yet", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{}},
+			{"unreachable before it is up", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{}},
 			{"up", hello(0, 7, true), change{up: true, answer: true}},
-			{"gone", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{down: true}},
+			{"unreachable while it is up", func(p *peer, at func(int) time.Time) change { return p.unreachable() }, change{down: true}},
 			{"the same epoch comes back", hello(60, 7, true), change{up: true, answer: true}},
 		},
 	}

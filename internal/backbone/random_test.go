@@ -145,7 +145,7 @@ func (x *chaos) finish() {
 	x.ledger.report(x.t)
 }
 
-// owed names a link whose credit has not come back.
+// owed describes a link that has outstanding credit, or returns "".
 func (c *cluster) owed() string {
 	for name, r := range c.live {
 		for _, n := range r.b.roster().others {

@@ -117,9 +117,9 @@ func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	return nil
 }
 
-// RemovePeer removes a broker permanently. Handler.PeerDown is called if the broker was up, and its
-// later frames are ignored. RemovePeer waits for running handler calls to return. It must therefore
-// not be called from a handler, or while a handler waits for the caller.
+// RemovePeer removes a broker permanently. Handler.PeerDown is called if the broker was up, and the
+// broker's later frames are ignored. RemovePeer waits for running handler calls to return. It must
+// therefore not be called from a handler, or while a handler waits for the caller.
 func (b *Backbone) RemovePeer(name string) {
 	forgotten := make(chan struct{})
 	select {

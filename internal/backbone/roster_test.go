@@ -180,7 +180,7 @@ func joinAndLeave(t *testing.T) (lost int) {
 	}
 	c.awaitIdle()
 	if n := b1.frames.Load() - frames; n != 1 {
-		t.Errorf("%d frames for a message to founders and joined brokers, want 1", n)
+		t.Errorf("a message to founders and joined brokers took %d frames, want 1", n)
 	}
 	return 0
 }
@@ -303,7 +303,7 @@ func TestReusedSlotExcludesTheRemovedBroker(t *testing.T) {
 		}
 		b4.awaitCount(t, "message", name, 1)
 		if ups, downs := r.count("up", "b4"), r.count("down", "b4"); ups != 1 || downs != 0 {
-			t.Errorf("for %s b4 was up %d times and down %d times, want 1 and 0", name, ups, downs)
+			t.Errorf("%s saw b4 come up %d times and go down %d times, want 1 and 0", name, ups, downs)
 		}
 		if n := b3.count("message", name); n != 0 {
 			t.Errorf("b3 got %d messages from %s, want 0", n, name)
@@ -359,12 +359,12 @@ func TestInvalidSlotsAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, change := range map[string]func(c *Config){
-		"unsorted founders":         func(c *Config) { c.Founders = []string{"c", "a"} },
-		"a founder twice":           func(c *Config) { c.Founders = []string{"a", "a"} },
-		"no slot":                   func(c *Config) { c.Slots = nil },
-		"a founder's slot":          func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
-		"a slot beyond the last":    func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
-		"a founder listed in Slots": func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
+		"unsorted founders":                   func(c *Config) { c.Founders = []string{"c", "a"} },
+		"a founder listed twice":              func(c *Config) { c.Founders = []string{"a", "a"} },
+		"a joined broker without a slot":      func(c *Config) { c.Slots = nil },
+		"a joined broker in a founder's slot": func(c *Config) { c.Slots = map[string]uint8{"b": 1} },
+		"a slot beyond the last":              func(c *Config) { c.Slots = map[string]uint8{"b": 64} },
+		"a founder listed in Slots":           func(c *Config) { c.Slots = map[string]uint8{"b": 2, "a": 3} },
 		"two brokers in one slot": func(c *Config) {
 			c.Peers = map[string]string{"a": "127.0.0.1:0", "b": "127.0.0.1:0", "d": "127.0.0.1:0"}
 			c.Slots = map[string]uint8{"b": 2, "d": 2}

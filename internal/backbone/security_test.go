@@ -127,13 +127,13 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 	defer listener.Close()
 	good := Config{Name: "a", Peers: map[string]string{"a": "127.0.0.1:0"}, Handler: newRecorder()}
 	for what, change := range map[string]func(c *Config){
-		"not one of the peers":       func(c *Config) { c.Name = "z" },
-		"no handler":                 func(c *Config) { c.Handler = nil },
-		"a cluster name with a dot":  func(c *Config) { c.Cluster = "a.b" },
-		"frames over 8 MiB":          func(c *Config) { c.MaxPayload = 9 << 20 },
-		"no port":                    func(c *Config) { c.Peers = map[string]string{"a": "127.0.0.1"} },
-		"an open address, no secret": func(c *Config) { c.Listen = "0.0.0.0:0" },
-		"a NATS URL with a bare /":   func(c *Config) { c.NATS = "nats://user:pass/word@127.0.0.1:4222" },
+		"a name that is not among the peers":  func(c *Config) { c.Name = "z" },
+		"no handler":                          func(c *Config) { c.Handler = nil },
+		"a cluster name with a dot":           func(c *Config) { c.Cluster = "a.b" },
+		"frames over 8 MiB":                   func(c *Config) { c.MaxPayload = 9 << 20 },
+		"a peer address without a port":       func(c *Config) { c.Peers = map[string]string{"a": "127.0.0.1"} },
+		"a wildcard address without a secret": func(c *Config) { c.Listen = "0.0.0.0:0" },
+		"an unescaped / in the NATS password": func(c *Config) { c.NATS = "nats://user:pass/word@127.0.0.1:4222" },
 	} {
 		config := good
 		change(&config)
@@ -179,6 +179,6 @@ func TestRepeatedLoginFailuresAreLoggedOnce(t *testing.T) {
 	}
 	l.Errorf("127.0.0.1:40009 - rid:9 - TLS route handshake error: EOF")
 	if n := strings.Count(log.String(), "\n"); n != 2 {
-		t.Errorf("%d lines, want one for each reason:\n%s", n, log.String())
+		t.Errorf("the log has %d lines, want one for each reason:\n%s", n, log.String())
 	}
 }

@@ -26,7 +26,7 @@ func startServer(c Config, logger *serverLogger) (*server.Server, *server.Option
 	if err != nil {
 		return nil, nil, err
 	}
-	// The server reports a taken address only in its log, after the fact.
+	// The server reports an address in use only in its log, after it has started.
 	if err := tryListening(c.Listen); err != nil {
 		return nil, nil, err
 	}
@@ -70,18 +70,18 @@ func serverOptions(c Config) (*server.Options, error) {
 	}
 	options := &server.Options{
 		ServerName: c.Name,
-		// This broker's clients connect in-process. The listener is needed all the same:
-		// with DontListen the routes never start.
+		// This broker's clients connect in-process, but the listener is still needed: with DontListen
+		// the routes never start.
 		Host: "127.0.0.1", Port: server.RANDOM_PORT,
 		NoSigs: true, NoSystemAccount: true,
 		MaxPayload: int32(c.MaxPayload),
 		// The server closes a client connection with more than MaxPending bytes pending, and stalls
-		// publishers at three quarters of that. Transit keeps traffic far below.
+		// publishers at three quarters of that. Transit keeps traffic far below this limit.
 		MaxPending: 4*maxBrokers*int64(c.Transit+c.MaxPayload) + 64*mebibyte,
 		Cluster: server.ClusterOpts{
 			Name: c.Cluster, Host: host, Port: port, NoAdvertise: true,
 			// Gossip would add routes that bypass the operator's addresses. So all servers advertise the
-			// same address, which each considers its own and does not dial.
+			// same address. Each server takes that address for its own, and does not dial it.
 			Advertise: "127.0.0.1:1",
 			// One pooled connection for the default account, which carries
 			// nothing, and one for each class.
@@ -111,7 +111,7 @@ func serverOptions(c Config) (*server.Options, error) {
 			options.Routes = withRoute(options.Routes, &options.Cluster, address)
 		}
 	}
-	// Sort them now, or a reload (updateRoutes) would sort them while other goroutines read them.
+	// Sort the accounts now, or a reload (updateRoutes) would sort them while other goroutines read them.
 	slices.SortFunc(options.Accounts, func(a, b *server.Account) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(options.Users, func(a, b *server.User) int { return strings.Compare(a.Username, b.Username) })
 	return options, nil

@@ -72,7 +72,7 @@ func (s *subjects) ownSubject(c Class) string {
 	return tokens(s.joinedPrefix(c), s.founders, int(s.self)+1, token) + ".>"
 }
 
-// joinedPrefix has a class token of its own, so that no founder's subscription matches.
+// joinedPrefix returns a prefix with its own class token, so that no founder's subscription matches.
 func (s *subjects) joinedPrefix(c Class) string { return s.prefix[c] + "-joined" }
 
 // tokens appends one token to prefix for each number in [first, end).
@@ -93,7 +93,7 @@ func (s *subjects) noRespondersReply(c Class, n uint8) string {
 
 func (s *subjects) noRespondersSubject(c Class) string { return s.noRespondersOf(c, "*") }
 
-// noRespondersOf has a class token of its own, so that no set of brokers matches it.
+// noRespondersOf returns a subject with its own class token, so that it matches no set of brokers.
 func (s *subjects) noRespondersOf(c Class, n string) string {
 	return s.prefix[c] + "-nobody." + strconv.FormatUint(s.epoch, 16) + "." + n
 }

@@ -51,13 +51,13 @@ func TestSubjectsReachOnlyTheirRecipients(t *testing.T) {
 				}
 			}
 			if want := int(set >> n & 1); reached != want {
-				t.Errorf("%s reach broker %d %d times, want %d", *published, n, reached, want)
+				t.Errorf("the subjects %s reach broker %d %d times, want %d", *published, n, reached, want)
 			}
 		}
 	}
 	last := newSubjects("c", founders, maxBrokers-1, 1)
 	if subject := last.subject(Gateway, 1<<(maxBrokers-1)); !matches(last.ownSubject(Gateway), subject) {
-		t.Errorf("%s does not match %s", last.ownSubject(Gateway), subject)
+		t.Errorf("the subscription %s does not match the subject %s", last.ownSubject(Gateway), subject)
 	}
 }
 

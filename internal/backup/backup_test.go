@@ -129,12 +129,12 @@ func TestCorruptionIsDetectedAtEveryOffset(t *testing.T) {
 		for _, flip := range []byte{1, 0x80, 0xff} {
 			bad := bytes.Clone(good)
 			bad[i] ^= flip
-			check(fmt.Sprintf("byte %d with %x", i, flip), bad, ErrDamaged, ErrNoBackup, ErrNewer)
+			check(fmt.Sprintf("byte %d XORed with %x", i, flip), bad, ErrDamaged, ErrNoBackup, ErrNewer)
 		}
 		check(fmt.Sprintf("the first %d bytes", i), good[:i], ErrCut, ErrNoBackup)
 	}
 	check("a byte after the end mark", append(bytes.Clone(good), 0), ErrDamaged)
-	check("two", append(bytes.Clone(good), good...), ErrDamaged)
+	check("two concatenated backups", append(bytes.Clone(good), good...), ErrDamaged)
 	check("an aborted backup", sample(t, func(w *Writer) { w.Break(errors.New("no disk")) }), ErrBroken)
 }
 
@@ -147,7 +147,7 @@ func TestReadErrorIsNotReportedAsCorruption(t *testing.T) {
 	}
 }
 
-// A later release may add sections that this one skips.
+// A later release may add optional sections, which this release skips.
 func TestReaderSkipsOptionalSections(t *testing.T) {
 	more := func(w *Writer) {
 		if err := w.sections.write(kindsToSkip+1, []byte("new")); err != nil {

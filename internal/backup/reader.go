@@ -112,7 +112,7 @@ func (r *Reader) end(payload []byte) error {
 	messages, n := binary.Uvarint(payload)
 	size, _ := binary.Uvarint(payload[max(n, 0):])
 	if found := (counts{messages, size}); found != r.counts {
-		return r.sections.damaged(r.sections.at, fmt.Sprintf("%d messages were written, and %d are there", messages, r.counts.messages))
+		return r.sections.damaged(r.sections.at, fmt.Sprintf("%d messages were written, but %d were found", messages, r.counts.messages))
 	}
 	if err := r.sections.atEnd(); err != nil {
 		return err

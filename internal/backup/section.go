@@ -68,7 +68,7 @@ func (w *sectionWriter) write(k kind, payload []byte) error {
 		return w.err
 	}
 	if uint64(len(payload)) > math.MaxUint32 {
-		return fmt.Errorf("backup: a section of %d bytes", len(payload))
+		return fmt.Errorf("backup: a section of %d bytes is too large", len(payload))
 	}
 	w.head = binary.LittleEndian.AppendUint32(append(w.head[:0], byte(k)), uint32(len(payload)))
 	w.sum = crc32.Update(w.sum, castagnoli, w.head)
@@ -99,7 +99,7 @@ func (r *sectionReader) begin() error {
 	}
 	if got := string(head[:n]); got != (backupMagic + string(rune(backupVersion)))[:n] || n == 0 {
 		if n > len(backupMagic) && got[:len(backupMagic)] == backupMagic {
-			return fmt.Errorf("%w: it has version %d, and version %d is the last that is known here", ErrNewer, head[len(backupMagic)], backupVersion)
+			return fmt.Errorf("%w: it has version %d, and this release reads only up to version %d", ErrNewer, head[len(backupMagic)], backupVersion)
 		}
 		return ErrNoBackup
 	}

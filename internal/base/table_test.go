@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATableChangesWhileItIsRead(t *testing.T) {
+func TestATableCanBeChangedDuringIteration(t *testing.T) {
 	var none *Table[int, string]
 	if none.Get(1) != "" || len(none.Keys()) > 0 {
 		t.Error("a nil table should be empty")

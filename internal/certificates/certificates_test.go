@@ -74,7 +74,7 @@ func TestChangedFilesAreReloadedUnlessInvalid(t *testing.T) {
 		}
 		write(t, second.KeyFile, oldKey)
 		<-time.After(pollInterval + time.Second)
-		shows(first, "half written")
+		shows(first, "while the files are half written")
 		if text := log.take(); text != "" {
 			t.Errorf("want no log output while the files are being written, got %s", text)
 		}
@@ -85,11 +85,11 @@ func TestChangedFilesAreReloadedUnlessInvalid(t *testing.T) {
 		if err := s.Reload(); err == nil {
 			t.Error("Reload succeeded, want an error about the wrong key")
 		}
-		shows(first, "broken")
+		shows(first, "after a reload with the wrong key")
 
 		write(t, second.KeyFile, newKey)
 		<-time.After(pollInterval + time.Second)
-		shows(second, "renewed")
+		shows(second, "after the renewal")
 		if text := log.take(); !strings.Contains(text, "new certificate files are in use") {
 			t.Errorf("the log is %q, want a line about the new files", text)
 		}
@@ -97,7 +97,7 @@ func TestChangedFilesAreReloadedUnlessInvalid(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-time.After(3 * pollInterval)
-		shows(second, "without the key's file")
+		shows(second, "after the key file was removed")
 		cancel()
 		<-done
 	})
@@ -171,19 +171,19 @@ func TestOpenHandlesCommonFileLayoutsAndMistakes(t *testing.T) {
 		name, cert, key, want string
 	}{
 		{"a byte order mark", file("bom.pem", bom, cert), file("bom.key", bom, key), ""},
-		{"the authority first", file("first.pem", ca, cert), c.KeyFile, ""},
-		{"all in one file", file("one.pem", key, cert), filepath.Join(dir, "one.pem"), ""},
-		{"an older kind of key", c.CertFile, file("ec.key", olderKey(t, c)), ""},
+		{"the authority before the certificate", file("first.pem", ca, cert), c.KeyFile, ""},
+		{"key and certificate in one file", file("one.pem", key, cert), filepath.Join(dir, "one.pem"), ""},
+		{"a key in the older EC format", c.CertFile, file("ec.key", olderKey(t, c)), ""},
 		{"another certificate's key", c.CertFile, other.KeyFile, "other.key is not the key of the certificate in"},
-		{"a passphrase", c.CertFile, file("locked.key", locked), "locked.key has a passphrase"},
+		{"a key with a passphrase", c.CertFile, file("locked.key", locked), "locked.key has a passphrase"},
 		{"files swapped", c.KeyFile, c.CertFile, "server.key has no certificate, but a private key"},
-		{"no PEM", file("der.pem", c.TLS.Certificate[0]), c.KeyFile, "der.pem has no certificate in PEM"},
+		{"a certificate in DER, not PEM", file("der.pem", c.TLS.Certificate[0]), c.KeyFile, "der.pem has no certificate in PEM"},
 		{"no such file", filepath.Join(dir, "none.pem"), c.KeyFile, "none.pem: no such file"},
 	} {
 		s, err := Open(config(testcert.Certificate{CertFile: test.cert, KeyFile: test.key}, "", &lines{}))
 		if test.want != "" {
 			if err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("%s: %v, want %q", test.name, err, test.want)
+				t.Errorf("%s: Open returned %v, want an error with %q", test.name, err, test.want)
 			}
 			continue
 		}
@@ -251,13 +251,13 @@ func TestALinkAcceptsOnlyBrokersSignedByItsCA(t *testing.T) {
 		t.Errorf("brokers of one authority should connect; client: %v, server: %v", client, server)
 	}
 	if client, _ := handshake(t, b1.Link(), b3.Link()); client == nil {
-		t.Error("a server with an unknown CA is trusted")
+		t.Error("a server with an unknown CA was trusted, want an error")
 	}
 	if _, server := handshake(t, b3.Link(), b1.Link()); server == nil {
-		t.Error("a client with an unknown CA is accepted")
+		t.Error("a client with an unknown CA was accepted, want an error")
 	}
 	if _, server := handshake(t, &tls.Config{InsecureSkipVerify: true}, b1.Link()); server == nil {
-		t.Error("a client without a certificate is let in")
+		t.Error("a client without a certificate was accepted, want an error")
 	}
 	// An authority also signs for other services: b4's certificate names no broker's host.
 	c := config(a.Issue("b4"), a.CAFile, &lines{})

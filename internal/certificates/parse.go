@@ -119,8 +119,8 @@ func (p *pair) verify(chain []*x509.Certificate, now time.Time) error {
 	for _, certificate := range chain[1:] {
 		others.AddCert(certificate)
 	}
-	// Each broker uses one certificate for both ends of a link, and many authorities sign
-	// for servers only.
+	// Each broker uses one certificate for both ends of a link, and many authorities issue
+	// certificates for server use only.
 	_, err := chain[0].Verify(x509.VerifyOptions{
 		Roots: p.authorities, Intermediates: others, CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

@@ -19,7 +19,7 @@ const (
 	// not all systems report as an event. Reading a few kilobytes is cheap.
 	pollInterval = 5 * time.Second
 	// warnBefore is how long before a certificate's expiry the warnings begin. They begin no earlier
-	// than the last quarter of its lifetime, because routine renewal comes before that.
+	// than the last quarter of its lifetime, because routine renewal happens earlier.
 	warnBefore = 14 * 24 * time.Hour
 	warnEvery  = 24 * time.Hour
 )
@@ -43,8 +43,8 @@ type Config struct {
 	Self  string
 	// Joined returns the current hosts of brokers that joined later. It may be nil.
 	Joined func() []string
-	// Guests accepts incoming connections from brokers on unknown hosts, which must also know a
-	// secret. Outgoing connections still require a known host.
+	// If Guests is set, brokers on unknown hosts may connect; they must also know a secret. Outgoing
+	// connections still require a known host.
 	Guests bool
 	// Logger reports changed, invalid and expiring files. Required.
 	Logger *slog.Logger

@@ -63,7 +63,7 @@ func (s *Source) link(verify func(tls.ConnectionState) error) *tls.Config {
 
 func (s *Source) verifyAuthority(c tls.ConnectionState) error {
 	if len(c.PeerCertificates) == 0 {
-		return errors.New("the other broker shows no certificate")
+		return errors.New("the other broker presented no certificate")
 	}
 	return s.current.Load().verify(c.PeerCertificates, time.Now())
 }
@@ -81,7 +81,7 @@ func (s *Source) verifyPeer(c tls.ConnectionState) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the other's certificate (%s) is for none of the cluster's hosts, %s", leaf.Subject, strings.Join(hosts, ", "))
+	return fmt.Errorf("the other broker's certificate (%s) is for none of the cluster's hosts, %s", leaf.Subject, strings.Join(hosts, ", "))
 }
 
 // Certificate returns the current certificate, or an empty one if there is none.

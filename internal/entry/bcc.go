@@ -1,7 +1,7 @@
 package entry
 
-// bccMark begins the properties field of a content that has BCC keys. A client's properties never
-// begin with these bytes: they would announce a second word of property flags, which brokers
+// bccMark is the prefix of the properties field if a content has BCC keys. A client's properties
+// never begin with these bytes: they would announce a second word of property flags, which brokers
 // refuse.
 const bccMark = "\x00\x01"
 
@@ -24,8 +24,8 @@ func (k Keys) Strings() (list []string) {
 	return list
 }
 
-// WithBCC returns the properties field of a content with these properties and BCC keys. Without
-// keys it returns properties itself. REQUIRES: the format level is 2 or more if there are keys.
+// WithBCC encodes properties and BCC keys as a content's properties field. Without keys it returns
+// properties itself. REQUIRES: the format level is 2 or more if there are keys.
 func WithBCC(properties []byte, bcc Keys) []byte {
 	if len(bcc) == 0 {
 		return properties

@@ -21,6 +21,6 @@ func TestBCCKeysAreParsedApartFromTheProperties(t *testing.T) {
 		}
 	}
 	if _, err := ParseContent([]byte("\x00\x00\x04\x00\x01\x09a")); !errors.Is(err, ErrContent) {
-		t.Errorf("keys that are cut off: %v, want ErrContent", err)
+		t.Errorf("with truncated keys ParseContent returned %v, want ErrContent", err)
 	}
 }

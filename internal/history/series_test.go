@@ -37,7 +37,7 @@ func TestASeriesReturnsTheAddedRows(t *testing.T) {
 			found := 0
 			s.Each(span, from, now, func(tick int64, got []uint64) {
 				if want := rows[tick]; !slices.Equal(got, want) || tick < from/span.Every*span.Every {
-					t.Fatalf("seed %d, tick %d of %d to %d: %v, want %v", seed, tick, from, now, got, want)
+					t.Fatalf("seed %d: the row of tick %d (range %d to %d) is %v, want %v", seed, tick, from, now, got, want)
 				}
 				found++
 			})
@@ -49,7 +49,7 @@ func TestASeriesReturnsTheAddedRows(t *testing.T) {
 				}
 			}
 			if found != want {
-				t.Fatalf("seed %d: %d rows from %d to %d, since %d; want %d", seed, found, from, now, since, want)
+				t.Fatalf("seed %d: got %d rows for ticks %d to %d of a series that began at %d, want %d", seed, found, from, now, since, want)
 			}
 		}
 	}

@@ -27,7 +27,7 @@ type Cluster struct {
 	PromotionsUnclean uint64 `json:"promotions_unclean"`
 
 	ClusterName string `json:"-"`
-	ID          uint64 `json:"-"` // drawn at random when the cluster was made
+	ID          uint64 `json:"-"` // chosen at random when the cluster was created
 }
 
 // PermanentID returns the ID in the form that RabbitMQ's tools show.
@@ -53,7 +53,7 @@ type Broker struct {
 	// MayStop is set if stopping the broker causes no interruption. It leads no group, and each of
 	// its groups has a majority of other members that are caught up and not drained.
 	MayStop bool `json:"may_stop"`
-	// DataLost is set if the broker came back without its data and is kept out.
+	// DataLost is set if the broker came back without its data and is excluded from the cluster.
 	DataLost bool `json:"data_lost,omitempty"`
 	// DeadLink names a link to this broker that the responding broker can't open: "beats",
 	// "replication", "gateway" or "transfer". Running is then false, although this broker is alive.

@@ -30,7 +30,7 @@ type Node struct {
 
 	Started         time.Time  `json:"-"`
 	Listeners       []Listener `json:"-"`
-	CertificateEnds time.Time  `json:"-"` // when the first certificate of the listeners expires; zero without TLS
+	CertificateEnds time.Time  `json:"-"` // the earliest expiry of the listeners' certificates; zero without TLS
 }
 
 // NodeBasics holds fields that tools require in a node. They are the same for every broker.

@@ -140,7 +140,7 @@ func NewListener(node, protocol string, address net.Addr) Listener {
 	return Listener{Node: node, Protocol: protocol, Address: host, Port: number}
 }
 
-// Context is an HTTP listener of RabbitMQ's; MirrorMQ lists none.
+// Context describes an HTTP listener in RabbitMQ's API. MirrorMQ lists none.
 type Context struct {
 	Node        string `json:"node"`
 	Description string `json:"description"`

@@ -26,7 +26,7 @@ type UserLimits struct {
 	Value Limits `json:"value"`
 }
 
-// Parameter is a value that tools and plugins keep.
+// Parameter is a value that tools and plugins store in the broker.
 type Parameter struct {
 	Value     json.RawMessage `json:"value"`
 	Vhost     string          `json:"vhost,omitempty"`

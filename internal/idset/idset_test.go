@@ -73,7 +73,7 @@ func TestChangesInRandomOrderKeepBlocksSmall(t *testing.T) {
 	check := func(step int, id entry.MessageID) {
 		t.Helper()
 		if want := model.has(id); s.Has(id) != want || s.Empty() != model.empty() {
-			t.Fatalf("step %d: has %d: %v, empty: %v; want %v and %v", step, id, s.Has(id), s.Empty(), want, model.empty())
+			t.Fatalf("step %d: Has(%d) = %v and Empty() = %v, want %v and %v", step, id, s.Has(id), s.Empty(), want, model.empty())
 		}
 		if step%100 != 0 {
 			return

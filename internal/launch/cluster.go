@@ -52,7 +52,7 @@ func StartCluster(ctx context.Context, program Program, c Config, n int) (*Clust
 	}
 	if err := program.formed(ctx, configs); err != nil {
 		cluster.Kill()
-		return nil, fmt.Errorf("launch: %s: no cluster: %w", program.Name(), err)
+		return nil, fmt.Errorf("launch: %s: the brokers did not form a cluster: %w", program.Name(), err)
 	}
 	return cluster, nil
 }

@@ -55,8 +55,8 @@ func Installed(program Program) error {
 // Version returns the version that the program reports, or "" if unknown.
 func Version(ctx context.Context, program Program) string { return program.version(ctx) }
 
-// Config says where a broker keeps its files and listens. The zero value of
-// each port means a free one, chosen by Start.
+// Config says where a broker keeps its files and where it listens. If a port is zero, Start chooses
+// a free one.
 type Config struct {
 	// Dir holds everything the broker writes: data, log output, home. It must
 	// exist. Starting again with the same Config finds the same data.
@@ -143,7 +143,7 @@ func start(program Program, c Config) (*Broker, error) {
 func (b *Broker) serve(ctx context.Context) error {
 	if err := b.awaitReady(ctx); err != nil {
 		b.Kill()
-		return fmt.Errorf("launch: %s did not serve: %w\n%s", b.Program.Name(), err, b.Tail(4096))
+		return fmt.Errorf("launch: %s did not become ready: %w\n%s", b.Program.Name(), err, b.Tail(4096))
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		select {
 		case <-poll.C:
 		case <-b.done:
-			return fmt.Errorf("it ended: %w", b.exit())
+			return fmt.Errorf("the process exited: %w", b.exit())
 		case <-ctx.Done():
 			return fmt.Errorf("%w (last answer: %w)", ctx.Err(), err)
 		}

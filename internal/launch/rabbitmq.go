@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// rabbitBin is where Debian's package rabbitmq-server puts scripts that run
-// as the calling user; those in /usr/sbin switch to the user rabbitmq.
+// rabbitBin holds the scripts of Debian's rabbitmq-server that run as the calling user. The scripts
+// in /usr/sbin switch to the user rabbitmq.
 const rabbitBin = "/usr/lib/rabbitmq/bin"
 
 // RabbitMQ runs a node of Debian's RabbitMQ. It uses the default settings, except for ports,
@@ -76,8 +76,8 @@ func (RabbitMQ) command(c Config) (*exec.Cmd, error) {
 // rabbitNode returns the Erlang name of the node with the given AMQP port.
 func rabbitNode(amqpPort int) string { return fmt.Sprintf("bench%d@localhost", amqpPort) }
 
-// rabbitEnvironment keeps a node apart from every other one on the machine:
-// its own name, ports, Erlang port mapper and home.
+// rabbitEnvironment isolates a node from all others on the machine. The node gets its own name,
+// ports, Erlang port mapper and home directory.
 func rabbitEnvironment(c Config) []string {
 	return []string{
 		"HOME=" + filepath.Join(c.Dir, "home"),
@@ -95,8 +95,8 @@ func rabbitEnvironment(c Config) []string {
 	}
 }
 
-// ready asks for the AMQP greeting: RabbitMQ opens its listeners last. With
-// the management plugin it also asks the HTTP API.
+// ready waits for the AMQP greeting, because RabbitMQ opens its listeners last. With the management
+// plugin it also checks the HTTP API.
 func (RabbitMQ) ready(ctx context.Context, c Config) error {
 	if err := greeted(ctx, c.AMQPPort); err != nil {
 		return err

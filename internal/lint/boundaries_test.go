@@ -18,8 +18,8 @@ import (
 // brokertest is the harness of the broker's tests. Only tests use its names.
 const brokertest = "broker/internal/brokertest"
 
-// below lists the packages that each package of the broker may import. Think twice before
-// you add a dependency.
+// The table below lists, for each package of the broker, the packages that it may import. Think
+// twice before you add a dependency.
 var below = map[string][]string{
 	"broker/internal/raftgroup":   {},
 	"broker/internal/queueargs":   {},
@@ -65,9 +65,8 @@ func TestBrokerPackagesUseOnlyAllowedImports(t *testing.T) {
 	}
 }
 
-// values are plain data structs, such as messages and results, whose fields other packages
-// may use. Every configuration counts as one too. Other structs are used only through their
-// methods.
+// values are plain data structs, such as messages and results, whose fields other packages may use.
+// Every Config struct also counts as a value. Other structs are used only through their methods.
 var values = []string{
 	"alarms.Resources", "backups.Options", "cluster.PeerInfo", "deadletter.Job", "deadletter.Message", "definitions.Options",
 	"definitions.Defined", "definitions.File", "definitions.Limits", "definitions.Position", "definitions.User", "definitions.Vhost",

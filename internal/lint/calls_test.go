@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A call that is forbidden in some files.
+// banned describes a call that is forbidden in some files.
 type banned struct {
 	pkg, name string // The name "*" matches every name that starts with prefix.
 	prefix    string
@@ -43,7 +43,7 @@ var pureCalls = []banned{
 	{pkg: "time", name: "*", prefix: "New"}, {pkg: "time", name: "After"}, {pkg: "time", name: "AfterFunc"},
 }
 
-func TestBannedCallsStayOut(t *testing.T) {
+func TestNoBannedCallsAreUsed(t *testing.T) {
 	for _, s := range sources(t) {
 		imports := importNames(s)
 		ast.Inspect(s.file, func(node ast.Node) bool {
@@ -109,8 +109,8 @@ func checkSelector(t *testing.T, s source, imports map[string]string, node *ast.
 	}
 }
 
-// checkPanic requires a message with the values: not panic(nil), panic(err) or
-// panic("").
+// checkPanic requires each panic to have a message with the relevant values. It rejects panic(nil),
+// panic(err) and panic("").
 func checkPanic(t *testing.T, s source, call *ast.CallExpr) {
 	t.Helper()
 	identifier, ok := call.Fun.(*ast.Ident)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestPagesNameTestsThatExist(t *testing.T) {
+func TestTestsNamedInDocsExist(t *testing.T) {
 	tests := map[string]bool{}
 	for _, s := range sources(t) {
 		for _, declaration := range s.file.Decls {

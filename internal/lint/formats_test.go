@@ -16,7 +16,7 @@ import (
 
 const formatsPage = "docs/formats.md"
 
-// format is a row of the page's tables.
+// format is a row of a table in formatsPage.
 type format struct {
 	name, since, code, constant, value, drawn string
 }

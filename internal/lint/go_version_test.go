@@ -34,11 +34,11 @@ func TestUsersAreToldWhichGoTheyNeed(t *testing.T) {
 		{"echo go version go1.20", "test", true},
 		{"no-such-go", "build", true},
 		{"no-such-go", "help", false},
-		{"echo go version go1.21.0", "build", false}, // It downloads the version of go.mod.
+		{"echo go version go1.21.0", "build", false}, // Go 1.21 downloads the version that go.mod names.
 	} {
 		out, err := exec.CommandContext(t.Context(), "make", "-n", "-C", root, c.target, "GO="+c.command).CombinedOutput()
 		if (err != nil) != c.refused || strings.Contains(string(out), "needs "+needed) != c.refused {
-			t.Errorf("make %s with %q: %v, want it to ask for %s: %t\n%s", c.target, c.command, err, needed, c.refused, out)
+			t.Errorf("make %s with GO=%q returned %v; want a refusal that names %s = %t\n%s", c.target, c.command, err, needed, c.refused, out)
 		}
 	}
 }

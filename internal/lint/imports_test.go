@@ -8,8 +8,8 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// A forbidden import: no package in from may import a package in to. If noTests
-// is set, tests are exempt, because they stand in for another package.
+// forbidden is an import rule: no package in from may import a package in to. If noTests is set,
+// tests are exempt, because they stand in for another package.
 type forbidden struct {
 	from, to []string
 	noTests  bool
@@ -29,7 +29,7 @@ var brokerRooms = []string{
 var arrows = []forbidden{
 	{[]string{"internal/entry"}, ours, false, "entry is the lowest layer"},
 	{[]string{"internal/amqp"}, ours, true, "amqp is a codec and knows no broker"},
-	{[]string{"internal/figures", "internal/httpapi"}, brokerRooms, false, "the command line uses them without a broker"},
+	{[]string{"internal/figures", "internal/httpapi"}, brokerRooms, false, "the command line uses figures and httpapi without a broker"},
 	{[]string{"queue"}, []string{"log", "replicate", "elect"}, true, "only the broker connects these packages"},
 	{[]string{"log"}, []string{"queue", "replicate", "elect"}, true, "only the broker connects these packages"},
 	{[]string{"replicate"}, []string{"queue", "log", "elect"}, true, "only the broker connects these packages"},
@@ -39,7 +39,7 @@ var arrows = []forbidden{
 		"a lower layer must not import a higher one",
 	},
 	{[]string{"broker"}, []string{"cli", "client", "bench"}, true, "a lower layer must not import a higher one"},
-	{[]string{"bench", "client"}, brokerRooms, false, "they see the broker only through AMQP and HTTP"},
+	{[]string{"bench", "client"}, brokerRooms, false, "bench and client see the broker only through AMQP and HTTP"},
 	{[]string{"queue", "internal/topology"}, []string{"log", "replicate", "internal/backbone"}, true, "pure state machines do no I/O"},
 }
 

@@ -59,7 +59,7 @@ func TestPackageBrokerIsOnlyWiring(t *testing.T) {
 	}
 }
 
-// functionLines counts from the line of "func" to that of the closing brace.
+// functionLines counts the lines from "func" to the closing brace.
 func (s source) functionLines(function *ast.FuncDecl) int {
 	return s.fileset.Position(function.End()).Line - s.fileset.Position(function.Pos()).Line + 1
 }
@@ -86,7 +86,7 @@ func ratchet(allowed, found map[string]int) []string {
 		limit, listed := allowed[what]
 		switch {
 		case !listed:
-			faults = append(faults, fmt.Sprintf("%s has %d lines: split it (a file %d, a function %d at most)", what, lines, maxFile, maxFunction))
+			faults = append(faults, fmt.Sprintf("%s has %d lines: split it (the limit is %d for a file and %d for a function)", what, lines, maxFile, maxFunction))
 		case lines > limit:
 			faults = append(faults, fmt.Sprintf("%s has grown from %d to %d lines: split it", what, limit, lines))
 		case lines < limit:
@@ -95,7 +95,7 @@ func ratchet(allowed, found map[string]int) []string {
 	}
 	for what := range allowed {
 		if _, needed := found[what]; !needed {
-			faults = append(faults, fmt.Sprintf("%s is short or gone: remove its entry from %s", what, allowList))
+			faults = append(faults, fmt.Sprintf("%s is within the limit or no longer exists: remove its entry from %s", what, allowList))
 		}
 	}
 	slices.Sort(faults)
@@ -141,7 +141,7 @@ func TestLengthExceptionsMayOnlyShrink(t *testing.T) {
 	for _, c := range cases {
 		faults := strings.Join(ratchet(c.allowed, c.found), "\n")
 		if c.fault == "" && faults != "" || !strings.Contains(faults, c.fault) {
-			t.Errorf("%s: %q, want %q", c.name, faults, c.fault)
+			t.Errorf("%s: the faults are %q, want %q", c.name, faults, c.fault)
 		}
 	}
 }

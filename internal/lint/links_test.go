@@ -99,7 +99,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 }
 
 // Pages refer to code as `dir/file.go`, optionally followed by a colon and a list of functions.
-func TestPagesNameCodeThatExists(t *testing.T) {
+func TestCodeNamedInDocsExists(t *testing.T) {
 	reference := regexp.MustCompile("`(\\w+/[\\w/]+\\.(?:go|tsx))`(: `\\w+`(?:, `\\w+`)*)?")
 	for _, p := range markdownPages(t) {
 		if !within(p.path, "docs") {

@@ -82,7 +82,7 @@ func Read(data string) (*Access, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o022 != 0 {
-		return nil, fmt.Errorf("%s: others may write it", path)
+		return nil, fmt.Errorf("%s is writable by other users", path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-func TestTheSmallestLimitCounts(t *testing.T) {
+func TestTheSmallestMemoryLimitIsUsed(t *testing.T) {
 	none := func() (uint64, error) { return 0, memlimit.ErrNoLimit }
 	for _, test := range []struct {
 		machine, group memlimit.Provider
@@ -23,6 +23,6 @@ func TestTheSmallestLimitCounts(t *testing.T) {
 		}
 	}
 	if Memory() == 0 {
-		t.Error("this machine's memory is unknown")
+		t.Error("Memory() = 0, want this machine's memory")
 	}
 }

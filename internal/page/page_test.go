@@ -25,7 +25,7 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 		t.Errorf("GET /: %d %v %.200s, want 200, page.js and a Content-Security-Policy", first.Code, first.Header(), first.Body)
 	}
 	if w := get("/", "If-None-Match", first.Header().Get("ETag")); w.Code != 304 || w.Body.Len() > 0 {
-		t.Errorf("with the ETag: %d, %d bytes, want an empty 304", w.Code, w.Body.Len())
+		t.Errorf("GET / with the ETag: got status %d and %d bytes, want an empty 304", w.Code, w.Body.Len())
 	}
 	size := 0
 	for _, path := range []string{"/", "/page.js", "/page.css", "/icon.svg"} {
@@ -36,7 +36,7 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 			t.Fatalf("%s is not valid gzip: %v", path, err)
 		}
 		if text, err := io.ReadAll(packed); err != nil || string(text) != get(path).Body.String() {
-			t.Errorf("%s differs when it is packed: %v", path, err)
+			t.Errorf("%s: the gzip response differs from the plain response (error %v)", path, err)
 		}
 	}
 	if size > 100_000 {
@@ -46,6 +46,6 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 		t.Errorf("licences: %.200s, want the MIT licence", w.Body)
 	}
 	if w := get("/elsewhere"); w.Code != 404 {
-		t.Errorf("another path: %d, want 404", w.Code)
+		t.Errorf("GET of an unknown path: got status %d, want 404", w.Code)
 	}
 }

@@ -35,7 +35,7 @@ func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	m := &Matcher{}
 	flags, text := cutFlags(text)
 	if later := laterFlags(text); later != "" {
-		return nil, fmt.Errorf("beside lookaheads flags can only stand where the expression begins: %q", later)
+		return nil, fmt.Errorf("in an expression with lookaheads, flags can only stand at the beginning: %q", later)
 	}
 	for _, part := range split(text) {
 		a, err := newAlternative(flags, part, maxSteps)
@@ -119,7 +119,7 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 	}
 	a.anywhere = !anchored
 	if !anchored && looksBack(text) {
-		return a, fmt.Errorf("a lookahead needs a ^ before it where ^, \\A or \\b follows: %q", text)
+		return a, fmt.Errorf("a lookahead needs a ^ before it if ^, \\A or \\b comes later: %q", text)
 	}
 	var err error
 	a.rest, err = compileAt(flags, rest, maxSteps)
@@ -137,7 +137,7 @@ func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
 // compileOwn is like Compile, but returns a clear error for a misplaced lookahead.
 func compileOwn(text string, maxSteps int) (*regexp.Regexp, error) {
 	if at := nextLookahead(text); at >= 0 {
-		return nil, fmt.Errorf("a lookahead can only stand where the expression or an alternative of it begins: %q", text[at:])
+		return nil, fmt.Errorf("a lookahead can only stand at the beginning of the expression or of an alternative: %q", text[at:])
 	}
 	return Compile(text, maxSteps)
 }

@@ -52,7 +52,7 @@ func TestUnsupportedSyntaxIsExplained(t *testing.T) {
 		{`^(?!a{1000}).*`, "steps"},
 	} {
 		if _, err := NewMatcher(c.text, 900); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", c.text, err, c.want)
+			t.Errorf("NewMatcher(%s) returned %v, want an error with %q", c.text, err, c.want)
 		}
 	}
 }

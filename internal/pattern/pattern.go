@@ -23,7 +23,7 @@ func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
 		return nil, err
 	}
 	if n := steps(parsed, maxSteps); n > maxSteps {
-		return nil, fmt.Errorf("regular expression of over %d steps, its repetitions written out", maxSteps)
+		return nil, fmt.Errorf("regular expression of over %d steps when its repetitions are expanded", maxSteps)
 	}
 	return regexp.Compile(text)
 }

@@ -60,8 +60,8 @@ func (d *Detector) count(now int64) {
 	d.seen.Store(now)
 }
 
-// Assume counts a pause that the clock may not show. The clock stands still with a paused virtual
-// machine on KVM, and with a suspended computer.
+// Assume counts a pause that the clock may not show. The clock stops while a KVM virtual machine is
+// paused, and while a computer is suspended.
 func (d *Detector) Assume() {
 	d.epoch.Add(1)
 	select {

@@ -7,8 +7,8 @@
 // one at a time, the wake-ups were a fifth of the confirm latency.
 //
 // A program on a busy machine uses little CPU time too, but must keep all processors: with one, all
-// its goroutines stand still whenever the kernel makes that one thread wait. The run-queue delay
-// tells the two cases apart. Only Linux reports it, so other systems keep all processors.
+// its goroutines stall whenever the kernel makes that one thread wait. The run-queue delay
+// distinguishes the two cases. Only Linux reports it, so other systems keep all processors.
 package processors
 
 import (
@@ -90,7 +90,7 @@ func Follow(ctx context.Context, logger *slog.Logger) {
 		was, elapsed := g.one, now.Sub(looked)
 		if g.observe(total-used, elapsed, starved.Look(now, elapsed-next)); g.one != was {
 			use(g.one)
-			logger.Debug("processors follow the load", "processors", runtime.GOMAXPROCS(0))
+			logger.Debug("changed the number of processors to match the load", "processors", runtime.GOMAXPROCS(0))
 		}
 		next = period
 		if g.one && float64(total-used) < idle*float64(elapsed) {

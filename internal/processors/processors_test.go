@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestTheGovernor(t *testing.T) {
+func TestGovernorUsesOneProcessorUnderLowLoad(t *testing.T) {
 	type looks struct {
 		n    int
 		load float64
@@ -29,7 +29,7 @@ func TestTheGovernor(t *testing.T) {
 					g.observe(time.Duration(s.load*float64(period)), period, false)
 				}
 				if g.one != s.one {
-					t.Fatalf("after %+v: one processor is %v, want %v", s, g.one, s.one)
+					t.Fatalf("after %+v: uses one processor = %v, want %v", s, g.one, s.one)
 				}
 			}
 		})

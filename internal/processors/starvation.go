@@ -18,8 +18,8 @@ const (
 	// small machine wait about as long as they run.
 	starvedShare = 0.25
 	starvedRatio = 4
-	// starvedFor is how long a process counts as starved afterwards. A change of the number of
-	// processors stops all threads, which takes long on a busy machine.
+	// starvedFor is how long a process keeps counting as starved after such a sample. Changing the
+	// number of processors stops all threads, which takes long on a busy machine.
 	starvedFor = 30 * time.Second
 )
 
@@ -56,7 +56,7 @@ type Starvation struct {
 // NewStarvation watches this process. One goroutine owns the result.
 func NewStarvation() *Starvation { return &Starvation{threads: ownThreads} }
 
-// Look reports whether the process counts as starved. late is how long ago this call was due.
+// Look reports whether the process counts as starved. late is how overdue this call is.
 func (s *Starvation) Look(now time.Time, late time.Duration) bool {
 	if late >= lateLook && !now.Before(s.until) || now.Sub(s.sampledAt) >= sampleEvery {
 		s.sample(now)

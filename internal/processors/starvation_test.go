@@ -23,7 +23,7 @@ func writeSchedule(t *testing.T, threads string, total schedule) {
 	}
 }
 
-func TestTheRunQueueDelayTellsStarvedFromIdle(t *testing.T) {
+func TestRunQueueDelayDistinguishesStarvedFromIdle(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
 		after, late time.Duration
@@ -59,7 +59,7 @@ func TestAStarvedProcessKeepsAllProcessors(t *testing.T) {
 	g := governor{one: true}
 	for look := range 3 * quietPeriods {
 		if g.observe(period/50, period, true); g.one {
-			t.Fatalf("one processor after sample %d, want all", look)
+			t.Fatalf("the governor uses one processor after sample %d, want all processors", look)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func TestTimersFireAtMultiplesOfTheirInterval(t *testing.T) {
 		{1049 * ms, 50 * ms, 51 * ms}, // Too soon to be worth a wake-up.
 	} {
 		if got := until(time.Unix(1000, 0).Add(c.now), c.interval); got != c.want {
-			t.Errorf("after %v the next pulse of %v comes in %v, want %v", c.now, c.interval, got, c.want)
+			t.Errorf("until(%v, %v) = %v, want %v", c.now, c.interval, got, c.want)
 		}
 	}
 }

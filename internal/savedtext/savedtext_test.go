@@ -28,9 +28,9 @@ func TestReadNormalizesEncodingsAndLineEndings(t *testing.T) {
 	for name, saved := range map[string]string{
 		"UTF-8":                            want,
 		"with a BOM":                       "\ufeff" + want,
-		"with the line ends of Windows":    windows,
+		"with Windows line endings":        windows,
 		"with a BOM and CRLF":              "\ufeff" + windows,
-		"with the line ends of old Macs":   strings.ReplaceAll(want, "\n", "\r"),
+		"with classic Mac OS line endings": strings.ReplaceAll(want, "\n", "\r"),
 		"two concatenated files with BOMs": "\ufeffname: Zoë\r\n\ufeffkey: 値 🐇\r\n",
 		"UTF-16":                           utf16(t, unicode.LittleEndian, unicode.UseBOM, windows),
 		"big-endian UTF-16":                utf16(t, unicode.BigEndian, unicode.UseBOM, want),

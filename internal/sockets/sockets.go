@@ -1,5 +1,5 @@
-// Package sockets bounds how many sockets AMQP's clients have open, so that the
-// process has file descriptors left for its log and for other brokers.
+// Package sockets limits the number of open sockets of AMQP clients, so that the process has file
+// descriptors left for its log and for other brokers.
 //
 // Silent clients must not keep others out. A socket is a newcomer until its owner calls Keep. At
 // the limit, the oldest newcomer is closed to make room for a new socket. If no newcomer is old

@@ -30,7 +30,7 @@ func NewControlGroup(t testing.TB, controller string) (ControlGroup, error) {
 		return ControlGroup{}, errors.Join(unified, err)
 	}
 	t.Cleanup(func() {
-		// The kernel refuses while a killed process has not left the group.
+		// The kernel refuses the removal until every killed process has left the group.
 		for range 100 {
 			if err = os.Remove(dir); err == nil {
 				return

@@ -9,7 +9,7 @@ import (
 func Impossible(t testing.TB, why string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
-		t.Fatal("with CI=true this has to run, but", why)
+		t.Fatal("with CI=true this test must run, but", why)
 	}
 	t.Skip("skipped:", why)
 }

@@ -1,12 +1,11 @@
-// Command with starts a broker in a temporary directory, runs a command
-// against it and stops the broker again:
+// The command "with" starts a broker in a temporary directory, runs another command against it, and
+// stops the broker:
 //
 //	go run ./internal/launch/with -broker mirrormq -binary ./mirrormq -- internal/systemtest/smoke/run
 //
-// The command sees AMQP_URL, HTTP_URL, BROKER (its name), BROKER_PID and
-// BROKER_DATA. with's exit status is the command's; when that is not 0 it
-// prints the end of the broker's output. Status 77 means that the broker's
-// program is not installed.
+// The other command sees AMQP_URL, HTTP_URL, BROKER (the broker's name), BROKER_PID and BROKER_DATA.
+// "with" exits with that command's status. If the status is not 0, it prints the end of the broker's
+// output. Status 77 means that the broker's program is not installed.
 package main
 
 import (
@@ -55,7 +54,7 @@ func run() int {
 	}
 	program, ok := programs[*broker]
 	if !ok {
-		fmt.Fprintf(os.Stderr, "with: unknown broker %q: say mirrormq or rabbitmq\n", *broker)
+		fmt.Fprintf(os.Stderr, "with: unknown broker %q: use mirrormq or rabbitmq\n", *broker)
 		return 2
 	}
 	config.Dir = *dir

@@ -65,8 +65,8 @@ type listed struct {
 	Module     *struct{ Main bool }
 }
 
-// faults type-checks the packages of the module in dir, with their tests, as they are on
-// a system. It returns each fault once, sorted.
+// faults type-checks the packages of the module in dir, with their tests, for the given operating
+// system. It returns each fault once, sorted.
 func faults(t *testing.T, dir, system string) []string {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./...")
@@ -81,7 +81,7 @@ func faults(t *testing.T, dir, system string) []string {
 	var found []string
 	checked := map[string]*types.Package{"unsafe": types.Unsafe}
 	decoder := json.NewDecoder(strings.NewReader(string(out)))
-	for { // A package comes after all that it imports.
+	for { // go list prints each package after all of its imports.
 		var p listed
 		if err := decoder.Decode(&p); errors.Is(err, io.EOF) {
 			break
@@ -105,7 +105,7 @@ type importer func(path string) (*types.Package, error)
 
 func (i importer) Import(path string) (*types.Package, error) { return i(path) }
 
-// check type-checks a package whose imports are checked.
+// check type-checks a package whose imports have already been checked.
 func check(p listed, imports map[string]*types.Package) (_ *types.Package, faults []error) {
 	fileset := token.NewFileSet()
 	var files []*ast.File

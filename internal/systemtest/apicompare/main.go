@@ -107,7 +107,7 @@ func compare(dir string, exceptions []string) error {
 		case passes && !here[name] && !excepted[name]:
 			wrong = append(wrong, "fails on MirrorMQ but passes on RabbitMQ: "+name)
 		case here[name] && excepted[name]:
-			wrong = append(wrong, "passes: remove it from the exceptions: "+name)
+			wrong = append(wrong, "passes on MirrorMQ, so remove it from the exceptions: "+name)
 		}
 		if passes {
 			count["there"]++

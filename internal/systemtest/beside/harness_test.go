@@ -88,7 +88,7 @@ func (a asked) ask(method, path, body string) (code int, answer string) {
 func (a asked) expect(method, path, body string, code int, want string) {
 	a.Helper()
 	if got, answer := a.ask(method, path, body); got != code || !strings.Contains(answer, want) {
-		a.Errorf("%s %s %s: %d %s, want %d %s", method, path, body, got, answer, code, want)
+		a.Errorf("%s %s %s: got %d %s, want %d %s", method, path, body, got, answer, code, want)
 	}
 }
 
@@ -103,7 +103,7 @@ func (a asked) become(method, path, body string, code int, want string) {
 			return
 		}
 		if time.Now().After(end) {
-			a.Fatalf("%s %s %s: %d %s, want %d %s", method, path, body, got, answer, code, want)
+			a.Fatalf("%s %s %s: timed out with the response %d %s, want %d %s", method, path, body, got, answer, code, want)
 		}
 		<-every.C
 	}

@@ -75,7 +75,7 @@ func TestLimitsOfConnectionsAndChannels(t *testing.T) {
 	a.refused(530, "connection refused for user 'guest': user connection limit (1) is reached", a.another)
 	a.expect("PUT", "user-limits/guest/max-connections", `{"value":-1}`, 204, "")
 	if err := a.another(); err != nil {
-		t.Error("without limits:", err)
+		t.Error("connecting without a limit failed:", err)
 	}
 
 	a.expect("PUT", "user-limits/guest/max-channels", `{"value":1}`, 204, "")

@@ -10,7 +10,7 @@ func (a asked) declare(queue, arguments string) {
 	a.expect("PUT", "queues/%2f/"+queue, `{"durable":true,"arguments":{`+arguments+`}}`, 201, "")
 }
 
-// put makes a policy for the queues and exchanges that begin with a prefix.
+// put creates a policy for the queues and exchanges whose names begin with a prefix.
 func (a asked) put(name, prefix, definition string) {
 	a.Helper()
 	a.expect("PUT", "policies/%2f/"+name, fmt.Sprintf(`{"pattern":"^%s","definition":{%s}}`, prefix, definition), 201, "")

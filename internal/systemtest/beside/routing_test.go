@@ -16,7 +16,7 @@ import (
 
 var routingSeed = flag.Uint64("routing-seed", 0, "with -rabbitmq: the seed of the random topologies")
 
-// routedByRabbitMQ is the digest of all that RabbitMQ 3.10.8 delivered and returned with seed 0.
+// routedByRabbitMQ is the digest of RabbitMQ 3.10.8's deliveries and returns with seed 0.
 // A run with -rabbitmq checks it, and shows the differences line by line.
 const routedByRabbitMQ = "e9289f87097e8245"
 

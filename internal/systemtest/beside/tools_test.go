@@ -76,7 +76,7 @@ func (a asked) lacking(path, fields string) string {
 	a.Helper()
 	_, answer := a.ask("GET", path, "")
 	if !gjson.Valid(answer) {
-		return "no JSON: " + answer
+		return "the response is not JSON: " + answer
 	}
 	for field := range strings.FieldsSeq(fields) {
 		path, kind, _ := strings.Cut(field, ":")

@@ -23,7 +23,7 @@ import (
 
 var (
 	rounds = flag.Int("rounds", 4, "how often the broker is killed")
-	seed   = flag.Uint64("seed", 0, "seed of the kill times and damages; 0 draws one")
+	seed   = flag.Uint64("seed", 0, "seed for the kill times and the damage; 0 picks a random seed")
 )
 
 const publishers = 3
@@ -60,7 +60,7 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 		select {
 		case <-time.After(life):
 		case <-b.exited:
-			t.Fatalf("round %d: the broker ended by itself:\n%s", round, b.output.String())
+			t.Fatalf("round %d: the broker exited unexpectedly:\n%s", round, b.output.String())
 		}
 		b.kill(t)
 		stop()
@@ -84,7 +84,7 @@ func TestNothingConfirmedIsLostAcrossKills(t *testing.T) {
 		t.Fatalf("%d confirmed messages are lost, among them %v", len(lost), lost[0])
 	}
 	if confirmed == 0 || settled == 0 {
-		t.Fatal("nothing was confirmed or settled: the test tested nothing")
+		t.Fatal("nothing was confirmed or settled, so this run proves nothing")
 	}
 }
 
@@ -142,7 +142,7 @@ func startBroker(t *testing.T, binary, data string) *broker {
 	}
 }
 
-// kill ends the broker with SIGKILL and waits for its end.
+// kill stops the broker with SIGKILL and waits until it has exited.
 func (b *broker) kill(t *testing.T) {
 	t.Helper()
 	select {
@@ -157,7 +157,7 @@ func (b *broker) kill(t *testing.T) {
 }
 
 // damage simulates a power failure. After the log's last record it writes nothing, half a record,
-// zeros or garbage, and returns which.
+// zeros or garbage. It returns a description of its choice.
 func damage(t *testing.T, random *rand.Rand, data string) string {
 	t.Helper()
 	tail := tailSegment(t, data)

@@ -3,9 +3,9 @@
 // restarts the broker on the same data directory. It checks these guarantees:
 //
 //   - every confirmed message is delivered at least once;
-//   - a message whose ack is known to be synced never comes back. A client
-//     knows it when a message that it published after the ack, on the same
-//     connection and into the same group, is confirmed;
+//   - a message whose ack is known to be synced never comes back. To learn that
+//     an ack is synced, a client then publishes a message on the same connection
+//     and into the same group, and waits for the confirm;
 //   - each consumer receives each publisher's messages in order.
 //
 // It has only tests: `go test ./internal/systemtest/crashtest -rounds 100`.

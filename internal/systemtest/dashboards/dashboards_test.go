@@ -31,10 +31,10 @@ const (
 
 func TestDashboardsMatchClientCounts(t *testing.T) {
 	if *binary == "" {
-		t.Skip("make dashboards runs it")
+		t.Skip("run this test with make dashboards")
 	}
 	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("there is no prometheus here (apt-get install prometheus)")
+		t.Skip("prometheus is not installed (apt-get install prometheus)")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -198,7 +198,7 @@ func ourOwn(t *testing.T, p *prometheus) {
 			eventually(t, panel.Title, func() error {
 				values, err := p.query(t, strings.ReplaceAll(target.Expr, "$__rate_interval", "20s"), time.Now())
 				if err == nil && len(values) == 0 {
-					return fmt.Errorf("%s: no answer", target.Expr)
+					return fmt.Errorf("the query %s returned no values", target.Expr)
 				}
 				return err
 			})

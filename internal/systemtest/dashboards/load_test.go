@@ -150,7 +150,7 @@ func (c *client) consume(deliveries <-chan amqp.Delivery, noAck, twice bool) {
 	}
 }
 
-// run does one round after the other until ctx ends.
+// run repeats its mix of operations until ctx ends.
 func (c *client) run(ctx context.Context) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

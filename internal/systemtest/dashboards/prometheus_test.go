@@ -51,11 +51,11 @@ scrape_configs:
 		_ = cmd.Wait() // It was killed.
 		log.Close()
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("prometheus says: %.3000s", text)
+			t.Logf("the log of prometheus: %.3000s", text)
 		}
 	})
 	p := &prometheus{"http://" + address}
-	eventually(t, "prometheus is ready", func() error { return readURL(t.Context(), p.url+"/-/ready", nil) })
+	eventually(t, "waiting for prometheus to be ready", func() error { return readURL(t.Context(), p.url+"/-/ready", nil) })
 	return p
 }
 

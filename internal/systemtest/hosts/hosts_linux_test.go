@@ -21,8 +21,8 @@ import (
 var (
 	play   = flag.Bool("play", false, "run the tests; without it they are skipped")
 	long   = flag.Bool("long", false, "make each fault last longer, and run the slow tests")
-	binary = flag.String("binary", "", "use this broker, not one that is built from here")
-	watch  = flag.Bool("watch", false, "log the timeline as it goes")
+	binary = flag.String("binary", "", "use this broker binary instead of building one")
+	watch  = flag.Bool("watch", false, "log the timeline's events as they happen")
 )
 
 func TestMain(m *testing.M) {
@@ -78,7 +78,7 @@ func newBed(t *testing.T, hosts int) *bed {
 	case !*play:
 		t.Skip("skipped: run by make hosts")
 	case lacks != "":
-		systemtest.Impossible(t, "hosts of their own need "+lacks)
+		systemtest.Impossible(t, "creating separate hosts needs "+lacks)
 	}
 	b := &bed{t: t}
 	var err error
@@ -174,7 +174,7 @@ func (b *bed) must(err error) {
 		b.t.Fatal(err)
 	}
 	for _, broker := range b.cluster.Brokers {
-		b.t.Logf("%s said last:\n%s", broker.Name, broker.Tail(4000))
+		b.t.Logf("the last output of %s:\n%s", broker.Name, broker.Tail(4000))
 	}
 	b.t.Fatalf("%v\n%s\n%s", err, strings.Join(b.cluster.Ledger.SoFar(), "\n"), b.cluster.Timeline)
 }
@@ -192,7 +192,7 @@ func (b *bed) during(what string, lasts time.Duration, do func() error) {
 		s := l.End(b.cluster.Brokers...)
 		b.t.Logf("%s, queue %d: %v", what, i+1, s)
 		if s.Confirms.Length > stands || s.Deliveries.Length > stands {
-			b.must(fmt.Errorf("%s: clients of queue %d stood still for longer than %v", what, i+1, stands))
+			b.must(fmt.Errorf("%s: clients of queue %d stalled for longer than %v", what, i+1, stands))
 		}
 	}
 }
@@ -219,7 +219,7 @@ func (b *bed) judge() {
 	b.must(errors.Join(drained...))
 }
 
-// times returns full with -long, else short.
+// times returns the full duration if -long is set, and otherwise the short one.
 func times(short, full time.Duration) time.Duration {
 	if *long {
 		return full
@@ -251,7 +251,7 @@ func TestOneLinkOfThreeIsCut(t *testing.T) {
 	b.judge()
 }
 
-// Each queue has three copies, so that a broker at an end of the link may have none.
+// Each queue has three copies, so a broker at one end of the cut link may have no copy.
 func TestOneLinkOfFiveIsCut(t *testing.T) {
 	onlyLong(t)
 	b := start(t, 5)
@@ -276,7 +276,7 @@ func TestOneLinkLosesPackets(t *testing.T) {
 	before := b.changesOfLeaders()
 	b.must(errors.Join(b.network.Lose(40, 1, 2), b.network.Lose(40, 2, 1)))
 	b.must(base.Sleep(b.t.Context(), 2*stands)) // The link counts as merely slow until it first goes silent.
-	b.during("lose 40 % between b2 and b3", time.Minute, func() error { return nil })
+	b.during("lose 40 % of the packets between b2 and b3", time.Minute, func() error { return nil })
 	if n := b.changesOfLeaders() - before; n > 4*4 {
 		b.must(fmt.Errorf("the four groups changed their leaders %d times in a minute, want at most 16", n))
 	}

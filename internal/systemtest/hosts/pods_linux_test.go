@@ -100,7 +100,7 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 	inPod := append(config.Hosts[0].Enter, *binary, "status")
 	status, err := exec.Command(inPod[0], inPod[1:]...).CombinedOutput()
 	if err != nil || !strings.Contains(string(status), all[2].Name) {
-		b.must(fmt.Errorf("mirrormq status in a pod: %v\n%s", err, status))
+		b.must(fmt.Errorf("mirrormq status in a pod returned %v, want output that lists the third broker:\n%s", err, status))
 	}
 
 	// The pod moves to another host. Its name still resolves to the silent old address for a while.
@@ -120,14 +120,14 @@ func TestPodsFormAClusterByThemselves(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	b.must(b.cluster.Restart(ctx, moved))
-	t.Logf("ready %v after its start at another address", time.Since(back).Round(time.Millisecond))
+	t.Logf("the broker was ready %v after its start at another address", time.Since(back).Round(time.Millisecond))
 	b.must(dns.Set(names(1), hosts[3].Address))
 	b.must(base.Sleep(t.Context(), times(3*time.Second, 30*time.Second)))
 	for i, l := range b.loads {
 		s := l.End(others...)
 		t.Logf("queue %d: %v", i+1, s)
 		if s.Confirms.Length > stands || s.Deliveries.Length > stands {
-			b.must(fmt.Errorf("clients of other brokers stood still for longer than %v", stands))
+			b.must(fmt.Errorf("clients of other brokers stalled for longer than %v", stands))
 		}
 	}
 	b.judge()

@@ -36,7 +36,7 @@ func TestGoInstallsTheProgramAndTheSDK(t *testing.T) {
 	u.run(t, "go", "mod", "init", "hello")
 	gets := regexp.MustCompile("go get [^`\n]+").FindAllString(string(page), -1)
 	if len(gets) == 0 {
-		t.Error("the guide has no go get")
+		t.Error("docs/sdk.md has no go get command")
 	}
 	for _, get := range gets {
 		u.run(t, strings.Fields(get)...)
@@ -45,7 +45,7 @@ func TestGoInstallsTheProgramAndTheSDK(t *testing.T) {
 	program, _, ended := strings.Cut(program, "```")
 	const urls = `"amqp://127.0.0.1:5672,amqp://127.0.0.1:5673"`
 	if !found || !ended || !strings.Contains(program, urls) {
-		t.Fatal("the guide has no whole program with the URLs of make run")
+		t.Fatal("docs/sdk.md has no complete program with the URLs that make run serves")
 	}
 	program = "package main\n" + strings.Replace(program, urls, `"`+mirrormqtest.Start(t).URL()+`"`, 1)
 	if err := os.WriteFile(filepath.Join(u.home, "main.go"), []byte(program), 0o600); err != nil {
@@ -67,7 +67,7 @@ func installs(t *testing.T, u *user, from string) {
 	install, commands, _ := strings.Cut(commands, "\n")
 	serve, _, ended := strings.Cut(commands, "\n```")
 	if !found || !ended || !strings.Contains(serve, "mirrormq serve ") {
-		t.Fatal("the manual doesn't say how to install with Go, and then to serve")
+		t.Fatal("docs/install.md doesn't show how to install with Go and then run mirrormq serve")
 	}
 	u.run(t, "sh", "-c", install)
 	if said := u.run(t, "sh", "-c", serve+" --check"); !strings.Contains(said, "./data: new") {
@@ -75,7 +75,7 @@ func installs(t *testing.T, u *user, from string) {
 	}
 	program := filepath.Join(u.home, "bin", "mirrormq")
 	if said := u.run(t, program, "version"); !strings.HasPrefix(said, "mirrormq "+release[1:]+" ") {
-		t.Errorf("%s from %s prints %q, want that version", release, from, said)
+		t.Errorf("release %s, installed from %s, prints %q, want its own version", release, from, said)
 	}
 	if err := os.Remove(program); err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ const (
 // TestThePackageOnThisMachine builds the packages and runs the administrator's test with them.
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: make installed runs it")
+		t.Skip("skipped: run this test with make installed")
 	}
 	if lacks := missing(); lacks != "" {
 		systemtest.Impossible(t, lacks)
@@ -71,7 +71,7 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	s = start(t)
 	s.notified("READY=1")
 	if out, err := exec.CommandContext(t.Context(), "/usr/lib/mirrormq/bin/rabbitmqctl", "-s", "list_vhosts").CombinedOutput(); err != nil || string(out) != "/\n" {
-		t.Errorf("rabbitmqctl list_vhosts: %s, %v, want /", out, err)
+		t.Errorf("rabbitmqctl list_vhosts printed %s with error %v, want the vhost /", out, err)
 	}
 	consume(t, url, "after")
 	s.stop()
@@ -80,7 +80,7 @@ func TestAnAdministratorInstallsUpdatesAndRemoves(t *testing.T) {
 	apt(t, "purge", "mirrormq")
 	for _, gone := range []string{filepath.Dir(configuration), data, enabled} {
 		if exists(gone) {
-			t.Errorf("a purge leaves %s", gone)
+			t.Errorf("%s still exists after the purge", gone)
 		}
 	}
 	startsWithTheMachine(t)
@@ -94,15 +94,15 @@ func restartsOnlyAfterACrash(t *testing.T) {
 	s.notified("READY=1")
 	s.signal(syscall.SIGABRT)
 	if end := s.wait(); !readUnit(t).restarts(end) {
-		t.Errorf("a crash ends the service with %v, want an end that the unit restarts", end)
+		t.Errorf("after a crash the service exited with %v, want a status that makes systemd restart it", end)
 	}
 	defer replace(t, configuration, "no-such-key: 1\n")()
 	if end := start(t).wait(); end.ExitCode() != 2 || readUnit(t).restarts(end) {
-		t.Errorf("a wrong configuration ends the service with %v, want exit code 2 and no restart", end)
+		t.Errorf("with an invalid configuration the service exited with %v, want exit code 2 and no restart", end)
 	}
 }
 
-// startsAfterAFailedRemoval makes stopping the service fail, so that dpkg aborts a removal.
+// startsAfterAFailedRemoval makes the service's stop command fail, so that dpkg aborts a removal.
 func startsAfterAFailedRemoval(t *testing.T) {
 	t.Helper()
 	const systemdRuns = "/run/systemd/system"
@@ -143,7 +143,7 @@ func startsWithTheMachine(t *testing.T) {
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:5672")
 	if err != nil {
-		t.Logf("did not check that the service starts at boot: %v", err)
+		t.Logf("skipped the check that the service starts at boot: %v", err)
 		return
 	}
 	l.Close()

@@ -23,16 +23,16 @@ func missing() string {
 	}
 	for _, tool := range []string{"apt-get", "dpkg", "prlimit", "setpriv"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return "this is no Debian: " + err.Error()
+			return "this system is not Debian: " + err.Error()
 		}
 	}
 	for _, path := range []string{"/usr/bin/mirrormq", unitFile, configuration, data} {
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-			return "MirrorMQ is installed here already, or was: there is " + path
+			return "MirrorMQ is or was installed on this machine: found " + path
 		}
 	}
 	if _, err := user.Lookup("mirrormq"); err == nil {
-		return "MirrorMQ is installed here already, or was: there is a user mirrormq"
+		return "MirrorMQ is or was installed on this machine: found the user mirrormq"
 	}
 	return ""
 }

@@ -10,7 +10,7 @@ import (
 
 func TestThePackageOnThisMachine(t *testing.T) {
 	if *released == "" {
-		t.Skip("skipped: make installed runs it")
+		t.Skip("skipped: run this test with make installed")
 	}
-	systemtest.Impossible(t, "this is no Debian")
+	systemtest.Impossible(t, "this system is not Debian")
 }

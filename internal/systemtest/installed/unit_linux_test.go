@@ -36,7 +36,8 @@ func readUnit(t *testing.T) unit {
 	return u
 }
 
-// restarts applies the rules of systemd.service(5) for Restart=on-failure to the end of a process.
+// restarts reports whether systemd would restart a process that exited this way. It applies the
+// rules of systemd.service(5) for Restart=on-failure.
 func (u unit) restarts(end *os.ProcessState) bool {
 	clean := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE}
 	failed := !end.Success() && !slices.Contains(clean, end.Sys().(syscall.WaitStatus).Signal())
@@ -72,7 +73,7 @@ func (o *output) String() string {
 }
 
 // start starts the service with the unit's user, limits, directory and environment, and without
-// capabilities. It is killed when the test ends, if need be.
+// capabilities. The service is killed if it still runs when the test ends.
 func start(t *testing.T) *service {
 	t.Helper()
 	u := readUnit(t)
@@ -143,7 +144,7 @@ func (s *service) notified(line string) {
 				}
 			}
 		case err := <-s.ended:
-			s.t.Fatalf("the service ended (%v) before %s:\n%s", err, line, s.log)
+			s.t.Fatalf("the service exited (%v) before it sent %s:\n%s", err, line, s.log)
 		case <-late:
 			s.t.Fatalf("timed out waiting for the notification %s:\n%s", line, s.log)
 		}
@@ -157,7 +158,7 @@ func (s *service) signal(signal syscall.Signal) {
 	}
 }
 
-// wait waits for the end of the service.
+// wait waits until the service exits.
 func (s *service) wait() *os.ProcessState {
 	s.t.Helper()
 	select {

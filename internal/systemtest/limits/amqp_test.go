@@ -26,7 +26,7 @@ type rawConnection struct {
 // raw logs in, and opens some channels.
 func raw(b *broker, channels uint16) (*rawConnection, error) { return rawThat(b, channels, false) }
 
-// rawThat sends the methods on channel 1 before it opens the other channels.
+// rawThat is like raw, but sends the given methods on channel 1 before it opens the other channels.
 func rawThat(b *broker, channels uint16, deaf bool, methods ...wire.Method) (*rawConnection, error) {
 	socket, err := net.Dial("tcp", b.amqp)
 	if err != nil {
@@ -122,7 +122,7 @@ func unfinishedHeaders(ctx context.Context, b *broker) error {
 	return c.wasRefused(ctx)
 }
 
-// unreadReturns publishes mandatory messages that no queue takes, and reads none of them.
+// unreadReturns publishes unroutable mandatory messages, and reads none of the returns.
 func unreadReturns(ctx context.Context, b *broker) error {
 	message := wire.AppendPublish(nil, 1, nil, []byte("nowhere"), true)
 	message = wire.AppendContent(message, 1, 131072, (&wire.Properties{}).Append(nil), make([]byte, 100_000))
@@ -144,7 +144,7 @@ func unreadReturns(ctx context.Context, b *broker) error {
 	})
 }
 
-// unfinishedBodies sends halves of bodies of 16 MiB, while others publish whole ones.
+// unfinishedBodies sends only half of each 16 MiB body, while other clients publish whole bodies.
 func unfinishedBodies(ctx context.Context, b *broker) error {
 	const channels = 20
 	c, err := raw(b, channels)
@@ -171,7 +171,7 @@ func unfinishedBodies(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// publishWhole publishes a message of 16 MiB, and takes it out again.
+// publishWhole publishes a message of 16 MiB, and then purges its queue.
 func publishWhole(ctx context.Context, b *broker) error {
 	connection, channel, err := b.channel()
 	if err != nil {
@@ -183,16 +183,16 @@ func publishWhole(ctx context.Context, b *broker) error {
 	}
 	confirm, err := channel.PublishWithDeferredConfirmWithContext(ctx, "", "metered1", false, false, amqp.Publishing{Body: make([]byte, 16<<20)})
 	if err != nil {
-		return fmt.Errorf("a whole message can't be published: %w", err)
+		return fmt.Errorf("publishing a complete message failed: %w", err)
 	}
 	if err := confirmed(ctx, confirm); err != nil {
-		return fmt.Errorf("a whole message is not confirmed: %w", err)
+		return fmt.Errorf("a complete message was not confirmed: %w", err)
 	}
 	_, err = channel.QueuePurge("metered1", false)
 	return err
 }
 
-// wideTransaction publishes to 1,000 queues at a time, and never commits.
+// wideTransaction publishes each message to 1,000 queues, in a transaction too large to commit.
 func wideTransaction(ctx context.Context, b *broker) error {
 	connection, channel, err := b.channel()
 	if err != nil {

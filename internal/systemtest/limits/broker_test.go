@@ -97,7 +97,7 @@ func (b *broker) awaitReady(t *testing.T) {
 	t.Helper()
 	for b.get(t.Context(), "/readyz") != nil {
 		if b.hasEnded() || t.Context().Err() != nil {
-			t.Fatalf("the broker does not start:\n%s", b.tail())
+			t.Fatalf("the broker did not start:\n%s", b.tail())
 		}
 		wait(t, 20*time.Millisecond)
 	}
@@ -105,13 +105,13 @@ func (b *broker) awaitReady(t *testing.T) {
 
 func (b *broker) hasEnded() bool { return base.IsClosed(b.ended) }
 
-// stop ends the broker, and fails the test if it has ended by itself.
+// stop stops the broker, and fails the test if the broker has already exited.
 func (b *broker) stop(t *testing.T) {
 	if b.hasEnded() {
-		t.Errorf("the broker ended by itself: %v, %d MiB used\n%s", b.command.ProcessState, b.cage.used(b.command.Process.Pid), b.tail())
+		t.Errorf("the broker exited unexpectedly: %v, %d MiB used\n%s", b.command.ProcessState, b.cage.used(b.command.Process.Pid), b.tail())
 		return
 	}
-	t.Logf("at most %d MiB used", b.cage.used(b.command.Process.Pid))
+	t.Logf("the broker used at most %d MiB", b.cage.used(b.command.Process.Pid))
 	_ = b.command.Process.Signal(syscall.SIGTERM) // The process may have just exited.
 	patience := time.NewTimer(30 * time.Second)
 	defer patience.Stop()
@@ -158,7 +158,7 @@ func (b *broker) channel() (*amqp.Connection, *amqp.Channel, error) {
 	return connection, channel, nil
 }
 
-// ask makes a request as an administrator, and returns the status and up to 64 KiB.
+// ask makes a request as an administrator, and returns the status and up to 64 KiB of the body.
 func (b *broker) ask(ctx context.Context, method, path, body string) (status int, text string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 40*time.Second)
 	defer cancel()
@@ -170,7 +170,7 @@ func (b *broker) ask(ctx context.Context, method, path, body string) (status int
 	request.SetBasicAuth("guest", "guest")
 	answer, err := http.DefaultClient.Do(request)
 	if failed, ok := errors.AsType[*url.Error](err); ok {
-		return 0, "", failed.Err // Without the path, which may be very long.
+		return 0, "", failed.Err // Leave out the path, which may be very long.
 	}
 	defer answer.Body.Close()
 	read, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))

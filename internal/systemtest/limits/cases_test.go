@@ -31,7 +31,7 @@ func plays(t *testing.T, sizes ...string) {
 			return
 		}
 	}
-	t.Skip("skipped: make limits runs it")
+	t.Skip("skipped: run this test with make limits")
 }
 
 // size returns a case's full size with -play all, else its short size.
@@ -62,7 +62,7 @@ var cases = []struct {
 	{"a wide transaction", wideTransaction},
 	{"returns that nobody reads", unreadReturns},
 	{"bodies that nobody reads", unreadBodies},
-	{"remembered routes", manyRoutes},
+	{"full route caches", manyRoutes},
 	{"clients that die while they are blocked", blockedDeaths},
 }
 
@@ -96,7 +96,7 @@ func TestCases(t *testing.T) {
 		if err != nil || passed == 0 || longest > maxGap || b.hasEnded() {
 			t.Errorf("broker exited: %v; bystander: %d messages, longest gap %v, error %v; want a running broker and steady progress", b.hasEnded(), passed, longest, err)
 		}
-		t.Logf("%v; the bystander passed %d messages, with a gap of at most %v; the broker has %d MiB",
+		t.Logf("took %v; the bystander passed %d messages, with a gap of at most %v; the broker uses %d MiB",
 			time.Since(began).Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 	}
 	for _, c := range cases {
@@ -202,7 +202,7 @@ func longExpressions(ctx context.Context, b *broker) error {
 	}
 	long := url.QueryEscape(strings.Repeat("a{1000}", 3000))
 	if status, _, err := b.ask(ctx, http.MethodPut, "/api/users/limited", `{"password":"limited","tags":""}`); err != nil || status >= 300 {
-		return fmt.Errorf("creating the user limited: %d, %w", status, err)
+		return fmt.Errorf("creating the user \"limited\": status %d, %w", status, err)
 	}
 	permission := fmt.Sprintf(`{"configure":"","write":"","read":%q}`, strings.Repeat("a{1000}", 580))
 	return inParallel(10, func(int) error {
@@ -236,7 +236,7 @@ func largeArguments(_ context.Context, b *broker) error {
 	return inParallel(10, func(i int) error {
 		for n := range size(450, 20) {
 			if refusal, err := declareRefused(connection, fmt.Sprint("large", i, "-", n), arguments); err != nil || refusal == nil {
-				return fmt.Errorf("an exchange with 125 kB of arguments is not refused: %w", err)
+				return fmt.Errorf("an exchange with 125 kB of arguments was not refused: %w", err)
 			}
 		}
 		return nil
@@ -293,7 +293,7 @@ func guessedPasswords(ctx context.Context, b *broker) error {
 					return errors.Join(errors.New("a wrong password was accepted"), connection.Close())
 				}
 				if !errors.Is(err, amqp.ErrCredentials) {
-					return fmt.Errorf("a wrong password: %w, want ErrCredentials", err)
+					return fmt.Errorf("a login with a wrong password returned %w, want ErrCredentials", err)
 				}
 				answered.Add(1)
 			}
@@ -353,7 +353,7 @@ func exclusiveQueues(_ context.Context, b *broker) error {
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if *play != "" && *play != "short" && *play != "all" {
-		fmt.Fprintln(os.Stderr, "-play: short or all")
+		fmt.Fprintln(os.Stderr, "-play must be short or all")
 		os.Exit(2)
 	}
 	os.Exit(m.Run())

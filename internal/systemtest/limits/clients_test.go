@@ -244,7 +244,7 @@ func raiseAlarm(ctx context.Context, b *broker) error {
 	case <-blocked:
 		return nil
 	case <-time.After(30 * time.Second):
-		return errors.New("a queue in memory raises no alarm")
+		return errors.New("filling an in-memory queue raised no alarm within 30 s")
 	}
 }
 

@@ -48,11 +48,11 @@ func TestLargeTransactions(t *testing.T) {
 			}
 			began := time.Now()
 			if err := channel.TxCommit(); err != nil {
-				return fmt.Errorf("commit of %d MiB after %v: %w", messages, time.Since(began), err)
+				return fmt.Errorf("the commit of %d MiB failed after %v: %w", messages, time.Since(began), err)
 			}
 			t.Logf("committed in %v", time.Since(began).Round(time.Millisecond))
 			if there, err := hasReady(channel, queue, messages); !there || err != nil {
-				return fmt.Errorf(systemtest.BrokenPromise+"not all messages of a transaction are there: %w", err)
+				return fmt.Errorf(systemtest.BrokenPromise+"the queue does not have all messages of a committed transaction: %w", err)
 			}
 			if _, err := channel.QueuePurge(queue, false); err != nil {
 				return err

@@ -55,7 +55,7 @@ func TestLarge(t *testing.T) {
 			if err = errors.Join(err, failed); err != nil || passed == 0 || longest > maxGap {
 				t.Errorf("bystander: %d messages, longest gap %v, error %v; want steady progress", passed, longest, err)
 			}
-			t.Logf("made in %v; the bystander passed %d messages, with a gap of at most %v; the broker has %d MiB",
+			t.Logf("set up in %v; the bystander passed %d messages, with a gap of at most %v; the broker uses %d MiB",
 				took.Round(time.Millisecond), passed, longest.Round(time.Millisecond), resident(b.command.Process.Pid, "VmRSS:")>>20)
 			began = time.Now()
 			_ = inParallel(len(closing.list), func(i int) error { return closing.list[i].Close() })
@@ -63,7 +63,7 @@ func TestLarge(t *testing.T) {
 			if failed != nil || longest > maxGap {
 				t.Errorf("bystander while the connections closed: %d messages, longest gap %v, error %v; want steady progress", passed, longest, failed)
 			}
-			t.Logf("ended in %v, with a gap of at most %v", time.Since(began).Round(time.Millisecond), longest.Round(time.Millisecond))
+			t.Logf("closed the connections in %v; the bystander's gap was at most %v", time.Since(began).Round(time.Millisecond), longest.Round(time.Millisecond))
 		})
 	}
 }
@@ -172,7 +172,7 @@ func manyConsumers(ctx context.Context, b *broker, closing *closers) error {
 		return err
 	}
 	closing.add(connection)
-	for range 1000 { // Each consumer of a queue has its turn.
+	for range 1000 { // Each of the queue's consumers gets one message.
 		if err := channel.PublishWithContext(ctx, "", "consumed19", false, false, amqp.Publishing{}); err != nil {
 			return err
 		}
@@ -181,6 +181,6 @@ func manyConsumers(ctx context.Context, b *broker, closing *closers) error {
 	case <-last:
 		return nil
 	case <-time.After(30 * time.Second):
-		return errors.New("a consumer gets nothing")
+		return errors.New("a consumer received no message within 30 s")
 	}
 }
