@@ -41,7 +41,7 @@ func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	return segment
 }
 
-// reset empties the batch. It frees a buffer that a large body has grown.
+// reset empties the batch. It frees the buffer if a large body has made it grow.
 func (b *batch) reset() {
 	if len(b.bytes) > keepBytes {
 		b.bytes = nil

@@ -106,7 +106,7 @@ func TestAFailedOpenAfterAFailedFsyncLosesNothing(t *testing.T) {
 				wantOnDisk(t, d, 1, max(acked, last.Index)+1)
 				if steps <= failing {
 					if failing < 4 {
-						t.Fatalf("a start has %d steps, want at least 4", failing)
+						t.Fatalf("opening the log takes %d steps, want at least 4", failing)
 					}
 					break
 				}
@@ -220,7 +220,7 @@ func TestOpenSyncsTheDirectoryBeforeWritingASideIndex(t *testing.T) {
 		named = named || step == "syncdir" && path == wal
 		if filepath.Dir(path) == index {
 			if made++; !named {
-				t.Errorf("%s %s: a power failure now leaves a log with a missing segment", step, path)
+				t.Errorf("%s %s comes before the directory sync: a power failure now would leave the log with a missing segment", step, path)
 			}
 		}
 		return nil

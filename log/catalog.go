@@ -33,7 +33,7 @@ func (c *catalog) group(id entry.GroupID) *group {
 	return g
 }
 
-// known returns a group that the log has, or nil.
+// known returns the group with the given id, or nil if the log has no data for it.
 func (c *catalog) known(id entry.GroupID) *group {
 	if g := c.groups[id]; g != nil && g.known {
 		return g
@@ -196,7 +196,7 @@ func (c *catalog) release(g *group, i uint64) {
 	}
 }
 
-// raiseFloor raises the floor to at and removes the released entries below it.
+// raiseFloor raises the floor to the given position and removes the released entries below it.
 // O(entries passed). REQUIRES: at is not below the floor.
 func (c *catalog) raiseFloor(g *group, at entry.Position) {
 	for i := g.floor.Index + 1; i <= min(at.Index, g.last); i++ {

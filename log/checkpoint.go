@@ -41,7 +41,7 @@ func checkpointName(g entry.GroupID, at entry.Position) string {
 
 // Checkpoint writes a group's state at a position to a file (checksum, fsync, rename, fsync of the
 // directory), raises the group's floor to that position, and removes the previous checkpoint. It
-// blocks on write and on the disk, so call it from a background goroutine.
+// blocks on the write callback and on the disk, so call it from a background goroutine.
 //
 // A checkpoint beyond the log's last entry, or with another term than the entry at its
 // index, replaces the group's log:
@@ -248,7 +248,7 @@ func (w *checksumWriter) Write(b []byte) (int, error) {
 }
 
 // openCheckpointFile reads and verifies a whole checkpoint file, and returns the file
-// positioned at the state's first byte. Damage is a *DamagedError.
+// positioned at the state's first byte. It reports damage as a *DamagedError.
 func openCheckpointFile(path string) (c checkpoint, f *os.File, err error) {
 	f, err = openFile(path, os.O_RDONLY)
 	if err != nil {
@@ -314,7 +314,7 @@ func openCheckpointFile(path string) (c checkpoint, f *os.File, err error) {
 	return c, f, err
 }
 
-// listCheckpoints returns the paths of all checkpoint files, for each group the newest
+// listCheckpoints returns the paths of all checkpoint files. Within a group, the newest comes
 // first.
 func listCheckpoints(dir string) ([]string, error) {
 	names, err := os.ReadDir(filepath.Join(dir, checkpointsName))

@@ -126,7 +126,7 @@ func TestADamagedCheckpointIsNeverReturned(t *testing.T) {
 	}
 }
 
-func TestWithoutItsCheckpointACompactedLogIsRefused(t *testing.T) {
+func TestACompactedLogWithoutItsCheckpointIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{SlackBytes: small})
 	fill(t, l, 1, 1, 1, 100, 300)
@@ -215,8 +215,8 @@ func TestInstallingACheckpointCreatesTheGroup(t *testing.T) {
 	}
 }
 
-// One batch both copies an entry and discards it by a conflict. If the copy came second, the entry
-// would reappear at the next Open.
+// In one batch, compaction copies an entry and a conflicting append discards it. If the copy came
+// second, the entry would reappear at the next Open.
 func TestCompactionDoesNotRestoreADiscardedEntry(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})

@@ -20,7 +20,7 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	if rolled {
 		// Without this sync, a power failure could lose a new segment's name, and with it all its
 		// records. The sync must finish before the compactor can save the previous segment's side index:
-		// Open takes a side index without a later segment as proof that segments are missing.
+		// Open treats a side index without a later segment as proof that segments are missing.
 		if err := w.log.files.syncDir(w.log.mu.dir); err != nil {
 			return 0, fmt.Errorf("log: sync %s: %w", w.log.mu.dir, err)
 		}
@@ -174,7 +174,7 @@ func (w *writer) reset() {
 // finish writes the deferred commit indexes, and a synced record after the last batch. That record
 // lets Open distinguish damage to the batch from a torn tail.
 func (w *writer) finish() {
-	defer func() { _ = w.tail.Close() }() // It is still open only if the log has failed.
+	defer func() { _ = w.tail.Close() }() // The file is still open only if the log has failed.
 	if w.log.failure.get() != nil {
 		return
 	}

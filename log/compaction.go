@@ -31,9 +31,9 @@ const (
 // records of the oldest segment, hands them to the writer in pieces, and then drops the
 // segment.
 //
-// It drops only the oldest segment, for three reasons: tidwall/wal tolerates that; a
-// record never outlives a later one that discards it; and a segment that is missing
-// elsewhere is known to be damage.
+// It drops only the oldest segment, for three reasons. First, tidwall/wal tolerates that. Second, a
+// record never outlives a later record that discards it. Third, a segment that is missing anywhere
+// else is then known to be damage.
 type compactor struct {
 	log       *Log
 	wake      chan struct{} // cap 1

@@ -13,7 +13,7 @@ import (
 type Summary struct {
 	// Incarnation is 0 if there is no log yet.
 	Incarnation uint64
-	// InUse says that a broker uses the log.
+	// InUse is set if a broker has the log open.
 	InUse bool
 	// Group is the highest group id that Describe found, or -1. It finds groups by their checkpoints;
 	// a clean stop leaves one for each group.

@@ -21,8 +21,8 @@ import (
 //   - A write goes to the cache. A sync, or background writeback, writes the dirty pages. A page
 //     that can't be written is still marked clean: one sync fails, and the next succeeds without
 //     it.
-//   - If a new page fails, it reads as zeros after the next boot even if it is written again,
-//     unless the file is first truncated below it.
+//   - If the first write of a page fails, the page reads as zeros after the next boot. Writing it
+//     again does not help, unless the file is first truncated below that page.
 //   - Creations, removals and renames are durable once their directory is synced, and possibly
 //     earlier.
 //   - After a power failure each dirty page has the old bytes, the new bytes, or some sectors of
@@ -438,9 +438,9 @@ func put(dir, path string, b []byte) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(path), dirPerms), os.WriteFile(path, b, filePerms))
 }
 
-// losePower writes the disk's content after a power failure to a directory. This is all durable
-// data and, if random is not nil, a random part of the unsynced data. REQUIRES: mu held, or the log
-// stopped.
+// losePower writes to a directory what the disk would hold after a power failure. This is all
+// durable data and, if random is not nil, a random part of the unsynced data. REQUIRES: mu held, or
+// the log stopped.
 func (d *disk) losePower(t testing.TB, to string, random *rand.Rand) {
 	t.Helper()
 	if err := os.MkdirAll(to, dirPerms); err != nil {

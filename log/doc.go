@@ -20,9 +20,9 @@
 //  1. Append queues it. The writer writes all pending appends as one batch, and syncs.
 //     Then Done is called.
 //  2. Release marks its body as no longer needed.
-//  3. Checkpoint raises the floor past it. If it is released it is dead now.
-//  4. Compaction copies the live entries of the oldest segment to the end and drops the
-//     segment, with the dead ones.
+//  3. Checkpoint raises the floor past it. If it is released, it is now dead.
+//  4. Compaction copies the live entries of the oldest segment to the end of the log. It then drops
+//     the segment, and with it the dead entries.
 //
 // # Files
 //
@@ -65,8 +65,8 @@
 //
 // # Side index
 //
-// Each sealed segment has one, of about 3 bytes a record, so that opening does not read the
-// segments:
+// Each sealed segment has a side index of about 3 bytes per record, so that Open does not need to
+// read the segments:
 //
 //	"MQIDX" 0 0 1 | first sequence 8 | records 8 | segment bytes 8 | records … | crc32c 4
 //
@@ -74,7 +74,7 @@
 //	        term, unless as before | payload length (hard state: vote)       uvarints
 //	tag:    kind + 0x08 same group + 0x10 next index + 0x20 same term
 //
-// If it is missing or damaged, or does not fit its segment's size, it is built again from
+// A side index that is missing or damaged, or does not match its segment's size, is rebuilt from
 // the segment.
 //
 // # Checkpoint
@@ -103,7 +103,7 @@
 //	                                   same (preallocate.go)
 //	anywhere else                      damage: it was durable once
 //
-// For damage Open returns a *DamagedError with file and offset. It also does so if
+// For damage, Open returns a *DamagedError with the file and offset. It also returns one if
 //   - a segment is missing: at the front, in the middle, or at the end, which a side index
 //     reveals
 //   - an entry is missing between a group's floor and its last entry

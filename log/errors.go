@@ -29,7 +29,7 @@ var (
 // vote or serve with the log. It needs a new incarnation and a copy from its peers.
 type DamagedError struct {
 	File   string // path of the damaged or missing file
-	Offset int64  // byte offset in it; 0 if it is about the whole file
+	Offset int64  // byte offset in the file; 0 if the damage concerns the whole file
 	Reason string
 }
 

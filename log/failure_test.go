@@ -13,7 +13,7 @@ import (
 
 var errInjected = errors.New("injected")
 
-// wantStopped checks that a log has stopped for good with an error.
+// wantStopped checks that a log has stopped permanently with an error.
 func wantStopped(t *testing.T, l *Log, want error) {
 	t.Helper()
 	<-l.Failed()
@@ -167,7 +167,7 @@ func TestManyAppendsShareOneFsync(t *testing.T) {
 	close(release)
 	wg.Wait()
 	if n := l.Stats().Fsyncs - before; n != 2 {
-		t.Fatalf("%d fsyncs for 1 and 99 appends, want 2", n)
+		t.Fatalf("%d fsyncs, want 2: one for the first append and one for the other 99", n)
 	}
 	for k := range order {
 		if order[k] != k {
@@ -222,7 +222,7 @@ func TestTheQueueTracksTheWritersLastProgress(t *testing.T) {
 			t.Helper()
 			since, slow, ok := q.pending()
 			if ok != (seconds >= 0) || ok && (since.Sub(began) != time.Duration(seconds)*time.Second || slow != slowest) {
-				t.Fatalf("pending since %v (%v), slowest %v, want second %d, %v", since.Sub(began), ok, slow, seconds, slowest)
+				t.Fatalf("pending since %v (ok: %v) with slowest %v, want pending since second %d with slowest %v", since.Sub(began), ok, slow, seconds, slowest)
 			}
 		}
 		push := func() {
@@ -300,7 +300,7 @@ func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 		n := len(items)
 		synctest.Wait()
 		if len(q.mu.waiting) != 0 {
-			t.Fatal("appends that the writer has taken don't count against the bound")
+			t.Fatal("more appends were queued, want the appends that the writer has taken to count against the bound")
 		}
 		q.finished(n, n*size)
 		synctest.Wait()
@@ -310,7 +310,7 @@ func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 		q.close()
 		synctest.Wait()
 		if q.push(one, false) {
-			t.Fatal("pushed to a closed queue")
+			t.Fatal("a closed queue accepted an append")
 		}
 		huge := newQueue(100, 3)
 		if !huge.push(Append{Entries: entries(1, 1, 1, 1, 1000)}, false) {

@@ -14,7 +14,7 @@ import (
 // is the only sign that the earlier records no longer belong to it. Therefore:
 //   - All later checkpoints repeat the replacement. An old checkpoint may remain beside the new
 //     one, because its removal can fail or be undone by a power failure. The file that records the
-//     later Forget is then the newer one, regardless of their positions.
+//     later Forget then counts as the newer one, regardless of the two files' positions.
 //   - The file stays until the group has another checkpoint. Until then a hard state alone does not
 //     make the group known, because compaction copies the old hard state.
 
@@ -54,7 +54,7 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	l.mu.RUnlock()
 	// Write a front record that drops nothing, after all earlier appends. This flushes the group's
 	// deferred commit index, which must not be written once its log is empty. It also advances the
-	// sequence, so that no earlier checkpoint file has the same one.
+	// sequence, so that no earlier checkpoint file has the same sequence.
 	there := false
 	err := l.writer.do(&task{front: oldest, run: func() error {
 		l.mu.RLock()

@@ -118,7 +118,7 @@ func TestForgettingFreesTheDisk(t *testing.T) {
 	mustCheckpoint(t, l, 1, 1, 150, "state")
 	full := l.Stats()
 	mustForget(t, l, 1)
-	for l.Stats().DiskBytes > full.DiskBytes/4 { // Compaction needs no append to run.
+	for l.Stats().DiskBytes > full.DiskBytes/4 { // Compaction runs even without appends.
 		runtime.Gosched()
 		if err := l.Err(); err != nil {
 			t.Fatal(err)
@@ -243,7 +243,7 @@ func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 		})
 	}
 	if whole == 0 || whole == len(crashed) {
-		t.Fatalf("%d of %d crashes left the whole group, want some but not all", whole, len(crashed))
+		t.Fatalf("%d of %d crashes left the group intact, want some but not all", whole, len(crashed))
 	}
 }
 
@@ -540,7 +540,7 @@ func (p *player) forget() {
 		if !there { // Any error came from removing an old checkpoint.
 			p.done.apply(p.pending[0])
 		} else if err == nil {
-			p.t.Errorf("group %d is still there", id)
+			p.t.Errorf("group %d still exists after Forget", id)
 		}
 		p.pending = nil
 	})

@@ -43,10 +43,10 @@ func TestARecordIsReadBackAsItWasWritten(t *testing.T) {
 				t.Fatalf("got %+v, want %+v", r, c.record)
 			}
 			if _, _, err := parseRecord(b, 5, 78); !errors.Is(err, errChecksum) {
-				t.Fatalf("at another offset: %v, want a checksum error", err)
+				t.Fatalf("parsing the record at another offset: %v, want a checksum error", err)
 			}
 			if _, _, err := parseRecord(b, 6, 77); !errors.Is(err, errChecksum) {
-				t.Fatalf("in another segment: %v, want a checksum error", err)
+				t.Fatalf("parsing the record in another segment: %v, want a checksum error", err)
 			}
 			for bit := range len(b) * 8 {
 				b[bit/8] ^= 1 << (bit % 8)

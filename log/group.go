@@ -69,7 +69,7 @@ func newGroup(id entry.GroupID) *group {
 func (g *group) committed() uint64 { return max(g.hard.Commit, g.floor.Index) }
 
 // setTerm records an entry's term. Terms ascend with the index (Raft, section 5.3), but
-// at opening compacted entries may come out of order.
+// during Open, entries that compaction copied may come out of order.
 func (g *group) setTerm(i, term uint64) {
 	n := len(g.terms)
 	if n > 0 && i > g.terms[n-1].first {

@@ -143,7 +143,7 @@ func wantDamage(t testing.TB, dir string) *DamagedError {
 	}
 	var damaged *DamagedError
 	if !errors.As(err, &damaged) || !errors.Is(err, ErrDamaged) || damaged.File == "" {
-		t.Fatalf("not a DamagedError: %v", err)
+		t.Fatalf("Open returned %v, want a DamagedError that names a file", err)
 	}
 	return damaged
 }

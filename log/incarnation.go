@@ -50,7 +50,7 @@ func incarnationOfLog(dir string) (uint64, error) {
 	return 0, nil
 }
 
-// makeIncarnation draws a random incarnation for a new data directory and writes it.
+// makeIncarnation generates a random incarnation for a new data directory and writes it.
 func makeIncarnation(files files, dir string) (uint64, error) {
 	var id uint64
 	for id == 0 {

@@ -3,7 +3,7 @@ package topology
 import "slices"
 
 // maxPattern limits a permission's regular expression in bytes, because every broker keeps it in
-// memory. For a new expression it also limits the compiled steps.
+// memory. For a new expression, it also limits the number of steps in the compiled form.
 const maxPattern = 4096
 
 type putUser struct{ user User }

@@ -251,8 +251,8 @@ func checkDeadLetterKey(v any, arguments amqp.Table) string {
 	return ""
 }
 
-// oneOf returns a check that accepts only the allowed strings. A quoted term has a %s for the
-// rejected value.
+// oneOf returns a check that accepts only the allowed strings. If term is in quotes, it contains a
+// %s for the rejected value.
 func oneOf(term string, allowed ...string) func(any, amqp.Table) string {
 	return func(v any, _ amqp.Table) string {
 		s, ok := v.(string)

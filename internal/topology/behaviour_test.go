@@ -256,10 +256,10 @@ func TestBehaviour04LockedQueues(t *testing.T) {
 	shared := &Queue{Vhost: "/", Name: "q"}
 	wantRefusal(t, "exclusive queue redeclared as shared", CheckQueueEquivalent(mine, shared), 405, channelFatal, text)
 	wantRefusal(t, "shared queue redeclared as exclusive", CheckQueueEquivalent(shared, mine), 405, channelFatal, text)
-	wantRefusal(t, "another's", CheckQueueEquivalent(mine, &Queue{Exclusive: true, Owner: "c2"}), 405, channelFatal, text)
-	wantRefusal(t, "another's passively", CheckQueueOwner(mine, "c2"), 405, channelFatal, text)
-	wantRefusal(t, "one's own", CheckQueueOwner(mine, "c1"), 0, false, "")
-	wantRefusal(t, "everyone's", CheckQueueOwner(shared, "c1"), 0, false, "")
+	wantRefusal(t, "declare of another connection's queue", CheckQueueEquivalent(mine, &Queue{Exclusive: true, Owner: "c2"}), 405, channelFatal, text)
+	wantRefusal(t, "passive declare of another connection's queue", CheckQueueOwner(mine, "c2"), 405, channelFatal, text)
+	wantRefusal(t, "the connection's own queue", CheckQueueOwner(mine, "c1"), 0, false, "")
+	wantRefusal(t, "a shared queue", CheckQueueOwner(shared, "c1"), 0, false, "")
 }
 
 func TestBehaviour05ExclusiveUse(t *testing.T) {
@@ -270,8 +270,8 @@ func TestBehaviour06ReservedNames(t *testing.T) {
 	const refused, asDefault = "ACCESS_REFUSED - ", "ACCESS_REFUSED - operation not permitted on the default exchange"
 	wantRefusal(t, "queue", CheckNewQueueName("amq.foo"), 403, channelFatal, refused+"queue name 'amq.foo' contains reserved prefix 'amq.*'")
 	wantRefusal(t, "exchange", CheckNewExchangeName("amq.zz"), 403, channelFatal, refused+"exchange name 'amq.zz' contains reserved prefix 'amq.*'")
-	wantRefusal(t, "other", CheckNewQueueName("amqp"), 0, false, "")
-	wantRefusal(t, "default", CheckNotDefaultExchange(""), 403, channelFatal, asDefault)
+	wantRefusal(t, "a name that is not reserved", CheckNewQueueName("amqp"), 0, false, "")
+	wantRefusal(t, "the default exchange", CheckNotDefaultExchange(""), 403, channelFatal, asDefault)
 	wantRefusal(t, "delete default", CheckExchangeDeletion("/", ""), 403, channelFatal, asDefault)
 	wantRefusal(t, "delete", CheckExchangeDeletion("/", "amq.direct"), 403, channelFatal, refused+"deletion of system exchange 'amq.direct' in vhost '/' not allowed")
 	wantRefusal(t, "delete missing", CheckExchangeDeletion("/", "amq.nothere"), 403, channelFatal, refused+"deletion of system exchange 'amq.nothere' in vhost '/' not allowed")
@@ -311,7 +311,7 @@ func TestBehaviour06InvalidMatch(t *testing.T) {
 	}
 }
 
-// RabbitMQ 3.10 doesn't yet name the action; later versions do, and so do we.
+// RabbitMQ 3.10 doesn't name the refused action in the error text. Later versions and MirrorMQ do.
 func TestBehaviour07Permissions(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutUser(nil, User{Name: "limited", PasswordHash: HashPassword([]byte("salt"), "pw")}))

@@ -34,7 +34,7 @@ type binding struct {
 	match *headersMatch
 }
 
-// bindingKey identifies a binding among those from one exchange.
+// bindingKey identifies a binding among the bindings of one source exchange.
 type bindingKey struct {
 	toExchange                  bool
 	destination, key, arguments string

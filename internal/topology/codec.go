@@ -22,8 +22,8 @@ func AppendBatch(dst []byte, now int64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, batchVersion), uint64(now))
 }
 
-// AppendSubmission appends a submission of ops, which the Append functions
-// made. A session's sequences ascend; gaps are allowed.
+// AppendSubmission appends a submission. The ops must come from the Append functions. A session's
+// sequence numbers must increase; gaps are allowed.
 func AppendSubmission(dst []byte, session entry.SessionID, sequence uint64, ops []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(session))
 	dst = binary.AppendUvarint(dst, sequence)

@@ -25,8 +25,8 @@
 // # Batch
 //
 // A batch is the payload of one entry of the topology group. Numbers are uvarints. Bytes and
-// strings are prefixed with their length, and lists with their number of elements. The field now,
-// raft ids and the cluster id are 8 bytes, little endian:
+// strings are prefixed with their length, and lists with their number of elements. The timestamp
+// ("now"), raft ids and the cluster id are 8 bytes, little endian:
 //
 //	version (1 byte) | now (8) | submission …
 //	submission: session | sequence | length of the ops in bytes | op …

@@ -108,7 +108,7 @@ func (d *driver) restart() {
 		d.t.Fatal(err)
 	}
 	if !bytes.Equal(b.Bytes(), again.Bytes()) {
-		d.t.Fatal("a restored state's checkpoint differs")
+		d.t.Fatal("the checkpoint of the restored state differs from the original checkpoint")
 	}
 	d.state = s
 }

@@ -88,7 +88,7 @@ func (r OpResult) Refusal(vhost string) *amqp.Error {
 type Result struct {
 	Session   entry.SessionID
 	Sequence  uint64
-	Duplicate bool // an earlier entry has applied it: the state shows the result
+	Duplicate bool // an earlier entry applied the submission; the state shows its result
 	Ops       []OpResult
 }
 

@@ -183,8 +183,8 @@ func FieldType(v any) string {
 	return "void"
 }
 
-// erlangText prints a field's value as RabbitMQ does in its texts: strings as
-// they are, all else as an Erlang term.
+// erlangText prints a field's value as RabbitMQ does in its error texts: strings unchanged, and
+// everything else as an Erlang term.
 func erlangText(v any) string {
 	switch v := v.(type) {
 	case string:

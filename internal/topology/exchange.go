@@ -44,8 +44,8 @@ func kindOf(name string) kind {
 type exchange struct {
 	Exchange
 	kind kind
-	// out holds the bindings from this exchange; they are also in the routing index for its kind. in
-	// holds the bindings to this exchange.
+	// The field out holds the bindings from this exchange, which are also in the routing index for
+	// its kind. The field in holds the bindings to this exchange.
 	out map[bindingKey]*binding
 	in  []*binding
 

@@ -40,7 +40,7 @@ func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
 type raiseFormatLevel struct{ level uint64 }
 
-// parseFormatLevel refuses the level of a newer release, whose entries this one might apply differently.
+// parseFormatLevel refuses the level of a newer release, whose entries this release might misapply.
 func parseFormatLevel(r *varint.Reader) op {
 	level := r.Uvarint()
 	if level > FormatLevel {

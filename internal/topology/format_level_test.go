@@ -13,7 +13,7 @@ func TestTheFormatLevelNeverFalls(t *testing.T) {
 		code         Code
 	}{{0, 0, Exists}, {1, 1, OK}, {2, 2, OK}, {1, 2, Exists}, {2, 2, Exists}} {
 		if r := d.do(AppendRaiseFormatLevel(nil, c.raised)); r.Code != c.code || d.state.FormatLevel() != c.want {
-			t.Errorf("raised to %d: %v, level %d; want %v, level %d", c.raised, r.Code, d.state.FormatLevel(), c.code, c.want)
+			t.Errorf("raising the level to %d gave %v and level %d, want %v and level %d", c.raised, r.Code, d.state.FormatLevel(), c.code, c.want)
 		}
 	}
 	if d.restart(); d.state.FormatLevel() != 2 {

@@ -116,7 +116,7 @@ func FuzzTopic(f *testing.F) {
 			}
 		}
 		if got := d.route("amq.topic", key, nil); len(got) != want {
-			t.Fatalf("%q and %q with key %q: got %v, want %d queues", one, two, key, got, want)
+			t.Fatalf("with the patterns %q and %q, key %q is routed to %v, want %d queues", one, two, key, got, want)
 		}
 	})
 }

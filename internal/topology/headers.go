@@ -16,9 +16,9 @@ import (
 // headersTable is a headers exchange's index. Its buckets are keyed by a header and a
 // value, or by a header alone for bindings that only require its presence. A bucket has
 // two sorts of bindings:
-//   - "any" bindings with that pair, which match by it alone.
-//   - "all" bindings that are filed under one of their pairs. Their other pairs are
-//     then compared.
+//   - "any" bindings with that pair. That one pair is enough for a match.
+//   - "all" bindings, each filed under one of its pairs. The other pairs must then be
+//     compared too.
 //
 // A message therefore costs one or two look-ups per header. The number of bindings matters only if
 // they share the same pairs.
@@ -67,10 +67,9 @@ const (
 	otherTag  = 'o'
 )
 
-// appendValue encodes a value so that two values have the same bytes if RabbitMQ's
-// headers exchange regards them as equal. It compares Erlang terms with ==: numbers are
-// equal whatever their type or width (1, 1.0 and the timestamp 1), and strings whether
-// their type is S or x.
+// appendValue encodes a value so that two values have the same bytes if RabbitMQ's headers exchange
+// regards them as equal. RabbitMQ compares Erlang terms with ==. So the type and width of a number
+// don't matter (1, 1.0 and the timestamp 1 are equal), nor does the type of a string (S or x).
 func appendValue(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:

@@ -31,7 +31,7 @@ func (q *Queue) Home() Home { return Home{q.Group, q.Next, q.Former} }
 // Has reports whether group g may hold messages of the queue.
 func (q *Queue) Has(g entry.GroupID) bool { return g == q.Group || g == q.Former && q.Former != 0 }
 
-// RelocatedQueue has the records of a queue from before and after a change of its Home.
+// RelocatedQueue holds a queue's records from before and after a change of its Home.
 type RelocatedQueue struct{ Before, Now *Queue }
 
 type relocateQueue struct {

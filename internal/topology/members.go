@@ -12,7 +12,7 @@ type Members struct {
 	// Founders holds the sorted names of the brokers that created the cluster. The routes between
 	// brokers and the ids of clients are derived from them.
 	Founders []string `json:"founders"`
-	// Next is the number of the broker that joins next.
+	// Next is the number that the next joining broker will get.
 	Next uint64 `json:"next_number"`
 	// Copies is how many brokers have a copy of each queue group.
 	Copies uint64 `json:"copies"`

@@ -58,6 +58,6 @@ func parsePutMembers(r *varint.Reader) op {
 // AppendPutMembers replaces the members. It needs format level 1. It does nothing unless m's
 // version is the current version plus one; see NextVersion.
 func AppendPutMembers(dst []byte, m *Members) []byte {
-	b, _ := json.Marshal(m) // Members always marshals.
+	b, _ := json.Marshal(m) // Marshaling Members can't fail.
 	return varint.AppendBytes(append(dst, byte(opPutMembers)), b)
 }

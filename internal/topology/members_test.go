@@ -33,12 +33,12 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		ops  func(now *Members) []byte
 		want Code
 	}{
-		{"the first members", func(*Members) []byte { return AppendPutMembers(nil, first) }, OK},
+		{"the first version of the members", func(*Members) []byte { return AppendPutMembers(nil, first) }, OK},
 		{"a competing first version", func(*Members) []byte { return AppendPutMembers(nil, sampleMembers(8)) }, Exists},
 		{"a new raft id", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{12, 13} })
 		}, OK},
-		{"a change of an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Copies = 1 }) }, Exists},
+		{"a change based on an outdated version", func(*Members) []byte { return altered(first, func(m *Members) { m.Copies = 1 }) }, Exists},
 		{"an earlier raft id is forgotten", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Brokers[1].RaftIDs = []uint64{13} })
 		}, Invalid},
@@ -47,7 +47,7 @@ func TestNumbersAndRaftIDsAreNeverUsedAgain(t *testing.T) {
 		{"a group's founders change", func(m *Members) []byte {
 			return altered(m, func(m *Members) { m.Groups[1].Founders = []uint64{11} })
 		}, Invalid},
-		{"a group is gone", func(m *Members) []byte { return altered(m, func(m *Members) { m.Groups = m.Groups[:1] }) }, Invalid},
+		{"a group is dropped from the list", func(m *Members) []byte { return altered(m, func(m *Members) { m.Groups = m.Groups[:1] }) }, Invalid},
 		{"b3 joins", func(m *Members) []byte {
 			return altered(m, func(m *Members) {
 				m.Brokers, m.Next = append(m.Brokers, Member{Number: 3, Name: "b3", State: Joining, RaftIDs: []uint64{14}}), 4

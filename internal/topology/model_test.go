@@ -460,8 +460,8 @@ func drawStep(t *rapid.T, m *model) step {
 	return step{ops, func(m *model) Code { return m.bind(b) }}
 }
 
-// twins holds three things that must agree: a state, a second state that is restored from its
-// checkpoint now and then, and the model.
+// twins holds three things that must agree: a state, a second state that is occasionally restored
+// from its checkpoint, and the model.
 type twins struct {
 	state, restored *State
 	model           *model
@@ -535,7 +535,7 @@ func (w *twins) batch(t *rapid.T) {
 		}
 	}
 	if one, two := fx.text(), again.text(); one != two {
-		t.Fatalf("a restored state has other effects:\n%s\n%s", two, one)
+		t.Fatalf("the restored state has the effects\n%s\nwant the effects of the original state\n%s", two, one)
 	}
 	for _, q := range fx.QueuesAdded {
 		w.added[q.ID]++
@@ -626,18 +626,18 @@ func (w *twins) compare(t *rapid.T) {
 		found, err := s.Route("/", []byte(exchange), []byte(key), func() amqp.Table { return headers }, nil)
 		if _, there := exchanges[exchange]; !there {
 			if err == nil {
-				t.Fatalf("state %d routes through %q, which isn't there", i, exchange)
+				t.Fatalf("state %d routes through the missing exchange %q, want an error", i, exchange)
 			}
 			continue
 		}
 		var got []string
 		for _, q := range found {
 			if got = append(got, q.Name); s.QueueByID(q.ID) != q {
-				t.Fatalf("state %d routes to a record of %s that was replaced", i, q.Name)
+				t.Fatalf("state %d routes to an outdated record of queue %s", i, q.Name)
 			}
 		}
 		if want := naiveRoute(exchanges, bindings, queues, exchange, key, headers); err != nil || !slices.Equal(got, want) {
-			t.Fatalf("state %d: %q %q: got %v (%v), want %v", i, exchange, key, got, err, want)
+			t.Fatalf("state %d: exchange %q routes key %q to %v (error: %v), want %v", i, exchange, key, got, err, want)
 		}
 	}
 }

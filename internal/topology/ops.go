@@ -167,7 +167,7 @@ func AppendPutVhost(dst []byte, v Vhost) []byte {
 	return varint.AppendBytes(dst, v.DefaultQueueType)
 }
 
-// AppendDeleteVhost deletes a vhost and all that is in it.
+// AppendDeleteVhost deletes a vhost and everything in it.
 func AppendDeleteVhost(dst []byte, name string) []byte {
 	return varint.AppendBytes(append(dst, byte(opDeleteVhost)), name)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// guestPassword is guest's first password, which is well known.
+	// guestPassword is the well-known default password of the user guest.
 	guestPassword = "guest"
 	// guestSalt is constant, so that every cluster begins with the same state. A random
 	// salt would protect nothing.
@@ -57,7 +57,7 @@ func (h Hashing) hash(salt []byte, password string) []byte {
 	return sum.Sum(slices.Clone(salt))
 }
 
-// VerifyPassword reports whether password is the named user's. An empty password never matches, as
+// VerifyPassword reports whether the named user has this password. An empty one never matches, as
 // in RabbitMQ. It computes one hash (under a microsecond), even if there is no such user.
 func (s *State) VerifyPassword(name, password string) bool {
 	var (

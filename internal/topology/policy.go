@@ -126,8 +126,8 @@ func (ps *policies) of(queueType, name string) *Applied {
 	return ps.merged[found]
 }
 
-// merge combines a policy and an operator policy. The smaller of two limits holds. For other
-// settings the operator's value holds.
+// merge combines a policy and an operator policy. The smaller of two limits wins. For other
+// settings the operator's value wins.
 func merge(of [2]*policy) *Applied {
 	a := &Applied{Definition: amqp.Table{}, of: of}
 	if of[0] != nil {

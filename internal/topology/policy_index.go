@@ -8,8 +8,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/pattern"
 )
 
-// maxLiteral is the length up to which a policyIndex uses a pattern's literal. It bounds the
-// look-ups for each byte of a name.
+// maxLiteral is the most bytes of a pattern's literal that a policyIndex uses. It bounds the
+// number of look-ups for each byte of a name.
 const maxLiteral = 32
 
 // policyIndex finds the policies for a name without trying every pattern. It files each policy

@@ -114,8 +114,8 @@ func (p *Policy) WithoutEffect() string {
 	return strings.Join(list, "; ")
 }
 
-// FormatLevel returns the level from which all brokers apply the policy alike. Release 0.2.0
-// lets a negative delivery limit override other limits, and gives a policy with
+// FormatLevel returns the lowest level at which all brokers apply the policy in the same way.
+// Release 0.2.0 lets a negative delivery limit override other limits, and applies a policy with
 // target-group-size to classic queues too.
 func (p *Policy) FormatLevel() uint64 {
 	if limit, _ := amqp.Integer(p.Definition["delivery-limit"]); limit < 0 || p.Definition["target-group-size"] != nil {

@@ -48,7 +48,7 @@ func TestSmallestOfQueueAndPolicyLimitsApplies(t *testing.T) {
 	d = policed(t)
 	record := d.state.Queue("/", "orders.eu")
 	if d.put(Policy{Name: "cap", Operator: true, Pattern: ".eu$", ApplyTo: "queues", Definition: amqp.Table{"max-length": int64(2)}}); len(d.fx.QueuesConfigured) != 1 {
-		t.Errorf("%d queues are configured, want 1", len(d.fx.QueuesConfigured))
+		t.Errorf("QueuesConfigured lists %d queues, want 1", len(d.fx.QueuesConfigured))
 	}
 	if got := record.Argument("x-max-length"); got != int64(2) { // A record obtained earlier shows the current policy.
 		t.Errorf("the earlier record has the limit %v, want 2", got)

@@ -20,8 +20,8 @@ type Queue struct {
 	Durable, Exclusive, AutoDelete bool
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string
-	// Broker holds a volatile queue's messages in memory, and Boot identifies its process. For other
-	// queues, Broker is the broker that declared the queue.
+	// For a volatile queue, Broker is the broker that holds the messages in memory, and Boot
+	// identifies its process. For other queues, Broker is the broker that declared the queue.
 	Broker    string
 	Boot      uint64
 	Arguments amqp.Table
@@ -34,8 +34,8 @@ type Queue struct {
 	policies *atomic.Pointer[Applied]
 	// ordinal ascends with each declared queue. Route returns queues in this order.
 	ordinal uint64
-	// in holds the bindings to this queue, indexed by binding.at. It is a pointer so that a Queue can
-	// be copied without the lock.
+	// The field in holds the bindings to this queue, indexed by binding.at. It is a pointer so that a
+	// Queue can be copied without the lock.
 	in *[]*binding
 }
 

@@ -120,7 +120,7 @@ func (s *State) Exchanges(vhost string) []*Exchange {
 }
 
 // Bindings lists a vhost's bindings by source, destination, key and arguments.
-// The default exchange's are implied and not listed. O(n log n).
+// It omits the default exchange's implied bindings. O(n log n).
 func (s *State) Bindings(vhost string) []Binding {
 	h := s.vhosts[vhost]
 	if h == nil {

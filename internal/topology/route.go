@@ -15,8 +15,8 @@ type walk struct {
 	parsed  bool // headers has been called
 
 	dst []*Queue
-	// leaves counts the leaves that added destinations. After one leaf dst is sorted
-	// and has no duplicates.
+	// leaves counts the leaves that added destinations. While the count is one, dst is sorted and has
+	// no duplicates.
 	leaves int
 	// seen holds the visited leaves if the message has several keys. Without it, each key that
 	// matches a leaf would add the leaf's queues to dst again.
@@ -35,12 +35,11 @@ func (w *walk) headersTable() amqp.Table {
 	return w.table
 }
 
-// Route appends to dst the queues that get a message published to exchange name: each
-// once, in the order of their declaration. It follows bindings between exchanges, and
-// the alternate exchange of an exchange without a matching binding. headers returns the
-// message's headers. It is called at most once, and only if a headers exchange is
-// reached; nil means no headers. The error is a NoSuchExchange. For a publish call
-// CheckPublish too.
+// Route appends to dst the queues that get a message published to the named exchange. Each queue
+// appears once, in declaration order. Route follows bindings between exchanges. If an exchange has
+// no matching binding, Route follows its alternate exchange. The function headers returns the
+// message's headers. It is called at most once, and only if a headers exchange is reached; nil
+// means no headers. The only error is NoSuchExchange. For a publish, also call CheckPublish.
 //
 // The argument more holds the keys of the message's CC and BCC headers. At every exchange on the
 // way, a binding matches if any of the message's keys matches it.

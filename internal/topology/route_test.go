@@ -45,12 +45,12 @@ func TestTopicPatterns(t *testing.T) {
 		}
 		d.do(d.unbind(Binding{Vhost: "/", Source: "amq.topic", Destination: "q", RoutingKey: c.pattern}))
 		if x := d.state.vhosts["/"].exchanges["amq.topic"]; !x.topic.bare() {
-			t.Errorf("%q leaves nodes behind", c.pattern)
+			t.Errorf("unbinding %q leaves nodes in the trie, want none", c.pattern)
 		}
 	}
 }
 
-// A recursive search would take some 10^30 steps here.
+// A recursive search would take about 10^30 steps here.
 func TestTopicPatternsOfManyHashesAreFast(t *testing.T) {
 	d := newDriver(t)
 	d.queue("q")
@@ -211,7 +211,7 @@ func TestRouteAgreesWithLinearScan(t *testing.T) {
 			}
 			if i := r.IntN(len(bindings)); r.IntN(3) == 0 {
 				if d.do(d.unbind(bindings[i])).Code != OK {
-					t.Fatalf("%+v wasn't there to unbind", bindings[i])
+					t.Fatalf("unbinding %+v failed, want OK", bindings[i])
 				}
 				bindings = slices.Delete(bindings, i, i+1)
 			}
@@ -223,7 +223,7 @@ func TestRouteAgreesWithLinearScan(t *testing.T) {
 			exchange, key, headers := fmt.Sprintf("x%d", r.IntN(8)), randomWords(r, false), randomHeaders(r, false)
 			want := naiveRoute(exchanges, bindings, queues, exchange, key, headers)
 			if got := d.route(exchange, key, headers); !slices.Equal(got, want) {
-				t.Fatalf("%s %q %v: got %v, want %v", exchange, key, headers, got, want)
+				t.Fatalf("exchange %s routes key %q with headers %v to %v, want %v", exchange, key, headers, got, want)
 			}
 		}
 	}

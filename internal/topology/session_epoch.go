@@ -10,8 +10,8 @@ import (
 const SessionEpochLevel = 2
 
 // SessionEpoch returns a number that is part of the signature of a user's web sessions. It rises
-// whenever the sessions must end. It is 0 below SessionEpochLevel, and is in neither definitions
-// nor backups.
+// whenever the sessions must end. It is 0 below SessionEpochLevel. Definitions and backups don't
+// include it.
 //
 // A new or changed user gets the log entry's index as its epoch. A deleted and recreated user
 // therefore never repeats an epoch, and the state need not remember deleted users.

@@ -16,7 +16,7 @@ type State struct {
 	users    map[string]*user
 	sessions map[entry.SessionID]uint64 // the last applied sequence of each session
 
-	// queues has all queues, owned the exclusive ones by their owner, and inGroup the
+	// queues holds all queues, owned holds the exclusive queues by owner, and inGroup holds the
 	// number of queues in each group.
 	queues  map[entry.QueueID]*Queue
 	owned   map[string]map[entry.QueueID]*Queue
@@ -38,9 +38,9 @@ type State struct {
 	sessionKey  string // see SessionKey
 }
 
-// New returns the state with which every cluster begins: vhost "/" with the predeclared
-// exchanges, and user guest, password guest, an administrator with all permissions in
-// it.
+// New returns the state with which every cluster begins. It has the vhost "/" with the predeclared
+// exchanges. It also has the user guest, with password guest: an administrator with all permissions
+// in that vhost.
 func New() *State {
 	s := empty()
 	s.vhosts["/"] = newVhost(Vhost{Name: "/", Description: "Default virtual host"})
@@ -66,9 +66,9 @@ func empty() *State {
 // Applied returns the index of the last applied entry.
 func (s *State) Applied() uint64 { return s.applied }
 
-// Apply applies the payload of the entry at index, and adds the results to fx. The
-// error wraps ErrMalformed; the payload has then changed nothing. REQUIRES: index >
-// Applied().
+// Apply applies the payload of the entry at index, and adds the results to fx. Any error wraps
+// ErrMalformed, and means that the payload changed nothing.
+// REQUIRES: index > Applied().
 func (s *State) Apply(index uint64, payload []byte, fx *Effects) error {
 	if index <= s.applied {
 		panic(fmt.Sprintf("topology: entry %d applied after %d", index, s.applied))

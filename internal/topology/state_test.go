@@ -125,7 +125,7 @@ func TestExclusiveQueuesAreDeletedWithTheirConnection(t *testing.T) {
 	d.restart()
 	d.do(AppendDeleteOwned(nil, "c1"))
 	if got := d.route("amq.fanout", "", nil); !slices.Equal(got, []string{"q1"}) || len(d.fx.QueuesDeleted) != 2 {
-		t.Errorf("left: %v, deleted %d; want q1 left and 2 deleted", got, len(d.fx.QueuesDeleted))
+		t.Errorf("the queues %v are left and %d were deleted, want q1 left and 2 deleted", got, len(d.fx.QueuesDeleted))
 	}
 }
 

@@ -6,9 +6,9 @@ import (
 )
 
 // topicNode is a node of a topic exchange's trie. Each word of a pattern is an edge; *
-// and # have edges of their own. Equivalent patterns share a path: within a run of *
-// and #, only the number of * matters and whether there is a # (so "#.*", "*.#" and
-// "#.*.#" are one).
+// and # have edges of their own. Equivalent patterns share a path. Within a run of * and #, only
+// two things matter: the number of *, and whether there is a #. So "#.*", "*.#" and "#.*.#" are
+// equivalent.
 type topicNode struct {
 	leaf
 	words      map[string]*topicNode
@@ -116,8 +116,8 @@ func (n *topicNode) bare() bool {
 // It simulates a nondeterministic automaton: word by word, it keeps the set of nodes
 // that the key so far can lead to. A recursive search would take exponential time on
 // patterns like "#.a.#.a.#.a". A # node matches any number of words, so it stays in the
-// set, and can be reached again with each word; these nodes have a set of their own.
-// Any other node is reached once at most, from its only parent.
+// set, and can be reached again with each word. These nodes are kept in a separate set.
+// Any other node is reached at most once, from its only parent.
 func (n *topicNode) match(key []byte, w *walk) {
 	var few, more [16]*topicNode
 	current, following := append(few[:0], n), more[:0]

@@ -60,7 +60,7 @@ func (a Action) String() string {
 	return "read"
 }
 
-// user is a User with the permissions.
+// user is a User together with its permissions.
 type user struct {
 	User
 	permissions  map[string]*permission // by vhost

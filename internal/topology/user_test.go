@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTheFirstUserIsMadeOnce(t *testing.T) {
+func TestTheFirstUserIsCreatedOnlyOnce(t *testing.T) {
 	d := newDriver(t)
 	d.do(AppendPutVhost(nil, Vhost{Name: "v"}))
 	hash := func(password string) []byte { return HashPassword([]byte("salt"), password) }
@@ -33,14 +33,14 @@ func TestTheFirstUserIsMadeOnce(t *testing.T) {
 	d.do(AppendPutUser(nil, User{Name: "admin", PasswordHash: hash("two"), Tags: []string{"other", Administrator}}))
 	for _, name := range []string{"admin", "other"} {
 		if r := d.do(AppendPutFirstUser(nil, User{Name: name, PasswordHash: hash("one")})); r.Code != Exists || d.fx.Changed {
-			t.Errorf("%s, once more: %+v, want Exists and no change", name, r)
+			t.Errorf("creating %s as the first user again: got %+v, want Exists and no change", name, r)
 		}
 	}
 	if d.state.User("other") != nil || !d.state.VerifyPassword("admin", "two") || !d.state.User("admin").HasTag("other") {
 		t.Error("a second start changed users")
 	}
 	if r := d.do(AppendPutFirstUser(nil, User{Name: ""})); r.Code == OK {
-		t.Errorf("without a name: %+v, want a failure", r)
+		t.Errorf("creating a first user without a name: got %+v, want a failure", r)
 	}
 }
 
@@ -53,8 +53,8 @@ func TestFirstAdministratorReplacesDefaultGuest(t *testing.T) {
 		first User
 		goes  bool
 	}{
-		{"the default password", nil, admin, true},
-		{"another password", hash, admin, false},
+		{"guest has the default password", nil, admin, true},
+		{"guest has another password", hash, admin, false},
 		{"the first user is not an administrator", nil, User{Name: "admin", PasswordHash: hash}, false},
 		{"the first user can't log in", nil, User{Name: "admin", Tags: admin.Tags}, false},
 	} {

@@ -54,8 +54,8 @@ func (h *vhost) unbind(b *binding, fx *Effects) {
 }
 
 // removeExchange removes x with its bindings, and then every auto-delete exchange that
-// has thereby lost its last binding. It uses a list and not recursion, since a client
-// can chain any number of them.
+// has lost its last binding as a result. It uses a list and not recursion, since a client
+// can chain any number of exchanges.
 func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 	for work := []*exchange{x}; len(work) > 0; {
 		x := work[len(work)-1]

@@ -102,7 +102,7 @@ func (r *Reader) AtMost(limit uint64) uint64 {
 }
 
 // Count reads the length of a list whose items take at least itemSize bytes each. It fails if the
-// unread bytes can't hold the list, so the result is safe to allocate and loop by.
+// unread bytes can't hold the list, so the result is safe as an allocation size or a loop bound.
 func (r *Reader) Count(itemSize int) int {
 	n := r.Uvarint()
 	if left := uint64(r.Len()); n > left || n*uint64(itemSize) > left {

@@ -9,8 +9,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// TestMessagesBeyondMemory allows messages of 128 MiB in 512 MiB of memory. The broker refuses
-// them, and survives many publishers of the largest size that it accepts.
+// TestMessagesBeyondMemory sets a size limit of 128 MiB on a broker with 512 MiB of memory. The
+// broker refuses such messages, and survives many publishers of the largest size that it accepts.
 func TestMessagesBeyondMemory(t *testing.T) {
 	plays(t, "short", "all")
 	binary := build(t)

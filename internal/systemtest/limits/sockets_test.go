@@ -8,7 +8,7 @@ import (
 )
 
 // TestSilentSockets opens enough silent sockets to exhaust the broker's file limit. The log must
-// still be able to open files, and other clients to connect.
+// still be able to open files, and other clients must be able to connect.
 func TestSilentSockets(t *testing.T) {
 	plays(t, "short", "all")
 	b := startWith(t, build(t), 1<<30, 120)
@@ -46,7 +46,7 @@ func TestSilentSockets(t *testing.T) {
 	if err := b.get(t.Context(), "/healthz"); err != nil {
 		t.Error(err)
 	}
-	wait(t, time.Second) // The broker gives the silent sockets this long to speak.
+	wait(t, time.Second) // The broker gives a silent socket this long to send something.
 	late, err := b.dial()
 	if err != nil {
 		t.Fatalf("another client can't log in: %v", err)

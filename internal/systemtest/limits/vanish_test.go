@@ -30,7 +30,7 @@ const (
 // vanishCase describes the consumers whose connections break.
 type vanishCase struct {
 	name     string
-	queue    wire.QueueDeclare // Without a name, each client declares its own.
+	queue    wire.QueueDeclare // If the queue has no name, each client declares its own queue.
 	prefetch uint16
 }
 
@@ -72,7 +72,7 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 	}
 	wait(t, 2*time.Second) // The broker writes the last deliveries.
 	for _, s := range bystanders {
-		_, _, _ = s.since() // An error stays until the next call.
+		_, _, _ = s.since() // The next call returns any error again.
 	}
 	began, cpu := time.Now(), b.cpuTime()
 	for _, c := range clients {
@@ -80,12 +80,12 @@ func measureVanishing(t *testing.T, b *broker, clients []*rawConnection) {
 	}
 	for !b.hasConnections(t, 2*len(bystanders)) {
 		if b.hasEnded() || time.Since(began) > 5*time.Minute {
-			t.Fatalf("after %v the broker is down or still has the connections, want them ended", time.Since(began))
+			t.Fatalf("after %v the broker is down or still lists the connections, want them closed", time.Since(began))
 		}
 		wait(t, 250*time.Millisecond)
 	}
 	took := time.Since(began)
-	wait(t, time.Second) // Some work outlasts the connections.
+	wait(t, time.Second) // Some cleanup continues after the connections are gone.
 	var gap time.Duration
 	for _, s := range bystanders {
 		_, longest, err := s.since()
@@ -142,7 +142,7 @@ func (c vanishCase) publish(t *testing.T, b *broker) error {
 	return errors.Join(err, channel.TxCommit(), connection.Close())
 }
 
-// hasConnections reports whether the broker lists at most n connections. A broker that is held up
+// hasConnections reports whether the broker lists at most n connections. A stalled broker
 // may not answer.
 func (b *broker) hasConnections(t *testing.T, n int) bool {
 	var overview struct {

@@ -32,7 +32,7 @@ const (
 // and its CPU cost to the broker.
 func TestMeasureThePage(t *testing.T) {
 	if *binary == "" {
-		t.Skip("make page-scale runs it")
+		t.Skip("skipped: run it with make page-scale")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
@@ -62,7 +62,7 @@ func TestMeasureThePage(t *testing.T) {
 	with := cost(t, broker)
 	t.Logf("the broker takes %.2f %% of a core, and %.2f %% with the page open", without, with)
 	must(t, page.Process.Signal(syscall.SIGTERM))
-	_ = page.Wait() // A signal has ended it.
+	_ = page.Wait() // Returns an error, because a signal ended the process.
 }
 
 // cost returns the broker's CPU use in percent of a core.
@@ -74,7 +74,7 @@ func cost(t *testing.T, broker *launch.Broker) float64 {
 	select {
 	case <-time.After(watched):
 	case <-broker.Done():
-		t.Fatal("the broker has ended")
+		t.Fatal("the broker exited during the measurement")
 	}
 	after, err := procstat.One(broker.PID())
 	must(t, err)

@@ -19,10 +19,10 @@ const Manifests = "packaging/kubernetes/mirrormq.yaml"
 // Pod is one broker as Kubernetes would start it.
 type Pod struct {
 	Name string
-	// Args follow the program's name. Env has its variables, NAME=VALUE.
+	// Args are the arguments after the program's name. Env holds the variables, as NAME=VALUE.
 	Args, Env []string
-	// User and Group are the ids that the pod runs as. Data is its only writable directory, by group
-	// permission.
+	// User and Group are the ids that the pod runs as. Data is the only directory that the pod can
+	// write to; the group's permissions allow that.
 	User, Group int
 	Data        string
 	// Service is part of each pod's DNS name: NAME.SERVICE.NAMESPACE.svc.cluster.local.

@@ -27,7 +27,7 @@ const (
 
 type broker struct {
 	command *exec.Cmd
-	output  *bytes.Buffer // to be read once exited is closed
+	output  *bytes.Buffer // read it only after exited is closed
 	url     string
 	exited  chan struct{}
 }
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// build builds the program, once. Tests call it before they run side by side.
+// build builds the program, once. Tests call it before they run in parallel.
 func build(t *testing.T) string {
 	t.Helper()
 	if built == "" {
@@ -74,7 +74,7 @@ func start(t *testing.T, binary, dir string) (b *broker, ready bool) {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = b.command.Wait() // The output says more.
+		_ = b.command.Wait() // The output explains a failure better than this error.
 		close(b.exited)
 	}()
 	t.Cleanup(b.kill)
@@ -107,7 +107,7 @@ func mustStart(t *testing.T, binary, dir string) *broker {
 }
 
 func (b *broker) kill() {
-	_ = b.command.Process.Kill() // It may have ended.
+	_ = b.command.Process.Kill() // The process may have exited already.
 	<-b.exited
 }
 
@@ -126,7 +126,7 @@ func (b *broker) pause() error {
 
 func (b *broker) resume() error { return b.command.Process.Signal(syscall.SIGCONT) }
 
-// ledger has the messages that were confirmed.
+// ledger records the messages that were confirmed.
 type ledger struct {
 	mu struct {
 		sync.Mutex
@@ -213,7 +213,7 @@ func (l *ledger) missing(url string) (int, error) {
 	for range queue.Messages {
 		d, ok := <-deliveries
 		if !ok || len(d.Body) < 8 {
-			return 0, fmt.Errorf("after %d of %d messages: a body of %d bytes, open %t", len(got), queue.Messages, len(d.Body), ok)
+			return 0, fmt.Errorf("after %d of %d messages: got a body of %d bytes (channel open: %t), want at least 8 bytes", len(got), queue.Messages, len(d.Body), ok)
 		}
 		got[string(d.Body[:8])] = true
 		if err := d.Ack(false); err != nil {

@@ -28,7 +28,7 @@ const (
 
 var fileSystem = flag.String("filesystem", "ext4", "file system to test: ext4 or btrfs")
 
-// device is a file system on a sparse file that lies in memory.
+// device is a file system on a sparse file that is stored in memory.
 type device struct {
 	dir   string // where it is mounted
 	image string
@@ -47,7 +47,7 @@ func newDevice(t *testing.T) *device {
 		}
 	}
 	if os.Getuid() != 0 {
-		systemtest.Impossible(t, "mounting file systems takes root")
+		systemtest.Impossible(t, "mounting file systems needs root")
 	}
 	if err := syscall.Mount("tmpfs", d.room, "tmpfs", 0, fmt.Sprintf("size=%d", roomBytes)); err != nil {
 		systemtest.Impossible(t, fmt.Sprintf("no tmpfs can be mounted: %v", err))
@@ -125,7 +125,7 @@ func (d *device) settle() error {
 	return err
 }
 
-// fill writes a file until its file system has only some bytes left.
+// fill writes a file until its file system has only the given number of free bytes.
 func fill(path string, leave int64) error {
 	f, err := os.Create(path)
 	if err != nil {

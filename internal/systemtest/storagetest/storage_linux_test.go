@@ -16,7 +16,7 @@ import (
 
 var (
 	rounds = flag.Int("rounds", 0, "rounds of each disk fault; 0 skips the tests")
-	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 draws one")
+	seed   = flag.Uint64("seed", 0, "seed for the moments at which the disk fills up; 0 picks a random seed")
 )
 
 // publishers is the number of concurrent publishers, so that one fsync covers several.
@@ -49,7 +49,7 @@ func TestConsumersDrainAFullFileSystem(t *testing.T) {
 		t.Skip("skipped: make storage runs it")
 	}
 	binary := build(t)
-	for name, killed := range map[string]bool{"on": false, "after a restart": true} {
+	for name, killed := range map[string]bool{"without a restart": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d, l := newDevice(t), &ledger{}
@@ -87,7 +87,7 @@ func await(t *testing.T, so func() bool) {
 	for !so() {
 		select {
 		case <-deadline:
-			t.Fatalf("still waiting after %v", patience)
+			t.Fatalf("the condition is still false after %v", patience)
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
@@ -123,7 +123,7 @@ func play(t *testing.T, binary string, ballast func(*device) string) {
 		if err := l.publish(b.url, 50, 1000); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("round %d: %d messages were confirmed before, %d since", round, before, l.count()-before)
+		t.Logf("round %d: %d messages were confirmed before the restart, and %d after it", round, before, l.count()-before)
 		if err := b.pause(); err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func flood(t *testing.T, b *broker, l *ledger) {
 	}
 	clients.Wait()
 	if said := b.output.String(); !strings.Contains(said, "no space left on device") && !strings.Contains(said, "input/output error") {
-		t.Errorf("the broker did not say why it ended:\n%s", said)
+		t.Errorf("the broker did not log why it exited:\n%s", said)
 	}
 }
 
@@ -173,13 +173,13 @@ func compare(t *testing.T, d *device, binary string, b *broker, l *ledger) {
 		}
 	}
 	if missing > 0 || len(claimed) == 0 {
-		t.Errorf("of %d records that the log counts as durable the device lacks %d", len(claimed), missing)
+		t.Errorf("the log counts %d records as durable and the device lacks %d, want some records and none missing", len(claimed), missing)
 	}
 	other := mustStart(t, binary, dir)
 	defer other.kill()
 	n, err := l.missing(other.url)
 	if err != nil || n > 0 {
-		t.Errorf("of %d confirmed messages the device lacks %d: %v", l.count(), n, err)
+		t.Errorf("%d messages were confirmed and the device lacks %d (error: %v), want none missing", l.count(), n, err)
 	}
 }
 

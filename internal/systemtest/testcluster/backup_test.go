@@ -20,7 +20,7 @@ import (
 func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	const messages, size = 1200, 64 << 10
 	r := startBrokers(t, directory(t), 3, "--copies", "2", "--groups", "2")
-	asked := r.cluster.Brokers[r.random.IntN(3)] // It may have no copy of a group.
+	asked := r.cluster.Brokers[r.random.IntN(3)] // This broker may lack a copy of one of the groups.
 	channel := r.session(r.cluster.Brokers[0])
 	for _, q := range []string{"saved", "passing"} {
 		_, err := channel.QueueDeclare(q, true, false, false, false, nil)
@@ -79,7 +79,7 @@ func TestBackupIncludesMessagesConsumedMeanwhile(t *testing.T) {
 	for i := range messages {
 		d, ok, err := restored.Get("saved", true)
 		if err != nil || !ok || len(d.Body) < size || string(d.Body[size:]) != fmt.Sprint(i) {
-			other.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d is not there: %v, %v", i, ok, err))
+			other.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d was not restored (found: %v, error: %v)", i, ok, err))
 		}
 	}
 }

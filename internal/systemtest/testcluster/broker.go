@@ -25,7 +25,7 @@ const poll = 5 * time.Millisecond
 // Broker is one broker of a cluster: its addresses, its files and, while it runs, its process.
 type Broker struct {
 	Name string
-	// AMQP, HTTP and Backbone are its addresses, the same over all restarts.
+	// AMQP, HTTP and Backbone are its addresses, which stay the same across restarts.
 	AMQP, HTTP, Backbone string
 	// Data is its data directory. Output is the file that collects its output.
 	Data, Output string
@@ -78,7 +78,7 @@ func (b *Broker) Launch() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.alive() != nil {
-		return fmt.Errorf("testcluster: %s runs already", b.Name)
+		return fmt.Errorf("testcluster: %s is already running", b.Name)
 	}
 	if err := p.command.Start(); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (b *Broker) reap(p *process) {
 	select {
 	case <-p.expected:
 	default:
-		b.timeline.Note("%s ended by itself: %v", b.Name, err)
+		b.timeline.Note("%s exited unexpectedly: %v", b.Name, err)
 		b.unexpected(b, err)
 	}
 	close(p.done)
@@ -128,7 +128,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 			return nil
 		}
 		if !b.answers() {
-			return fmt.Errorf("testcluster: %s does not run:\n%s", b.Name, b.Tail(4096))
+			return fmt.Errorf("testcluster: %s is not running:\n%s", b.Name, b.Tail(4096))
 		}
 		if err := base.Sleep(ctx, poll); err != nil {
 			return fmt.Errorf("testcluster: %s is not ready: %w\n%s", b.Name, err, b.Tail(4096))
@@ -195,7 +195,7 @@ func (b *Broker) pause(paused bool) error {
 	defer b.mu.Unlock()
 	p := b.alive()
 	if p == nil {
-		return fmt.Errorf("testcluster: %s does not run", b.Name)
+		return fmt.Errorf("testcluster: %s is not running", b.Name)
 	}
 	p.paused = paused
 	if paused {

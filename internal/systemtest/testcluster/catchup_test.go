@@ -46,7 +46,7 @@ func newAbsence(t *testing.T, args ...string) *absence {
 	return a
 }
 
-// flood starts clients of the living brokers.
+// flood starts clients on the brokers that stay up.
 func (a *absence) flood(queue string, size int, messages uint64, consumers ...*Broker) *Flood {
 	a.t.Helper()
 	f, err := a.cluster.StartFlood(FloodConfig{
@@ -216,15 +216,15 @@ func (a *absence) lag() (m Mirror, leads bool) {
 func (a *absence) comeBack() {
 	a.t.Helper()
 	f := a.flood("passing", 1<<10, 0, a.living...)
-	a.until("clients", func() bool { return f.Consumed() > 0 })
+	a.until("the first delivery", func() bool { return f.Consumed() > 0 })
 	var away Mirror
-	a.until("its leader", func() (leads bool) {
+	a.until("the leader to report the mirror's lag", func() (leads bool) {
 		away, leads = a.lag()
 		return leads
 	})
 	a.must(a.mirror.Launch())
 	before, confirmed := away.Lag, f.Confirmed()
-	a.until("the mirror", func() bool {
+	a.until("the mirror to catch up", func() bool {
 		m, leads := a.lag()
 		if !leads {
 			return false
@@ -253,10 +253,10 @@ func (a *absence) inherit(size int, messages uint64) {
 		Queue: "waiting", Arguments: quorum("majority"), Consumers: []*Broker{a.mirror}, Window: 500, Size: size,
 	})
 	a.must(err)
-	a.until("the queued messages", func() bool { return f.Consumed() >= messages })
+	a.until("the queued messages to be consumed", func() bool { return f.Consumed() >= messages })
 	a.stop(f)
 	for _, queue := range []string{"waiting", "passing"} {
-		a.until("an empty queue", func() bool {
+		a.until("the queue to be empty", func() bool {
 			q, err := a.mirror.queue(ctx, queue)
 			return err == nil && q.Messages == 0
 		})
@@ -276,7 +276,7 @@ func TestMeasureCatchUp(t *testing.T) {
 	}{
 		{"within the kept log", min(*catchUp, 50_000), 0},
 		{"all consumed", *catchUp, 0},
-		{"a third waits", *catchUp, *catchUp / 3},
+		{"a backlog of one third", *catchUp, *catchUp / 3},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			a := newAbsence(t)
@@ -308,7 +308,7 @@ func TestMeasureCatchUp(t *testing.T) {
 				w.next(after)
 			}
 			a.stop(f)
-			t.Logf("%d messages passed, %d waited:\n%s", m.passing, m.backlog, w)
+			t.Logf("%d messages passed through, with a backlog of %d:\n%s", m.passing, m.backlog, w)
 		})
 	}
 }

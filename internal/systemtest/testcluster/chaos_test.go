@@ -66,7 +66,7 @@ func (r *run) two() {
 	third := r.cluster.Brokers[order[2]]
 	r.cluster.fault("left alone", third)
 	r.wait(r.between(0, 2*time.Second))
-	// A broker that starts may not be ready before the other is back.
+	// A restarted broker may not become ready until the other faulty broker is back.
 	mended := make(chan error, 1)
 	go func() { mended <- g.Mend(ctx, r.cluster, second) }()
 	r.wait(r.between(0, 500*time.Millisecond))

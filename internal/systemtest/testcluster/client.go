@@ -19,7 +19,7 @@ const (
 	// connection and receives late frames.
 	clientHeartbeat = 2 * time.Minute
 	prefetch        = 100
-	// A consumer delays up to heldBack acks by up to ackPause, so that it always holds some messages.
+	// A consumer delays up to heldBack acks, for at most ackPause, so that it always holds messages.
 	heldBack = 8
 	ackPause = 20 * time.Millisecond
 )
@@ -64,21 +64,21 @@ func (c *client) connect(ctx context.Context, session func(context.Context, *amq
 	if _, err := channel.QueueDeclare(c.queue, true, false, false, false, c.load.config.Arguments); err != nil {
 		if why := err.Error(); why != c.refused {
 			c.refused = why
-			c.load.cluster.Timeline.Note("a client can't declare on %s: %v", c.broker.Name, err)
+			c.load.cluster.Timeline.Note("a client can't declare its queue on %s: %v", c.broker.Name, err)
 		}
 		return
 	}
 	number := c.load.cluster.Ledger.connected(c.broker.index)
 	err = session(ctx, connection, channel, number)
 	if ctx.Err() == nil && err != nil {
-		c.load.cluster.Timeline.Note("a client lost %s: %v", c.broker.Name, err)
+		c.load.cluster.Timeline.Note("a client lost its connection to %s: %v", c.broker.Name, err)
 		c.load.cluster.Ledger.disconnected(number)
 	}
 }
 
 var errClosed = errors.New("connection is closed")
 
-// publisher publishes at a rate with a window of unconfirmed messages.
+// publisher publishes at a fixed rate, with a limited window of unconfirmed messages.
 type publisher struct {
 	client
 	number int

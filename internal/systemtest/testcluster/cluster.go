@@ -114,7 +114,7 @@ func (c *Cluster) place(config Config, addresses []string, i int) *Broker {
 		user: cmp.Or(config.User, "guest"), password: cmp.Or(config.Password, "guest"),
 		Data: filepath.Join(config.Dir, name), Output: filepath.Join(config.Dir, name+".log"),
 		unexpected: func(b *Broker, err error) {
-			c.problem("%s ended by itself: %v\n%s", b.Name, err, b.Tail(8192))
+			c.problem("%s exited unexpectedly: %v\n%s", b.Name, err, b.Tail(8192))
 		},
 	}
 }
@@ -168,8 +168,8 @@ func (c *Cluster) Join() (*Broker, error) {
 	return b, b.Launch()
 }
 
-// Remove permanently removes b from the cluster through the API of the broker asked, and waits
-// until b's process has exited. b's clients then have no broker.
+// Remove permanently removes b from the cluster, and waits until b's process has exited. The
+// parameter asked is the broker that gets the request. b's clients then have no broker.
 func (c *Cluster) Remove(ctx context.Context, b, asked *Broker) error {
 	c.fault("removed", b)
 	ended := b.expectEnd()
@@ -277,8 +277,8 @@ func (c *Cluster) Resume(b *Broker) error {
 	return b.pause(false)
 }
 
-// Cut sets the modes of the wires between b and all other brokers: out for bytes from b, and in for
-// bytes to b.
+// Cut sets the modes of the wires between b and all other brokers. The mode out applies to bytes
+// from b, and the mode in to bytes sent to b.
 func (c *Cluster) Cut(b *Broker, out, in Mode) {
 	c.fault(fmt.Sprintf("cut off (out %v, in %v)", out, in), b)
 	c.setWires(b, out, in)
@@ -359,7 +359,7 @@ func (b *Broker) queue(ctx context.Context, name string) (queueView, error) {
 }
 
 // Leader waits until a queue's group has a leader, and returns it. If several brokers claim to
-// lead, the highest term wins. Brokers in without are not asked.
+// lead, the highest term wins. The brokers listed in the parameter without are not asked.
 func (c *Cluster) Leader(ctx context.Context, queue string, without ...*Broker) (*Broker, error) {
 	for {
 		if b := c.leader(ctx, queue, without); b != nil {

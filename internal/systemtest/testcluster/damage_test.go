@@ -83,7 +83,7 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 			b.expectEnd()
 			r.take(r.session(b), queue.Name, bodies, got)
 			if !slices.Contains(got, false) {
-				return errors.New("the broker has delivered all queued messages")
+				return errors.New("the broker delivered all queued messages, want it to exit at the damaged one")
 			}
 			return b.endsDamaged(ctx, at)
 		},
@@ -120,7 +120,7 @@ func (r *run) take(s *session, queue string, bodies [][]byte, got []bool) {
 			}
 			var i int
 			if _, err := fmt.Sscanf(string(d.Body), "<body of message %d>", &i); err != nil || i >= len(got) || !bytes.Equal(d.Body, bodies[i]) {
-				r.fail(fmt.Errorf(systemtest.BrokenPromise+"a damaged message: %.50q (%v)", d.Body, err))
+				r.fail(fmt.Errorf(systemtest.BrokenPromise+"received a damaged message: %.50q (%v)", d.Body, err))
 			}
 			// An ack that is lost with the connection does not count.
 			if d.Ack(false) == nil {
@@ -163,7 +163,7 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	p := b.mu.process
 	b.mu.Unlock()
 	p.expect()
-	ctx, cancel := context.WithTimeout(ctx, drainTime) // Compaction finds it too, later.
+	ctx, cancel := context.WithTimeout(ctx, drainTime) // Compaction also finds the damage, but later.
 	defer cancel()
 	select {
 	case <-p.done:
@@ -176,7 +176,7 @@ func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
 	if said := b.Tail(8192); !strings.Contains(said, "log: damaged: "+at.file) {
 		return fmt.Errorf("%s did not say that %s is damaged:\n%s", b.Name, at.file, said)
 	}
-	b.timeline.Note("%s has ended", b.Name)
+	b.timeline.Note("%s has exited", b.Name)
 	return nil
 }
 

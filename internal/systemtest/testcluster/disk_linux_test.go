@@ -168,7 +168,7 @@ func (r *run) slow(volumes []*volume) Fault {
 	}
 }
 
-// stutter freezes and thaws a volume until stop.
+// stutter repeatedly freezes and thaws a volume until stop is closed.
 func (r *run) stutter(v *volume, stop <-chan struct{}) error {
 	for {
 		select {

@@ -96,7 +96,7 @@ func fillDisk(ctx context.Context, c *Cluster, b *Broker) error {
 	for {
 		select {
 		case <-ended:
-			c.Timeline.Note("%s has ended", b.Name)
+			c.Timeline.Note("%s has exited", b.Name)
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("testcluster: %s keeps running with its disk full", b.Name)
@@ -159,8 +159,8 @@ type Outcome struct {
 	During StandStill
 	// Mending covers the time from the repair until the victim's own clients make progress again.
 	Mending StandStill
-	// LastConfirm is how long after the strike the broker's own publisher still
-	// got confirms.
+	// LastConfirm is the time from the start of the fault to the last confirm that the victim's own
+	// publisher got.
 	LastConfirm time.Duration
 }
 

@@ -37,7 +37,7 @@ func TestALeaderIsCutOffFromItsMirrorsButNotFromItsClients(t *testing.T) {
 			for range times(1, 5) {
 				leader := r.leader()
 				if o := r.play(f, leader, 4*time.Second); o.LastConfirm > confirmsCease {
-					r.fail(fmt.Errorf("%s confirmed %v after it was %s", leader.Name, o.LastConfirm, f.Name))
+					r.fail(fmt.Errorf("%s still sent a confirm %v after it was %s", leader.Name, o.LastConfirm, f.Name))
 				}
 			}
 			r.judge()
@@ -105,13 +105,13 @@ func TestTheOneMirrorWithAllMessagesIsPromoted(t *testing.T) {
 }
 
 // promoted injects a fault that deposes a leader, and checks that each successor had the highest
-// position among the living brokers. It returns the number of promotions checked.
+// position among the healthy brokers. It returns the number of promotions checked.
 func (r *run) promoted(f Fault, leader *Broker, lasts time.Duration) int {
 	r.t.Helper()
 	living := r.cluster.Mirrors(leader)
 	before := r.history(living[0])
 	var q queueView
-	r.until("the queue is known", func() (known bool) {
+	r.until("a healthy broker reports the queue's status", func() (known bool) {
 		var err error
 		q, err = living[0].queue(r.ctx, r.load.config.Queue)
 		return err == nil
@@ -174,7 +174,7 @@ func TestALeaderThatIsCutOffDoesNotConfirmAlone(t *testing.T) {
 			r := start(t, 3, quorum("leader"))
 			leader := r.leader()
 			if o := r.play(f, leader, 4*time.Second); o.LastConfirm > confirmsCease {
-				r.fail(fmt.Errorf("%s confirmed %v after it was %s", leader.Name, o.LastConfirm, f.Name))
+				r.fail(fmt.Errorf("%s still sent a confirm %v after it was %s", leader.Name, o.LastConfirm, f.Name))
 			}
 		})
 	}

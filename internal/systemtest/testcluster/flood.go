@@ -25,8 +25,8 @@ type FloodConfig struct {
 	// First is the id of the first publisher, as written in its messages. Floods that share a queue
 	// need distinct ids.
 	First uint32
-	// Messages is how many each publisher sends; 0 for as many as it can until
-	// Stop.
+	// Messages is the number of messages that each publisher sends. 0 means no limit: the publishers
+	// run until Stop.
 	Messages uint64
 }
 
@@ -260,7 +260,7 @@ func (f *Flood) Stop(ctx context.Context) error {
 	}
 	err = errors.Join(err, f.close())
 	if f.mu.doubled > 0 {
-		err = errors.Join(err, fmt.Errorf(systemtest.BrokenPromise+"testcluster: %d messages came twice", f.mu.doubled))
+		err = errors.Join(err, fmt.Errorf(systemtest.BrokenPromise+"testcluster: %d messages were delivered twice", f.mu.doubled))
 	}
 	return err
 }

@@ -35,7 +35,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 				g.spreads()
 			})
 			g.phase("five brokers", func() { g.grow(3, 2) })
-			g.phase("the first two leave", func() {
+			g.phase("the first two brokers leave", func() {
 				for _, b := range g.cluster.Brokers[:2] {
 					ctx, cancel := context.WithTimeout(g.ctx, recoverTime)
 					g.must(g.cluster.Remove(ctx, b, g.asked(b)))
@@ -44,7 +44,7 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 				}
 				g.settles(3)
 			})
-			g.phase("two others join", func() { g.grow(3, 2) })
+			g.phase("two new brokers join", func() { g.grow(3, 2) })
 			for _, copies := range []int{5, 3} {
 				g.phase(fmt.Sprint(copies, " copies"), func() {
 					g.order(g.asked(), "settings", httpapi.ClusterSettings{Copies: copies})
@@ -122,7 +122,7 @@ func (g *growing) asked(but ...*Broker) *Broker {
 			return b
 		}
 	}
-	g.fail(fmt.Errorf("no broker runs"))
+	g.fail(fmt.Errorf("no broker is running"))
 	return nil
 }
 
@@ -149,7 +149,7 @@ func (g *growing) grow(copies, brokers int) {
 // spreads waits until the first broker's three queues are in three different groups.
 func (g *growing) spreads() {
 	g.t.Helper()
-	g.until("the queues have a leader each", func() bool {
+	g.until("each queue has a different leader", func() bool {
 		g.wait(lookPause)
 		leaders := make(map[*Broker]bool)
 		for _, q := range append([]string{g.load.config.Queue}, g.load.config.Also...) {
@@ -180,5 +180,5 @@ func (g *growing) settles(copies int) {
 		}
 		return true
 	})
-	g.cluster.Timeline.Note("the copies are balanced (%s before)", left)
+	g.cluster.Timeline.Note("the copies are balanced (previous status: %s)", left)
 }

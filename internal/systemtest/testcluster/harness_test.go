@@ -19,16 +19,16 @@ import (
 )
 
 var (
-	seedFlag = flag.Uint64("seed", 0, "random seed; 0 draws one")
+	seedFlag = flag.Uint64("seed", 0, "random seed; 0 picks one")
 	long     = flag.Bool("long", false, "run each fault at its full length and count")
 	rounds   = flag.Int("rounds", 3, "how often all brokers are killed at once")
 	chaos    = flag.Duration("chaos", 8*time.Second, "how long to inject random faults")
-	brokers  = flag.Int("brokers", 3, "how many brokers have random faults")
+	brokers  = flag.Int("brokers", 3, "number of brokers in the test of random faults")
 	copies   = flag.Int("copies", 0, "how many brokers have a copy of the queue; 0: all")
 	measure  = flag.Int("measure", 0, "how often to measure each stall; 0 skips the test")
 	catchUp  = flag.Uint64("catchup", 0, "measure how a mirror catches up after missing this many messages; 0 skips the test")
-	watch    = flag.Bool("watch", false, "log the timeline as it goes")
-	given    = flag.String("binary", "", "use this broker, not one that is built from here")
+	watch    = flag.Bool("watch", false, "log each event of the timeline when it happens")
+	given    = flag.String("binary", "", "test this broker binary instead of building one")
 	keep     = flag.String("keep", "", "keep the brokers' data and output below this directory")
 )
 
@@ -139,7 +139,7 @@ func startConfig(t *testing.T, config Config) *run {
 func (r *run) fail(err error) {
 	r.t.Helper()
 	for _, b := range r.cluster.Brokers {
-		r.t.Logf("%s said last:\n%s", b.Name, b.Tail(3000))
+		r.t.Logf("the last output of %s:\n%s", b.Name, b.Tail(3000))
 	}
 	// The error comes last, since logs are often truncated to their end.
 	r.t.Fatalf("%s\n%s\n%v", strings.Join(r.cluster.Ledger.SoFar(), "\n"), r.cluster.Timeline, err)
@@ -171,7 +171,7 @@ func (r *run) play(f Fault, victim *Broker, lasts time.Duration) Outcome {
 	if err != nil {
 		r.fail(err)
 	}
-	r.t.Logf("%s %s: %v; while it came back %v; its own last confirm came at %+d ms",
+	r.t.Logf("%s %s: %v; during its recovery: %v; its own last confirm came at %+d ms",
 		victim.Name, f.Name, o.During, o.Mending, o.LastConfirm.Milliseconds())
 	return o
 }

@@ -63,10 +63,10 @@ func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 		select {
 		case _, ok := <-elsewhere:
 			if !ok {
-				r.fail(errors.New("an in-memory queue of a living broker is gone"))
+				r.fail(errors.New("an in-memory queue of a healthy broker was deleted"))
 			}
 		case <-time.After(recoverTime):
-			r.fail(errors.New("a message in memory is not delivered"))
+			r.fail(errors.New("a message of the in-memory queue was not delivered"))
 		}
 	}
 	if problems := c.Problems(); len(problems) > 0 {

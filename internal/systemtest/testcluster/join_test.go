@@ -29,12 +29,12 @@ const (
 	lookPause = 100 * time.Millisecond
 )
 
-var joins = flag.Int("joins", 0, "how often two brokers join three; 0 skips the test")
+var joins = flag.Int("joins", 0, "how often two brokers join a cluster of three; 0 skips the test")
 
 // joinArguments place each queue in the group with the fewest queues.
 var joinArguments = amqp.Table{"x-queue-type": "quorum", "x-queue-leader-locator": "balanced"}
 
-// A fourth and a fifth broker join three under load. Each gets its share of the queue groups and
+// Two brokers join a cluster of three under load. Each gets its share of the queue groups and
 // serves its own clients. Meanwhile the test kills and restarts a broker that has just begun to
 // join, a broker that is receiving a copy of a group, and a broker that is sending one.
 func TestBrokersJoinUnderLoad(t *testing.T) {
@@ -44,9 +44,9 @@ func TestBrokersJoinUnderLoad(t *testing.T) {
 	for round := range *joins {
 		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {
 			j := startJoining(t)
-			before := j.during("nobody joins", func() { j.wait(2 * time.Second) })
+			before := j.during("baseline, before any broker joins", func() { j.wait(2 * time.Second) })
 			var fourth *Broker
-			s := j.during("the fourth joins", func() {
+			s := j.during("while the fourth broker joins", func() {
 				fourth = j.join()
 				j.settles(fourth)
 			})
@@ -56,7 +56,7 @@ func TestBrokersJoinUnderLoad(t *testing.T) {
 			j.play(Killed, j.leader(), time.Second)
 
 			fifth := j.join()
-			j.until("b5 joins", func() bool {
+			j.until("b5 is listed as a member", func() bool {
 				view, err := j.cluster.Brokers[0].view(j.ctx)
 				return err == nil && state(view, fifth) != ""
 			})
@@ -107,7 +107,7 @@ func startJoining(t *testing.T) *joining {
 	groups := make(map[uint32]int)
 	for _, queue := range slices.Concat(worked, j.waiting) {
 		j.must(declare([]*Broker{first}, nil, queue, joinArguments))
-		j.until(queue+" is known", func() bool {
+		j.until(queue+" appears in the first broker's HTTP API", func() bool {
 			q, err := first.queue(j.ctx, queue)
 			if err == nil {
 				groups[q.Group]++
@@ -138,7 +138,7 @@ func startJoining(t *testing.T) *joining {
 	return j
 }
 
-// join starts another broker, which joins.
+// join starts another broker, which joins the cluster.
 func (j *joining) join() *Broker {
 	j.t.Helper()
 	b, err := j.cluster.Join()
@@ -163,7 +163,7 @@ func (j *joining) settles(b *Broker) {
 	ctx, cancel := context.WithTimeout(j.ctx, recoverTime)
 	defer cancel()
 	j.must(b.AwaitReady(ctx))
-	j.until(b.Name+" has its share", func() bool {
+	j.until(b.Name+" has its share of the groups", func() bool {
 		j.wait(lookPause)
 		view, err := j.cluster.Brokers[0].view(ctx)
 		return err == nil && state(view, b) == "active" && shared(view)
@@ -211,7 +211,7 @@ func state(cluster httpapi.Cluster, b *Broker) string {
 // It returns nil if the cluster is balanced first.
 func (j *joining) moves(to *Broker) (leader *Broker) {
 	j.t.Helper()
-	j.until("a group moves", func() bool {
+	j.until("a copy moves to the new broker, or the cluster is balanced", func() bool {
 		j.wait(lookPause / 4)
 		view, err := j.cluster.Brokers[0].view(j.ctx)
 		if err != nil {
@@ -241,7 +241,7 @@ func (j *joining) empty(queue string, b *Broker) {
 	defer cancel()
 	f, err := j.cluster.StartFlood(FloodConfig{Queue: queue, Arguments: joinArguments, Consumers: []*Broker{b}, Window: 500, Size: 1024})
 	j.must(err)
-	j.until(queue+" is consumed", func() bool { return f.Consumed() >= j.each })
+	j.until(queue+" has delivered its whole backlog", func() bool { return f.Consumed() >= j.each })
 	j.must(f.Stop(ctx))
 	j.drained(b, queue)
 }

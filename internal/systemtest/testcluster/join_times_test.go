@@ -31,7 +31,7 @@ const (
 	// diskEach and memoryEach are a broker's overhead per queued message, in bytes. A disk also holds
 	// each body twice during compaction.
 	diskEach, memoryEach = 200, 300
-	// spareRoom is for everything else.
+	// spareRoom is the disk space and memory allowed for everything else, in bytes.
 	spareRoom = 4 << 30
 )
 
@@ -73,7 +73,7 @@ func TestMeasureJoining(t *testing.T) {
 			r.fill(b)
 			took, idle, meanwhile := r.measureJoin()
 			start, memory := r.measureStart(r.cluster.Brokers[0])
-			t.Logf("%v wait: joined after %.1f s; %.0f messages/s, %.0f %% of %.0f beside an idle process; a broker starts in %.1f s, and needs %s",
+			t.Logf("backlog %v: the join took %.1f s; %.0f messages/s during the join, %.0f %% of the %.0f beside an idle process; a broker starts in %.1f s, and needs %s",
 				b, took.Seconds(), meanwhile, 100*meanwhile/idle, idle, start.Seconds(), bytesize.Format(memory))
 		})
 	}

@@ -52,7 +52,7 @@ func decode(body []byte) (message, error) {
 type record struct {
 	published uint32 // ms since the start
 	delivered uint32 // time of the last delivery, in ms since the start
-	from, to  int32  // the connections that published it and that got it last
+	from, to  int32  // the publisher's connection, and the connection of the last delivery
 	fate      fate
 	count     uint8 // deliveries, capped at 255
 }
@@ -128,8 +128,8 @@ func (c Counts) String() string {
 	if c.bad() > 0 {
 		verdict = systemtest.BrokenPromise
 	}
-	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged, %d of them needlessly, %d late without a flag, %d late from before a fault, %d nacked; "+
-		"lost %d, doubled %d, reordered %d, damaged %d, nacked by living brokers %d, never confirmed %d",
+	return verdict + fmt.Sprintf("%d published, %d confirmed, %d delivered, %d delivered again, %d flagged as redelivered (%d of them needlessly), %d late without the flag, %d late from before a fault, %d nacked; "+
+		"lost %d, doubled %d, reordered %d, damaged %d, nacked by healthy brokers %d, never confirmed %d",
 		c.Published, c.Confirmed, c.Delivered, c.Returned, c.Flagged, c.Suspected, c.Unflagged, c.Late, c.Nacked,
 		c.Lost, c.Doubled, c.Reordered, c.Damaged, c.NackedLiving, c.Unconfirmed)
 }
@@ -269,7 +269,7 @@ func (l *Ledger) deliver(connection int32, body []byte, redelivered bool) {
 	defer l.mu.Unlock()
 	if err != nil || m.publisher >= len(l.mu.records) || m.seq == 0 || int(m.seq) > len(l.mu.records[m.publisher]) {
 		l.mu.counts.Damaged++
-		l.problem("damaged: %v, %v", m, err)
+		l.problem("a delivery is damaged: %v (error: %v)", m, err)
 		return
 	}
 	r, to, now := &l.mu.records[m.publisher][m.seq-1], l.mu.links[connection], l.timeline.now()

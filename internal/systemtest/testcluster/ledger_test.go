@@ -21,34 +21,34 @@ func TestLedgerDetectsViolations(t *testing.T) {
 		play func(*Ledger)
 		want Counts // only the violations and Returned
 	}{
-		{"all is well", func(l *Ledger) {
+		{"every message is confirmed and delivered once", func(l *Ledger) {
 			for _, m := range publish(l, 3) {
 				l.confirm(m, true)
 				l.deliver(l.connected(1), body(m), false)
 			}
 		}, Counts{}},
-		{"a confirmed message never comes", func(l *Ledger) { l.confirm(publish(l, 1)[0], true) }, Counts{Lost: 1}},
-		{"an unconfirmed message never comes", func(l *Ledger) { publish(l, 1) }, Counts{Unconfirmed: 1}},
+		{"a confirmed message is never delivered", func(l *Ledger) { l.confirm(publish(l, 1)[0], true) }, Counts{Lost: 1}},
+		{"a message is neither confirmed nor delivered", func(l *Ledger) { publish(l, 1) }, Counts{Unconfirmed: 1}},
 		{"a message is nacked", func(l *Ledger) { l.confirm(publish(l, 1)[0], false) }, Counts{NackedLiving: 1}},
 		{"a message is nacked by an unhealthy broker", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.faulted(0)
 			l.confirm(m, false)
 		}, Counts{}},
-		{"a message comes twice", func(l *Ledger) {
+		{"a message is delivered twice", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.confirm(m, true)
 			l.deliver(l.connected(1), body(m), false)
 			l.deliver(l.connected(2), body(m), true)
 		}, Counts{Doubled: 1}},
-		{"a message comes again after its consumer's broker died", func(l *Ledger) {
+		{"a message is redelivered after its consumer's broker died", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.confirm(m, true)
 			l.deliver(l.connected(1), body(m), false)
 			l.faulted(1)
 			l.deliver(l.connected(2), body(m), true)
 		}, Counts{Returned: 1}},
-		{"a message comes again after an unrelated broker died", func(l *Ledger) {
+		{"a message is redelivered after an unrelated broker died", func(l *Ledger) {
 			m := publish(l, 1)[0]
 			l.confirm(m, true)
 			l.deliver(l.connected(1), body(m), false)
@@ -68,14 +68,14 @@ func TestLedgerDetectsViolations(t *testing.T) {
 			l.healed(1)
 			l.deliver(paused, body(m[0]), false)
 		}, Counts{Doubled: 1, Returned: 1}},
-		{"messages come in the wrong order", func(l *Ledger) {
+		{"messages are delivered in the wrong order", func(l *Ledger) {
 			m, c := publish(l, 2), l.connected(1)
 			for i := range m {
 				l.confirm(m[i], true)
 				l.deliver(c, body(m[1-i]), false)
 			}
 		}, Counts{Reordered: 1}},
-		{"a body is mixed up", func(l *Ledger) {
+		{"a body is damaged", func(l *Ledger) {
 			b := body(publish(l, 1)[0])
 			b[50]++
 			l.deliver(l.connected(1), b, false)

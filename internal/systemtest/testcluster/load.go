@@ -119,8 +119,7 @@ func (l *Load) meters(of []*Broker) (confirms, deliveries []*meter) {
 	return confirms, deliveries
 }
 
-// probe writes to a file and syncs it every probePause until ctx ends, and
-// removes it.
+// probe writes to a file and syncs it every probePause. When ctx ends, it removes the file.
 func probe(ctx context.Context, f *os.File, m *meter) {
 	defer os.Remove(f.Name())
 	defer f.Close()
@@ -170,11 +169,11 @@ type StandStill struct {
 }
 
 func (s StandStill) String() string {
-	text := fmt.Sprintf("confirms stood still for %d ms (from %.3f), deliveries for %d ms (from %.3f), a publish took %d ms (from %.3f)",
+	text := fmt.Sprintf("confirms stalled for %d ms (from %.3f), deliveries for %d ms (from %.3f), a publish took %d ms (from %.3f)",
 		s.Confirms.Length.Milliseconds(), s.Confirms.From.Seconds(), s.Deliveries.Length.Milliseconds(), s.Deliveries.From.Seconds(),
 		s.Publish.Length.Milliseconds(), s.Publish.From.Seconds())
 	if s.Disk.Length > 0 {
-		text += fmt.Sprintf(", the disk for %d ms (from %.3f)", s.Disk.Length.Milliseconds(), s.Disk.From.Seconds())
+		text += fmt.Sprintf(", the disk stalled for %d ms (from %.3f)", s.Disk.Length.Milliseconds(), s.Disk.From.Seconds())
 	}
 	return text
 }
@@ -217,7 +216,7 @@ func (l *Load) Drain(ctx context.Context) error {
 			last, lastTime = n, time.Now()
 		}
 		if time.Since(lastTime) > drainTime {
-			l.cluster.Timeline.Note("%d undelivered, %d unconfirmed, and nothing comes", undelivered, unconfirmed)
+			l.cluster.Timeline.Note("deliveries have stopped with %d messages undelivered and %d unconfirmed", undelivered, unconfirmed)
 			break
 		}
 		if err := base.Sleep(ctx, 10*poll); err != nil {
@@ -236,7 +235,7 @@ func (l *Load) awaitEmpty(ctx context.Context) error {
 		for _, p := range l.publishers {
 			q, err := p.broker.queue(ctx, p.queue)
 			if err != nil || q.Messages > 0 {
-				left = fmt.Sprintf("%s says %d ready, %d unacked in %s (%v)", p.broker.Name, q.Ready, q.Unacked, p.queue, err)
+				left = fmt.Sprintf("%s reports %d ready and %d unacked messages in %s (error: %v)", p.broker.Name, q.Ready, q.Unacked, p.queue, err)
 			}
 		}
 		if left == "" {

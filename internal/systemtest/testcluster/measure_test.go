@@ -13,7 +13,7 @@ import (
 type measured struct {
 	name   string
 	fault  Fault
-	leader bool // strikes the leader, else a mirror
+	leader bool // the fault hits the leader if set, else a mirror
 	lasts  time.Duration
 }
 
@@ -23,7 +23,7 @@ func measurements() []measured {
 		pause = 25 * time.Second
 	}
 	return []measured{
-		{"nothing happens", Nothing, true, 2 * time.Second},
+		{"no fault", Nothing, true, 2 * time.Second},
 		{"leader killed", Killed, true, 2 * time.Second},
 		{fmt.Sprintf("leader paused %v", pause), Paused, true, pause},
 		{"leader cut off", CutOff, true, 4 * time.Second},
@@ -72,5 +72,5 @@ func TestMeasureStandStills(t *testing.T) {
 		})
 	}
 	w.Flush()
-	t.Logf("the longest stand-still of a client of a living broker, %d times each:\n%s", *measure, table.String())
+	t.Logf("the longest stall of a client of a healthy broker, over %d runs of each fault:\n%s", *measure, table.String())
 }

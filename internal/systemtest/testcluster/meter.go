@@ -34,7 +34,7 @@ type meter struct {
 // event records a sign of progress, such as a delivery.
 func (m *meter) event() { m.eventAfter(m.timeline.now()) }
 
-// eventAfter records the response to a request that was sent at the time asked.
+// eventAfter records the response to a request. asked is the time at which the request was sent.
 func (m *meter) eventAfter(asked time.Duration) {
 	now := m.timeline.now()
 	m.mu.Lock()

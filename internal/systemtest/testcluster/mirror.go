@@ -12,10 +12,10 @@ import (
 // Mirror is a mirror's status as its group's leader reports it.
 type Mirror struct {
 	Name string `json:"name"`
-	// Lag is how many entries it lacks.
+	// Lag is the number of entries that the mirror lacks.
 	Lag   uint64 `json:"lag"`
 	Heard bool   `json:"heard"`
-	// Behind says that it needs a checkpoint.
+	// Behind is set if the mirror needs a checkpoint.
 	Behind bool `json:"behind"`
 }
 

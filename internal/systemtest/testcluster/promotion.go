@@ -20,17 +20,17 @@ type Promotion struct {
 	Positions []Standing `json:"positions"`
 }
 
-// Standing is where a mirror's log ended.
+// Standing is the position at which a mirror's log ended.
 type Standing struct {
 	Broker      string
 	Term, Index uint64
 }
 
 func (p *Promotion) String() string {
-	return fmt.Sprintf("group %d, term %d: %s after %s (%s, clean %t), compared %v", p.Group, p.Term, p.To, p.From, p.Reason, p.Clean, p.Positions)
+	return fmt.Sprintf("group %d, term %d: %s replaced %s (%s, clean %t), compared positions %v", p.Group, p.Term, p.To, p.From, p.Reason, p.Clean, p.Positions)
 }
 
-// check returns an error unless the promotion was clean, compared the positions of all living
+// check returns an error unless the promotion was clean, compared the positions of all healthy
 // brokers, and chose the highest.
 func (p *Promotion) check(living []*Broker) error {
 	at := make(map[string]Standing)
@@ -43,7 +43,7 @@ func (p *Promotion) check(living []*Broker) error {
 	for _, b := range living {
 		s, known := at[b.Name]
 		if !known {
-			return fmt.Errorf("the position of the living broker %s was not compared: %v", b.Name, p)
+			return fmt.Errorf("the position of the healthy broker %s was not compared: %v", b.Name, p)
 		}
 		if best := at[p.To]; s.Term > best.Term || s.Term == best.Term && s.Index > best.Index {
 			return fmt.Errorf("%s was ahead of the promoted broker: %v", b.Name, p)

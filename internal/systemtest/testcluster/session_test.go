@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// session is a test's own channel beside the clients of the load.
+// session is a test's own channel, separate from the Load's clients.
 type session struct {
 	*amqp.Channel
 	// blocked receives connection.blocked and connection.unblocked.
@@ -79,7 +79,7 @@ func (r *run) drained(b *Broker, queue string) {
 // until waits until a condition holds.
 func (r *run) until(what string, is func() bool) {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("not within %v: %s", recoverTime, what))
+	ctx, cancel := context.WithTimeoutCause(r.ctx, recoverTime, fmt.Errorf("timed out after %v waiting until %s", recoverTime, what))
 	defer cancel()
 	for !is() {
 		r.must(base.Sleep(ctx, poll))

@@ -14,7 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-var starved = flag.Duration("starved", 0, "how long brokers share 60 % of a core with busy loops; 0 skips that")
+var starved = flag.Duration("starved", 0, "how long brokers share 60 % of a core with busy loops; 0 skips the test")
 
 const (
 	busyLoops = 40
@@ -41,7 +41,7 @@ func TestMeasureStarvedBrokers(t *testing.T) {
 		r.fail(err)
 	}
 	t.Cleanup(r.load.Close)
-	r.wait(3 * time.Second) // Brokers under this load go down to one processor first.
+	r.wait(3 * time.Second) // Under this light load, the brokers first limit themselves to one CPU.
 
 	observer := r.cluster.Brokers[0]
 	before := r.describe(observer).PromotionsTotal
@@ -88,7 +88,7 @@ func startBusyLoops(t *testing.T, g systemtest.ControlGroup) (stop func()) {
 			_ = loop.Process.Kill()
 		}
 		for _, loop := range loops {
-			_ = loop.Wait() // It reports the kill.
+			_ = loop.Wait() // Returns an error, because the process was killed.
 		}
 	})
 	t.Cleanup(stop)

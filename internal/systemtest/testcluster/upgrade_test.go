@@ -74,7 +74,7 @@ func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 		command := exec.CommandContext(trying, old, b.args...)
 		out, err := command.CombinedOutput()
 		if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte("topology: malformed")) {
-			return fmt.Errorf("the old release ends with %v, want it to refuse the topology with exit code 1:\n%s", err, out)
+			return fmt.Errorf("the old release exited with %v, want it to refuse the topology with exit code 1:\n%s", err, out)
 		}
 		return c.Restart(ctx, b)
 	}
@@ -103,7 +103,7 @@ func (r *run) publishConfirmed(ch *amqp.Channel, queue string, headers amqp.Tabl
 	return nil
 }
 
-// startRelease starts three brokers of a binary, and clients.
+// startRelease starts three brokers that run the given binary, and their clients.
 func startRelease(t *testing.T, binary string) *run {
 	t.Helper()
 	before := program
@@ -167,12 +167,12 @@ func (r *run) changeQueues() {
 		})
 		var refusal *amqp.Error
 		if !errors.As(err, &refusal) || refusal.Code != amqp.PreconditionFailed {
-			r.fail(fmt.Errorf("deleting through %s the non-empty queue %s: %v, want 406", next.Name, name, err))
+			r.fail(fmt.Errorf("%s answered the deletion of the non-empty queue %s with %v, want 406", next.Name, name, err))
 		}
 		r.must(r.withChannel(next, func(ch *amqp.Channel) error {
 			m, ok, err := ch.Get(name, true)
 			if err != nil || !ok || string(m.Body) != name {
-				return fmt.Errorf(systemtest.BrokenPromise+"%s has %q (%t, %v) in %s, want the queue's name as the body", next.Name, m.Body, ok, err, name)
+				return fmt.Errorf(systemtest.BrokenPromise+"%s returned the body %q (found: %t, error: %v) from %s, want the queue's name", next.Name, m.Body, ok, err, name)
 			}
 			_, err = ch.QueueDelete(name, true, true, false)
 			return err

@@ -28,8 +28,8 @@ type volume struct {
 // volumeBytes is the size of a volume.
 const volumeBytes = 256 << 20
 
-// mountMemory mounts volumes that can fill up, one for each of n brokers whose
-// directories are below dir.
+// mountMemory mounts a volume that can fill up for each of n brokers. The brokers' directories are
+// below dir.
 func mountMemory(t *testing.T, dir string, n int) []*volume {
 	t.Helper()
 	return mountEach(t, dir, n, func(at string) error {
@@ -64,7 +64,7 @@ func mountDisks(t *testing.T, dir string, n int) []*volume {
 func mountEach(t *testing.T, dir string, n int, mount func(at string) error) []*volume {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("skipped: mounts file systems, with -short")
+		t.Skip("skipped: -short excludes tests that mount file systems")
 	}
 	var volumes []*volume
 	for i := range n {
@@ -95,7 +95,7 @@ func (v *volume) protect() (err error) {
 	return v.guard.Start()
 }
 
-// close unmounts.
+// close unmounts the volume.
 func (v *volume) close() {
 	v.end.Close()
 	_ = v.guard.Wait() // Fails if the test's own cleanup came first.

@@ -14,7 +14,7 @@ const (
 	// Broken resets connections and refuses new ones. Setting it for one direction breaks both.
 	Broken
 	// Silent simulates a network that loses every packet without reporting an error. As with TCP, the
-	// data arrives once the wire passes again, if the connection is still open.
+	// data arrives once the mode is Passes again, if the connection is still open.
 	Silent
 )
 

@@ -69,7 +69,7 @@ func publish(t *testing.T, ch *amqp091.Channel, exchange, key string, p amqp091.
 	return confirmed
 }
 
-// get takes one message, which has to be there.
+// get takes one message, and fails the test if the queue is empty.
 func get(t *testing.T, ch *amqp091.Channel, queue string) amqp091.Delivery {
 	t.Helper()
 	d, found, err := ch.Get(queue, false)
@@ -118,7 +118,7 @@ func call(t *testing.T, method, address, path string, body, answer any) {
 	}
 }
 
-// ask calls the HTTP API as guest, and decodes the answer unless that is nil.
+// ask calls the HTTP API as guest, and decodes the response into answer unless answer is nil.
 func ask(ctx context.Context, method, address, path string, body, answer any) error {
 	text, err := json.Marshal(body)
 	if err != nil {

@@ -6,9 +6,9 @@
 //	testdata/RELEASE/NAME.tar.gz   b1/…, b2/…, b3/… as in serve --data
 //	testdata/RELEASE/NAME.json     the manifest (see manifest_test.go)
 //
-// The test opens each with this version and compares every message, route, user,
-// producer and setting. After a release, add its new formats to the scenario, write
-// its data sets with its binary, and commit them:
+// The test opens each data set with this version and compares every message, route, user, producer
+// and setting. After a release, add its new formats to the scenario, write its data sets with its
+// binary, and commit them:
 //
 //	make released BINARY=/path/of/mirrormq RELEASE=5636643
 //

@@ -24,7 +24,7 @@ type manifest struct {
 	Exchanges []exchange `json:"exchanges"`
 	// Queues is the state of the queues at Ended + soon.
 	Queues []queueState `json:"queues"`
-	// Later lists the queues whose state is different at Ended + later.
+	// Later lists the queues whose state has changed by the time Ended + later.
 	Later     []queueState `json:"later"`
 	Routes    []route      `json:"routes"`
 	Producers []producer   `json:"producers"`

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// command runs a command of the released binary against the first broker that runs.
+// command runs a command of the released binary against the first running broker.
 func (w *writer) command(args ...string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
@@ -86,7 +86,7 @@ func (w *writer) grow() {
 }
 
 // killWithDeadLetters kills the cluster that grow has built. At that moment, dead letters are
-// waiting for a group without a leader.
+// waiting to enter a group that has no leader.
 func (w *writer) killWithDeadLetters() {
 	letters := w.declare("/", "letters.awaited", arguments{}, nil)
 	q := w.declare("/", "letters.waiting", arguments{"x-max-length": 2}, letters)

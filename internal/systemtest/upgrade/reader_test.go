@@ -89,7 +89,7 @@ func (r *reader) queue(vhost, name string) *queueState {
 	return &r.queues[i]
 }
 
-// compare reads every queue through every broker: each has a copy of its own.
+// compare reads every queue through every broker, because each broker has its own copy.
 func (r *reader) compare() {
 	r.t.Helper()
 	for broker := range r.amqp {
@@ -114,7 +114,7 @@ func (r *reader) read(broker int, q *queueState) {
 			want.Redelivered = got.Redelivered
 		}
 		if a, b := asText(r.t, got), asText(r.t, *want); a != b {
-			r.t.Errorf("queue %s in %s, by broker %d: message %d is\n%s\nwant\n%s", q.Name, q.Vhost, broker+1, i+1, a, b)
+			r.t.Errorf("queue %s in %s, read through broker %d: message %d is\n%s\nwant\n%s", q.Name, q.Vhost, broker+1, i+1, a, b)
 		}
 		want.Redelivered = "yes"
 		if q.isQuorum() {
@@ -156,7 +156,7 @@ func (r *reader) declareAgain() {
 		_, err := r.channel(0, "/").QueueDeclarePassive(name, false, false, false, false, nil)
 		var refused *amqp091.Error
 		if !errors.As(err, &refused) || refused.Code != amqp091.NotFound {
-			r.t.Errorf("queue %q: %v, want it to be gone", name, err)
+			r.t.Errorf("passive declare of queue %q returned %v, want NOT_FOUND", name, err)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func (r *reader) logIn() {
 			var has permission
 			call(r.t, "GET", r.http[0], "/api/permissions/"+url.PathEscape(vhost.Name)+"/"+url.PathEscape(u.Name), nil, &has)
 			if has != want {
-				r.t.Errorf("user %s has in vhost %q the permissions %+v, want %+v", u.Name, vhost.Name, has, want)
+				r.t.Errorf("the permissions of user %s in vhost %q are %+v, want %+v", u.Name, vhost.Name, has, want)
 			}
 		}
 		if connection, err := dial(r.amqp[0], "/", u.Name, u.Password+"?"); err == nil {
@@ -195,7 +195,7 @@ func (r *reader) logIn() {
 	}
 }
 
-// retry publishes each producer's known, new and too old sequences.
+// retry publishes each producer's sequences: duplicates, new ones, and ones that are too old.
 func (r *reader) retry() {
 	r.t.Helper()
 	for i, p := range r.manifest.Producers {
@@ -213,7 +213,7 @@ func (r *reader) retry() {
 		}
 		for _, sequence := range p.TooOld {
 			if publish(r.t, ch, "", p.Queue, p.numbered(sequence)) {
-				r.t.Errorf("the too old sequence %d of %s was confirmed, want a nack", sequence, p.Name)
+				r.t.Errorf("sequence %d of %s is too old but was confirmed, want a nack", sequence, p.Name)
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func (r *reader) takeTurns(q *queueState) {
 	select {
 	case <-active:
 	case d := <-waiting:
-		r.t.Errorf("queue %s has a single active consumer, and another got %q", q.Name, d.Body)
+		r.t.Errorf("queue %s has a single active consumer, but the waiting consumer got %q", q.Name, d.Body)
 	}
 	if err := first.Close(); err != nil {
 		r.t.Error(err)

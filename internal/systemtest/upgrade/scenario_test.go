@@ -57,7 +57,7 @@ func (w *writer) goOn() {
 	}
 }
 
-// declare declares a durable queue whose dead letters go to another.
+// declare declares a durable queue. Its dead letters go to the queue letters, unless that is nil.
 func (w *writer) declare(vhost, name string, a arguments, letters *queue) *queue {
 	w.t.Helper()
 	if letters != nil {
@@ -249,7 +249,7 @@ func (w *writer) producers(life string) {
 		ch := one.connect(w.t, &w.manifest, w.channelAddress())
 		for _, sequence := range one.Had {
 			if !publish(w.t, ch, "", q.name, one.numbered(sequence)) {
-				w.t.Fatalf("%d of %s was nacked, want a confirm", sequence, one.Name)
+				w.t.Fatalf("sequence %d of %s was nacked, want a confirm", sequence, one.Name)
 			}
 			q.put(&stored{Publishing: one.numbered(sequence), key: q.name}, time.Now())
 		}
@@ -439,7 +439,7 @@ func (w *writer) expirations(life string) {
 }
 
 // pass publishes and acks the given number of MiB. It continues until every broker's log has a
-// sealed segment, and so a side index.
+// sealed segment, and therefore a side index.
 func (w *writer) pass(name string, mebibytes int) {
 	w.t.Helper()
 	q := w.declare("/", name, arguments{}, nil)

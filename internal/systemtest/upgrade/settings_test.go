@@ -26,7 +26,7 @@ type setting struct {
 	Fields object `json:"fields"`
 }
 
-// set makes a setting that is read back at the same path.
+// set PUTs a setting, and records that a GET of the same path must return it.
 func (w *writer) set(path string, fields object) {
 	w.t.Helper()
 	call(w.t, "PUT", w.http(w.running[0]), path, fields, nil)
@@ -104,16 +104,16 @@ func writeFile(t *testing.T, text string) string {
 	return path
 }
 
-// deleteDefined deletes the queue that the definitions have made. It comes back if a broker forgets
-// that it has applied the file.
+// deleteDefined deletes the queue that the definitions file created. The queue reappears if a
+// broker forgets that it has applied the file.
 func (w *writer) deleteDefined() {
 	until(w.t, func() (bool, string) {
-		return ask(w.t.Context(), "DELETE", w.http(0), "/api/queues/%2F/defined", nil, nil) == nil, "want the definitions to make their queue"
+		return ask(w.t.Context(), "DELETE", w.http(0), "/api/queues/%2F/defined", nil, nil) == nil, "the definitions file has not created its queue"
 	})
 	w.manifest.Gone = append(w.manifest.Gone, "defined")
 }
 
-// signIn signs guest in, and returns the hash of the session key that is in the cookie's name. The
+// signIn signs in as guest, and returns the session key's hash, taken from the cookie's name. The
 // cookie itself expires too soon to be kept in a data set.
 func signIn(t *testing.T, address string) string {
 	t.Helper()
@@ -159,7 +159,7 @@ func (r *reader) compareSettings() {
 		_, err := r.channel(0, vhost).QueueDeclare("one too many", true, false, false, false, nil)
 		var refused *amqp091.Error
 		if !errors.As(err, &refused) || refused.Code != amqp091.PreconditionFailed {
-			r.t.Errorf("one more queue in vhost %s: %v, want its limit to refuse it", vhost, err)
+			r.t.Errorf("declaring one more queue in vhost %s returned %v, want a refusal because of the queue limit", vhost, err)
 		}
 	}
 }

@@ -63,8 +63,8 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	stop()
 }
 
-// serve starts a data set's brokers with their clocks set to at. With the real time, the test could
-// not predict which messages and producers have expired.
+// serve starts a data set's brokers with their clocks set to the given time. With the real time,
+// the test could not predict which messages and producers have expired.
 func serve(t *testing.T, dir string, m *manifest, at time.Time) (c cluster, stop func()) {
 	t.Helper()
 	began := time.Now()

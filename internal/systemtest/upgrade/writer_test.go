@@ -27,7 +27,7 @@ const maxArchive = 400 << 10
 
 func TestWriteDataSetsOfARelease(t *testing.T) {
 	if *binary == "" {
-		t.Skip("for a release: make released BINARY=path RELEASE=name")
+		t.Skip("skipped: run it for a release with make released BINARY=path RELEASE=name")
 	}
 	if *release == "" || !filepath.IsLocal(*release) {
 		t.Fatalf("-release %q is not a valid directory name", *release)
@@ -53,10 +53,10 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		w := newWriter(t, 3)
 		w.fill("first")
-		w.stop(2) // Its clients hold messages, which the remaining majority records.
+		w.stop(2) // This broker's clients hold messages, which the remaining majority records.
 		w.stop(0, 1)
 		w.start()
-		w.replace(2) // It receives checkpoints, since the others' logs no longer reach back to the start.
+		w.replace(2) // This broker gets checkpoints, since the others' logs no longer reach back to the start.
 		w.pass("much", 10)
 		w.stop(0, 1, 2)
 		w.start()
@@ -182,7 +182,7 @@ func (w *writer) stop(brokers ...int) {
 	clear(w.channels)
 }
 
-// kill kills all brokers that run.
+// kill kills all running brokers.
 func (w *writer) kill() {
 	w.brokers.Kill()
 	w.ended, w.running = time.Now(), nil
@@ -259,7 +259,7 @@ func (w *writer) agree() {
 func (w *writer) keep(name string, killed bool) {
 	w.t.Helper()
 	if !w.outlived.IsZero() && !w.ended.Before(w.outlived) {
-		w.t.Fatalf("messages had expired %v before the end: this machine is too busy", w.ended.Sub(w.outlived))
+		w.t.Fatalf("messages expired %v before the brokers exited: this machine is too busy", w.ended.Sub(w.outlived))
 	}
 	w.manifest.Ended = w.ended.UTC()
 	w.manifest.Queues, w.manifest.Later = w.expected(killed)
@@ -302,7 +302,7 @@ func (w *writer) keep(name string, killed bool) {
 	}
 }
 
-// expected returns the state of the queues at the times soon and later.
+// expected returns the state of the queues at Ended + soon, and the changes by Ended + later.
 func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	queues := copied(w.queues)
 	for _, q := range queues {

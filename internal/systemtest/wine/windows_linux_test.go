@@ -31,7 +31,7 @@ func install(t *testing.T) (lacks string) {
 		return ""
 	}
 	if _, err := exec.LookPath("apt-get"); err != nil || os.Geteuid() != 0 {
-		return "there is no " + program + ", and only root of a Debian can install it (apt-get install wine64)"
+		return "there is no " + program + ", and installing it needs root on Debian (apt-get install wine64)"
 	}
 	for _, args := range [][]string{{"update", "-qq"}, {"install", "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0", "wine64"}} {
 		cmd := exec.CommandContext(t.Context(), "apt-get", args...)
@@ -82,7 +82,7 @@ func newWindows(t *testing.T) *windows {
 		for _, do := range []string{"-k", "-w"} { // Kill the server and wait for it, since it writes to home.
 			stop := exec.Command(server, do)
 			stop.Env = w.environment()
-			_ = stop.Run() // Fails if it has ended.
+			_ = stop.Run() // Fails if the server has already exited.
 		}
 	})
 	return w
@@ -103,7 +103,7 @@ func (w *windows) dataThere() string { return "Z:" + strings.ReplaceAll(w.data, 
 
 // forwarder builds a DLL whose only export forwards to a function of another DLL.
 func forwarder(library, function, target string) []byte {
-	const header, page = 0x200, 0x1000 // where its one section is in the file, and in memory
+	const header, page = 0x200, 0x1000 // the offsets of the only section in the file and in memory
 	const tables = 40 + 4 + 4 + 2      // the directory, and its lists of addresses, names and ordinals
 	names := []string{library, function, target}
 	var at []uint32
@@ -129,7 +129,7 @@ func forwarder(library, function, target string) []byte {
 		Name: [8]uint8{'.', 'e', 'd', 'a', 't', 'a'}, VirtualSize: size, VirtualAddress: page, SizeOfRawData: header, PointerToRawData: header,
 		Characteristics: pe.IMAGE_SCN_CNT_INITIALIZED_DATA | pe.IMAGE_SCN_MEM_READ,
 	})
-	// An address within the directory is the name of another library's function.
+	// An export address inside the export directory points to the name of another library's function.
 	put(file[header:], []uint32{0, 0, 0, at[0], 1, 1, 1, page + 40, page + 44, page + 48}, at[2], at[1], uint16(0), []byte(text))
 	return file
 }

@@ -41,7 +41,7 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(w.data, "log", "wal", fmt.Sprintf("%020d", 1))); err == nil {
-		t.Error("the log has dropped no segment")
+		t.Error("the log still has its first segment, want it dropped")
 	}
 	if out, err := w.command("serve", "--data", w.dataThere(), "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").CombinedOutput(); err == nil || !strings.Contains(string(out), "in use") {
 		t.Errorf("a second broker on the same data: %v, %s; want an error that the directory is in use", err, out)
@@ -55,7 +55,7 @@ func TestTheWindowsBuildServesAndKeepsMessages(t *testing.T) {
 	b.interrupt(t)
 }
 
-// broker is a process of serve.
+// broker is a running `mirrormq serve` process.
 type broker struct {
 	cmd *exec.Cmd
 	url string
@@ -75,7 +75,7 @@ func (w *windows) serve(t *testing.T) *broker {
 			_ = b.cmd.Wait()
 		}
 		if t.Failed() {
-			t.Logf("the broker says\n%s", log.text)
+			t.Logf("the broker's log:\n%s", log.text)
 		}
 	})
 	select {
@@ -113,7 +113,7 @@ func (b *broker) interrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.cmd.Wait(); err != nil {
-		t.Errorf("after Ctrl-C: %v, want exit code 0", err)
+		t.Errorf("after Ctrl-C the broker exited with %v, want exit code 0", err)
 	}
 }
 
