@@ -17,8 +17,8 @@ import (
 // PlainAuth and ExternalAuth.
 type SASL = amqp.Authentication
 
-// Config says how a client connects. The zero value of a field means its
-// default; so Config{} is a good start.
+// Config says how a client connects. A field that is zero gets its default, so Config{} is a good
+// start.
 type Config struct {
 	// Name is the connection name that brokers display. Default: the program's name, process id and
 	// host.

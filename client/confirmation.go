@@ -67,8 +67,8 @@ func (p *promise) resolve() {
 
 func (p *promise) kept() bool { return p.channel.Load() == keptChannel }
 
-// recordsAhead is how many records are allocated at once. Holding a Confirmation retains all
-// records of its block, but not their messages.
+// recordsAhead is how many records are allocated at once. A Confirmation keeps all records of its
+// block in memory, but not their messages.
 const recordsAhead = 32
 
 // block holds the unused records of one allocation.

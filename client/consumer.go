@@ -22,8 +22,8 @@ const (
 	refusedFor = 30 * time.Second
 )
 
-// ConsumerConfig says how a consumer takes and settles deliveries. The zero
-// value of a field means its default.
+// ConsumerConfig says how a consumer receives and settles deliveries. A field that is zero gets its
+// default.
 type ConsumerConfig struct {
 	// Name is the prefix of the consumer tag, which brokers display. Default: "c".
 	Name string
@@ -45,7 +45,7 @@ type ConsumerConfig struct {
 	// Priority ranks the consumer: the broker serves higher priorities first.
 	Priority int
 	// UntilEmpty stops the consumer once the queue is empty and all received deliveries have been
-	// handed over.
+	// passed to the handler or loop.
 	UntilEmpty bool
 	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
 	// messages. Settling a delivery then does nothing.
@@ -70,8 +70,8 @@ const (
 type Retry struct {
 	// Attempts is the maximum number of handler calls per delivery. Default 3.
 	Attempts int
-	// Min and Max bound the pause between attempts, which doubles, with jitter. Default 100 ms and 10
-	// s.
+	// Min and Max bound the pause between attempts. The pause doubles each time, with jitter.
+	// Default 100 ms and 10 s.
 	Min, Max time.Duration
 }
 
@@ -92,13 +92,13 @@ func (c ConsumerConfig) validate() error {
 		errs = append(errs, fmt.Errorf("client: the consumer's name has %d bytes: at most %d", len(c.Name), maxProducerName))
 	}
 	if c.Concurrency < 1 {
-		errs = append(errs, fmt.Errorf("client: Concurrency %d: at least 1", c.Concurrency))
+		errs = append(errs, fmt.Errorf("client: Concurrency %d: must be at least 1", c.Concurrency))
 	}
 	if c.Prefetch > math.MaxUint16 {
-		errs = append(errs, fmt.Errorf("client: Prefetch %d: at most %d", c.Prefetch, math.MaxUint16))
+		errs = append(errs, fmt.Errorf("client: Prefetch %d: must be at most %d", c.Prefetch, math.MaxUint16))
 	}
 	if c.Retry.Attempts < 1 || c.Retry.Min < 0 || c.Retry.Max < c.Retry.Min {
-		errs = append(errs, fmt.Errorf("client: Retry %+v: at least 1 attempt, and Min at most Max", c.Retry))
+		errs = append(errs, fmt.Errorf("client: Retry %+v: Attempts must be at least 1, and Min must be from 0 to Max", c.Retry))
 	}
 	if c.Drain < 0 {
 		errs = append(errs, fmt.Errorf("client: Drain %v: must not be negative", c.Drain))
@@ -163,8 +163,8 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, leave func(), er
 	}, nil
 }
 
-// whyEnded returns ErrClosed if closing the client ended a consumer's context, and nil if the
-// caller ended it.
+// whyEnded returns ErrClosed if a consumer's context ended because the client was closed. It
+// returns nil if the caller ended the context.
 func whyEnded(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, ErrClosed) {
 		return ErrClosed
@@ -199,7 +199,7 @@ func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerCo
 		}
 		defer leave()
 		more := true
-		defer k.close() // Also when the loop's body panics.
+		defer k.close() // Deferred, so that it also runs if the loop's body panics.
 		err = k.each(ctx, func(d *Delivery) bool {
 			more = yield(d, nil)
 			return more
@@ -270,7 +270,7 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 				continue
 			}
 			if empty, err := s.empty(); err != nil || !empty {
-				continue // An error has closed the channel, and deliveries with it.
+				continue // An error has closed the AMQP channel, and so the deliveries channel too.
 			}
 			// Deliveries in flight arrive before the reply to the cancel.
 			s.cancel()
@@ -319,14 +319,14 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 			}
 			// Redeclare the queue, which may have been deleted with the old connection.
 			if err := restore(ctx, conn, mine, k.client.config.DialTimeout, k.logger); err != nil {
-				k.logger.Debug("declare again", "reason", err)
+				k.logger.Debug("could not redeclare the queue", "reason", err)
 			}
 		}
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		pause := pauses.pause()
-		k.logger.Debug("no consumer yet", "pause", pause, "reason", err)
+		k.logger.Debug("could not subscribe: retrying", "pause", pause, "reason", err)
 		if err := conn.pause(ctx, pause); err != nil {
 			return nil, err
 		}

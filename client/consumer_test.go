@@ -38,7 +38,7 @@ func TestHandledDeliveriesAreAcknowledged(t *testing.T) {
 	})
 	for _, want := range []string{"1", "2", "3"} {
 		if body := await(t, got, "a delivery"); body != want {
-			t.Errorf("BROKEN PROMISE: got %s, want %s", body, want)
+			t.Errorf("BROKEN PROMISE: received message %s, want %s", body, want)
 		}
 	}
 	if err := stop(); err != nil {
@@ -104,7 +104,7 @@ func TestFailedDeliveryIsRetriedThenSettled(t *testing.T) {
 		t.Error(err)
 	}
 	if want := map[string]int{"recovers": 3, "fails": 3, "panics": 3, "rejected": 1, "settled": 1}; fmt.Sprint(calls) != fmt.Sprint(want) {
-		t.Errorf("calls %v, want %v", calls, want)
+		t.Errorf("handler calls per message = %v, want %v", calls, want)
 	}
 	dead := map[string]bool{}
 	for len(dead) < 3 {
@@ -182,7 +182,7 @@ func TestStoppingConsumerWaitsForHandlers(t *testing.T) {
 // A blocked handler occupies one of the consumer's goroutines. When the consumer stops, the
 // handler's context ends after Drain. A handler that ignores this is abandoned, and its message is
 // requeued.
-func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
+func TestConsumeAbandonsHandlerThatIgnoresCancellation(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "heeds", "deaf", "other")
@@ -221,7 +221,7 @@ func TestAHandlerThatOutlivesItsConsumer(t *testing.T) {
 	}
 }
 
-func TestALoopOverDeliveries(t *testing.T) {
+func TestDeliveriesLoopRequeuesUnsettledMessagesOnExit(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1", "2", "3", "4", "5", "6")
@@ -240,7 +240,7 @@ func TestALoopOverDeliveries(t *testing.T) {
 		case 2:
 			err = d.Reject()
 		case 3, 5:
-			err = d.Ack() // The fourth is left unsettled.
+			err = d.Ack() // The fourth delivery is left unsettled.
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -250,11 +250,11 @@ func TestALoopOverDeliveries(t *testing.T) {
 		}
 	}
 	if left := bodies(take(t, c, "q")); left != "[4 6]" || fmt.Sprint(got) != "[1 2 3 4 5]" {
-		t.Errorf("BROKEN PROMISE: received %v and left %s, want [1 2 3 4 5] and [4 6]", got, left)
+		t.Errorf("BROKEN PROMISE: the loop received %v and the queue holds %s, want [1 2 3 4 5] and [4 6]", got, left)
 	}
 }
 
-func TestALoopEndsWithItsContext(t *testing.T) {
+func TestDeliveriesLoopEndsWithItsContext(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	publish(t, c, "q", "1")
@@ -307,7 +307,7 @@ func TestConsumeReportsErrors(t *testing.T) {
 	if err := c.Delete(deadline(t), client.Queue{Name: "q"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := await(t, ended, "the consumer's end"); code(err) != 404 {
+	if err := await(t, ended, "Consume to return"); code(err) != 404 {
 		t.Errorf("Consume on a deleted queue: %v, want 404", err)
 	}
 	for _, config := range []client.ConsumerConfig{{Concurrency: -1}, {Prefetch: 70000}, {Retry: client.Retry{Attempts: -1}}, {Drain: -1}} {
@@ -366,7 +366,7 @@ func TestASingleActiveConsumer(t *testing.T) {
 		t.Helper()
 		for _, want := range want {
 			if came := await(t, got, "a delivery"); came != want {
-				t.Errorf("BROKEN PROMISE: got %s, want %s", came, want)
+				t.Errorf("BROKEN PROMISE: the consumer and message are %s, want %s", came, want)
 			}
 		}
 	}
@@ -385,6 +385,6 @@ func TestASingleActiveConsumer(t *testing.T) {
 	var refused *client.BrokerError
 	err := c.Consume(deadline(t), "single", client.ConsumerConfig{Exclusive: true}, func(context.Context, *client.Delivery) error { return nil })
 	if !errors.As(err, &refused) || refused.Code != 403 {
-		t.Errorf("an exclusive consumer: %v, want 403", err)
+		t.Errorf("exclusive Consume on a queue with a single active consumer = %v, want 403", err)
 	}
 }

@@ -48,8 +48,8 @@ func (d *declared) index(id declarationID) int {
 	return slices.IndexFunc(d.mu.list, func(other Declaration) bool { return other.id() == id })
 }
 
-// all returns the declarations for a connection of that role: exclusive queues
-// belong to the consuming one.
+// all returns the declarations for a connection with the given role. Only the consuming connection
+// declares exclusive queues.
 func (d *declared) all(role Role) []Declaration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -70,8 +70,7 @@ func (d *declared) all(role Role) []Declaration {
 	return list
 }
 
-// of returns the declarations of a queue, of its bindings and of their
-// exchanges.
+// of returns the declarations of a queue, its bindings, and the exchanges of those bindings.
 func (d *declared) of(queue string) []Declaration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,8 +92,8 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
-// lockedFor is how long restore retries a queue that is locked by another connection. That may be
-// our own previous connection, whose end the broker has not noticed yet.
+// lockedFor is how long restore retries a queue that another connection has locked. The lock may
+// belong to our own previous connection, if the broker has not noticed its end yet.
 const lockedFor = 3 * time.Second
 
 // restore repeats declarations on a new connection. It logs and skips a declaration that the broker
@@ -135,7 +134,7 @@ func declareAll(ctx context.Context, s *session, list []Declaration, timeout tim
 	defer cancel(nil)
 	late := time.AfterFunc(timeout, func() { cancel(errNoAnswer) })
 	defer late.Stop()
-	var made atomic.Int64 // Atomic, since the counting goroutine may outlive this call.
+	var made atomic.Int64 // Atomic, since the goroutine that increments it may outlive this call.
 	err := onChannel(ctx, s, func(ch *amqp.Channel) error {
 		for _, item := range list {
 			if err := item.declare(ch); err != nil {
@@ -149,14 +148,14 @@ func declareAll(ctx context.Context, s *session, list []Declaration, timeout tim
 	return int(made.Load()), err
 }
 
-// onChannel runs fn with a new channel. If ctx ends, onChannel returns early, and fn runs on until
-// its request completes or the connection closes.
+// onChannel runs fn with a new channel. If ctx ends, onChannel returns early, and fn keeps running
+// until its request completes or the connection closes.
 func onChannel(ctx context.Context, s *session, fn func(*amqp.Channel) error) error {
 	_, err := within(ctx, func() (struct{}, error) {
 		ch, err := s.conn.Channel()
 		if err == nil {
 			err = fn(ch)
-			_ = ch.Close() // It may be closed by an error.
+			_ = ch.Close() // An error may have closed the channel already.
 		}
 		return struct{}{}, err
 	}, func(struct{}) {})
@@ -240,7 +239,7 @@ func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 		}
 	}
 	for _, item := range items {
-		c.declared.forget(item) // First, or a consumer would redeclare its queue as soon as it is deleted.
+		c.declared.forget(item) // Forget it first, or a consumer would redeclare the deleted queue.
 	}
 	for len(items) > 0 {
 		err := c.call(ctx, func(ch *amqp.Channel) error {
@@ -271,7 +270,7 @@ func (c *Client) Purge(ctx context.Context, queue string) (dropped int, err erro
 	if err := checkShort(shortString{"the queue's name", queue}); err != nil {
 		return 0, err
 	}
-	var count int // Not the named result: the request may finish after Purge has returned.
+	var count int // Don't use the named result: the request may finish after Purge has returned.
 	err = c.call(ctx, func(ch *amqp.Channel) error {
 		n, err := ch.QueuePurge(queue, false)
 		count = n

@@ -18,7 +18,7 @@ const (
 	maxDelay = 47 * 24 * time.Hour
 	// The broker deletes a waiting room, with its messages, if no client declares it within its delay
 	// plus roomSpare. A producer redeclares the room after roomFresh. So a message has at least
-	// roomSpare - roomFresh to reach the room.
+	// roomSpare minus roomFresh to reach the room.
 	roomSpare = 24 * time.Hour
 	roomFresh = 10 * time.Minute
 	// roomPrefix begins the names of waiting rooms.
@@ -65,7 +65,7 @@ func (r waitingRoom) declare(ch *amqp.Channel) error {
 		}
 	}
 	for _, item := range []Declaration{
-		// The queue comes first, so that it can't expire meanwhile and auto-delete the exchange.
+		// Declare the queue first, so that it can't expire meanwhile and auto-delete the exchange.
 		Queue{Name: r.name(), TTL: r.delay, Expires: r.delay + roomSpare, DeadLetter: &DeadLetter{Exchange: r.exchange}},
 		Exchange{Name: r.name(), Kind: amqp.ExchangeFanout, AutoDelete: true},
 		Binding{Exchange: r.name(), Queue: r.name()},

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A delay is rounded up to seven leading bits, which limits the number of waiting rooms.
+// A delay is rounded up to seven significant bits, which limits the number of waiting rooms.
 func TestDelaysAreRoundedUp(t *testing.T) {
 	for _, c := range []struct{ delay, want time.Duration }{
 		{time.Nanosecond, time.Millisecond},
@@ -30,7 +30,7 @@ func TestDelaysAreRoundedUp(t *testing.T) {
 		}
 	}
 	if len(rooms) > 64*33 || roomOf("x", maxDelay).delay+roomSpare > (1<<32-1)*time.Millisecond {
-		t.Errorf("%d rooms; want at most 64*33, and the longest to expire within 2^32 ms", len(rooms))
+		t.Errorf("there are %d rooms; want at most 64*33, and the room with the longest delay must expire within 2^32 ms", len(rooms))
 	}
 	if name := roomOf("", time.Minute).name() + " " + roomOf("x", time.Second).name(); name != "mirrormq.delayed.60416 mirrormq.delayed.1000.x" {
 		t.Errorf("the rooms are named %s, want mirrormq.delayed.60416 mirrormq.delayed.1000.x", name)

@@ -42,7 +42,7 @@ func TestShorterDelaysArriveFirst(t *testing.T) {
 		}
 		want := wants[0]
 		if d.Exchange != want.exchange || d.RoutingKey != want.key || d.TTL != 0 {
-			t.Errorf("got %q by %q with TTL %v, want %q by %q", d.RoutingKey, d.Exchange, d.TTL, want.key, want.exchange)
+			t.Errorf("got key %q from exchange %q with TTL %v, want key %q from exchange %q and no TTL", d.RoutingKey, d.Exchange, d.TTL, want.key, want.exchange)
 		}
 		if took := time.Since(begun); took < want.after {
 			t.Errorf("%s arrived after %v, before its delay expired", want.key, took)
@@ -72,7 +72,7 @@ func TestInvalidDelaysAreRefused(t *testing.T) {
 }
 
 // If a waiting room is deleted, one publish fails and later ones succeed.
-func TestADeletedWaitingRoomIsMadeAgain(t *testing.T) {
+func TestADeletedWaitingRoomIsRedeclared(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -109,7 +109,7 @@ func TestADeadLetterCanBeDelayed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d.Headers["kept"] != "yes" || d.Headers["x-first-death-queue"] == "q" || headers["x-first-death-queue"] != "q" {
-			t.Errorf("delivered headers %v, caller's headers %v; want the old deaths removed only from the delivered ones", d.Headers, headers)
+			t.Errorf("delivered headers %v, caller's headers %v; want the old dead-letter history removed only from the delivered headers", d.Headers, headers)
 		}
 		if err := d.Ack(); err != nil {
 			t.Error(err)

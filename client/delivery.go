@@ -25,7 +25,7 @@ func (d *Delivery) Ack() error { return d.settle(ack) }
 // message is dropped.
 func (d *Delivery) Reject() error { return d.settle(reject) }
 
-// Requeue puts the message back to its place in the queue, for any consumer.
+// Requeue puts the message back at its original position in the queue, for any consumer.
 func (d *Delivery) Requeue() error { return d.settle(requeue) }
 
 func (d *Delivery) settle(how settlement) error {

@@ -74,8 +74,8 @@ func newEndpoints(given []endpoint, inOrder bool) *endpoints {
 	return e
 }
 
-// round returns all brokers in the order in which to try them: the one that was
-// just lost comes last.
+// round returns all brokers in the order in which to try them. The broker whose connection was just
+// lost comes last.
 func (e *endpoints) round(lost string) []endpoint {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -87,9 +87,9 @@ func (e *endpoints) round(lost string) []endpoint {
 	return list
 }
 
-// learn records the client URLs that a broker advertises for its cluster. It keeps only URLs with
-// the same scheme as from, so that a TLS client stays on TLS. Everything but the address is copied
-// from that endpoint's URL. Each non-empty list replaces the previous one.
+// learn records the client URLs that the broker from advertises for its cluster. It keeps only URLs
+// with that broker's scheme, so that a TLS client stays on TLS. Everything but the address is
+// copied from that broker's URL. Each non-empty list replaces the previous one.
 func (e *endpoints) learn(from endpoint, nodes []string) {
 	way, err := url.Parse(from.url)
 	if err != nil || len(nodes) == 0 {

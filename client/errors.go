@@ -23,9 +23,9 @@ var (
 	// ErrInvalid is wrapped by errors for input that can't be sent: a name or a property is too long,
 	// or a header has a type that AMQP does not support.
 	ErrInvalid = errors.New("client: this can't be sent")
-	// ErrTimeout is returned for a message that was not confirmed within
-	// [ProducerConfig].Timeout, the wait for the window included. It is wrapped
-	// together with ErrNotSent or ErrUnconfirmed.
+	// ErrTimeout is returned for a message that was not confirmed within [ProducerConfig].Timeout,
+	// which includes the wait for room in the window. It is wrapped together with ErrNotSent or
+	// ErrUnconfirmed.
 	ErrTimeout = errors.New("client: not confirmed in time")
 	// ErrNotSent means that the context ended or the timeout expired before the message was sent. The
 	// message is in no queue.
@@ -33,11 +33,11 @@ var (
 	// ErrUnconfirmed means that the message was sent, but the context ended or the timeout expired
 	// before the confirm. The message may or may not be in its queue.
 	ErrUnconfirmed = errors.New("client: sent, but not confirmed")
-	// ErrStale is returned for settling a delivery whose connection is gone: the
-	// broker delivers the message again.
+	// ErrStale is returned when a delivery is settled after its connection is gone. The broker
+	// delivers the message again.
 	ErrStale = errors.New("client: the delivery's connection is gone")
-	// ErrSettled is returned for settling a delivery twice.
-	ErrSettled = errors.New("client: delivery is settled already")
+	// ErrSettled is returned when a delivery is settled a second time.
+	ErrSettled = errors.New("client: the delivery is already settled")
 	// ErrAbandoned is returned by Consume when a handler did not return within [ConsumerConfig].Drain
 	// after the consumer stopped. The handler's message is requeued.
 	ErrAbandoned = errors.New("client: handler outlived its consumer")
@@ -47,7 +47,7 @@ var (
 // errors.As to find a *BrokerError in this package's errors.
 type BrokerError = amqp.Error
 
-// UnroutableError is returned for a message that no queue took.
+// UnroutableError is returned for a message that was routed to no queue.
 type UnroutableError struct {
 	Code                 int    // AMQP's reply code, 312
 	Text                 string // AMQP's reply text, NO_ROUTE
@@ -66,7 +66,7 @@ type BatchError struct {
 }
 
 func (e *BatchError) Error() string {
-	return fmt.Sprintf("client: %d of %d messages not confirmed, the first because: %v", e.failed, len(e.Errors), e.Unwrap()[0])
+	return fmt.Sprintf("client: %d of %d messages not confirmed; first error: %v", e.failed, len(e.Errors), e.Unwrap()[0])
 }
 
 // Unwrap returns the errors of the messages that were not confirmed.
@@ -88,7 +88,7 @@ type PanicError struct {
 
 func (e *PanicError) Error() string { return fmt.Sprintf("client: handler panicked: %v", e.Value) }
 
-// rejection is an error after which a delivery is not retried.
+// rejection wraps a handler's error to say that the delivery must not be retried.
 type rejection struct{ err error }
 
 func (r *rejection) Error() string { return r.err.Error() }

@@ -67,17 +67,17 @@ func ExampleProducer_Publish() {
 	var refused *client.BrokerError
 	switch {
 	case err == nil:
-		fmt.Println("it is at its queue's ack quorum")
+		fmt.Println("the message has reached its queue's ack quorum")
 	case errors.As(err, &unroutable):
-		fmt.Println("no queue takes it:", unroutable.Text)
+		fmt.Println("the message is unroutable:", unroutable.Text)
 	case errors.As(err, &refused):
-		fmt.Println("it may not be published:", refused.Code, refused.Reason)
+		fmt.Println("the broker refused the message:", refused.Code, refused.Reason)
 	case errors.Is(err, client.ErrUnconfirmed):
-		fmt.Println("it may be in its queue or not: published again, it may be there twice")
+		fmt.Println("the message may be in its queue; publishing it again may create a duplicate")
 	case errors.Is(err, client.ErrNacked), errors.Is(err, client.ErrNotSent):
-		fmt.Println("it is in no queue, and can be published again")
+		fmt.Println("the message is in no queue, and can be published again")
 	}
-	// Output: no queue takes it: NO_ROUTE
+	// Output: the message is unroutable: NO_ROUTE
 }
 
 func ExampleProducer_PublishAsync() {

@@ -41,8 +41,8 @@ type published struct {
 	properties    []byte
 }
 
-// fakeChannel is one channel of one connection; its methods are called by
-// onPublish, or later.
+// fakeChannel is one channel of one connection. A test may call its methods during onPublish or
+// afterwards.
 type fakeChannel struct {
 	conn *fakeConn
 	id   uint16
@@ -176,7 +176,7 @@ func (c *fakeConn) method(frame amqp.Frame) error {
 		return err
 	}
 	if c.broker.ends.CompareAndSwap(uint32(id), 0) {
-		return errors.New("told to end")
+		return errors.New("the test asked to drop the connection")
 	}
 	switch id {
 	case amqp.IDChannelOpen:

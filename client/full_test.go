@@ -41,7 +41,7 @@ func TestAFullQueueRefusesAMessage(t *testing.T) {
 			t.Errorf("BROKEN PROMISE: got %q, want %q", body, want)
 		}
 		if want == "first" {
-			if err := publish("second"); err != nil { // A message that a consumer holds does not count.
+			if err := publish("second"); err != nil { // An unacked message does not count towards the limit.
 				t.Error(err)
 			}
 		}

@@ -45,7 +45,7 @@ func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfi
 	for range k.config.Concurrency {
 		workers.Go(func() {
 			for d := range work {
-				if ctx.Err() == nil { // A delivery handed over as ctx ended is requeued.
+				if ctx.Err() == nil { // A delivery that arrives just as ctx ends is requeued.
 					k.handle(ctx, handling, d, handler)
 				}
 			}

@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// onRabbitMQ makes the tests share one local RabbitMQ instead of starting a MirrorMQ each.
+// onRabbitMQ makes all tests share one local RabbitMQ. By default each test starts a MirrorMQ.
 var onRabbitMQ = flag.Bool("rabbitmq", false, "test against RabbitMQ, where idempotence is not promised")
 
 // rabbit is the URL of the shared RabbitMQ.
@@ -64,14 +64,14 @@ func startRabbitMQ() (stop func(), err error) {
 	}, nil
 }
 
-// parallel lets a test run beside others, unless they share one RabbitMQ.
+// parallel lets a test run in parallel, unless the tests share one RabbitMQ.
 func parallel(t *testing.T) {
 	if !*onRabbitMQ {
 		t.Parallel()
 	}
 }
 
-// start returns the URL of a broker that has nothing declared.
+// start returns the URL of a broker on which nothing is declared.
 func start(t testing.TB) string {
 	t.Helper()
 	if !*onRabbitMQ {
@@ -217,7 +217,7 @@ func await[T any](t testing.TB, c <-chan T, what string) T {
 	case v := <-c:
 		return v
 	case <-time.After(patience):
-		t.Fatalf("timed out waiting for %s, which may be a BROKEN PROMISE", what)
+		t.Fatalf("timed out waiting for %s; this may be a BROKEN PROMISE", what)
 		panic("unreachable after Fatalf")
 	}
 }

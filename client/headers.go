@@ -7,7 +7,7 @@ import "fmt"
 const frameOverhead = 1024
 
 // checkTable refuses headers and arguments that amqp091-go can't encode, or would encode as a
-// different value. Errors refer to the table by name.
+// different value. name identifies the table in errors.
 func checkTable(name string, table Headers) error {
 	if len(table) == 0 {
 		return nil
@@ -18,8 +18,8 @@ func checkTable(name string, table Headers) error {
 	return validateValue(table)
 }
 
-// validateValue refuses names of headers that are too long, and integers that
-// would be cut off, at any depth.
+// validateValue refuses header names that are too long, and integers that would be truncated, at
+// any depth.
 func validateValue(value any) error {
 	switch value := value.(type) {
 	case Headers:
@@ -39,7 +39,7 @@ func validateValue(value any) error {
 		}
 	case int:
 		if int(int32(value)) != value {
-			return invalid("%d as an int is sent with 32 bits: make it an int64", value)
+			return invalid("the int %d would be truncated to 32 bits: use an int64", value)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// A service must be able to distinguish a closed client from its own cancellation of a consumer.
+// A service must be able to tell why a consumer ended: the client was closed, or ctx was cancelled.
 func TestAClosedClientEndsItsConsumers(t *testing.T) {
 	parallel(t)
 	c := setup(t)
@@ -59,13 +59,13 @@ func TestAClosedClientEndsItsConsumers(t *testing.T) {
 		t.Errorf("a second Close with an ended context: %v, want context.Canceled", err)
 	}
 	close(release)
-	if err := await(t, consumed, "the end of Consume"); !errors.Is(err, client.ErrClosed) {
+	if err := await(t, consumed, "Consume to return"); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("Consume: %v, want ErrClosed", err)
 	}
-	if err := await(t, looped, "the end of the loop"); !errors.Is(err, client.ErrClosed) {
+	if err := await(t, looped, "the Deliveries loop to end"); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("Deliveries: %v, want ErrClosed", err)
 	}
-	if err := await(t, closed, "the end of Close"); err != nil {
+	if err := await(t, closed, "Close to return"); err != nil {
 		t.Error(err)
 	}
 	if err := c.Close(deadline(t)); err != nil {
@@ -85,7 +85,7 @@ func TestClientSkipsBrokerThatIgnoresDeclarations(t *testing.T) {
 	states := c.Watch()
 	a.stop()
 	for {
-		s := await(t, states, "the third broker")
+		s := await(t, states, "a connection to the third broker")
 		if s.State == client.Connected && strings.Contains(b.url(), s.Broker) {
 			return
 		}
@@ -125,7 +125,7 @@ func TestDisconnectDuringChannelOpenSkipsBackoff(t *testing.T) {
 }
 
 // A broker that dies during a login has not refused the password, so the client tries another.
-func TestABrokerThatDiesAtTheLogin(t *testing.T) {
+func TestClientSkipsBrokerThatDiesDuringLogin(t *testing.T) {
 	parallel(t)
 	for _, method := range []amqp.MethodID{amqp.IDConnectionStartOk, amqp.IDConnectionOpen} {
 		dying := startFake(t, confirmAll)
@@ -134,7 +134,7 @@ func TestABrokerThatDiesAtTheLogin(t *testing.T) {
 	}
 }
 
-// The broker accepts the arguments for all Queue fields, for both queue types, and on a redeclare.
+// The broker accepts the arguments of all Queue fields for both queue types, also in a redeclare.
 func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	parallel(t)
 	var log strings.Builder
@@ -185,7 +185,7 @@ func TestPurgeDropsReadyMessages(t *testing.T) {
 	publish(t, c, "q", "one", "two", "three")
 	for _, want := range []int{3, 0} {
 		if dropped, err := c.Purge(deadline(t), "q"); err != nil || dropped != want {
-			t.Errorf("purged: %d, %v, want %d", dropped, err, want)
+			t.Errorf("Purge = %d, %v, want %d", dropped, err, want)
 		}
 	}
 	if s, err := c.Inspect(deadline(t), "q"); err != nil || s.Messages != 0 {

@@ -77,7 +77,7 @@ func (l *link) session(ctx context.Context) (*session, error) {
 	}
 }
 
-// now returns the current connection, nil while there is none.
+// now returns the current connection, or nil if there is none.
 func (l *link) now() *session {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +116,7 @@ func (l *link) run(ctx context.Context, s *session) {
 			shortLived = 0
 			pauses.reset()
 		} else if shortLived++; shortLived > 1 {
-			// Don't hammer a broker that accepts connections and then drops them.
+			// Back off from a broker that accepts connections and then drops them.
 			if sleep(ctx, pauses.pause()) != nil {
 				return
 			}
@@ -151,7 +151,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 			return nil, ctx.Err()
 		}
 		pause := pauses.pause()
-		l.logger.Warn("no broker takes the connection", "role", l.role, "pause", pause, "reason", err)
+		l.logger.Warn("no broker accepts the connection", "role", l.role, "pause", pause, "reason", err)
 		l.notify(Status{l.role, Connecting, lost, err})
 		if err := sleep(ctx, pause); err != nil {
 			return nil, err
@@ -159,9 +159,9 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 	}
 }
 
-// round tries each broker once. It stops at a refused login or vhost, which all brokers would
-// refuse. A broker may refuse a login by just closing the socket, as a dying broker does too, so
-// round stops only at the second such close.
+// round tries each broker once. It stops if a login or vhost is refused, since all brokers would
+// refuse it. A broker may refuse a login by just closing the socket. But a dying broker closes the
+// socket too, so round stops only at the second such close.
 func (l *link) round(ctx context.Context, lost string) (*session, error) {
 	var errs []error
 	closed := 0

@@ -48,11 +48,11 @@ type Message struct {
 	// AckQuorum raises the queue's ack quorum for this message: "majority", "all"
 	// or a number of copies on disk (header x-ack-quorum). MirrorMQ only.
 	AckQuorum string
-	// Transient says that the message need not survive a restart. MirrorMQ's
-	// durable queues keep it all the same.
+	// Transient says that the message need not survive a restart. MirrorMQ's durable queues keep it
+	// anyway.
 	Transient bool
-	// DropUnroutable makes the broker confirm and drop a message that no queue takes. Without it,
-	// Publish returns an *UnroutableError.
+	// DropUnroutable makes the broker confirm and drop a message that is routed to no queue. Without
+	// this option, Publish returns an *UnroutableError.
 	DropUnroutable bool
 }
 

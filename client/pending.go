@@ -26,8 +26,8 @@ type pending struct {
 	returned     *UnroutableError // set if the broker returned the message
 	gone         bool             // only the publisher still refers to the record
 	generation   *generation
-	// nacks counts prompt nacks. retryAt is the earliest time for the next retry after a nack, and
-	// again is the time of the last such retry.
+	// nacks counts prompt nacks. retryAt is the earliest time for the next retry after a nack. The
+	// field again holds the time of the last such retry.
 	nacks          int
 	retryAt, again time.Time
 }

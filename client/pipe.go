@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// pipeSize is the most bytes that a pipe buffers.
+// pipeSize is the maximum number of bytes that a pipe buffers.
 const pipeSize = 32 << 10
 
 // pipe buffers writes to the socket of a publishing connection. amqp091-go writes at least once per
-// message, and that system call is the main cost of a small message. While a sender with more to
-// write holds the pipe, it collects up to pipeSize bytes for a single write.
+// message, and that system call is the main cost of a small message. A sender that has more to write
+// holds the pipe. The pipe then collects up to pipeSize bytes for a single write.
 type pipe struct {
 	net.Conn
 

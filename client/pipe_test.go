@@ -40,7 +40,7 @@ func TestHeldPipeBuffersWrites(t *testing.T) {
 			t.Errorf("Write = %d, %v, want all bytes written", n, err)
 		}
 		if len(socket.writes) != writes {
-			t.Errorf("%d writes, want %d", len(socket.writes), writes)
+			t.Errorf("the socket got %d writes, want %d", len(socket.writes), writes)
 		}
 	}
 	write("1", 1)
@@ -67,7 +67,7 @@ func TestHeldPipeBuffersWrites(t *testing.T) {
 	socket.broken = errors.New("broken")
 	p.release()
 	if !socket.closed {
-		t.Error("the socket is not closed")
+		t.Error("the socket is open after a failed flush, want it closed")
 	}
 }
 

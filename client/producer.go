@@ -20,8 +20,7 @@ const (
 	maxProducerName = 200
 )
 
-// ProducerConfig says how a producer publishes. The zero value of a field means
-// its default.
+// ProducerConfig says how a producer publishes. A field that is zero gets its default.
 type ProducerConfig struct {
 	// Name is the prefix of the producer's name; a random suffix makes it unique. Brokers track
 	// sequences by that name. Default: "p".
@@ -55,7 +54,7 @@ func (c ProducerConfig) validate() error {
 		errs = append(errs, fmt.Errorf("client: Window %d: must be from 1 to %d", c.Window, maxWindow))
 	}
 	if c.WindowBytes < 1 {
-		errs = append(errs, fmt.Errorf("client: WindowBytes %d: at least 1", c.WindowBytes))
+		errs = append(errs, fmt.Errorf("client: WindowBytes %d: must be at least 1", c.WindowBytes))
 	}
 	return errors.Join(errs...)
 }
@@ -91,14 +90,14 @@ type Producer struct {
 		// waiting, backingOff and flight are ordered by sequence. A message that leaves flight out of
 		// order leaves a nil slot.
 		waiting    deque
-		backingOff deque // nacked, to be sent again a little later
+		backingOff deque // nacked, and waiting for a retry
 		flight     deque // sent
 		live       int   // messages that have not ended
 		// generation counts the messages accepted since the last Flush. flushed holds earlier
 		// generations with messages that have not ended.
 		generation *generation
 		flushed    []*generation
-		channel    *channel // the one in use, nil while there is none
+		channel    *channel // the current channel, or nil
 		// probing is how many messages must be sent one at a time, to find the one that made the broker
 		// close the channel.
 		probing int
@@ -111,8 +110,8 @@ type Producer struct {
 	}
 }
 
-// NewProducer creates a producer. The first call on a client opens the publishing connection,
-// within ctx.
+// NewProducer creates a producer. The first call on a client opens the publishing connection; ctx
+// bounds the wait for that.
 func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Producer, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -147,7 +146,7 @@ func (p *Producer) Name() string { return p.name }
 
 // Publish publishes a message and returns nil once the broker has confirmed it, which means that it
 // has reached the ack quorum of its queues. Otherwise Publish returns:
-//   - an *UnroutableError if no queue takes the message;
+//   - an *UnroutableError if the message is routed to no queue;
 //   - ErrNacked if its queue is full;
 //   - a *BrokerError if the broker refuses it, for example because the exchange is missing;
 //   - ErrNotSent or ErrUnconfirmed, wrapped with ctx's error or ErrTimeout, if time runs out;
@@ -293,7 +292,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 			p.mu.live++
 			record.generation.live++
 			if p.mu.channel == nil || p.mu.live == 1 && p.mu.flight.len > 0 {
-				signal(p.sent) // The message may time out, or be confirmed before abandoned ones in flight.
+				signal(p.sent) // The message may time out, or be confirmed before earlier abandoned messages.
 			}
 		}
 		p.mu.Unlock()

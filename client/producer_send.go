@@ -36,7 +36,7 @@ func (p *Producer) send() {
 // feed sends messages on a channel. It returns true when the channel closes, and false when the
 // producer stops.
 func (p *Producer) feed(ch *channel, encoder *encoder) bool {
-	pipe, held := ch.session.pipe, false // held while there is more to send
+	pipe, held := ch.session.pipe, false // The pipe is held while there is more to send.
 	defer func() {
 		if held {
 			pipe.release()
@@ -121,7 +121,7 @@ func (p *Producer) refuse(r *pending, err error) {
 	p.finish(r, err)
 }
 
-// posted adds a sent message to flight, or puts it back in waiting if the send failed.
+// posted adds a sent message to the flight list. If the send failed, it goes back to waiting.
 func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	p.mu.Lock()
 	defer p.unlock()
@@ -141,8 +141,8 @@ func (p *Producer) posted(r *pending, confirmation *amqp.DeferredConfirmation) {
 	}
 }
 
-// recover handles a closed channel. It puts the messages in flight back at the front of waiting, in
-// order.
+// recover handles a closed channel. It moves the messages in flight back to the front of the
+// waiting list, in order.
 //
 // A broker that closes a channel because of a message does not say which one. So the suspects are
 // resent one at a time, and a message fails only if the channel closes while it is alone in flight.

@@ -22,8 +22,8 @@ func (p *Producer) settle() {
 	defer tick.Stop()
 	tick.Stop()
 	ticking := false
-	var late int64         // sequence of the oldest in flight at the last tick
-	var exhausted *channel // a channel whose returns channel is closed
+	var late int64         // sequence of the oldest message in flight at the last tick
+	var exhausted *channel // an AMQP channel whose Go channel of returns is closed
 	for {
 		at := p.front()
 		if at.busy && !ticking {
@@ -69,7 +69,7 @@ func (p *Producer) front() front {
 	defer p.mu.Unlock()
 	f := front{channel: p.mu.channel, busy: p.mu.live > 0}
 	p.dropEmpty()
-	// recover handles confirmations that are done only because the channel closed.
+	// Skip a confirmation that is done only because the channel closed: p.recover handles it.
 	if p.mu.flight.len > 0 {
 		if r := p.mu.flight.at(0); !r.settled() || !p.lost(r) {
 			f.confirmed, f.sequence = r.confirmation.Done(), r.sequence
@@ -90,12 +90,12 @@ func (p *Producer) lost(r *pending) bool {
 	return !r.confirmation.Acked() && (p.mu.channel == nil || p.mu.channel.IsClosed())
 }
 
-// sweep ends the settled messages at the front of flight, or anywhere in flight if all is set.
+// sweep ends the settled messages at the front of the flight list. With all, it checks the whole list.
 func (p *Producer) sweep(all bool) {
 	p.mu.Lock()
 	defer p.unlock()
 	if p.mu.channel == nil {
-		return // recover handles the messages in flight.
+		return // p.recover handles the messages in flight.
 	}
 	flight := &p.mu.flight
 	settled := p.mu.settled[:0]
@@ -128,11 +128,11 @@ func (p *Producer) sweep(all bool) {
 		flight.set(i, nil)
 	}
 	p.dropEmpty()
-	if flight.len > 2*maxSpan { // Larger than any window, so most slots are nil.
+	if flight.len > 2*maxSpan { // The list is longer than any window, so most slots are nil.
 		flight.compact()
 	}
 	if p.mu.waiting.len > 0 {
-		signal(p.wake) // send may have been held back by maxSpan.
+		signal(p.wake) // The send goroutine may be waiting because of maxSpan.
 	}
 }
 
@@ -168,8 +168,8 @@ func (p *Producer) note(r amqp.Return) {
 	p.noteReturn(&r)
 }
 
-// noteReturn marks the returned message, or the oldest if several have the same id. If send has not
-// added the message to flight yet, the return is saved in earlyReturns. REQUIRES: mu held.
+// noteReturn marks the returned message, or the oldest if several have the same id. If the message
+// is not in the flight list yet, the return is saved in earlyReturns. REQUIRES: mu held.
 func (p *Producer) noteReturn(back *amqp.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {

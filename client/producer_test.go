@@ -55,23 +55,23 @@ func TestPublishReportsEachOutcome(t *testing.T) {
 	var unroutable *client.UnroutableError
 	err := p.Publish(ctx, client.Message{Exchange: "amq.topic", RoutingKey: "nowhere"})
 	if !errors.As(err, &unroutable) || *unroutable != (client.UnroutableError{312, "NO_ROUTE", "amq.topic", "nowhere"}) {
-		t.Errorf("unroutable: %v, want an UnroutableError with 312 NO_ROUTE", err)
+		t.Errorf("Publish of an unroutable message = %v, want an UnroutableError with 312 NO_ROUTE", err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "nowhere", DropUnroutable: true}); err != nil {
 		t.Errorf("with DropUnroutable: %v, want nil", err)
 	}
 	var refused *client.BrokerError
 	if err := p.Publish(ctx, client.Message{Exchange: "missing"}); !errors.As(err, &refused) || refused.Code != 404 {
-		t.Errorf("missing exchange: %v, want 404", err)
+		t.Errorf("Publish to a missing exchange = %v, want 404", err)
 	}
 	large := client.Message{RoutingKey: "q", Body: make([]byte, 17<<20)}
 	if err := p.Publish(ctx, large); !*onRabbitMQ && (!errors.As(err, &refused) || refused.Code != 406) {
-		t.Errorf("too large: %v, want 406", err)
+		t.Errorf("Publish of an oversized message = %v, want 406", err)
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
 	if err := p.Publish(ended, client.Message{RoutingKey: "q"}); !errors.Is(err, client.ErrNotSent) || !errors.Is(err, context.Canceled) {
-		t.Errorf("ended context: %v, want ErrNotSent and context.Canceled", err)
+		t.Errorf("Publish with a cancelled context = %v, want ErrNotSent and context.Canceled", err)
 	}
 	for _, m := range []client.Message{
 		{RoutingKey: strings.Repeat("k", 256)}, {TTL: -1}, {Headers: client.Headers{"x": struct{}{}}},
@@ -88,12 +88,12 @@ func TestPublishReportsEachOutcome(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := p.Publish(ctx, client.Message{RoutingKey: "q"}); !errors.Is(err, client.ErrClosed) {
-		t.Errorf("after Close: %v, want ErrClosed", err)
+		t.Errorf("Publish after Close = %v, want ErrClosed", err)
 	}
 }
 
 // A message that makes the broker close the channel does not affect other publishes.
-func TestARefusedMessageFailsAlone(t *testing.T) {
+func TestOnlyTheRefusedMessageFails(t *testing.T) {
 	parallel(t)
 	c := setup(t)
 	p := producer(t, c, client.ProducerConfig{})
@@ -124,7 +124,7 @@ func TestARefusedMessageFailsAlone(t *testing.T) {
 	}
 	for i, d := range got {
 		if want := i + (i+24)/49; string(d.Body) != fmt.Sprint(want) {
-			t.Fatalf("BROKEN PROMISE: got %s, want %d", d.Body, want)
+			t.Fatalf("BROKEN PROMISE: the next message in the queue is %s, want %d", d.Body, want)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func TestNacksAndConfirmsOutOfOrder(t *testing.T) {
 	}
 }
 
-// Each return is matched to its message before the confirm, even among many.
+// Each return is matched to its message before the confirm, even if many messages are returned.
 func TestManyUnroutableMessages(t *testing.T) {
 	parallel(t)
 	for _, config := range []client.ProducerConfig{{}, {NotIdempotent: true}} {
@@ -244,7 +244,7 @@ func TestManyUnroutableMessages(t *testing.T) {
 		for i, confirmation := range all {
 			var unroutable *client.UnroutableError
 			if err := confirmation.Wait(deadline(t)); errors.As(err, &unroutable) != (i%3 > 0) {
-				t.Fatalf("%+v: message %d: %v, want an UnroutableError for all but every third", config, i, err)
+				t.Fatalf("%+v: message %d: %v, want an UnroutableError unless the number is a multiple of 3", config, i, err)
 			}
 		}
 	}
@@ -298,7 +298,7 @@ func TestUnconfirmedMessagesArePublishedAgain(t *testing.T) {
 		}
 	}
 	if len(second) < n-5 {
-		t.Errorf("%d messages over the second connection, want at least %d", len(second), n-5)
+		t.Errorf("the second connection carried %d messages, want at least %d", len(second), n-5)
 	}
 	if s := c.Stats(); s.Confirmed != n || s.Republished < n/2-5 {
 		t.Errorf("stats %+v, %d messages on the second connection; want all confirmed and about half or more republished", s, len(second))
@@ -324,7 +324,7 @@ func TestPublishHonorsTimeoutAndContext(t *testing.T) {
 		t.Errorf("PublishAsync = %v, want ErrNotSent", err)
 	}
 	silent.stop()
-	// Both were lost with the connection and are not republished, so the window has room.
+	// Both messages were lost with the connection and are not republished, so the window has room.
 	q := producer(t, c, client.ProducerConfig{Timeout: time.Second})
 	if err := q.Publish(deadline(t), client.Message{}); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrNotSent) {
 		t.Errorf("Publish = %v, want ErrTimeout and ErrNotSent", err)
@@ -413,6 +413,6 @@ func TestMessagesOfAHigherPriorityComeFirst(t *testing.T) {
 	}
 	got := take(t, c, "urgent")
 	if bodies(got) != "[5-2 9-5 3-1 3-3 0-0 0-4]" || got[1].Priority != 9 {
-		t.Errorf("BROKEN PROMISE: got %s, the second with priority %d; want [5-2 9-5 3-1 3-3 0-0 0-4] and 9", bodies(got), got[1].Priority)
+		t.Errorf("BROKEN PROMISE: received %s, and the second message has priority %d; want [5-2 9-5 3-1 3-3 0-0 0-4] and 9", bodies(got), got[1].Priority)
 	}
 }

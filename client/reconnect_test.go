@@ -61,7 +61,7 @@ func TestProducersAndConsumersOutliveTheirConnections(t *testing.T) {
 	kept := once(take(t, c, "kept"))
 	for i, d := range kept {
 		if string(d.Body) != fmt.Sprint(i) {
-			t.Fatalf("BROKEN PROMISE: got %s, want %d", d.Body, i)
+			t.Fatalf("BROKEN PROMISE: the next message in the queue is %s, want %d", d.Body, i)
 		}
 	}
 	if len(kept) != n {
@@ -93,7 +93,7 @@ func TestReconnectRepeatsDeclarations(t *testing.T) {
 			t.Error(err)
 		}
 		if body := await(t, got, "a message"); body != fmt.Sprint(i) {
-			t.Errorf("BROKEN PROMISE: got %s, want %d", body, i)
+			t.Errorf("BROKEN PROMISE: received message %s, want %d", body, i)
 		}
 		cutter.cut()
 		// Wait for the reconnect: a message sent earlier would be deleted with the old queue.
@@ -189,6 +189,6 @@ func TestDialSaysWhatIsWrong(t *testing.T) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := client.Dial(ended, url, quick()); !errors.Is(err, context.Canceled) {
-		t.Errorf("ended context: %v, want context.Canceled", err)
+		t.Errorf("Dial with a cancelled context = %v, want context.Canceled", err)
 	}
 }

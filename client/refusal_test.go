@@ -36,7 +36,7 @@ func (a *attempts) same(t *testing.T, body string, times int) {
 	defer a.mu.Unlock()
 	list := a.all[body]
 	if len(list) != times {
-		t.Errorf("%s came %d times, want %d", body, len(list), times)
+		t.Errorf("message %s arrived %d times, want %d", body, len(list), times)
 	}
 	for _, p := range list {
 		if p.sequence != list[0].sequence || p.id != list[0].id {
@@ -142,7 +142,7 @@ func abandon(t *testing.T, p *client.Producer, m client.Message, came <-chan str
 
 // AMQP does not say which message made the broker close a channel. The cause may be a message whose
 // caller has stopped waiting.
-func TestChannelCloseByAbandonedMessageFailsNoOther(t *testing.T) {
+func TestChannelCloseByAbandonedMessageDoesNotFailOthers(t *testing.T) {
 	parallel(t)
 	var came attempts
 	first, bad := make(chan func(), 1), make(chan struct{}, 1)
@@ -164,7 +164,7 @@ func TestChannelCloseByAbandonedMessageFailsNoOther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	await(t, first, "the message")()
+	await(t, first, "the good message to reach the broker")()
 	if err := good.Wait(deadline(t)); err != nil {
 		t.Errorf("the good message failed: %v", err)
 	}
@@ -200,10 +200,10 @@ func TestInvalidInputIsRefusedBeforeSending(t *testing.T) {
 	c := dial(t, f.url(), config)
 	p := producer(t, c, client.ProducerConfig{})
 	for name, m := range map[string]client.Message{
-		"headers larger than a frame": {Headers: client.Headers{"x": []any{strings.Repeat("h", 131072)}}},
-		"an int of more than 32 bits": {Headers: client.Headers{"x": 1 << 40}},
-		"an observer's header":        {CorrelationID: "meddle"},
-		"a TTL of eleven years":       {TTL: 11 * 366 * 24 * time.Hour},
+		"headers larger than a frame":     {Headers: client.Headers{"x": []any{strings.Repeat("h", 131072)}}},
+		"an int of more than 32 bits":     {Headers: client.Headers{"x": 1 << 40}},
+		"invalid header from an observer": {CorrelationID: "meddle"},
+		"a TTL of eleven years":           {TTL: 11 * 366 * 24 * time.Hour},
 	} {
 		if err := p.Publish(deadline(t), m); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("%s: %v, want ErrInvalid", name, err)
@@ -246,8 +246,8 @@ func (meddler) Process(ctx context.Context, _ *client.Delivery) (context.Context
 	return ctx, nil
 }
 
-// A return just before the channel closes is not lost, no matter which of the producer's goroutines
-// sees it first.
+// A return that arrives just before the channel closes is not lost, no matter which of the
+// producer's goroutines sees it first.
 func TestReturnBeforeChannelCloseIsReported(t *testing.T) {
 	parallel(t)
 	f := startFake(t, func(ch *fakeChannel, p published) {

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	rollFor   = flag.Duration("rolling", 12*time.Second, "for how long brokers are killed in turn")
+	rollFor   = flag.Duration("rolling", 12*time.Second, "how long to keep killing brokers in turn")
 	rollEvery = flag.Duration("every", 3*time.Second, "interval between two kills")
 )
 
@@ -51,7 +51,7 @@ func TestARollingKillOfThreeBrokers(t *testing.T) {
 	}
 }
 
-// The same test against one RabbitMQ, which makes no promise about duplicates.
+// This is the rolling-kill test against one RabbitMQ, which makes no promise about duplicates.
 func TestARollingKillOfRabbitMQ(t *testing.T) {
 	parallel(t)
 	wanted := *onRabbitMQ
@@ -153,7 +153,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 	defer r.mu.Unlock()
 	for body, times := range r.plain {
 		if len(times) > 1 {
-			r.doubled = append(r.doubled, fmt.Sprintf("message %s came %d times without the flag: %s", body, len(times), r.told(times)))
+			r.doubled = append(r.doubled, fmt.Sprintf("message %s arrived %d times without the redelivered flag; times relative to the nearest kill: %s", body, len(times), r.told(times)))
 		}
 	}
 	var total client.Stats
@@ -165,7 +165,7 @@ func roll(t *testing.T, brokers victims) *rolled {
 		total.Redelivered += s.Redelivered
 		total.Stale += s.Stale
 	}
-	t.Logf("%d strikes; %d messages confirmed, %d not; %d doubled without the flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
+	t.Logf("%d kills; %d messages confirmed, %d not; %d duplicated without the redelivered flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
 		strikes, len(r.confirmed), r.unknown, len(r.doubled), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
 	return r
 }
@@ -279,7 +279,7 @@ func (r *rolled) awaitAll(t *testing.T) {
 		select {
 		case <-r.arrived:
 		case <-patience:
-			t.Fatalf("BROKEN PROMISE: %d messages were confirmed and are not consumed: %v", len(missing), missing[:min(10, len(missing))])
+			t.Fatalf("BROKEN PROMISE: %d messages were confirmed but never consumed: %v", len(missing), missing[:min(10, len(missing))])
 		}
 	}
 }

@@ -26,7 +26,7 @@ type session struct {
 
 	mu struct {
 		sync.Mutex
-		free   chan struct{} // closed while the broker takes messages
+		free   chan struct{} // closed while the broker accepts publishes
 		reason string        // why the broker blocks publishers
 	}
 }
@@ -52,7 +52,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 	var raw *pipe
-	release := func() bool { return true } // stops ctx from interrupting raw
+	release := func() bool { return true } // stops ctx from interrupting the raw socket
 	config := amqp.Config{
 		SASL: c.SASL, Heartbeat: c.Heartbeat, Properties: amqp.NewConnectionProperties(),
 		Dial: func(network, address string) (_ net.Conn, err error) {
@@ -68,7 +68,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (*amqp.Connect
 		},
 	}
 	if c.TLS != nil {
-		config.TLSClientConfig = c.TLS.Clone() // The library sets the server's name in it.
+		config.TLSClientConfig = c.TLS.Clone() // Clone it, because the library sets the server's name in it.
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
@@ -153,7 +153,7 @@ func (s *session) block(b amqp.Blocking) {
 	s.mu.reason = b.Reason
 }
 
-// free returns a channel that is closed while the broker takes messages.
+// free returns a channel that is closed while the broker accepts publishes.
 func (s *session) free() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

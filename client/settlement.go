@@ -30,7 +30,7 @@ type settlements struct {
 		closed bool
 	}
 
-	// Owned by run. The tags up to low and the tags in ahead are settled.
+	// Owned by run. All tags up to the field low are settled, and so are those in the set ahead.
 	low   uint64
 	ahead runs
 }
@@ -111,8 +111,8 @@ func (s *settlements) write(acks []uint64, others map[uint64]settlement) error {
 	return nil
 }
 
-// advance raises low past consecutive settled tags. It returns the highest tag that one multiple
-// ack can cover (0 for none), and the remaining acks.
+// advance raises s.low past consecutive settled tags. It returns the highest tag that one ack with
+// the multiple flag can cover (0 for none), and the remaining acks.
 func (s *settlements) advance(acks []uint64) (through uint64, rest []uint64) {
 	for {
 		next := s.low + 1

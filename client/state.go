@@ -44,7 +44,7 @@ const (
 	Publishing Role = "publishing"
 )
 
-// Status is a change of one of a client's connections.
+// Status describes a state change of one of a client's connections.
 type Status struct {
 	Role  Role
 	State State
@@ -54,7 +54,7 @@ type Status struct {
 	Reason error
 }
 
-// watchBuffer is how many changes a watcher may be behind.
+// watchBuffer is how many unread changes a watcher's channel holds.
 const watchBuffer = 16
 
 // watchers holds the channels that receive status changes.

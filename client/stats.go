@@ -15,8 +15,8 @@ type Stats struct {
 	Delivered, Redelivered uint64
 	// Acked, Rejected and Requeued count deliveries by settlement. Retried counts handler retries.
 	Acked, Rejected, Requeued, Retried uint64
-	// Stale counts deliveries that could not be settled, because their connection
-	// was gone: they are delivered again.
+	// Stale counts deliveries that could not be settled because their connection was gone. Their
+	// messages are delivered again.
 	Stale uint64
 }
 

@@ -34,7 +34,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 			fresh.deliveries, err = ch.Consume(k.queue, k.tag, k.config.NoAck, k.config.Exclusive, false, false, k.arguments())
 		}
 		if err != nil {
-			_ = ch.Close() // Most errors have closed it.
+			_ = ch.Close() // After most errors the channel is already closed.
 			return nil, err
 		}
 		fresh.settlements = newSettlements(ch)

@@ -28,7 +28,7 @@ type Declaration interface {
 // declarationID identifies a declaration by kind and name.
 type declarationID struct{ kind, name string }
 
-// Kinds of queues, as Queue.Type.
+// The values of Queue.Type.
 const (
 	// ClassicQueue and QuorumQueue are RabbitMQ's types. In MirrorMQ both are the
 	// same replicated queue.
@@ -74,9 +74,9 @@ type Queue struct {
 	// Copies is how many brokers keep the queue (x-copies, and for a QuorumQueue
 	// RabbitMQ's x-quorum-initial-group-size).
 	Copies int
-	// TTL is how long a message may wait; a message's own may be shorter.
+	// TTL is how long a message may wait in the queue. A message's own TTL may be shorter.
 	TTL time.Duration
-	// Expires is how long the queue stays without use: consumers, gets, declares.
+	// Expires deletes the queue after this long without a consumer, get or declare.
 	Expires time.Duration
 	// MaxLength and MaxBytes (of bodies) bound the ready messages; messages that consumers hold don't
 	// count. Overflow says what happens at the limit. By default the oldest messages are
@@ -88,8 +88,8 @@ type Queue struct {
 	// MaxPriority is the highest Message.Priority that the queue distinguishes. Higher priorities are
 	// delivered first. A QuorumQueue does not support it.
 	MaxPriority uint8
-	// DeliveryLimit is how often a message of a QuorumQueue is redelivered before it
-	// is dead-lettered, or dropped.
+	// DeliveryLimit is how many times a QuorumQueue redelivers a message. After that the message is
+	// dead-lettered or dropped.
 	DeliveryLimit int
 	// SingleActive makes the queue deliver only to its oldest consumer. When that consumer leaves,
 	// the next takes over.

@@ -55,13 +55,13 @@ func TestDeclarationsAreRemembered(t *testing.T) {
 	}
 	d.remember(Queue{Name: "q", TTL: time.Second}) // Replaces the first declaration in place.
 	if got := d.all(Consuming); len(got) != 5 || got[0].(Queue).TTL != time.Second {
-		t.Errorf("for consuming: %+v, want 5 declarations, the first with a TTL", got)
+		t.Errorf("all(Consuming) = %+v, want 5 declarations, the first with a TTL", got)
 	}
 	if got := d.all(Publishing); len(got) != 3 {
-		t.Errorf("for publishing: %+v, want 3 declarations", got)
+		t.Errorf("all(Publishing) = %+v, want 3 declarations", got)
 	}
 	if got := d.of("mine"); len(got) != 3 {
-		t.Errorf("for one queue: %+v, want 3 declarations", got)
+		t.Errorf("of(mine) = %+v, want 3 declarations", got)
 	}
 	d.forget(Queue{Name: "mine"})
 	if got := d.all(Consuming); len(got) != 3 {

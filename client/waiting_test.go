@@ -27,7 +27,7 @@ func TestTheTimeoutBoundsTheWaitForTheWindow(t *testing.T) {
 	}
 }
 
-// An abandoned message that is never confirmed does not block much later messages.
+// An abandoned message that is never confirmed does not block messages thousands of sequences later.
 func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 	parallel(t)
 	stuck := make(chan struct{}, 1)
@@ -55,7 +55,7 @@ func TestAbandonedMessageDoesNotBlockLaterOnes(t *testing.T) {
 // Flush waits only for earlier messages, so it returns although other goroutines keep publishing.
 func TestFlushIgnoresLaterPublishes(t *testing.T) {
 	parallel(t)
-	// Something is always unconfirmed.
+	// The broker confirms each message only when the next arrives, so one is always unconfirmed.
 	f := startFake(t, func(ch *fakeChannel, p published) { ch.ack(p.tag - 1) })
 	p := producer(t, dial(t, f.url(), quick()), client.ProducerConfig{Window: 10})
 	publishing, stop := context.WithCancel(context.Background())

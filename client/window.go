@@ -80,7 +80,7 @@ func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64
 	return err
 }
 
-// timers pools the timers of publishers that wait for the window. Under load almost all wait.
+// timers pools the timers of publishers that wait for the window. Under load, almost all publishers wait.
 var timers = sync.Pool{New: func() any {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
@@ -109,7 +109,7 @@ func (a *alarm) release() {
 	}
 }
 
-// fits reports whether there is room; a message larger than the window goes alone.
+// fits reports whether there is room. A message larger than the window fits if the window is empty.
 // REQUIRES: mu held.
 func (w *window) fits(size int64) bool { return w.mu.bytes == 0 || w.mu.bytes+size <= w.maxBytes }
 

@@ -29,11 +29,11 @@ func TestTheWindowIsBoundedInCountAndBytes(t *testing.T) {
 	w.leave(60)
 	w.leave(40)
 	if !enter(w, 1000) || enter(w, 1) {
-		t.Error("a message larger than the window must be admitted, and alone")
+		t.Error("an empty window must admit an oversized message, and then refuse the next message")
 	}
 	w.leave(1000)
 
-	// Waiters are admitted in order, and a waiter that gives up leaves nothing behind.
+	// Waiters are admitted in order, and a waiter that gives up holds no slot or bytes.
 	if !enter(w, 100) {
 		t.Fatal("the window is not empty")
 	}
@@ -54,7 +54,7 @@ func TestTheWindowIsBoundedInCountAndBytes(t *testing.T) {
 		t.Errorf("enter = %v, want ErrClosed", err)
 	}
 	if w.mu.bytes != 50 || len(w.slots) != 1 || len(w.mu.waiting) != 0 {
-		t.Errorf("%d bytes, %d slots, %d waiting, want 50, 1, 0", w.mu.bytes, len(w.slots), len(w.mu.waiting))
+		t.Errorf("the window has %d bytes, %d slots and %d waiters, want 50, 1, 0", w.mu.bytes, len(w.slots), len(w.mu.waiting))
 	}
 }
 
@@ -116,7 +116,7 @@ func TestConsecutiveTagsShareOneAck(t *testing.T) {
 		rest    []uint64
 		after   uint64 // the expected value of low after the call
 	}{
-		{"none", 0, nil, nil, 0, nil, 0},
+		{"no acks", 0, nil, nil, 0, nil, 0},
 		{"consecutive tags", 2, nil, []uint64{3, 4, 5}, 5, nil, 5},
 		{"a gap in the tags", 2, nil, []uint64{3, 5}, 3, []uint64{5}, 3},
 		{"the first tag is missing", 2, nil, []uint64{4, 5}, 0, []uint64{4, 5}, 2},
@@ -141,7 +141,7 @@ func TestTagRangesAgreeWithSet(t *testing.T) {
 		r.add(tag)
 	}
 	if len(r) != 1 {
-		t.Errorf("%d runs, want 1", len(r))
+		t.Errorf("consecutive tags are stored as %d runs, want 1", len(r))
 	}
 	for range 300 {
 		var r runs
@@ -199,7 +199,7 @@ func TestDequeInsertKeepsOrder(t *testing.T) {
 				}
 			}
 			if !slices.Equal(got, twin) {
-				t.Fatalf("got %v, want %v", got, twin)
+				t.Fatalf("the deque holds the sequences %v, want %v", got, twin)
 			}
 			if len(twin) > 0 && d.oldest() != twin[0] {
 				t.Fatalf("oldest = %d, want the first of %v", d.oldest(), twin)
@@ -212,12 +212,12 @@ func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 	b := backoff{least: 10, most: 100}
 	for _, most := range []time.Duration{10, 20, 40, 80, 100, 100} {
 		if p := b.pause(); p < most/2 || p > most {
-			t.Errorf("a pause of %d, want %d to %d", p, most/2, most)
+			t.Errorf("pause() = %d, want %d to %d", p, most/2, most)
 		}
 	}
 	b.reset()
 	if p := b.pause(); p > 10 {
-		t.Errorf("a pause of %d after the reset, want at most 10", p)
+		t.Errorf("pause() = %d after the reset, want at most 10", p)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestEndpointOrder(t *testing.T) {
 	}
 	e.learn(given[0], nil) // An empty list changes nothing.
 	if got := addresses(""); len(got) != 4 {
-		t.Errorf("the addresses are %v, want 4", got)
+		t.Errorf("the addresses are %v, want 4 of them", got)
 	}
 	e.learn(given[1], []string{"amqp://d:1", "amqps://e"}) // A TLS client learns only TLS URLs.
 	if learned := e.round("")[3]; learned.url != "amqps://e/v" || learned.vhost != "v" || learned.address != "e:5671" {
@@ -254,6 +254,6 @@ func TestEndpointOrder(t *testing.T) {
 	}
 	e.learn(given[0], []string{"amqp://c:5672"})
 	if got := addresses(""); len(got) != 3 {
-		t.Errorf("the addresses are %v, want 3", got)
+		t.Errorf("the addresses are %v, want 3 of them", got)
 	}
 }

@@ -9,9 +9,9 @@ const (
 	gapMemory = 5 * time.Second
 )
 
-// adaptiveTimeout stretches timeouts when beats come late. On overloaded machines or
-// networks the leader is late, not lost, and an election would only add to the load. It
-// covers all leaders that this broker has heard.
+// adaptiveTimeout stretches timeouts when beats come late. On overloaded machines or networks the
+// leader is late, not lost, and an election would only add to the load. The gap is measured over
+// all leaders that this broker has heard.
 type adaptiveTimeout struct{ longestGap time.Duration }
 
 // observe records the gap between two signs of life. The gap is capped by the parameter most, so

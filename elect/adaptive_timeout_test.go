@@ -14,7 +14,7 @@ func TestTimeoutsAdaptToLateBeats(t *testing.T) {
 			t.Errorf("%s: the timeout is %v, want %v to %v", what, got, least, most)
 		}
 	}
-	want("at first", silence, silence)
+	want("before any beat", silence, silence)
 	for range 100 {
 		p.observe(BeatInterval, silence)
 	}

@@ -16,7 +16,7 @@ const (
 // A change counts as useless until the backbone loses the former leader.
 type backoff struct {
 	useless int
-	// from is the leader that the last change replaced, at is the time of that change.
+	// from names the leader that the last change replaced. The field at holds the time of that change.
 	from string
 	at   time.Time
 }
@@ -26,7 +26,7 @@ func (b *backoff) replaced(now time.Time, leader string) {
 	*b = backoff{useless: min(b.count(now)+1, maxBackoffDoublings), from: leader, at: now}
 }
 
-// lost uncounts the last change if the broker that it replaced turns out to be lost.
+// lost removes the last change from the count if the replaced leader turns out to be lost.
 func (b *backoff) lost(broker string) {
 	if broker == b.from {
 		b.useless, b.from = b.useless-1, ""

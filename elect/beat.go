@@ -26,8 +26,8 @@ type Beat struct {
 	Term  uint64
 	// Position is the leader's last entry.
 	Position entry.Position
-	// Quiescent says that nothing happens in the group: all members have all entries up to
-	// Position, and the leader's loop does nothing.
+	// Quiescent says that the group is idle: all members have all entries up to Position, and the
+	// leader's loop does nothing.
 	Quiescent bool
 }
 
@@ -59,10 +59,10 @@ func NewBeater(hang time.Duration) *Beater {
 	return &Beater{hang: hang}
 }
 
-// Lead records that this broker leads a group. The group's loop calls it on every tick. A loop that
-// has not called it within the hang limit counts as hanging, and its group is left out of the
-// beats. Time in which Make was not called either does not count, because the whole broker was
-// paused.
+// Lead records that this broker leads a group. The group's loop calls Lead on every tick. A loop
+// that has not called it within the hang limit counts as hanging, and its group is left out of the
+// beats. If Make was not called either during that time, the whole broker was paused, and the time
+// does not count.
 func (b *Beater) Lead(now time.Time, beat Beat) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

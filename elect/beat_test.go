@@ -75,7 +75,7 @@ func TestBeatsResumeAfterBrokerPause(t *testing.T) {
 	b.Make(start, time.Time{}, nil)
 	now := start.Add(3 * DefaultHang)
 	if datagram, _ := b.Make(now, time.Time{}, nil); len(beatsOf(t, datagram)) != 1 {
-		t.Error("want one beat right after the broker's pause")
+		t.Error("the datagram right after the broker's pause does not have exactly one beat")
 	}
 	if _, ok := b.Make(now.Add(BeatInterval), time.Time{}, nil); ok {
 		t.Error("Make returned beats, want none while the group's loop hangs")
@@ -88,7 +88,7 @@ func TestBeatsAreSmall(t *testing.T) {
 		b.Lead(start, Beat{Group: entry.GroupID(g), Term: 40, Position: entry.Position{Term: 40, Index: 1 << 30}})
 	}
 	if datagram, _ := b.Make(start, time.Time{}, nil); len(datagram) > 64*8+2 {
-		t.Errorf("%d bytes for 64 groups, want at most 8 per group plus the header", len(datagram))
+		t.Errorf("the datagram for 64 groups has %d bytes, want at most 8 per group plus the header", len(datagram))
 	}
 }
 

@@ -15,9 +15,9 @@ type Config struct {
 	Group entry.GroupID
 	// Self is this broker's name.
 	Self string
-	// Voters are the names of the brokers that vote in the group, the preferred leader
-	// first. Every broker must be given the same order, which also decides between
-	// equal positions. A learner is not among them, and only listens.
+	// Voters are the names of the brokers that vote in the group, the preferred leader first. Every
+	// broker must be given the same order, which also breaks ties between equal positions. A learner
+	// is not a voter, and only listens.
 	Voters []string
 	// Listeners are brokers that do not vote but are notified of each promotion.
 	Listeners []string
@@ -37,8 +37,8 @@ type Timing struct {
 	// LeaderTimeout is how long a mirror waits for a beat before it opens a round. 300
 	// ms by default.
 	LeaderTimeout time.Duration
-	// JoinTimeout is how long a mirror must have missed the leader to join a round that
-	// another opened; until then it objects. 200 ms by default.
+	// JoinTimeout is how long the leader must have been silent before a mirror joins another mirror's
+	// round. Until then the mirror objects to the round. 200 ms by default.
 	JoinTimeout time.Duration
 	// RouteLossGrace is how long beats are ignored after the route to the leader is lost, because
 	// they may have been in flight already. It must exceed BeatInterval. 60 ms by default.
@@ -52,22 +52,21 @@ type Timing struct {
 	// ResendInterval is how often a mirror in a round sends its position. 50 ms by
 	// default.
 	ResendInterval time.Duration
-	// PositionLifetime is how long a received position or objection counts: after that
-	// its sender may be dead. 250 ms by default.
+	// PositionLifetime is how long a received position or objection stays valid. After that its sender
+	// may be dead. 250 ms by default.
 	PositionLifetime time.Duration
-	// CampaignInterval is the shortest time between two campaigns of a mirror.
-	// Config.Jitter adds up to as much again. 50 ms by default.
+	// CampaignInterval is the shortest time between two campaigns of a mirror. Config.Jitter extends
+	// it by up to 100%. 50 ms by default.
 	CampaignInterval time.Duration
-	// VoteTimeout is how long a candidate waits for votes, which take an fsync each,
-	// before it campaigns again. It campaigns earlier if another candidate splits the
-	// votes. 250 ms by default, and twice as long after each failed campaign of the
-	// round, up to 2 s.
+	// VoteTimeout is how long a candidate waits for votes before it campaigns again. Each vote takes
+	// an fsync. The candidate campaigns earlier if another candidate splits the votes. 250 ms by
+	// default, doubled after each failed campaign of the round, up to 2 s.
 	VoteTimeout time.Duration
 	// CampaignStagger is the delay between the campaigns of consecutive mirrors in the ranking. 150
 	// ms by default.
 	CampaignStagger time.Duration
-	// FenceTimeout is how long a round waits for the fenced positions that a quorum
-	// below the majority needs. 5 s by default.
+	// FenceTimeout is how long a round waits for fenced positions. They are needed if an ack quorum is
+	// below the majority. 5 s by default.
 	FenceTimeout time.Duration
 	// DiskHang is how long the oldest write may wait for its fsync before a log counts
 	// as hanging. 250 ms by default.
@@ -96,10 +95,10 @@ var ErrConfig = errors.New("elect: bad configuration")
 
 func (c *Config) validate() error {
 	if c.Self == "" || len(c.Self) > maxName {
-		return fmt.Errorf("%w: own name %q", ErrConfig, c.Self)
+		return fmt.Errorf("%w: Self %q is empty or too long", ErrConfig, c.Self)
 	}
 	if c.Jitter == nil {
-		return fmt.Errorf("%w: no jitter", ErrConfig)
+		return fmt.Errorf("%w: Jitter is nil", ErrConfig)
 	}
 	if err := validVoters(c.Voters); err != nil {
 		return err
@@ -110,11 +109,11 @@ func (c *Config) validate() error {
 
 func validVoters(voters []string) error {
 	if len(voters) == 0 || len(voters) > maxVoters {
-		return fmt.Errorf("%w: %d voters", ErrConfig, len(voters))
+		return fmt.Errorf("%w: the number of voters (%d) is out of range", ErrConfig, len(voters))
 	}
 	for i, name := range voters {
 		if name == "" || len(name) > maxName || slices.Contains(voters[:i], name) {
-			return fmt.Errorf("%w: voters %q", ErrConfig, voters)
+			return fmt.Errorf("%w: voters %q: a name is empty, too long or repeated", ErrConfig, voters)
 		}
 	}
 	return nil

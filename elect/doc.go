@@ -72,14 +72,14 @@
 // Spiegelman 2016, section 3).
 //
 // Such a position counts only when it is fenced: the mirror refuses leaders of terms below
-// the round's (the action Fence) before it sends the position. Otherwise the old leader
+// the round's number (the action Fence) before it sends the position. Otherwise the old leader
 // could confirm messages with that mirror after the comparison. The fence has to survive a
 // restart for the same reason. It cannot be undone, so a mirror sets it only when a
 // majority agrees that the leader is lost. After 5 s (FenceTimeout) without enough fenced
-// positions the best known mirror campaigns, and the promotion counts as unclean.
+// positions, the best known mirror campaigns, and the promotion counts as unclean.
 //
-// In groups without such quorums the mirrors of a round stop listening to the old leader
-// too (Elector.RefusesBelow), but listen again when the majority is gone.
+// In groups without such quorums, the mirrors of a round also stop listening to the old leader
+// (Elector.RefusesBelow). But they listen again if the round loses its majority.
 //
 // # Messages
 //

@@ -27,8 +27,8 @@ type LocalState struct {
 	Leader string
 	// Last is the position of raft's last entry, durable or not. Voters compare this position.
 	Last entry.Position
-	// Fence is the term below which this member durably refuses leaders, as the action
-	// Fence asks: no such leader can append anything after Last.
+	// Fence is the term below which this member durably refuses leaders, as requested by the action
+	// Fence. No such leader can append anything after Last.
 	Fence uint64
 	// OldestWrite is the start time of the log's oldest unsynced write, or zero.
 	OldestWrite time.Time
@@ -48,7 +48,7 @@ type Mirror struct {
 	Name string
 	// Match is the highest index that the mirror is known to have.
 	Match uint64
-	// Active is whether it answered within an election timeout.
+	// Active is whether the mirror answered within an election timeout.
 	Active bool
 }
 
@@ -56,7 +56,7 @@ type Mirror struct {
 type voter struct {
 	name string
 	// up is whether the backbone reaches the voter. stopping is whether the voter has begun to shut
-	// down since it came up; it would pass on any leadership at once.
+	// down since it came up. A stopping voter would hand over any leadership at once.
 	up, stopping bool
 
 	// The voter's last reported position, and when it arrived. positionAt is zero if the position no
@@ -74,8 +74,8 @@ type voter struct {
 	// is when it was last given leadership.
 	match                                  uint64
 	activeAt, caughtUpSince, transferredAt time.Time
-	// missedSince is when other brokers began to miss this living voter, or zero. missedAt is the
-	// last time at which that had lasted for missedTime.
+	// missedSince is when other brokers began to miss (fail to reach) this living voter, or zero.
+	// missedAt is the last time at which the voter had been missed for at least missedTime.
 	missedSince, missedAt time.Time
 
 	// losses counts how often the voter was lost while leading. lostAt is the time of the last loss.
@@ -104,17 +104,17 @@ type Elector struct {
 	leader  leader
 	timeout adaptiveTimeout
 	backoff backoff
-	// fenceTerm is the term of the last Fence action. refusedBelow is the term below
-	// which leaders are not listened to; during a round it may be higher than
-	// fenceTerm. Invariant: fenceTerm <= refusedBelow.
+	// fenceTerm is the term of the last Fence action. This broker ignores leaders of terms below
+	// refusedBelow, which may be higher than fenceTerm during a round.
+	// Invariant: fenceTerm <= refusedBelow.
 	fenceTerm, refusedBelow uint64
 	round                   *round
 	// lastCampaign is this broker's latest campaign.
 	lastCampaign campaign
 	// transferring is the last transfer that this broker or a leader announced.
 	transferring announcedTransfer
-	// stopping is whether this broker is being stopped, stoppingSentAt when it last
-	// sent Stopping.
+	// stopping is whether this broker is being stopped. stoppingSentAt is when it last sent a Stopping
+	// message.
 	stopping       bool
 	stoppingSentAt time.Time
 	// pendingPromotion is a promotion that this broker observed. It is held until pendingUntil, in
@@ -151,7 +151,7 @@ func (e *Elector) setVoters(names []string) {
 	}
 }
 
-// SetVoters changes the voters, the preferred leader first. A new one is down until
+// SetVoters changes the voters, the preferred leader first. A new voter counts as down until
 // PeerUp.
 //
 // Errors: ErrConfig.
@@ -238,7 +238,7 @@ func (e *Elector) step(now time.Time) {
 	case e.Leads():
 		e.actAsLeader(now)
 	case e.local.Role == Leader:
-		// Another broker leads a higher term, of which raft will hear soon.
+		// Another broker leads a higher term, and raft will soon learn of it.
 	case e.round != nil:
 		e.decide(now)
 	case e.isLeaderMissing(now, e.config.Timing.LeaderTimeout):
@@ -256,7 +256,7 @@ func (e *Elector) Receive(now time.Time, from string, m Message) {
 	}
 	switch m.Kind {
 	case LeaderMissing:
-		if !now.Before(e.staleUntil) { // it may be stale, and the sender will repeat it
+		if !now.Before(e.staleUntil) { // Skip a message that may be stale; the sender repeats it.
 			e.receivePosition(now, v, m)
 		}
 	case LeaderAlive:
@@ -309,20 +309,20 @@ func (e *Elector) Actions(dst []Action) []Action {
 	return dst
 }
 
-// Leads reports whether this broker leads the group and has heard of no leader of a
-// higher term. A leader that was paused may hear of its successor here before raft
-// does. Only while Leads is true may it send beats, confirm and deliver.
+// Leads reports whether this broker leads the group and has heard of no leader of a higher term. A
+// leader that was paused may hear of its successor here before raft does. The broker may send
+// beats, confirm and deliver only while Leads is true.
 func (e *Elector) Leads() bool { return e.local.Role == Leader && e.leader.name == e.config.Self }
 
 // RefusesBelow returns a term, or 0 for none. The owner must drop appends, heartbeats and snapshots
 // of lower terms. Once a majority agrees that the leader is lost, its messages only disturb the
-// election: each would end a candidacy here and change the position. Unlike a Fence, the refusal
-// ends when the leader is heard again.
+// election: each would end this broker's candidacy and change its position. Unlike a Fence, the
+// refusal ends when the leader is heard again.
 func (e *Elector) RefusesBelow() uint64 { return e.refusedBelow }
 
-// DisablesElectionTimeout reports whether raft's ticks must not start elections: raft
-// would elect a mirror without comparing the fenced positions that the group's smallest
-// quorum needs.
+// DisablesElectionTimeout reports whether raft's ticks must not start elections. That is the case
+// if the group's smallest quorum needs fenced positions, because raft would elect a mirror without
+// comparing them.
 func (e *Elector) DisablesElectionTimeout() bool { return e.local.Role != Leader && e.needsFences() }
 
 func (e *Elector) voter(name string) *voter {

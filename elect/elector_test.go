@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// lone is a single elector. The test plays its peers.
+// lone is a single elector. The test simulates its peers.
 type lone struct {
 	t   *testing.T
 	now time.Time
@@ -150,7 +150,7 @@ func TestACandidateWaitsForItsVotesUnlessTheyAreSplit(t *testing.T) {
 			again = again || slices.Contains(kinds, Campaign)
 		}
 		if again != split {
-			t.Errorf("split %t: campaigned again %t, want a new campaign exactly if the vote is split", split, again)
+			t.Errorf("with split = %t, campaigned again = %t; want a new campaign if and only if the vote is split", split, again)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func TestACandidateWaitsLongerEachTimeForItsVotes(t *testing.T) {
 	}
 	want := []time.Duration{250 * millisecond, 500 * millisecond, time.Second, 2 * time.Second, 2 * time.Second}
 	if !slices.Equal(waits, want) {
-		t.Errorf("it campaigned after %v, want %v", waits, want)
+		t.Errorf("the intervals between campaigns are %v, want %v", waits, want)
 	}
 }
 
@@ -281,11 +281,11 @@ func TestLeadershipGoesToThePreferredBrokerAfterAWhile(t *testing.T) {
 	l := newLone(t)
 	l.led()
 	if at, ok := l.lead(time.Minute); !ok || at < 10*time.Second || at > 11*time.Second {
-		t.Errorf("transferred: %t after %v, want a transfer after 10 to 11s", ok, at)
+		t.Errorf("transferred = %t after %v, want a transfer to the preferred broker after 10 to 11s", ok, at)
 	}
 	// The preferred broker did not take over. The retry must wait for the cooldown.
 	if at, ok := l.lead(time.Minute); !ok || at < 9*time.Second {
-		t.Errorf("transferred: %t after %v, want a retry after at least 9s", ok, at)
+		t.Errorf("transferred = %t after %v, want a retry after at least 9s", ok, at)
 	}
 }
 
@@ -298,7 +298,7 @@ func TestNoTransferWhilePreferredBrokerLags(t *testing.T) {
 	}
 	l.local.Mirrors[0].Match = 190
 	if at, ok := l.lead(time.Minute); !ok || at < 3*time.Second || at > 4*time.Second {
-		t.Errorf("transferred: %t after %v, want a transfer after 3 to 4s", ok, at)
+		t.Errorf("transferred = %t after %v, want a transfer 3 to 4s after the broker has caught up", ok, at)
 	}
 }
 
@@ -310,7 +310,7 @@ func TestTheBalanceCooldownGrowsWithEachLoss(t *testing.T) {
 	l.voter("b1").lostAt = l.now
 	l.led()
 	if at, ok := l.lead(time.Minute); !ok || at < 40*time.Second {
-		t.Errorf("transferred: %t after %v, want a transfer after at least 40s", ok, at)
+		t.Errorf("transferred = %t after %v, want a transfer after at least 40s", ok, at)
 	}
 }
 
@@ -394,7 +394,7 @@ func TestMirrorRecordsPromotionWithOrWithoutLeaderReport(t *testing.T) {
 			}
 		}
 		if len(promotions) != 1 || promotions[0].From != "b1" || promotions[0].To != "b3" || promotions[0].Clean == told || promotions[0].Reason != Gone {
-			t.Errorf("report received %t: promotions %+v, want one from b1 to b3 with reason Gone, unclean only if reported", told, promotions)
+			t.Errorf("with report received = %t, the promotions are %+v; want one from b1 to b3 with reason Gone, unclean only if the report was received", told, promotions)
 		}
 	}
 }
@@ -406,7 +406,7 @@ func TestHistoryKeepsNewestPromotions(t *testing.T) {
 	}
 	kept := h.Promotions()
 	if len(kept) != 3 || kept[0].Term != 2 || kept[2].Term != 4 {
-		t.Errorf("kept %+v, want terms 2 to 4", kept)
+		t.Errorf("the history holds %+v, want terms 2 to 4", kept)
 	}
 	if total, unclean := h.Counts(); total != 5 || unclean != 1 {
 		t.Errorf("Counts() = %d, %d, want 5, 1", total, unclean)

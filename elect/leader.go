@@ -8,7 +8,7 @@ import (
 
 // leader is this broker's view of the group's leader.
 type leader struct {
-	// name is "" if no leader is known; previous is then the last one.
+	// name is "" if no leader is known; previous is then the last known leader.
 	name, previous string
 	// term is the highest term that is known to have had a leader.
 	term uint64
@@ -41,7 +41,7 @@ func (e *Elector) Beat(now time.Time, from string, beat Beat) {
 	e.step(now)
 }
 
-// hearLeader records a sign of life of name as the leader of term.
+// hearLeader records a sign of life from the named broker, which leads the given term.
 func (e *Elector) hearLeader(now time.Time, name string, term uint64) {
 	switch {
 	case term < e.local.Term, term < e.fenceTerm, term < e.leader.term:
@@ -82,8 +82,7 @@ func (e *Elector) setLeader(now time.Time, name string, term uint64) {
 	e.closeRound()
 }
 
-// clearLeader records that this broker no longer leads and that no other leader is
-// known.
+// clearLeader records that this broker no longer leads and that no other leader is known.
 func (e *Elector) clearLeader(now time.Time) {
 	e.leader = leader{previous: e.config.Self, term: e.leader.term, since: now, heardAt: now, silentSince: now}
 }

@@ -33,7 +33,7 @@ type Message struct {
 	Group entry.GroupID
 	// Term is the sender's term, or the term of the leader that the message names.
 	Term uint64
-	// Round is the number of the sender's round, or of the one to which it objects.
+	// Round is the number of the sender's round, or of the round to which the sender objects.
 	Round uint64
 	// Last is the sender's position.
 	Last entry.Position

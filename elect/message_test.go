@@ -49,7 +49,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 		datagram := AppendMessage(nil, m)
 		for n := range len(datagram) {
 			if n == 2 {
-				continue // no messages
+				continue // The header alone is a valid datagram without messages.
 			}
 			if err := ParseMessages(datagram[:n], func(Message) {}); !errors.Is(err, ErrMessage) {
 				t.Errorf("parsing %d of %d bytes returned %v, want ErrMessage", n, len(datagram), err)
@@ -58,7 +58,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 	}
 }
 
-func TestAPositionIsSmall(t *testing.T) {
+func TestAPositionMessageIsSmall(t *testing.T) {
 	m := Message{Kind: LeaderMissing, Group: 200, Term: 30, Round: 31, Last: entry.Position{Term: 30, Index: 1 << 30}}
 	if n := len(AppendMessage(nil, m)); n > 20 {
 		t.Errorf("a position takes %d bytes, want at most 20", n)

@@ -2,8 +2,8 @@ package elect
 
 import "time"
 
-// missedTime is how long a broker must be missed before that counts. A broker that has just started
-// connects to its peers one by one.
+// missedTime is how long other brokers must miss (fail to reach) a broker before the elector reacts.
+// The delay is needed because a broker that has just started connects to its peers one by one.
 const missedTime = 200 * time.Millisecond
 
 // minMissedTenure is the minimum time that a missed broker keeps leadership. After a pause, two brokers

@@ -14,9 +14,9 @@ func TestPartlyUnreachableLeaderTransfersToBetterConnectedBroker(t *testing.T) {
 		{"all links work", nil, ""},
 		{"one broker cannot reach the leader", map[string]int{"b2": 1}, "b1"},
 		{"the leader's link to b1 is cut", map[string]int{"b1": 1, "b2": 1}, "b3"},
-		{"all brokers are missed equally", map[string]int{"b1": 1, "b2": 1, "b3": 1}, ""},
-		{"b3 is missed least", map[string]int{"b1": 2, "b2": 3, "b3": 1}, "b3"},
-		{"a dead broker is missed by all", map[string]int{"b1": 2}, ""},
+		{"all brokers are equally unreachable", map[string]int{"b1": 1, "b2": 1, "b3": 1}, ""},
+		{"b3 is the most reachable broker", map[string]int{"b1": 2, "b2": 3, "b3": 1}, "b3"},
+		{"no broker can reach a dead mirror", map[string]int{"b1": 2}, ""},
 	}
 	for _, c := range cases {
 		t.Run(c.what, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestPartlyUnreachableLeaderTransfersToBetterConnectedBroker(t *testing.T) {
 			case c.to != "" && (len(to) != 1 || to[0] != c.to):
 				t.Errorf("transferred leadership to %v, want %s", to, c.to)
 			case c.to != "" && l.now.Sub(begun) < missedTime:
-				t.Errorf("transferred leadership after %v, want at least missedTime", l.now.Sub(begun))
+				t.Errorf("transferred leadership after %v, want a delay of at least missedTime", l.now.Sub(begun))
 			}
 		})
 	}
@@ -55,12 +55,12 @@ func TestPassOnChoosesBestConnectedBroker(t *testing.T) {
 		l.SetState(l.now, l.local)
 		l.PassOn(l.now, []string{"b3", "b1"})
 		if to := transfers(l); len(to) != 1 || to[0] != c.to {
-			t.Errorf("missed by others: %v: leadership went to %v, want %s", c.missed, to, c.to)
+			t.Errorf("with Missed = %v, leadership went to %v, want %s", c.missed, to, c.to)
 		}
 	}
 }
 
-// A lossy link is cut again and again.
+// Balancing waits after a link is back, because a lossy link is cut again and again.
 func TestBalancingSkipsRecentlyUnreachableBroker(t *testing.T) {
 	l := newLone(t)
 	l.led()

@@ -22,7 +22,7 @@ const (
 	HandedOver
 	// Balanced: leadership was transferred to the preferred broker.
 	Balanced
-	// Ordered: an operator asked for it.
+	// Ordered: an operator requested the transfer.
 	Ordered
 	// Unstuck: one broker could not work with the leader, though others could. Either it could not
 	// reach the leader, or its mirror had fenced the leader out and needed a higher term.
@@ -64,11 +64,11 @@ type Promotion struct {
 	// Term is the new leader's term.
 	Term   uint64
 	Reason Reason
-	// Clean is false if a quorum below the majority was in use and too few positions
-	// were known: a confirmed message may be lost.
+	// Clean is false if a quorum below the majority was in use and too few positions were known. A
+	// confirmed message may then be lost.
 	Clean bool
-	// Leaderless is how long the group had no leader, from the last sign of life of the
-	// previous one.
+	// Leaderless is how long the group had no leader, counted from the previous leader's last sign of
+	// life.
 	Leaderless time.Duration
 	// Positions lists the positions that were compared, best first.
 	Positions []MirrorPosition

@@ -6,8 +6,8 @@ import "time"
 // carry the position that all members have reached. On followers, a Watch receives these beats
 // instead of the elector.
 
-// MayQuiesce reports whether the elector can do without ticks until its next input. On a follower,
-// the leader's beats must mark the group as quiescent at this broker's position.
+// MayQuiesce reports whether the elector needs no ticks until its next input. On a follower, the
+// leader's beats must mark the group as quiescent at this broker's position.
 func (e *Elector) MayQuiesce(now time.Time) bool {
 	if e.self < 0 || e.round != nil || e.pendingPromotion != nil || e.stopping || e.local.Missed != nil || e.isLeaderMissing(now, lateBeat) {
 		return false

@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// b1 says that group 7 is quiescent at position 1/100.
+// quiet is the beat in which b1 reports that group 7 is quiescent at position 1/100.
 var quiet = Beat{Group: 7, Term: 1, Position: entry.Position{Term: 1, Index: 100}, Quiescent: true}
 
 func TestBeatsOfQuiescentGroups(t *testing.T) {
@@ -40,7 +40,7 @@ func TestBeatsOfQuiescentGroups(t *testing.T) {
 	}
 }
 
-// A Watch reports a silent leader before the elector would miss it, and raises no false alarms.
+// A Watch reports a silent leader before the elector's timeout expires, and raises no false alarms.
 func TestWatchReportsGroupsWithSilentLeaders(t *testing.T) {
 	other := Beat{Group: 3, Term: 1, Quiescent: true}
 	for name, c := range map[string]struct {

@@ -16,14 +16,14 @@ type round struct {
 	// sentAt is when this broker last sent its position, and message is a copy of it.
 	sentAt  time.Time
 	message Message
-	// rankedAt is when the broker named in best took first place in a complete ranking, or zero.
+	// rankedAt is when the current best broker took first place in a complete ranking, or zero.
 	rankedAt time.Time
 	best     string
 	// nextCampaign is the earliest time for the next campaign. campaignedAt is the time of the last
 	// campaign. failedCampaigns counts the campaigns that did not get their votes in time.
 	nextCampaign, campaignedAt time.Time
 	failedCampaigns            int
-	// passedAt is when raft's term reached number, or zero.
+	// passedAt is when raft's term reached the round's number, or zero.
 	passedAt time.Time
 }
 
@@ -60,8 +60,8 @@ func (e *Elector) openRound(now time.Time, number uint64) {
 	}
 }
 
-// receivePosition handles the position of another mirror. It is kept even if this
-// broker hears the leader, which may change in a moment.
+// receivePosition handles the position of another mirror. The position is kept even if this broker
+// still hears the leader, because the leader may be lost a moment later.
 func (e *Elector) receivePosition(now time.Time, v *voter, m Message) {
 	if e.round != nil && v.round == m.Round && !v.positionAt.IsZero() {
 		e.timeout.observe(now.Sub(v.positionAt), e.config.Timing.LeaderTimeout)
@@ -102,7 +102,7 @@ func (e *Elector) sendLeaderAlive(to string, number uint64) {
 	e.send(to, Message{Kind: LeaderAlive, Term: e.leader.term, Round: number, Name: e.leader.name})
 }
 
-// renumber adopts a higher round number. Positions of the lower one no longer count.
+// renumber adopts a higher round number. Positions sent for the old number no longer count.
 func (e *Elector) renumber(number uint64) {
 	e.round.number, e.round.rankedAt, e.round.passedAt = number, time.Time{}, time.Time{}
 }
@@ -137,8 +137,7 @@ func (e *Elector) positionMessage(now time.Time) Message {
 	}
 }
 
-// sendPosition sends the position to all if it has changed or ResendInterval has
-// passed.
+// sendPosition sends the position to all voters if it has changed or ResendInterval has passed.
 func (e *Elector) sendPosition(now time.Time) {
 	m := e.positionMessage(now)
 	age := now.Sub(e.round.sentAt)
@@ -168,7 +167,7 @@ func (e *Elector) voteTimeout() time.Duration {
 	return e.config.Timing.VoteTimeout << min(e.round.failedCampaigns, maxVoteDoublings)
 }
 
-// decide does this broker's part in the open round.
+// decide takes this broker's next step in the open round.
 //
 // REQUIRES: round != nil.
 func (e *Elector) decide(now time.Time) {
@@ -205,8 +204,8 @@ func (e *Elector) decide(now time.Time) {
 // lost.
 //
 // If the round needs fenced positions, the refusal is a permanent Fence. Otherwise it ends when the
-// majority is gone. It then only shields the election from a leader whose disk hangs but that still
-// sends heartbeats and appends.
+// round loses its majority. Its only purpose then is to protect the election from a leader that
+// still sends heartbeats and appends although its disk hangs.
 func (e *Elector) refuseOldLeader(majority, needsFences bool) {
 	e.refusedBelow = e.fenceTerm
 	switch {
@@ -297,21 +296,21 @@ func (e *Elector) campaignIfDue(now time.Time, ranked []MirrorPosition, needsFen
 	case place < 0:
 		return
 	case needsFences && clean && ranked[place].Position != ranked[0].Position:
-		// Only a mirror with the best position can lead without loss. Give it time.
+		// Only a mirror with the best position can lead without loss. Give that mirror time.
 		if clean = false; now.Sub(e.round.opened) < e.config.Timing.FenceTimeout {
 			return
 		}
 	}
 	switch {
 	case e.stopping && !(needsFences && clean) && slices.ContainsFunc(ranked, func(s MirrorPosition) bool { return !s.Unfit }):
-		// If all mirrors are unfit, one leads anyway and transfers leadership when it can: stopping brokers need
-		// a leader until the end.
+		// A stopping broker leaves the campaign to a fit mirror. If all are unfit, one leads anyway and
+		// transfers leadership when it can: stopping brokers need a leader until the end.
 		return
 	case now.Before(e.round.rankedAt.Add(time.Duration(place) * e.timeout.scale(e.config.Timing.CampaignStagger, e.config.Timing.LeaderTimeout))),
 		now.Before(e.round.nextCampaign):
 		return
 	case e.local.Role == Candidate && now.Sub(e.round.campaignedAt) < e.voteTimeout() && !e.isVoteSplit(now):
-		return // Its votes may wait for an fsync, and a new campaign would lose them.
+		return // The votes may be waiting for an fsync, and a new campaign would lose them.
 	}
 	term := uint64(0)
 	if needsFences {

@@ -47,7 +47,7 @@ func (w *world) steady(l *node, d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.step()
 		if w.leader() != l || l.term != term {
-			w.fatalf("%s led term %d, and was deposed", l.name, term)
+			w.fatalf("%s was deposed as leader of term %d, want it to keep leading", l.name, term)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestLeaderlessTimeIsBounded(t *testing.T) {
 		{"the leader is cut off", 0, (*world).isolate, 550 * millisecond, Silent},
 		{"the leader's disk hangs", 0, func(_ *world, l *node) { l.hung = true }, 850 * millisecond, Silent},
 		{"the leader is stopped as planned", 0, func(w *world, l *node) { l.elector.HandOver(w.now) }, 100 * millisecond, HandedOver},
-		{"an operator transfers", 0, func(w *world, l *node) {
+		{"an operator transfers leadership", 0, func(w *world, l *node) {
 			w.check(l.elector.TransferTo(w.now, w.others(l)[1].name))
 		}, 100 * millisecond, Ordered},
 		{"the leader is killed, quorum 2", 2, (*world).kill, 200 * millisecond, Gone},
@@ -76,7 +76,7 @@ func TestLeaderlessTimeIsBounded(t *testing.T) {
 	for _, c := range cases {
 		for _, size := range []int{3, 5} {
 			if c.quorum > 0 && size == 3 {
-				continue // 2 is a majority
+				continue // With 3 brokers, a quorum of 2 is a majority.
 			}
 			var took []time.Duration
 			for seed := range uint64(*scenarioSeeds) {
@@ -145,7 +145,7 @@ func TestOneCutOffMirrorCannotDeposeTheLeader(t *testing.T) {
 			w.cut[[2]int{l.id, deaf.id}] = true
 			w.steady(l, 20*time.Second)
 			if deaf.elector.Status().Round == 0 {
-				t.Error("the deaf mirror opened no round")
+				t.Error("the cut-off mirror opened no round")
 			}
 			w.tell(deaf, l.name, false, 0) // its backbone also reports the leader as down
 			w.steady(l, 5*time.Second)
@@ -172,7 +172,7 @@ func TestALostMirrorChangesNothing(t *testing.T) {
 	}
 }
 
-func TestTheSecondBestCampaignsWhenTheBestCannot(t *testing.T) {
+func TestSecondBestMirrorCampaignsIfTheBestCannotWin(t *testing.T) {
 	for seed := range uint64(20) {
 		w := newWorld(t, seed+1, 5, 0)
 		old := w.settle()
@@ -216,7 +216,7 @@ func TestStoppingBrokerDoesNotRegainLeadership(t *testing.T) {
 		w.start(n)
 		l := w.settle()
 		if l == old {
-			w.fatalf("%s leads while it stops", l.name)
+			w.fatalf("%s regained leadership although it is stopping", l.name)
 		}
 	}
 }
@@ -271,7 +271,7 @@ func TestAQuorumBelowAMajorityWaitsForPositions(t *testing.T) {
 		w.kill(old)
 		w.run(4 * time.Second)
 		if l := w.leader(); l != nil {
-			w.fatalf("%s leads without the position of %s", l.name, held.name)
+			w.fatalf("%s was elected without knowing the position of %s", l.name, held.name)
 		}
 		w.resume(held)
 		began := w.now
@@ -337,7 +337,7 @@ func TestFenceTimeoutSkipsUnelectableBestMirror(t *testing.T) {
 	old := w.settle()
 	w.run(time.Second)
 	held := w.onlyAt(old)
-	w.mute = held // Its positions are heard, but it cannot be elected.
+	w.mute = held // This mirror's positions are heard, but it cannot be elected.
 	w.kill(old)
 	took, l := w.leaderless(old)
 	if l == held || took < 5*time.Second || took > 6*time.Second || w.unclean != 1 {
@@ -345,12 +345,13 @@ func TestFenceTimeoutSkipsUnelectableBestMirror(t *testing.T) {
 	}
 }
 
-func TestAMirrorThatIsLeftFencedIsFreedByATransfer(t *testing.T) {
+func TestLeadershipTransferFreesAFencedMirror(t *testing.T) {
 	w := newWorld(t, 1, 5, 2)
 	l := w.settle()
 	w.run(time.Second)
 	mirror, term := w.others(l)[0], l.term
-	// The mirror joins a majority that misses the leader. The others then hear the leader again.
+	// The mirror joins a round in which a majority has lost the leader. The other mirrors then hear
+	// the leader again.
 	for _, from := range w.others(l)[1:3] {
 		w.cut[[2]int{l.id, mirror.id}] = true
 		mirror.elector.Receive(w.now, from.name, Message{Kind: LeaderMissing, Group: 7, Term: term, Round: term + 1, Last: from.last})

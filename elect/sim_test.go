@@ -10,15 +10,15 @@ import (
 )
 
 var (
-	simSeed    = flag.Uint64("sim.seed", 0, "play only this seed")
-	simRuns    = flag.Int("sim.runs", 3, "seeds to play")
+	simSeed    = flag.Uint64("sim.seed", 0, "run only this seed")
+	simRuns    = flag.Int("sim.runs", 3, "number of seeds to run")
 	simSeconds = flag.Int("sim.seconds", 15, "virtual seconds of a run")
 )
 
 // chaos is a world with random faults.
 type chaos struct {
 	*world
-	// back is when each dead, paused, hung or cut-off node recovers.
+	// back holds the time at which each dead, paused, hung or cut-off node recovers.
 	back map[*node]time.Time
 
 	promotions int
@@ -97,7 +97,7 @@ func (c *chaos) play() uint64 {
 	began := c.now
 	l := c.settle()
 	if took := c.now.Sub(began); took > 4*time.Second {
-		c.fatalf("%s leads %v after the faults ended, want at most 4s", l.name, took)
+		c.fatalf("%s was elected %v after the faults ended, want at most 4s", l.name, took)
 	}
 	// Once the faults end, the leader must not change, except for the transfer to the preferred
 	// broker.

@@ -52,8 +52,8 @@ func (e *Elector) TransferTo(now time.Time, name string) error {
 }
 
 // PassOn transfers leadership to one of the named brokers, because this broker will lose its copy
-// or must stop leading. It picks the least missed broker that can take over; ties go to the earlier
-// name. Unlike TransferTo, it does not turn off balancing.
+// or must stop leading. Of those that can take over, it picks the one that the most brokers reach;
+// ties go to the earlier name. Unlike TransferTo, it does not turn off balancing.
 func (e *Elector) PassOn(now time.Time, names []string) {
 	names = slices.Clone(names)
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(e.local.Missed[a], e.local.Missed[b]) })
@@ -127,8 +127,8 @@ func (e *Elector) actAsLeader(now time.Time) {
 }
 
 // successor returns the best mirror that can take over leadership, or nil. In order, it favours
-// mirrors that were not tried recently, are least missed, are most caught up, and come first in
-// Config.Voters.
+// mirrors that were not tried recently, are reached by the most brokers, are most caught up, and
+// come first in Config.Voters.
 func (e *Elector) successor(now time.Time) *voter {
 	var best *voter
 	for i := range e.voters {
@@ -178,8 +178,8 @@ func (e *Elector) hasStuckMirror(now time.Time) bool {
 	return false
 }
 
-// fencedLifetime is how long a fenced position counts: longer than the longest interval
-// at which positions are sent.
+// fencedLifetime is how long a fenced position stays valid. It exceeds the longest interval at
+// which positions are sent.
 const fencedLifetime = time.Second
 
 // updateMirrors updates the voters from the leader's view. A voter that is absent from mirrors

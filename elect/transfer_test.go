@@ -79,7 +79,7 @@ func TestBrokersThatStopTogetherDoNotHandLeadershipToOneAnother(t *testing.T) {
 }
 
 // A whole cluster may be stopped at once, so mirrors announce their stop too.
-func TestAStoppingMirrorIsNoSuccessor(t *testing.T) {
+func TestAStoppingMirrorIsNotChosenAsSuccessor(t *testing.T) {
 	mirror := newLone(t)
 	mirror.HandOver(mirror.now)
 	told := make(map[string]int)

@@ -35,7 +35,7 @@ type world struct {
 	// cut marks the links that are cut, per direction. loss is the number of datagrams lost per 1000.
 	cut  map[[2]int]bool
 	loss int
-	// mute sends no votes. slow nodes get no entries.
+	// The vote messages of the mute node are dropped. Nodes in slow receive no entries.
 	mute  *node
 	slow  map[int]bool
 	delay [2]time.Duration // minimum and maximum network delay
@@ -69,7 +69,7 @@ type packet struct {
 	life     int             // the receiver's incarnation at send time; a restart loses the packet
 }
 
-var trace = flag.Bool("elect.trace", false, "tell what happens in the simulated worlds")
+var trace = flag.Bool("elect.trace", false, "log the events of each simulation")
 
 const millisecond = time.Millisecond
 
@@ -97,7 +97,7 @@ type node struct {
 	role raft.StateType
 	term uint64
 	last entry.Position
-	// fenced is the requested fence term, and kept is the durable one.
+	// fenced is the requested fence term. kept is the fence term that is on disk.
 	fenced, kept uint64
 	// handed is the last term in which the node transferred leadership.
 	handed uint64
@@ -231,7 +231,7 @@ func (w *world) start(n *node) {
 	}
 }
 
-// tell schedules a PeerUp or PeerDown for n after a random delay of at most within.
+// tell schedules a PeerUp or PeerDown for n after a random delay. The parameter within is its limit.
 func (w *world) tell(n *node, name string, up bool, within time.Duration) {
 	n.down = append(n.down, notice{w.now.Add(w.between([2]time.Duration{0, within})), name, up})
 }
@@ -652,19 +652,19 @@ func (w *world) checkConfirmed(n *node, p Promotion) {
 	for _, index := range slices.Sorted(maps.Keys(w.confirmed)) {
 		want := w.confirmed[index]
 		if want.term >= n.term {
-			continue // Its votes came late: a later leader exists, so it will commit nothing.
+			continue // The node's votes came late. A later leader exists, so the node will commit nothing.
 		}
 		if index > n.last.Index || n.proposal(index) != want.proposal {
 			for _, m := range w.nodes {
-				w.t.Logf("%s has %v and %d there, %d writes wait, disk %v", m.name, m.last, m.proposal(index), len(m.writes), m.disk.last())
+				w.t.Logf("%s: last entry %v, proposal %d at the missing index, %d pending writes, last entry on disk %v", m.name, m.last, m.proposal(index), len(m.writes), m.disk.last())
 			}
-			w.fatalf("%s leads term %d without entry %d, which was confirmed as %+v: it has %v, %+v", n.name, p.Term, index, want, n.last, p)
+			w.fatalf("%s leads term %d without entry %d, which was confirmed as %+v; its last entry is %v, and its promotion is %+v", n.name, p.Term, index, want, n.last, p)
 		}
 	}
 }
 
-// checkBest checks that the new leader had the best of the compared positions, unless it stood in
-// for a better mirror that could not be elected.
+// checkBest checks that the new leader had the best of the compared positions, unless a better
+// mirror could not be elected.
 func (w *world) checkBest(n *node, p Promotion) {
 	if len(p.Positions) == 0 || p.Reason == Raft || p.Leaderless >= 150*millisecond {
 		return

@@ -29,7 +29,7 @@ func TestBrokerListensOnGivenAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	if url := mirrormqtest.Start(t, mirrormqtest.Address(free[0])).URL(); !strings.Contains(url, "@"+free[0]+"/") {
-		t.Errorf("asked for %s, got %s", free[0], url)
+		t.Errorf("with Address(%s) the URL is %s, want that address in it", free[0], url)
 	}
 }
 

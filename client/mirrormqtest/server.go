@@ -7,7 +7,7 @@
 //		…
 //	}
 //
-// It syncs nothing to disk, unless Fsync is given: a test has no power cuts.
+// The broker syncs nothing to disk unless Fsync is given, since tests have no power failures.
 package mirrormqtest
 
 import (

@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 )
 
-func TestABrokerStartsAgainOnItsData(t *testing.T) {
+func TestARestartedBrokerKeepsItsData(t *testing.T) {
 	dir := t.TempDir()
 	ctx := t.Context()
 	server := mirrormqtest.Start(t, mirrormqtest.Dir(dir), mirrormqtest.HTTP())

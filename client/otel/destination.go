@@ -13,8 +13,8 @@ import (
 // destination is the target or source of a message, named by the conventions for RabbitMQ.
 type destination struct {
 	name string
-	// template is like name, with the placeholder in place of per-client queue names. Span names use
-	// it.
+	// template is like name, but per-client queue names are replaced by the placeholder {generated}.
+	// Span names use it.
 	template string
 	// bounded is the name of the exchange or queue, or the placeholder for a per-client queue.
 	// Metrics use it, since routing keys may contain ids, and each id would create a series.

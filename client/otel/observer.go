@@ -25,8 +25,7 @@ import (
 
 const scope = "github.com/mirrormq/mirrormq/client/otel"
 
-// Config says where spans and metrics go. The zero value of a field means
-// OpenTelemetry's global one.
+// Config says where spans and metrics go. A field that is zero gets OpenTelemetry's global value.
 type Config struct {
 	TracerProvider trace.TracerProvider
 	MeterProvider  metric.MeterProvider
@@ -44,8 +43,8 @@ type observer struct {
 	replies replies
 }
 
-// NewObserver makes the observer for client.Config. An instrument that the meter
-// refuses is reported to OpenTelemetry's error handler, and does nothing.
+// NewObserver returns an observer for client.Config. If the meter refuses an instrument, the error
+// goes to OpenTelemetry's error handler, and that instrument records nothing.
 func NewObserver(c Config) client.Observer {
 	if c.TracerProvider == nil {
 		c.TracerProvider = upstream.GetTracerProvider()
@@ -73,7 +72,7 @@ func NewObserver(c Config) client.Observer {
 	return o
 }
 
-// carrier is a message's headers.
+// carrier adapts a message's headers for the propagator.
 type carrier client.Headers
 
 func (c carrier) Get(key string) string {

@@ -20,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/client/otel"
 )
 
-func TestATraceGoesThroughTheBroker(t *testing.T) {
+func TestTraceContextPropagatesThroughTheBroker(t *testing.T) {
 	ctx := t.Context()
 	spans, reader := tracetest.NewSpanRecorder(), metric.NewManualReader()
 	observer := otel.NewObserver(otel.Config{
@@ -73,7 +73,7 @@ func TestATraceGoesThroughTheBroker(t *testing.T) {
 	}
 	sent, lost, handled := byName["publish q"], byName["publish amq.topic:x"], byName["process q"]
 	if len(byName) != 3 || sent == nil || lost == nil || handled == nil {
-		t.Fatalf("the spans are %v, want two publishes and one process", byName)
+		t.Fatalf("the spans are %v, want two publish spans and one process span", byName)
 	}
 	if handled.Parent().SpanID() != sent.SpanContext().SpanID() || handled.SpanContext().TraceID() != sent.SpanContext().TraceID() {
 		t.Error("the handler's span is not a child of the publisher's")

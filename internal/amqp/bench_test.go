@@ -17,7 +17,7 @@ func BenchmarkReceive(b *testing.B) {
 	}
 }
 
-// BenchmarkReceiveTCP does the same through a loopback socket that a writer
+// BenchmarkReceiveTCP is like BenchmarkReceive, but reads from a loopback socket that a writer
 // keeps full.
 func BenchmarkReceiveTCP(b *testing.B) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

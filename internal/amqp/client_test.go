@@ -74,7 +74,7 @@ func converse(t *testing.T, seed uint64) {
 		t.Error(err)
 	}
 	if err := <-done; err != nil {
-		t.Errorf("the peer: %v", err)
+		t.Errorf("the test server failed: %v", err)
 	}
 }
 
@@ -120,8 +120,8 @@ func heard(t *testing.T, p *peer, want Method) {
 	}
 }
 
-// exchangeMessages publishes random messages, which the peer delivers back,
-// returns or keeps for a get.
+// exchangeMessages publishes random messages. The peer delivers each one back, returns it, or keeps
+// it for a basic.get.
 func exchangeMessages(t *testing.T, r *rand.Rand, p *peer, channel *amqp091.Channel) {
 	t.Helper()
 	deliveries, err := channel.Consume("q", "tag", false, false, false, false, nil)

@@ -44,7 +44,7 @@ func TestReplyCodesCloseChannelOrConnectionAsInRabbitMQ(t *testing.T) {
 		e := make("x")
 		soft := e.Code >= 311 && e.Code <= 313 || e.Code >= 403 && e.Code <= 406
 		if e.Connection == soft || ReplyName(e.Code) == "" {
-			t.Errorf("code %d: Connection is %t and the name %q, want %t and a name", e.Code, e.Connection, ReplyName(e.Code), !soft)
+			t.Errorf("code %d: Connection is %t and the name is %q, want %t and a non-empty name", e.Code, e.Connection, ReplyName(e.Code), !soft)
 		}
 	}
 }
@@ -57,10 +57,10 @@ func TestReplyTextsFitAShortStringAndEndOnARune(t *testing.T) {
 				t.Fatalf("the text has %d bytes, want at most 255", len(e.Text))
 			}
 			if rune != "\x80" && rune != "\xff" && !utf8.ValidString(e.Text) {
-				t.Fatalf("cut within a rune: %q", e.Text[240:])
+				t.Fatalf("the text was truncated inside a rune: %q", e.Text[240:])
 			}
 			if len(e.Text) < 249 && len(e.Text) != len("NOT_FOUND - ")+n%7+n*len(rune) {
-				t.Fatalf("cut too early: %d bytes", len(e.Text))
+				t.Fatalf("the text was truncated to %d bytes, want at least 249", len(e.Text))
 			}
 		}
 	}

@@ -37,8 +37,8 @@ func AppendFrame(dst []byte, kind uint8, channel uint16, payload []byte) []byte 
 	return append(dst, FrameEnd)
 }
 
-// AppendMethod appends a frame with the method. The hot path's methods have
-// writers of their own that need no struct.
+// AppendMethod appends a frame with the method. The methods on the hot path have their own Append
+// functions, which need no struct.
 func AppendMethod(dst []byte, channel uint16, m Method) []byte {
 	dst, start := beginMethod(dst, channel, m.ID())
 	return endFrame(m.Append(dst), start)
@@ -49,9 +49,8 @@ func AppendHeartbeat(dst []byte) []byte {
 	return append(dst, FrameHeartbeat, 0, 0, 0, 0, 0, 0, FrameEnd)
 }
 
-// AppendHeader appends the content header of a basic method: properties are
-// flags and values, as ParseHeader returns them. A header can't be split, so
-// frameMax doesn't apply.
+// AppendHeader appends the content header of a basic method. properties holds flags and values, as
+// ParseHeader returns them. A header can't be split, so frameMax doesn't apply.
 func AppendHeader(dst []byte, channel uint16, bodySize uint64, properties []byte) []byte {
 	dst = appendFrameHead(dst, FrameHeader, channel, contentHeadLen+len(properties))
 	dst = binary.BigEndian.AppendUint16(dst, ClassBasic)

@@ -23,7 +23,7 @@ func FuzzTable(f *testing.F) {
 		table, rest, err := ParseTable(b)
 		content, _, whole := cutLong(b)
 		if valid := whole && validTable(content, 0); valid != (err == nil) {
-			t.Fatalf("ParseTable returned %v but validTable %t, want them to agree", err, valid)
+			t.Fatalf("ParseTable returned %v but validTable returned %t, want them to agree", err, valid)
 		}
 		RawTable(b).Lookup("k")
 		if err != nil {
@@ -122,7 +122,7 @@ func FuzzMethod(f *testing.F) {
 		if twice := append(append([]byte{}, b[:4]...), again.Append(nil)...); !bytes.Equal(twice, encoded) {
 			t.Fatalf("a second round trip changed %x to %x", encoded, twice)
 		}
-		// Without reserved fields and tables, only unused bits can differ.
+		// These methods have no reserved fields or tables, so only unused bits can differ.
 		switch m.ID() {
 		case IDBasicDeliver, IDBasicAck, IDBasicNack, IDBasicReturn, IDConnectionClose, IDBasicCancel, IDQueueDeclareOk:
 			if len(encoded) != len(b) {

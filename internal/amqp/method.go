@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// MethodID names a method: its class in the upper 16 bits, its number in the
-// class in the lower.
+// MethodID identifies a method. The upper 16 bits are its class, and the lower 16 bits are its
+// number within the class.
 type MethodID uint32
 
 // Class returns the id of the method's class.
@@ -113,7 +113,7 @@ func (d *decoder) shortstr() string { return string(d.shortBytes()) }
 
 func (d *decoder) longstr() string { return string(d.longBytes()) }
 
-// shortBytes is shortstr without a copy.
+// shortBytes is like shortstr, but does not copy the bytes.
 func (d *decoder) shortBytes() []byte {
 	s, rest, ok := cutShort(d.rest)
 	if !ok {
@@ -146,7 +146,7 @@ func (d *decoder) table() Table {
 	return t
 }
 
-// bits reads the octet for the following calls of bit.
+// bits reads the octet from which the following calls of d.bit take their values.
 func (d *decoder) bits() { d.octets = d.octet() }
 
 func (d *decoder) bit(n uint) bool { return d.octets>>n&1 != 0 }
@@ -164,7 +164,7 @@ func (d *decoder) finish(id MethodID) error {
 	return nil
 }
 
-// bit returns an octet with bit n set if set is true.
+// bit returns an octet in which only bit n is 1, or 0 if the parameter set is false.
 func bit(set bool, n uint) byte {
 	if set {
 		return 1 << n

@@ -58,7 +58,7 @@ func TestMethodsHaveTheSpecificationsNames(t *testing.T) {
 		}
 	}
 	if IDBasicPublish.Class() != 60 || IDBasicPublish.Method() != 40 {
-		t.Error("basic.publish is not 60, 40")
+		t.Error("basic.publish has the wrong id, want class 60, method 40")
 	}
 	for _, m := range allMethods() {
 		id := m.ID()
@@ -168,7 +168,7 @@ func TestViewsAndWritersAgreeWithTheMethods(t *testing.T) {
 			{&nack, AppendNack(head, 9, nack.DeliveryTag, nack.Multiple)},
 		} {
 			if want := AppendMethod(head, 9, c.m); !bytes.Equal(c.written, want) {
-				t.Fatalf("seed %d: %v: %q, want %q", seed, c.m.ID(), c.written, want)
+				t.Fatalf("seed %d: the Append function for %v wrote %q, want %q", seed, c.m.ID(), c.written, want)
 			}
 		}
 	}

@@ -136,7 +136,7 @@ func (p *peer) publish(channel uint16, m *BasicPublish) error {
 			return err
 		}
 		if frame.Type != FrameBody || frame.Channel != channel {
-			return fmt.Errorf("frame of type %d within a content", frame.Type)
+			return fmt.Errorf("got a frame of type %d, want a body frame on the publish's channel", frame.Type)
 		}
 		c.body = append(c.body, frame.Payload...)
 	}

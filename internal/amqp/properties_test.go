@@ -35,7 +35,7 @@ func TestRandomPropertiesRoundTrip(t *testing.T) {
 		comparePeeks(t, raw, p)
 		for n := range len(raw) {
 			if err := back.Parse(raw[:n]); !isCode(err, CodeSyntaxError) || RawProperties(raw[:n]).valid() {
-				t.Fatalf("seed %d: cut to %d of %d bytes: got %v, want a syntax error and valid to fail", seed, n, len(raw), err)
+				t.Fatalf("seed %d: cut to %d of %d bytes: got %v, want a syntax error and valid() = false", seed, n, len(raw), err)
 			}
 			// On malformed input the accessors only promise not to panic.
 			peekAll(raw[:n])
@@ -58,7 +58,7 @@ func comparePeeks(t *testing.T, raw RawProperties, p Properties) {
 	} {
 		got, ok := peek.get()
 		if string(got) != peek.want || ok != (p.Present&flag != 0) {
-			t.Fatalf("flag %x: %q, %t, want %q", flag, got, ok, peek.want)
+			t.Fatalf("the accessor for flag %x returned %q, %t, want %q", flag, got, ok, peek.want)
 		}
 	}
 	if raw.Priority() != p.Priority {
@@ -84,7 +84,7 @@ func peekAll(raw RawProperties) {
 	raw.UserID()
 }
 
-func TestNewPropertiesNeedNoFlags(t *testing.T) {
+func TestAppendSetsFlagsOfNonZeroProperties(t *testing.T) {
 	p := Properties{ContentType: "text/plain", DeliveryMode: 2, Headers: Table{"k": "v"}, Timestamp: time.Unix(1, 0).UTC(), AppID: "a"}
 	var back Properties
 	if err := back.Parse(p.Append(nil)); err != nil {
@@ -100,11 +100,11 @@ func TestNewPropertiesNeedNoFlags(t *testing.T) {
 	// An empty property stays present. To remove it, clear both its value and its flag.
 	back.ContentType = ""
 	if got := RawProperties(back.Append(nil)); got.Flags()&FlagContentType == 0 {
-		t.Error("an empty content type is gone")
+		t.Error("the empty content type is absent, want it present because its flag is set")
 	}
 	back.Present &^= FlagContentType
 	if got := RawProperties(back.Append(nil)); got.Flags()&FlagContentType != 0 {
-		t.Error("the content type is still there")
+		t.Error("the content type is present after its flag was cleared, want it absent")
 	}
 	if got := (&Properties{}).Append(nil); !bytes.Equal(got, []byte{0, 0}) {
 		t.Errorf("empty properties are encoded as %x, want 0000", got)
@@ -117,18 +117,18 @@ func TestMalformedHeadersAreRefused(t *testing.T) {
 		payload []byte
 		code    uint16
 	}{
-		"nothing":             {nil, CodeFrameError},
-		"truncated body size": {ok[:10], CodeFrameError},
-		"no flags":            {ok[:12], CodeFrameError},
-		"class queue":         {append([]byte{0, 50}, ok[2:]...), CodeUnexpectedFrame},
-		"weight 1":            {append([]byte{0, 60, 0, 1}, ok[4:]...), CodeUnexpectedFrame},
-		"continuation flag":   {header([]byte{0, 1, 0, 0}, 0), CodeSyntaxError},
-		"an unused flag":      {header([]byte{0, 2}, 0), CodeSyntaxError},
-		"padding":             {header([]byte{0, 0, 0}, 0), CodeSyntaxError},
-		"truncated string":    {header([]byte{0x80, 0, 5, 'a'}, 0), CodeSyntaxError},
-		"unknown field type":  {header([]byte("\x20\x00\x00\x00\x00\x03\x01aZ"), 0), CodeSyntaxError},
-		"wrong table length":  {header([]byte("\x20\x00\x00\x00\x00\x04\x01aV"), 0), CodeSyntaxError},
-		"half a timestamp":    {header([]byte("\x00\x40\x00\x00\x00\x00"), 0), CodeSyntaxError},
+		"empty payload":         {nil, CodeFrameError},
+		"truncated body size":   {ok[:10], CodeFrameError},
+		"no flags":              {ok[:12], CodeFrameError},
+		"class without content": {append([]byte{0, 50}, ok[2:]...), CodeUnexpectedFrame},
+		"weight 1":              {append([]byte{0, 60, 0, 1}, ok[4:]...), CodeUnexpectedFrame},
+		"continuation flag":     {header([]byte{0, 1, 0, 0}, 0), CodeSyntaxError},
+		"an unused flag":        {header([]byte{0, 2}, 0), CodeSyntaxError},
+		"trailing byte":         {header([]byte{0, 0, 0}, 0), CodeSyntaxError},
+		"truncated string":      {header([]byte{0x80, 0, 5, 'a'}, 0), CodeSyntaxError},
+		"unknown field type":    {header([]byte("\x20\x00\x00\x00\x00\x03\x01aZ"), 0), CodeSyntaxError},
+		"wrong table length":    {header([]byte("\x20\x00\x00\x00\x00\x04\x01aV"), 0), CodeSyntaxError},
+		"half a timestamp":      {header([]byte("\x00\x40\x00\x00\x00\x00"), 0), CodeSyntaxError},
 	} {
 		if _, _, _, err := ParseHeader(c.payload); !isCode(err, c.code) {
 			t.Errorf("%s: %v, want code %d", name, err, c.code)

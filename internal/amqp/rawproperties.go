@@ -45,16 +45,16 @@ func (p RawProperties) Priority() uint8 {
 	return 0
 }
 
-// ReplyTo returns the property.
+// ReplyTo returns the reply_to property.
 func (p RawProperties) ReplyTo() ([]byte, bool) { return p.text(FlagReplyTo) }
 
-// Expiration returns the property: milliseconds in decimal digits, unchecked.
+// Expiration returns the expiration property: milliseconds in decimal digits, not validated.
 func (p RawProperties) Expiration() ([]byte, bool) { return p.text(FlagExpiration) }
 
-// MessageID returns the property.
+// MessageID returns the message_id property.
 func (p RawProperties) MessageID() ([]byte, bool) { return p.text(FlagMessageID) }
 
-// UserID returns the property.
+// UserID returns the user_id property.
 func (p RawProperties) UserID() ([]byte, bool) { return p.text(FlagUserID) }
 
 // AppendWithInteger appends p with the header key set to n (type l), replacing any header of that

@@ -142,7 +142,7 @@ func cutField(b []byte) (kind byte, value, rest []byte, ok bool) {
 	return kind, b[:n:n], b[n:], true
 }
 
-// cutShort cuts a short string: an octet with the length, and the bytes.
+// cutShort splits a short string off b: an 8-bit length, followed by the bytes.
 func cutShort(b []byte) (s, rest []byte, ok bool) {
 	if len(b) == 0 || len(b)-1 < int(b[0]) {
 		return nil, nil, false
@@ -151,7 +151,7 @@ func cutShort(b []byte) (s, rest []byte, ok bool) {
 	return b[1:n:n], b[n:], true
 }
 
-// cutLong cuts a long string: a long with the length, and the bytes.
+// cutLong splits a long string off b: a 32-bit length, followed by the bytes.
 func cutLong(b []byte) (s, rest []byte, ok bool) {
 	if len(b) < 4 {
 		return nil, nil, false

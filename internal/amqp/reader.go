@@ -25,8 +25,8 @@ var ErrProtocolHeader = errors.New("amqp: not the protocol header of AMQP 0-9-1"
 // Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {
 	source source
-	// buffer.bytes[start:end] has been read and not been returned yet. The
-	// buffer may be nil when there is nothing in it.
+	// buffer.bytes[start:end] has been read from the stream but not yet returned to the caller. The
+	// buffer may be nil when it is empty.
 	buffer     *buffer
 	start, end int
 	// tier is the buffer size that suits the recent reads.
@@ -40,9 +40,9 @@ type Reader struct {
 	received atomic.Uint64
 }
 
-// NewReader returns a Reader of r that accepts frames of maxFrame octets, 0
-// for no limit. Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE) it forgives a
-// peer that doesn't count the eight octets around the payload.
+// NewReader returns a Reader of r that accepts frames of up to maxFrame octets; 0 means no limit.
+// Like RabbitMQ (rabbit_reader, FRAME_SIZE_FUDGE), it tolerates a peer that doesn't count the eight
+// octets around the payload.
 //
 // The Reader may read a *net.TCPConn or *net.UnixConn through its file descriptor. Deadlines and
 // Close work as usual.
@@ -274,8 +274,8 @@ func (r *Reader) release() {
 	}
 }
 
-// recordRead records a read of n bytes into room bytes of space, and adjusts the tier of the next buffer.
-// It reports whether the stream may have more.
+// recordRead records that a read returned n bytes, and adjusts the tier of the next buffer. room is
+// the size of the space that was offered. It reports whether the stream may have more bytes.
 func (r *Reader) recordRead(n, room int) (more bool) {
 	r.end += n
 	r.received.Add(uint64(n))

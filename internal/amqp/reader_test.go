@@ -52,7 +52,7 @@ func TestReaderParsesFramesAcrossReadBoundaries(t *testing.T) {
 				}
 			}
 			if reader.buffer != nil {
-				t.Error("a buffer is held after the end")
+				t.Error("the reader holds a buffer after the stream ended, want none")
 			}
 		})
 	}
@@ -126,7 +126,7 @@ func TestAPayloadMayBeAsLongAsFrameMax(t *testing.T) {
 	}
 }
 
-func TestAStreamThatEndsWithinAFrame(t *testing.T) {
+func TestTruncatedFrameGivesUnexpectedEOF(t *testing.T) {
 	frame := AppendFrame(nil, FrameBody, 1, []byte("body"))
 	for n := 1; n < len(frame); n++ {
 		if _, err := NewReader(bytes.NewReader(frame[:n]), 0).Next(); err != io.ErrUnexpectedEOF {
@@ -274,9 +274,9 @@ func TestIdleReaderShrinksItsBuffer(t *testing.T) {
 			}
 			// On a socket the kernel decides how much a read returns, so check only the pipe.
 			if name == "pipe" && largest != bufferSizes[largestTier] {
-				t.Errorf("under load the buffer grew to %d bytes only", largest)
+				t.Errorf("under load the buffer grew to %d bytes, want the largest pooled size", largest)
 			}
-			// Idle in the middle of a small frame.
+			// The stream goes idle in the middle of a small frame.
 			go client.Write([]byte{FrameMethod, 0, 1, 0, 0, 0, 4, 1})
 			idleWith(t, reader, server, 8)
 			if held := len(reader.buffer.bytes); held > 4096 {

@@ -119,7 +119,7 @@ func TestSinkReleasesSlotWhileWriteBlocks(t *testing.T) {
 	}
 }
 
-func TestSinkEndsWhenItIsClosed(t *testing.T) {
+func TestSinkWriteFailsWhenTheSocketIsClosed(t *testing.T) {
 	one, _ := socketPair(t)
 	slot := make(steps)
 	s := NewSink(one, slot)

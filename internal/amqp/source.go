@@ -2,8 +2,8 @@ package amqp
 
 import "io"
 
-// source supplies a Reader with bytes. read reads once into Reader.readSpace and calls Reader.recordRead. n is
-// 0 only with an error.
+// source supplies a Reader with bytes. Its read method reads once into Reader.readSpace and calls
+// Reader.recordRead. It returns 0 bytes only together with an error.
 type source interface {
 	read(r *Reader) (n int, err error)
 }

@@ -44,7 +44,7 @@ type socketSource struct {
 	// try caches the method value tryRead.
 	try func(fd uintptr) (done bool)
 
-	// The call's reader and results; nil and 0 between calls.
+	// The reader and the results of the current call to read; nil and 0 between calls.
 	reader *Reader
 	n      int
 	err    error
@@ -71,8 +71,8 @@ func (s *socketSource) read(r *Reader) (int, error) {
 	}
 }
 
-// tryRead reads without blocking. If there is no data it releases buffer and slot and returns
-// false, and is called again once the socket is readable. That second call returns true without
+// tryRead reads without blocking. If there is no data, it releases the buffer and the slot and
+// returns false. It is called again once the socket is readable, and then returns true without
 // reading.
 func (s *socketSource) tryRead(fd uintptr) (done bool) {
 	if s.empty {

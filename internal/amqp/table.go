@@ -228,7 +228,7 @@ func parseField(kind byte, b []byte, depth int) (any, error) {
 	case 'A':
 		return parseArray(b, depth+1)
 	}
-	panic(fmt.Sprintf("amqp: cutField let type %q through", kind))
+	panic(fmt.Sprintf("amqp: cutField accepted the unknown type %q", kind))
 }
 
 // Integer returns v as an int64, and reports whether v has one of Table's integer types.

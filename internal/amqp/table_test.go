@@ -76,19 +76,19 @@ func TestRandomTablesRoundTrip(t *testing.T) {
 
 func TestMalformedTablesAreRefused(t *testing.T) {
 	for name, encoded := range map[string]string{
-		"nothing":                  "",
-		"half a length":            "\x00\x00",
-		"a length too long":        "\x00\x00\x00\x05\x01aV",
-		"table length of 4 GiB":    "\xff\xff\xff\xff\x01aV",
-		"a key without value":      "\x00\x00\x00\x02\x01a",
-		"a key cut short":          "\x00\x00\x00\x02\x05a",
-		"an unknown type":          "\x00\x00\x00\x03\x01aZ",
-		"an integer cut short":     "\x00\x00\x00\x06\x01aI\x00\x00\x00",
-		"a string cut short":       "\x00\x00\x00\x08\x01aS\x00\x00\x00\x02x",
-		"string length of 4 GiB":   "\x00\x00\x00\x08\x01aS\xff\xff\xff\xffx",
-		"an array cut short":       "\x00\x00\x00\x09\x01aA\x00\x00\x00\x02I\x00",
-		"unknown type in an array": "\x00\x00\x00\x08\x01aA\x00\x00\x00\x01Z",
-		"a nested table cut short": "\x00\x00\x00\x09\x01aF\x00\x00\x00\x02\x05b",
+		"empty input":               "",
+		"a length cut short":        "\x00\x00",
+		"a length beyond the input": "\x00\x00\x00\x05\x01aV",
+		"table length of 4 GiB":     "\xff\xff\xff\xff\x01aV",
+		"a key without value":       "\x00\x00\x00\x02\x01a",
+		"a key cut short":           "\x00\x00\x00\x02\x05a",
+		"an unknown type":           "\x00\x00\x00\x03\x01aZ",
+		"an integer cut short":      "\x00\x00\x00\x06\x01aI\x00\x00\x00",
+		"a string cut short":        "\x00\x00\x00\x08\x01aS\x00\x00\x00\x02x",
+		"string length of 4 GiB":    "\x00\x00\x00\x08\x01aS\xff\xff\xff\xffx",
+		"an array cut short":        "\x00\x00\x00\x09\x01aA\x00\x00\x00\x02I\x00",
+		"unknown type in an array":  "\x00\x00\x00\x08\x01aA\x00\x00\x00\x01Z",
+		"a nested table cut short":  "\x00\x00\x00\x09\x01aF\x00\x00\x00\x02\x05b",
 	} {
 		if got, _, err := ParseTable([]byte(encoded)); !errors.Is(err, ErrTable) {
 			t.Errorf("%s: got %v, %v; want ErrTable", name, got, err)
@@ -127,7 +127,7 @@ func TestTableDepthIsLimitedInParseAndAppend(t *testing.T) {
 		// Wrap the deepest valid table in one more level, under the key "k".
 		one := append([]byte{0, 0, 0, byte(len(last) + 3)}, append([]byte("\x01kF"), last...)...)
 		if _, _, err := ParseTable(one); !errors.Is(err, ErrTable) || validTable(one[4:], 0) {
-			t.Fatalf("one level too deep: got %v, want ErrTable and validTable to fail", err)
+			t.Fatalf("one level too deep: got %v, want ErrTable and validTable = false", err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import "encoding/binary"
 // arguments that CutMethod returns; its error is an *Error. BasicAck, BasicNack
 // and BasicReject have no strings, so they need no views.
 
-// PublishView is basic.publish.
+// PublishView is a view of basic.publish.
 type PublishView struct {
 	Exchange, RoutingKey []byte
 	Mandatory, Immediate bool
@@ -24,7 +24,7 @@ func (v *PublishView) Parse(b []byte) error {
 	return d.finish(IDBasicPublish)
 }
 
-// DeliverView is basic.deliver, for clients that must not allocate.
+// DeliverView is a view of basic.deliver, for clients that must not allocate.
 type DeliverView struct {
 	ConsumerTag          []byte
 	DeliveryTag          uint64

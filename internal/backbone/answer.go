@@ -17,16 +17,16 @@ const (
 )
 
 const (
-	// keepaliveInterval is how often a broker sends answerPending. After quietFor without any reply, the
-	// caller tries another broker.
+	// keepaliveInterval is how often a broker sends answerPending. A caller that gets no reply for the
+	// duration quietFor tries another broker.
 	keepaliveInterval = 500 * time.Millisecond
 	quietFor          = 5 * time.Second
 	// maxAnswers bounds concurrent requests. Further requests are dropped, and their senders retry.
 	maxAnswers = 16
 )
 
-// askSubject returns the subject for join requests. It has no hash, because the sender does not
-// know the founders yet.
+// askSubject returns the subject for join requests. Unlike other subjects it has no hash of the
+// founders, because the sender does not know them yet.
 func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
 
 // answers tracks the running calls of Config.Answer.
@@ -113,7 +113,7 @@ func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)
 		case len(b) > 0 && b[0] == answerFollows:
 			return b[1:], nil
 		case len(b) > 0 && b[0] == answerNone:
-			return nil, errors.New("it has no answer now")
+			return nil, errors.New("the broker can't answer now")
 		case len(b) > 0 && b[0] == answerFails:
 			return nil, refusal{errors.New(string(b[1:]))}
 		}

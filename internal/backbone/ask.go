@@ -78,7 +78,7 @@ func (c Config) validateAsking(addresses []string) error {
 		return fmt.Errorf("%w: cluster name %q", ErrConfig, c.Cluster)
 	}
 	if c.NATS == "" && len(addresses) == 0 {
-		return fmt.Errorf("%w: no address of a broker to ask", ErrConfig)
+		return fmt.Errorf("%w: no broker address was given", ErrConfig)
 	}
 	c.Peers = map[string]string{}
 	for _, address := range addresses {

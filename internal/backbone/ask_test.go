@@ -43,7 +43,7 @@ func (c *cluster) ask(config Config, addresses []string, patience time.Duration)
 }
 
 func TestOneBrokerAnswersAJoinRequest(t *testing.T) {
-	// Not parallel: other clusters in this process would make its brokers time out.
+	// This test is not parallel: other clusters in this process would make its brokers time out.
 	var answered atomic.Int64
 	c := newCluster(t, 3, answering(&answered))
 	c.startAll()
@@ -83,8 +83,8 @@ func TestAskReportsRefusalsAtOnce(t *testing.T) {
 		change func(c *Config)
 		want   string // the expected error, "" for success
 	}{
-		{"another secret", nil, "", func(c *Config) { c.Secret = "another" }, "has a different secret"},
-		{"another cluster", nil, "", func(c *Config) { c.Cluster = "other" }, `the cluster "mirrormq", not "other"`},
+		{"wrong secret", nil, "", func(c *Config) { c.Secret = "another" }, "has a different secret"},
+		{"wrong cluster name", nil, "", func(c *Config) { c.Cluster = "other" }, `the cluster "mirrormq", not "other"`},
 		{"TLS to a cluster without TLS", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "tls:"},
 		{"a good certificate", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, ""},
 		{"a certificate from another authority", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, stranger, "new") }, "certificate"},

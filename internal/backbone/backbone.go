@@ -90,7 +90,7 @@ func (b *Backbone) start() error {
 	return nil
 }
 
-// newBackbone makes everything that needs no network.
+// newBackbone builds the parts of a Backbone that need no network.
 func newBackbone(config Config) *Backbone {
 	b := &Backbone{config: config, epoch: base.RandomID(), began: time.Now()}
 	r := newRoster(config)
@@ -138,7 +138,7 @@ func (b *Backbone) Send(c Class, to string, payload []byte) error {
 	return b.sendDatagram(c, 1<<n, payload)
 }
 
-// Broadcast is Send to every peer that is up, with one publish.
+// Broadcast is like Send, but reaches every peer that is up with one publish.
 func (b *Backbone) Broadcast(c Class, payload []byte) error {
 	var set uint64
 	for _, n := range b.roster().others {
@@ -166,11 +166,11 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 	return nil
 }
 
-// SendLink appends one message, the payload's pieces joined, to the links of several
-// peers. It is published once for all links that can take it now. SendLink never
-// blocks. It copies the pieces into a pooled buffer: O(bytes). A *SendError names the
-// peers that did not get the message, with ErrDown, ErrFull or ErrHeld; ErrUnknownPeer,
-// ErrTooLarge and ErrClosed apply to all peers.
+// SendLink joins the pieces of payload into one message, and appends it to the links of several
+// peers. The message is published once for all links that can accept it now. SendLink never blocks.
+// It copies the pieces into a pooled buffer: O(bytes). A *SendError names the peers that did not get
+// the message, with ErrDown, ErrFull or ErrHeld. ErrUnknownPeer, ErrTooLarge and ErrClosed apply to
+// all peers.
 func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
 	if b.closing.Load() {
 		return ErrClosed
@@ -199,8 +199,8 @@ func (b *Backbone) SendLink(c Class, to []string, payload ...[]byte) error {
 	return b.conns[c].out.send(recipients, total, payload)
 }
 
-// Writable reports whether SendLink would take a message of this size in bytes now. If
-// not, LinkWritable follows.
+// Writable reports whether SendLink would accept a message of this size in bytes now. If not,
+// Handler.LinkWritable is called later.
 func (b *Backbone) Writable(c Class, to string, size int) bool {
 	n, ok := b.other(to)
 	return ok && !b.closing.Load() &&
@@ -316,8 +316,8 @@ func (b *Backbone) stopNATS() {
 	}
 }
 
-// enter begins a callback of NATS. It returns false if the backbone is closed;
-// otherwise exit must follow.
+// enter is called at the start of a NATS callback. It returns false if the backbone is closed.
+// Otherwise the callback must call exit.
 func (b *Backbone) enter() bool {
 	b.callbacks.RLock()
 	if b.callbacks.closed {
@@ -345,7 +345,7 @@ func (b *Backbone) control(c Class, to uint8, k kind, v control) {
 	b.conns[c].w.control(item{subject: b.subject(c, 1<<to), to: 1 << to, bytes: appendControl(nil, b.head(k), v)})
 }
 
-// malformed logs a frame that a peer should not have sent: it has a bug or another version.
+// malformed logs a frame that a peer should not have sent. The peer has a bug or another version.
 func (b *Backbone) malformed(c Class, from uint8) {
 	b.config.Logger.Warn("ignored a frame from another broker", "class", c.String(), "from", b.name(from), "err", errFrame)
 }

@@ -76,7 +76,7 @@ func TestLinkKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
 		}
 	}
 	if frames := b1.frames.Load(); frames != n {
-		t.Errorf("%d frames for %d messages, want one per message for any number of recipients", frames, n)
+		t.Errorf("b1 sent %d frames for %d messages, want one per message for any number of recipients", frames, n)
 	}
 }
 
@@ -101,13 +101,13 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 				t.Fatal(err)
 			}
 			b1.awaitOpen(t, Replication, "b2")
-			b1.await(t, "room", func() bool {
+			b1.await(t, "the links to b2 and b3 to become writable", func() bool {
 				return b1.b.Writable(Replication, "b2", size) && b1.b.Writable(Replication, "b3", size)
 			})
 		}
 		for _, name := range []string{"b2", "b3"} {
 			r := c.live[name]
-			r.await(t, fmt.Sprintf("%d bytes", size), func() bool {
+			r.await(t, fmt.Sprintf("the unchanged message of %d bytes", size), func() bool {
 				h := r.last("message", "b1")
 				return h.what != "" && len(h.payload) == size && bytes.Equal(h.payload, payload)
 			})
@@ -176,7 +176,7 @@ func TestKilledPeerIsDownAtOnceAndUpAfterRestart(t *testing.T) {
 	c.stop("b3")
 	b1.awaitCount(t, "down", "b3", 1)
 	took := b1.last("down", "b3").at.Sub(killed)
-	t.Logf("down after %v", took)
+	t.Logf("the peer was reported down after %v", took)
 	if took > 500*time.Millisecond {
 		t.Errorf("the peer was down after %v, want at most 500ms", took)
 	}
@@ -218,12 +218,12 @@ func TestLeaveWaitsForAllPeers(t *testing.T) {
 	if err := c.live["b3"].b.Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("left after %v", time.Since(began))
+	t.Logf("Leave took %v", time.Since(began))
 	for _, name := range []string{"b1", "b2"} {
 		r := c.live[name]
 		r.mu.Lock()
 		if _, up := r.up["b3"]; up {
-			t.Errorf("%s still sees b3", name)
+			t.Errorf("%s still counts b3 as up after Leave returned, want it down", name)
 		}
 		r.mu.Unlock()
 	}

@@ -22,9 +22,9 @@ type Config struct {
 	Name string
 	// Incarnation identifies this broker's data directory. Peers get it with PeerUp.
 	Incarnation uint64
-	// Peers has the name and route address (host:port) of every broker of the cluster,
-	// this one included; at most 64. Others may join and leave later: AddPeer, RemovePeer.
-	// With NATS the addresses are not used.
+	// Peers maps the name of every broker of the cluster, including this one, to its route address
+	// (host:port). It has at most 64 entries. AddPeer and RemovePeer change the peers later. With
+	// external NATS the addresses are not used.
 	Peers map[string]string
 	// Founders are the sorted names of the brokers that created the cluster. They determine the
 	// subjects and the first slots. A founder that has left stays here but is not in Peers.
@@ -32,7 +32,7 @@ type Config struct {
 	Founders []string
 	// Slots holds the slots of the Peers that joined later, by name: from len(Founders) to 63.
 	Slots map[string]uint8
-	// Listen is the address for routes (host:port). Default: this broker's in Peers.
+	// Listen is the address for routes (host:port). Default: this broker's address in Peers.
 	// Without TLS and Secret it must be a loopback address.
 	Listen string
 	// Cluster names the cluster: letters, digits, '-' and '_'. Default "mirrormq".
@@ -59,17 +59,16 @@ type Config struct {
 
 	// Handler gets everything that arrives. Required.
 	Handler Handler
-	// HoldBroken are classes whose broken links refuse messages with ErrHeld until
-	// Reopen. An owner that has to send messages again, in order, can then do so before
-	// newer ones.
+	// HoldBroken lists the classes whose broken links refuse messages with ErrHeld until Reopen. This
+	// lets the owner resend lost messages, in order, before any newer ones.
 	HoldBroken []Class
 
 	// MaxPayload bounds one publish, in bytes. At most 8 MiB. Default 1 MiB.
 	MaxPayload int
 	// Part is how many bytes of a message go into one frame, at most MaxPayload; larger
 	// messages are split. Default 28 KiB, for three reasons. A part is copied six times
-	// on its way, which is cheapest within a processor's cache. It fits as a whole into
-	// the servers' buffers of 64 KiB. And it is passed on while the next part arrives.
+	// on its way, which is cheapest within a processor's cache. A whole part fits into
+	// the servers' buffers of 64 KiB. And a part is forwarded while the next one arrives.
 	Part int
 	// MaxMessage bounds a message in bytes. Default 256 MiB.
 	MaxMessage int
@@ -144,11 +143,11 @@ func (c Config) validate() error {
 	case c.Handler == nil:
 		return fmt.Errorf("%w: no handler", ErrConfig)
 	case c.MaxPayload < 1024 || c.MaxPayload > maxPayload:
-		return fmt.Errorf("%w: MaxPayload %d, 1024 to %d", ErrConfig, c.MaxPayload, maxPayload)
+		return fmt.Errorf("%w: MaxPayload %d: must be from 1024 to %d", ErrConfig, c.MaxPayload, maxPayload)
 	case c.Part < 1:
-		return fmt.Errorf("%w: Part %d", ErrConfig, c.Part)
+		return fmt.Errorf("%w: Part %d: must be at least 1", ErrConfig, c.Part)
 	case c.MaxMessage < 1 || int64(c.MaxMessage) > 1<<32-1:
-		return fmt.Errorf("%w: MaxMessage %d", ErrConfig, c.MaxMessage)
+		return fmt.Errorf("%w: MaxMessage %d: must be positive and below 4 GiB", ErrConfig, c.MaxMessage)
 	case c.Window < 1 || c.Transit < 1 || c.Silence < 0:
 		return fmt.Errorf("%w: negative Window, Transit or Silence", ErrConfig)
 	}
@@ -161,7 +160,7 @@ func (c Config) validate() error {
 // validateSlots checks that every peer has a unique slot.
 func (c Config) validateSlots() error {
 	if !slices.IsSorted(c.Founders) || len(slices.Compact(slices.Clone(c.Founders))) != len(c.Founders) || len(c.Founders) > maxBrokers {
-		return fmt.Errorf("%w: founders %q: sorted, each once, at most %d", ErrConfig, c.Founders, maxBrokers)
+		return fmt.Errorf("%w: founders %q: want a sorted list of at most %d distinct names", ErrConfig, c.Founders, maxBrokers)
 	}
 	taken := map[uint8]string{}
 	for name := range c.Peers {
@@ -207,8 +206,8 @@ func (c Config) validateLinks() error {
 	return nil
 }
 
-// natsHosts returns the hosts of the URLs in c.NATS, without their passwords. Its error omits
-// net/url's, which may quote part of a password.
+// natsHosts returns the hosts of the URLs in c.NATS, without their passwords. It does not wrap the
+// error from net/url, which may quote part of a password.
 func (c Config) natsHosts() (string, error) {
 	var hosts []string
 	for i, text := range strings.Split(c.NATS, ",") {

@@ -5,7 +5,7 @@ import "strings"
 // initialisms are the words that Go writes in capitals.
 var initialisms = map[string]string{"id": "ID"}
 
-// overrides lists the exceptions to the naming rule in public.
+// overrides lists the names that the function public does not convert by its usual rule.
 var overrides = map[string]string{
 	"nowait":   "NoWait",
 	"reserved": "ClusterID", // the last property; its name in AMQP 0-8 and in RabbitMQ
