@@ -75,7 +75,7 @@ func (d *death) record(headers amqp.Table, expiration string, expires bool) {
 
 	var latest amqp.Table
 	var others []any
-	// A client may have put anything there.
+	// A client may have put any value in x-death.
 	events, _ := before.([]any)
 	for _, event := range events {
 		table, _ := event.(amqp.Table)
@@ -120,9 +120,9 @@ func (d *death) table(headers amqp.Table) amqp.Table {
 	}
 }
 
-// isCycle reports whether sending a dead letter to a queue would make it circulate for ever. That
-// is so if it died there before and has been neither rejected nor republished since. headers must
-// include the latest death. See "Dead-Lettered Message Loops" in RabbitMQ's documentation.
+// isCycle reports whether sending a dead letter to a queue would make it circulate for ever. This
+// happens if the message died there before and has been neither rejected nor republished since.
+// headers must include the latest death. See "Dead-Lettered Message Loops" in RabbitMQ's documentation.
 func isCycle(queue string, headers amqp.Table) bool {
 	events, _ := headers["x-death"].([]any)
 	for _, event := range events {

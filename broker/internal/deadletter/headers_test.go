@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// showField prints a field with its type, tables with sorted keys. Times are
-// left out: they differ from run to run.
+// showField prints a field with its type. It sorts the keys of tables, and omits times because
+// they differ from run to run.
 func showField(v any) string {
 	switch v := v.(type) {
 	case amqp.Table:
@@ -51,7 +51,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 		want       []string // after each death
 	}{
 		{
-			name:       "dies in two queues, then again in the first",
+			name:       "a message dies in two queues, then again in the first",
 			headers:    amqp.Table{"h": int32(1), "CC": []any{"c1", "c2"}, "BCC": []any{"b1"}},
 			expiration: "60000",
 			rekeyed:    true,
@@ -71,7 +71,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 			},
 		},
 		{
-			name:       "repeated in one queue, no headers before",
+			name:       "a message without headers dies repeatedly in one queue",
 			expiration: "50000",
 			deaths:     []death{rejectedIn("self", "", "self"), rejectedIn("self", "", "self"), rejectedIn("self", "", "self")},
 			want: []string{
@@ -89,7 +89,7 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 			},
 		},
 		{
-			name:    "x-death from the client: no array",
+			name:    "x-death from the client: a string",
 			headers: amqp.Table{"x-death": "junk"},
 			deaths:  []death{rejectedIn("q1", "x", "k")},
 			want:    []string{"{x-death=[{count=int64(1) exchange=string(x) queue=string(q1) reason=string(rejected) routing-keys=[string(k)]}]}"},
@@ -120,12 +120,12 @@ func TestBehaviour23HeadersAreRabbitMQs(t *testing.T) {
 					}
 				}
 				if _, expires := amqp.RawProperties(p.Append(nil)).Expiration(); expires {
-					t.Error("the expiration is still there")
+					t.Error("the dead letter has an expiration, want none")
 				}
 				shown := maps.Clone(p.Headers)
 				maps.DeleteFunc(shown, func(key string, _ any) bool { return strings.HasPrefix(key, "x-last-") })
 				if got := showField(shown); got != test.want[i] {
-					t.Errorf("after death %d\n got %s\nwant %s", i+1, got, test.want[i])
+					t.Errorf("headers after death %d:\n got %s\nwant %s", i+1, got, test.want[i])
 				}
 			}
 		})
@@ -157,14 +157,14 @@ func TestBehaviour23OnlyCompleteDeathsOfAClientAreKept(t *testing.T) {
 		before any
 		want   string
 	}{
-		{"void", nil, "q:1"},
-		{"no tables", []any{"junk", int32(1)}, "q:1"},
+		{"x-death is void", nil, "q:1"},
+		{"an array without tables", []any{"junk", int32(1)}, "q:1"},
 		{"the Java client's old tables", []any{copied("old", nil, "count", "time"), copied("old", nil, "count", "time")}, "q:1"},
 		{"no count", []any{copied("old", nil, "count"), copied("old", nil, "count")}, "q:1"},
 		{"no time", []any{copied("q", int64(7), "time")}, "q:1"},
 		{"a non-numeric count", []any{copied("q", "x")}, "q:1"},
 		{"a 32-bit count", []any{copied("q", int32(7))}, "q:8"},
-		{"another death first", []any{copied("other", int64(2)), copied("q", int64(7))}, "q:8 other:2"},
+		{"a death in another queue is listed first", []any{copied("other", int64(2)), copied("q", int64(7))}, "q:8 other:2"},
 		{"the same death twice", []any{copied("q", int64(3)), copied("q", int64(5))}, "q:4"},
 	} {
 		d, headers := rejectedIn("q", "x", "k"), amqp.Table{"x-death": test.before}

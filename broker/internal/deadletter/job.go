@@ -36,7 +36,7 @@ type Job struct {
 }
 
 // Cancel makes the worker skip the messages that it has not submitted yet. It is called when
-// another broker takes over the group, and with it the dead-lettering. Any goroutine.
+// another broker takes over the group and its dead-lettering. Any goroutine may call it.
 func (j *Job) Cancel() { j.cancelled.Store(true) }
 
 // Cancelled reports whether Cancel was called.
@@ -51,7 +51,7 @@ type Message struct {
 	Settled uint64
 }
 
-// Source is the queue group in which messages died. Any goroutine.
+// Source is the queue group in which messages died. It is safe for concurrent use.
 type Source interface {
 	ID() entry.GroupID
 	// HasQueue reports whether the group has a queue now.

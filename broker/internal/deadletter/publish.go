@@ -163,8 +163,8 @@ func (w *Worker) route(vhost, exchange string, keys []string, headers amqp.Table
 }
 
 // submit sends dead letters to their groups; d must not change afterwards. The submissions have no
-// timeout. With one, the messages would be stuck undelivered in their queue, or be dead-lettered
-// twice.
+// timeout, because after a timeout the messages would be stuck undelivered in their queue, or be
+// dead-lettered twice.
 func (w *Worker) submit(d *deadLetters) {
 	j := d.job
 	if len(d.settleAtOnce) > 0 {

@@ -45,7 +45,7 @@ func TestDeadLettersNeverTimeOut(t *testing.T) {
 		now = now.Add(2 * time.Minute)
 		w.Tick()
 		if n, _ := w.Pending(); done || n != 1 {
-			t.Fatalf("group %d gave up: done %v, %d pending; want false and 1", w.Group, done, n)
+			t.Fatalf("the gateway to group %d gave up: done is %v with %d submissions pending, want false and 1", w.Group, done, n)
 		}
 		w.SetLeader("b2", 3)
 		FromLeader(w, gateway.NewHelloReply(1))

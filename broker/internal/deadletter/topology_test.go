@@ -80,7 +80,7 @@ func TestStaleTopologyDropsNoDeadLetters(t *testing.T) {
 	}
 }
 
-// Unroutable dead letters cost one refresh, however many wait together.
+// Unroutable dead letters that wait together need only one refresh of the topology.
 func TestUnroutableDeadLettersAreDropped(t *testing.T) {
 	refreshes := 0
 	u := newWorkerTest(t, 1, func(_ *workerTest, c *deadletter.Config) {
@@ -100,7 +100,7 @@ func TestUnroutableDeadLettersAreDropped(t *testing.T) {
 	}
 	u.expect(1, q, 0, 0)
 	if refreshes != 1 {
-		t.Errorf("%d refreshes, want 1", refreshes)
+		t.Errorf("the topology was refreshed %d times, want once", refreshes)
 	}
 }
 

@@ -23,7 +23,7 @@ const (
 )
 
 // Worker dead-letters the messages of all groups that this broker leads. It has two
-// goroutines: one handles jobs, one refreshes the topology while jobs wait for that.
+// goroutines: one handles jobs, and the other refreshes the topology when jobs need a refresh.
 type Worker struct {
 	config Config
 	// topologyReady is closed by TopologyReady.
@@ -62,7 +62,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// bodyReader reads the bodies of messages. For one goroutine.
+// bodyReader reads the bodies of messages. It is not safe for concurrent use.
 type bodyReader interface {
 	// Content returns a message, which is valid until the next call.
 	Content(entry.GroupID, entry.Ref) (entry.Content, error)
@@ -86,11 +86,11 @@ func New(c Config) *Worker {
 // queues that it doesn't know yet. Call it once.
 func (w *Worker) TopologyReady() { close(w.topologyReady) }
 
-// IsTopologyReady reports whether TopologyReady was called. Any goroutine.
+// IsTopologyReady reports whether TopologyReady was called. Any goroutine may call it.
 func (w *Worker) IsTopologyReady() bool { return base.IsClosed(w.topologyReady) }
 
 // Take hands a job to the worker. It never blocks, so the caller must limit its unfinished jobs.
-// Any goroutine.
+// Any goroutine may call it.
 func (w *Worker) Take(j *Job) {
 	w.mu.Lock()
 	if w.mu.stopped {

@@ -22,7 +22,7 @@ func TestRangesAreCutAtANumberOfIDs(t *testing.T) {
 	} {
 		head, rest := cutRanges(ranges, test.n)
 		if fmt.Sprint(head) != test.head || fmt.Sprint(rest) != test.rest {
-			t.Errorf("cut at %d: %v and %v, want %s and %s", test.n, head, rest, test.head, test.rest)
+			t.Errorf("cutRanges after %d ids = %v and %v, want %s and %s", test.n, head, rest, test.head, test.rest)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestRangesFromKeepsOrderOfDeath(t *testing.T) {
 		20: "[{20 29} {3 5} {9 9}]", 25: "[{25 29} {3 5} {9 9}]", 3: "[{3 5} {9 9}]", 5: "[{5 5} {9 9}]", 9: "[{9 9}]",
 	} {
 		if got := fmt.Sprint(rangesFrom(ranges, id)); got != want {
-			t.Errorf("from %d on: %s, want %s", id, got, want)
+			t.Errorf("rangesFrom(%d) = %s, want %s", id, got, want)
 		}
 	}
 }

@@ -198,7 +198,7 @@ func (p *plan) size() int64 { return topology.NewSize(p.queues, p.exchanges, p.b
 
 func (p *plan) isEmpty() bool { return p.made == 0 && p.options.Hash == "" }
 
-// checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too. In
+// checkRoom refuses to exceed a vhost's queue limit, unless the definitions set that limit too: in
 // the exported vhost, the queues may have existed before the limit was set.
 func (p *plan) checkRoom(*File) error {
 	for vhost, would := range base.InKeyOrder(p.now.QueueCountsWith(p.queues)) {

@@ -36,8 +36,8 @@ type Config struct {
 	Now func() time.Time
 	// Pause notices when this broker was paused; nil for a single broker.
 	Pause *pause.Detector
-	// RequestTick requests an early Tick after the last one reported that the Client was idle. It must not
-	// block. It may be nil if Tick is called often anyway.
+	// RequestTick requests an early Tick after the previous Tick reported that the Client was idle. It
+	// must not block. It may be nil if Tick is called often anyway.
 	RequestTick func()
 	// OnOwnership is called after a pause, once OwnershipOf has the leader's answer.
 	OnOwnership func()
@@ -182,8 +182,8 @@ func (c *Client) Leader() string {
 	return c.mu.leader
 }
 
-// Known returns the leader that has accepted the Client, "" if none has, and the last term that
-// had a leader.
+// Known returns the leader that has accepted the Client, or "" if none has. It also returns the last
+// term that had a leader.
 func (c *Client) Known() (leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

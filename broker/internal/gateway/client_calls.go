@@ -12,8 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// CallTimeout bounds how long a client's method, or a broker, waits for the topology or
-// a queue.
+// CallTimeout bounds how long a client's AMQP method or a broker waits for an answer from the
+// topology or a queue.
 const CallTimeout = 30 * time.Second
 
 // call is a pending request to the leader. It survives changes of leader.
@@ -22,8 +22,8 @@ type call struct {
 	answer  func(*Message) // called with nil if the broker stops
 }
 
-// Call sends a call to the leader, and to the next one if this one does not answer. answer
-// is called once, with nil if the broker stops.
+// Call sends a call to the leader, and resends it to the next leader if there is no answer. The
+// callback answer is called once, with nil if the broker stops.
 func (c *Client) Call(m *Message, answer func(*Message)) { c.call(m, answer) }
 
 // call is like Call, but returns the call's number, or 0 if the broker stops.

@@ -16,7 +16,7 @@ func (c *Client) channel(id queue.ChannelID) *channel {
 	return ch
 }
 
-// delivered notes a delivery as unacked. got says that it answers basic.get.
+// delivered records a delivery as unacked. got is true if the delivery answers basic.get.
 // REQUIRES: mu held.
 func (c *Client) delivered(d *queue.Delivery, got bool) {
 	ch := c.channel(d.Channel)

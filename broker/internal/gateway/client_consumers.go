@@ -53,8 +53,8 @@ func (c *Client) Attach(consumed queue.Consumer, to *Receiver, done func(error))
 	c.mu.Unlock()
 }
 
-// Detach removes a consumer. No delivery follows done. The channel keeps the consumer's unacked
-// messages.
+// Detach removes a consumer. The consumer gets no delivery after done is called. The channel keeps
+// the consumer's unacked messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
 
 func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {

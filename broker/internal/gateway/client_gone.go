@@ -11,8 +11,8 @@ import (
 )
 
 // GiveUp is called when the group's only copy was lost with its broker, and the group's queues are
-// unregistered. Pending requests complete as if the queues were deleted. So do new requests, until
-// a broker of that name is reachable again.
+// unregistered. Pending requests complete as if the queues were deleted. New requests complete in the
+// same way until a broker with the same name is reachable again.
 func (c *Client) GiveUp() {
 	c.mu.Lock()
 	c.mu.gone = c.mu.err == nil && c.mu.state == disconnected // If connected, the broker is back.

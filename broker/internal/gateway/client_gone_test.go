@@ -11,7 +11,7 @@ import (
 )
 
 // Regression test: requests to a group whose only copy was lost blocked until its broker came back.
-func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
+func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	there := u.Remote
 	away := link(func(*Message) bool { return false })
@@ -31,7 +31,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 		expect := func(what string, want error) func(error) {
 			return func(err error) {
 				if !errors.Is(err, want) {
-					t.Errorf("%s, %s: %v, want %v", round, what, err, want)
+					t.Errorf("%s GiveUp: %s returned %v, want %v", round, what, err, want)
 				}
 				tell(what)()
 			}
@@ -79,7 +79,7 @@ func TestNobodyWaitsForAGroupThatWasGivenUp(t *testing.T) {
 }
 
 // Regression test: a change whose caller had given up was still applied by the next leader.
-func TestWhatWasWithdrawnIsNotSentToTheNextLeader(t *testing.T) {
+func TestWithdrawnSubmissionIsNotSentToTheNextLeader(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	ended, end := context.WithCancel(t.Context())
 	end()

@@ -33,8 +33,8 @@ func (c *Client) SetLeader(leader string, term uint64) {
 	c.resume()
 }
 
-// LinkBroken is called when messages to a broker may be lost, though it may still lead.
-// The Client sends it nothing more until LinkRestored or Tick.
+// LinkBroken is called when messages to a broker may have been lost. That broker may still be the
+// leader. The Client sends it nothing more until LinkRestored or Tick.
 func (c *Client) LinkBroken(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,7 +43,7 @@ func (c *Client) LinkBroken(broker string) {
 	}
 }
 
-// LinkRestored resumes at once with a broker, if it leads.
+// LinkRestored resumes the session at once if the given broker is the leader.
 func (c *Client) LinkRestored(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,13 +16,13 @@ type Submission struct {
 	// Ops are encoded with queue.Append… into a buffer from raftgroup.TakeOps. The Client puts the
 	// buffer back into the pool.
 	Ops []byte
-	// Settlements lists the messages that Ops settle or requeue. Both travel in one Message. Otherwise, if
-	// this broker died in between, a message could stay unacked with no channel holding it.
+	// Settlements lists the messages that Ops settle or requeue. Both fields are sent in one Message.
+	// Otherwise a crash of this broker between the two could leave a message unacked with no channel.
 	Settlements []Settlement
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
-	// Done, if set, is called once: when the quorum holds, or when the ops are refused. It runs on a
-	// goroutine of the broker and must not block.
+	// Done, if set, is called once: when the quorum is reached, or when the ops are refused. It runs on
+	// a goroutine of the broker and must not block.
 	Done func(raftgroup.Outcome)
 	// NoTimeout makes the submission wait for a leader indefinitely. It is set if the submission
 	// holds acks, or if no client learns its outcome. WantsConfirm is set if it holds publishes that
@@ -33,7 +33,7 @@ type Submission struct {
 
 	// weak is set if Quorum needs fewer copies than a commit.
 	weak bool
-	// finished is set if Done was already called, because the weak quorum holds or because of a
+	// finished is set if Done was already called, because the weak quorum was reached or because of a
 	// timeout. The submission is kept until it is applied, so that a new leader gets it too.
 	finished bool
 	// resubmitted is set once the submission was sent to a second leader. If the first leader is on
@@ -49,7 +49,7 @@ type Settlement struct {
 	Queue    entry.QueueID
 	Ranges   []entry.Range
 	Requeued bool // the messages will be delivered again
-	// NotByAck says that no client has acked them: they were delivered without acks, or rejected.
+	// NotByAck is set if no client acked the messages: they were delivered with no-ack, or rejected.
 	NotByAck bool
 }
 
@@ -143,8 +143,8 @@ func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
 	}
 }
 
-// weaklyConfirmed handles a leader's report that a submission's weak quorum holds. Reports from
-// earlier terms are ignored.
+// weaklyConfirmed handles a leader's report that a submission has reached its weak quorum. Reports
+// from earlier terms are ignored.
 func (c *Client) weaklyConfirmed(term, seq uint64) {
 	c.mu.Lock()
 	s := c.submission(term, seq)

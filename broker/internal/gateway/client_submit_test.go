@@ -12,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// clientUnderTest is a Client for which the test plays the leaders.
+// clientUnderTest is a Client whose leaders the test simulates.
 type clientUnderTest struct {
 	*Client
 	t     *testing.T
@@ -125,8 +125,8 @@ func TestOnlyQuorumsBelowTheMajorityAreWeak(t *testing.T) {
 	}
 }
 
-// A slow leader is greeted again, and so answers a call twice. It takes back the delivery in its
-// first answer.
+// The Client greets a slow leader again, so the leader answers a call twice. The leader takes back
+// the delivery that was in its first answer.
 func TestAReplyFromBeforeTheLastGreetingDoesNotCount(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.SetLeader("b2", 1)

@@ -13,8 +13,8 @@ type (
 	consumerTable = table[queue.ConsumerID, *consumer]
 )
 
-// table is a map with an index by channel, so that closing a channel costs the same however many
-// others there are. The zero value is empty.
+// table is a map with an index by channel, so that the cost of closing a channel does not depend on
+// the number of channels. The zero value is empty.
 type table[K cmp.Ordered, V interface{ channelID() queue.ChannelID }] struct {
 	all       map[K]V                            // Only put and remove change it.
 	byChannel map[queue.ChannelID]map[K]struct{} // Invariant: no set is empty.

@@ -24,14 +24,14 @@
 //
 // # Guide to the files
 //
-// On the broker of the client:
+// On the client's broker:
 //
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a consumer is attached, credited or detached    client_consumers.go: Client.Attach, Credit, Detach
 //	a channel is closed                             client_consumers.go: Client.CloseChannel
 //	a channel's unacked messages are recorded       client_channels.go: Client.delivered, settled
-//	deliveries, results and answers come            client_receive.go: Client.Receive
+//	deliveries, results and answers arrive          client_receive.go: Client.Receive
 //	the leader changes, or the link was broken      client_resume.go: Client.SetLeader, resume
 //	an in-memory group is lost with its broker      client_gone.go: Client.GiveUp
 //	this broker was paused: who owns a delivery?    ownership.go: Client.OwnershipOf
@@ -49,14 +49,14 @@
 //
 // All messages about a group carry Group and Term. The receiver ignores messages from other terms.
 // A call carries a number in Call. Its single answer is a MsgReply with the same number. Each kind
-// has a constructor that documents it, and readers for the values that have no field of their own:
+// has a constructor that documents it. Reader methods return the values that have no field of their own:
 //
 //	a session: greeting, submissions, deliveries, credit    message_session.go
 //	a Client's calls, and their replies                     message_calls.go, message_counts.go
 //	bodies and backlogs from another broker's copy          message_bodies.go
 //	progress, status and incarnations of brokers            message_cluster.go
 //
-// testdata/messages.txt records the bytes of each.
+// testdata/messages.txt records the encoding of each message.
 //
 // # The leader is lost
 //

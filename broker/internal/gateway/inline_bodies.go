@@ -82,7 +82,7 @@ func (b *inlineBodies) put(m *Message) {
 	b.trim()
 }
 
-// take returns a body, once for each delivery that it came with.
+// take returns a body. It succeeds once for each delivery that carried the body.
 func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 	known := b.bodies[ref]
 	if known == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A consumer may be gone before its delivery comes.
+// A body is never taken if its consumer is cancelled before the delivery arrives.
 func TestUntakenBodyDoesNotPinLaterMessages(t *testing.T) {
 	var b inlineBodies
 	put := func(index uint64) entry.Ref {

@@ -14,7 +14,7 @@ import (
 type Kind uint8
 
 const (
-	// From a Client to a Server; MsgHello and MsgResumed also back, as the answers.
+	// From a Client to a Server. The Server answers MsgHello and MsgResumed with the same kind.
 	MsgHello Kind = iota + 1
 	MsgAttach
 	MsgUnacked

@@ -8,9 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// This file has the constructors and readers of the messages of package bodies.
+// This file has the constructors and readers of the messages that package bodies uses.
 
-// NewFetch asks a broker with a copy of the group for bodies. They come concatenated, in MsgFetched.
+// NewFetch requests bodies from a broker with a copy of the group. MsgFetched returns them concatenated.
 func NewFetch(g entry.GroupID, call uint64, refs []entry.Ref) *Message {
 	m := &Message{Kind: MsgFetch, Group: g, Call: call}
 	for _, ref := range refs {
@@ -30,8 +30,8 @@ func (m *Message) Refs() (refs []entry.Ref, ok bool) {
 // CopyRequest is a step in reading a group's backlog from another broker. All steps share one Call.
 type CopyRequest struct {
 	// Seq numbers the requests that get an answer. Request 1 opens the backlog of the Selected queues,
-	// once Index is applied. Each later one gets the next messages as package backup encodes them, or no
-	// bytes at the end.
+	// once Index is applied. Each later request gets the next messages, encoded by package backup. An
+	// empty answer marks the end.
 	Seq, Index uint64
 	Selected   topology.Selection
 	// A request with Close or KeepAlive gets no answer.
@@ -48,7 +48,7 @@ func (m *Message) CopyRequest() CopyRequest {
 	return CopyRequest{Seq: m.seq, Index: m.m, Selected: topology.Selection{Vhost: m.text, Queue: string(m.data)}, Close: m.flag(0), KeepAlive: m.flag(1)}
 }
 
-// NewPiece returns the MsgFetched or MsgCopied that carries data from offset of a request's answer.
+// NewPiece returns the MsgFetched or MsgCopied that carries the part of an answer that starts at offset.
 // total is the answer's size. It is 0 for a fetch, whose sender knows the size.
 func NewPiece(request *Message, offset, total int, data []byte) *Message {
 	m := &Message{Kind: MsgFetched, Group: request.Group, Call: request.Call, seq: request.seq, n: uint64(offset), m: uint64(total), data: data}

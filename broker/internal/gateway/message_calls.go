@@ -44,7 +44,7 @@ func NewReply(err error) *Message {
 	return &Message{Kind: MsgReply, code: codeFailed, text: err.Error()}
 }
 
-// Err reads the error of a MsgReply, MsgFetched or MsgCopied. A nil answer means that the broker stops.
+// Err reads the error of a MsgReply, MsgFetched or MsgCopied. A nil m means that the broker is stopping.
 func (m *Message) Err() error {
 	switch {
 	case m == nil:
@@ -56,8 +56,8 @@ func (m *Message) Err() error {
 }
 
 // NewAttach attaches a consumer. uncredited counts its deliveries that are not written yet. held lists
-// its unacked messages, or its unwritten ones if it is no-ack. A resuming Client sends it with Call 0,
-// and gets MsgCancelled if that fails.
+// its unacked messages, or its unwritten messages if it is no-ack. A resuming Client sends MsgAttach
+// with Call 0, and gets MsgCancelled if the attach fails.
 func NewAttach(c queue.Consumer, uncredited int, held []entry.Range) *Message {
 	return &Message{Kind: MsgAttach, Consumer: c, n: uint64(uncredited), Ranges: held}
 }
@@ -72,7 +72,7 @@ func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message 
 	return m
 }
 
-// NewDetach detaches a consumer. follows says that it follows its queue to another group.
+// NewDetach detaches a consumer. follows is true if the consumer follows its queue to another group.
 func NewDetach(id queue.ConsumerID, follows bool) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
 }

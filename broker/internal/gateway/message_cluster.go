@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// This file has the constructors and readers of the messages of package cluster. They concern no group.
+// This file has the constructors and readers of the messages that package cluster uses. They have no group.
 
 // Applied is a broker's progress in the topology's log, and its view of the cluster.
 type Applied struct {
-	// Index is the last entry that it has applied. For queues that were relocated up to the entry
-	// Flushed, it has no publish in flight to their former group.
+	// Index is the last entry that the broker has applied. If a queue was relocated at or before the
+	// entry Flushed, the broker has no publish in flight to the queue's former group.
 	Index, Flushed uint64
-	// Phase is its cluster.Phase, and FormatLevel the highest level that it reads.
+	// Phase is the broker's cluster.Phase, and FormatLevel is the highest level that it can read.
 	Phase, FormatLevel uint64
 	Copies, Groups     int
 }
@@ -71,7 +71,7 @@ func NewAsk(call uint64, request []byte) *Message {
 	return &Message{Kind: MsgAsk, Call: call, data: request}
 }
 
-// NewAnswer answers a MsgAsk. An empty answer says that the broker is busy, or the answer too large.
+// NewAnswer answers a MsgAsk. An empty answer means that the broker is busy or the answer is too large.
 func NewAnswer(call uint64, answer []byte) *Message {
 	return &Message{Kind: MsgAnswer, Call: call, data: answer}
 }

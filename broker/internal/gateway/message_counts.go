@@ -22,13 +22,13 @@ type QueueCounts struct {
 	// Number distinguishes the queue from earlier queues with the same id in this group. It is set
 	// from format level 1 on.
 	Number uint64
-	// Oldest is when the oldest message came, in nanoseconds of the Unix epoch; 0 if that is not known.
+	// Oldest is when the oldest message arrived, in Unix nanoseconds; 0 if unknown.
 	Oldest int64
 	QueueTraffic
 }
 
-// countFields is how many numbers hold the counts of one queue. Each request repeats it, so that a
-// later release can add more.
+// countFields is the number of values in the counts of one queue. Each request carries this number,
+// so that a later release can add more values.
 const countFields = 13
 
 // NewCount asks for a queue's counts, including all earlier submissions: see Session.AfterReadIndex.

@@ -10,8 +10,8 @@ import (
 // This file has the constructors and readers of a session's messages, except for its calls.
 // Client.toLeader and Session.Send add Group and Term.
 
-// NewHello opens a session. greeting counts the Client's greetings. n asks a leader of release 0.2.0
-// for inline bodies.
+// NewHello opens a session. greeting counts the Client's greetings. The field n asks a leader of
+// release 0.2.0 for inline bodies.
 func NewHello(session entry.SessionID, greeting uint64) *Message {
 	return &Message{Kind: MsgHello, Session: session, seq: greeting, n: 1}
 }
@@ -19,8 +19,8 @@ func NewHello(session entry.SessionID, greeting uint64) *Message {
 // NewHelloReply accepts a greeting.
 func NewHelloReply(greeting uint64) *Message { return &Message{Kind: MsgHello, seq: greeting} }
 
-// NewResumed follows the Client's state. paused says that its broker was paused. The leader answers
-// with a MsgReassigned for each refused claim, and then with a MsgResumed.
+// NewResumed ends the Client's report of its state. paused is true if the Client's broker was paused.
+// The leader answers with a MsgReassigned for each refused claim, and then with a MsgResumed.
 func NewResumed(greeting uint64, paused bool) *Message {
 	return &Message{Kind: MsgResumed, seq: greeting, n: flagBits(paused)}
 }

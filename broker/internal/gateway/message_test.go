@@ -97,7 +97,7 @@ var examples = map[string]*Message{
 	"answer":               NewAnswer(3, someBytes),
 }
 
-// Release 0.2.0 wrote testdata/messages.txt. Add a line for a new message, but never change one.
+// Release 0.2.0 wrote testdata/messages.txt. Add a line for a new message, but never change a line.
 func TestMessagesKeepTheirBytes(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/messages.txt")
 	if err != nil {
@@ -134,7 +134,7 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect := func(got, want string) {
 		t.Helper()
 		if got = strings.TrimSpace(got); got != want {
-			t.Errorf("read %s, want %s", got, want)
+			t.Errorf("the reader returned %s, want %s", got, want)
 		}
 	}
 	expect(fmt.Sprintln(examples["hello"].greeting()), "2")

@@ -31,11 +31,11 @@ func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived,
 }
 
 // maxRefusals is the number of epochs for which refusals are kept. A delivery can wait through
-// several pauses if its client doesn't read.
+// several pauses if its AMQP client doesn't read from the socket.
 const maxRefusals = 16
 
-// ownerships records which of the Client's claims to unacked messages the leaders refused after
-// pauses.
+// ownerships records the claims to unacked messages that the Client made after pauses and that a
+// leader refused.
 type ownerships struct {
 	epoch uint32 // the latest epoch for which a leader has answered all claims
 	// partial holds the refusals received since epoch, including refusals from greetings that were

@@ -24,7 +24,7 @@ func TestRefusalAppliesOnlyToEarlierEpochs(t *testing.T) {
 	expect(3, 0, 1, Reassigned)
 	expect(2, 1, 2, Unknown)
 	o.finish(2)
-	expect(2, 1, 2, Owned) // It was delivered again since.
+	expect(2, 1, 2, Owned) // Message 2 was delivered again after the refusal.
 	expect(3, 0, 2, Reassigned)
 	for epoch := uint32(3); epoch < 3+2*maxRefusals; epoch++ {
 		o.refuse(mine, []entry.Range{{First: 9, Last: 9}}, epoch)

@@ -11,8 +11,8 @@ const (
 	RecoveryTimeout = 700 * time.Millisecond
 	// SuspectTimeout replaces RecoveryTimeout for a previous leader that fell silent.
 	SuspectTimeout = 100 * time.Millisecond
-	// A broker that was heard within AliveTime counts as alive, however slow it is. The leader waits
-	// up to MaxRecoveryTimeout for its session. An election starts only after the old leader was
+	// A broker counts as alive, however slow it is, if it was heard from within AliveTime. The leader
+	// waits up to MaxRecoveryTimeout for its session. An election starts only after the old leader was
 	// silent for at least AliveTime.
 	AliveTime          = 300 * time.Millisecond
 	MaxRecoveryTimeout = SuspendTimeout
@@ -42,7 +42,7 @@ func (srv *Server) Suspect(broker string) {
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
-	r.neverReached = srv.peers.NeverReached() // Before living, so that a broker reached in between is in both lists.
+	r.neverReached = srv.peers.NeverReached() // Call this before living, so that a broker reached in between is in both lists.
 	for _, broker := range slices.Concat(r.neverReached, srv.living()) {
 		r.awaited[broker] = true
 	}
@@ -137,8 +137,8 @@ func (srv *Server) runDeferred() {
 	}
 }
 
-// othersResumed reports whether all sessions that are still waited for are contesting,
-// and so wait for one another.
+// othersResumed reports whether all awaited sessions are in the state contesting. They then wait
+// only for one another.
 func (srv *Server) othersResumed() bool {
 	srv.awaitingSessions()
 	for broker := range srv.recovery.awaited {

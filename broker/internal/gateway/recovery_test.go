@@ -138,7 +138,7 @@ func TestRecoveryWaitsForLiveBroker(t *testing.T) {
 	srv.Lead()
 	srv.stopAwaiting("b1")
 	srv.stopAwaiting("b2")
-	wait(MaxRecoveryTimeout-1, true) // b3 is heard, but never resumes.
+	wait(MaxRecoveryTimeout-1, true) // b3 is alive, but never resumes.
 	wait(1, false)
 }
 
@@ -165,8 +165,8 @@ func TestRecoveryWaitsForResubmissions(t *testing.T) {
 	}
 }
 
-// Regression test: a Client was not told to resume when its session's backlog overflowed. Unless it
-// happened to send more, the session was dismissed after 5 s.
+// Regression test: a Client was not told to resume when its session's backlog overflowed. Unless the
+// Client happened to send more, the session was dismissed after 5 s.
 func TestBacklogOverflowTellsClientToResume(t *testing.T) {
 	l := newTestLoop(time.Now)
 	l.Round()
@@ -243,7 +243,7 @@ func TestRecoveryWaitsForUnreachedBroker(t *testing.T) {
 	wait(0, false)
 }
 
-// Regression test: a broker first reached just as recovery began was in neither NeverReached nor Living.
+// Regression test: NeverReached and Living both missed a broker that was first reached just as recovery began.
 func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 	met := false
 	of := func(when bool) []string {
@@ -259,11 +259,11 @@ func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 	srv.handler, srv.peers = &incompleteHandler{missing: true}, unreachedPeers{names: func() []string { return of(false) }}
 	srv.Lead()
 	if !srv.Recovering() {
-		t.Error("the leader does not wait for b2")
+		t.Error("Recovering is false, want the leader to wait for b2")
 	}
 }
 
-// heardPeers and unreachedPeers each let a test answer one method of Peers.
+// heardPeers and unreachedPeers each let a test override one method of Peers.
 type heardPeers struct {
 	noPeers
 	heard func(string) time.Time

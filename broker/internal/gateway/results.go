@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Result is the outcome of a submission. A weak Result only reports that the weak quorum holds; a
-// second Result follows when the submission is applied.
+// Result is the outcome of a submission. A weak Result only reports that the weak quorum is reached;
+// a second Result follows when the submission is applied.
 type Result struct {
 	Seq    uint64
 	Index  uint64 // the entry that applied the submission; 0 if not applied

@@ -85,8 +85,8 @@ func (srv *Server) JoinCluster(p Peers) { srv.peers = p }
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for an f that handles m. Monitoring requests counts every few seconds,
-// so those requests leave a quiescent loop quiescent.
+// OnLoopFor is like OnLoop, for an f that handles m. A request for counts leaves a quiescent loop
+// quiescent, because monitoring sends such a request every few seconds.
 func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 	if m.IsCountNow() {
 		return srv.loop.CallReadOnly(f)
@@ -126,8 +126,8 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	}
 }
 
-// greeted opens a session. If the Client has one already, a message was lost or answered
-// late: the new session resumes the old one.
+// greeted opens a session. If the Client already has a session, then a message was lost or answered
+// late, and the new session resumes the old one.
 func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), send: send, local: m.local}
 	earlier := srv.find(from)
@@ -168,7 +168,7 @@ func (srv *Server) Session(id entry.SessionID) *Session {
 	return nil
 }
 
-// Lead begins to serve in the loop's term.
+// Lead starts serving Clients in the loop's current term.
 func (srv *Server) Lead() {
 	srv.beginRecovery()
 	early := srv.early

@@ -22,12 +22,12 @@ type Session struct {
 	state sessionState
 	// suspendedUntil is when a suspended session is dismissed, zero if it is not suspended.
 	suspendedUntil time.Time
-	// closed is set when another session took its place, when it is dismissed, and
+	// closed is set when another session replaces this one, when the session is dismissed, and
 	// when this broker no longer leads.
 	closed bool
 
 	greeting uint64     // the greeting number for the answer to MsgResumed
-	backlog  []*Message // received while applying or contesting
+	backlog  []*Message // messages received in the states applying and contesting
 	// claims holds a resuming session's deferred Messages: its first claim to possibly reassigned
 	// deliveries, and the Messages for the Handler that follow.
 	claims []*Message
@@ -122,7 +122,7 @@ func (s *Session) finishResume() {
 	srv := s.server
 	if len(s.claims) > 0 {
 		if s.state = contesting; !srv.othersResumed() {
-			// Its broker may have been unreachable when this one began to lead.
+			// The session's broker may have been unreachable when this broker became the leader.
 			srv.recovery.awaited[s.broker] = true
 			return
 		}
@@ -168,7 +168,7 @@ func (s *Session) Send(m *Message) {
 	}
 	m.Group, m.Term = s.server.group, s.term
 	if len(m.Deliveries) > 0 && (len(m.Bodies) == 0 || slices.ContainsFunc(m.Bodies, func(b []byte) bool { return b == nil })) {
-		s.server.peers.TellCommits(s.broker) // Its copy has to apply an entry before the body can be read.
+		s.server.peers.TellCommits(s.broker) // That broker must apply an entry before it can read the body.
 	}
 	if !s.send(m) {
 		s.server.suspend(s)
@@ -198,8 +198,8 @@ func (s *Session) submit(m *Message) {
 	s.server.loop.Submit(sub)
 }
 
-// report passes a submission's outcome to the Client: at once within this broker, otherwise with the
-// round's other results. The zero Outcome says that a weak quorum holds.
+// report passes a submission's outcome to the Client. A local Client gets it at once, a remote Client
+// with the round's other results. The zero Outcome means that a weak quorum is reached.
 func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	switch {
 	case o.Err == raftgroup.ErrNotLeader: // The Client submits it again to the next leader.

@@ -13,9 +13,9 @@ const (
 	filesOfLog, filesOfPeer = 192, 32
 	// connectionBytes is the memory used by a connection with one idle channel.
 	connectionBytes = 16 << 10
-	// fewestByMemory is the number of connections allowed however little memory there is.
+	// fewestByMemory is the number of connections that is allowed even with very little memory.
 	fewestByMemory = 1024
-	// maxHTTPSockets is more than the HTTP server keeps open, so that it can choose which to close.
+	// maxHTTPSockets exceeds the number of sockets that the HTTP server keeps, so it can choose which to close.
 	maxHTTPSockets = 272
 )
 

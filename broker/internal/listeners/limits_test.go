@@ -25,10 +25,10 @@ func TestShareFilesDividesDescriptors(t *testing.T) {
 	} {
 		got, err := shareFiles(test.files, test.peers, test.memory, test.wanted)
 		if (err != nil) != test.tooManyWanted || err == nil && got != test.want {
-			t.Errorf("case %+v: shareFiles returned %+v, %v", test, got, err)
+			t.Errorf("want the result in the case %+v, but shareFiles returned %+v, %v", test, got, err)
 		}
 		if own := uint64(got.AMQP + got.HTTP); own >= test.files {
-			t.Errorf("%+v: nothing is left for the log", test)
+			t.Errorf("case %+v: no file descriptor is left for the log", test)
 		}
 	}
 }

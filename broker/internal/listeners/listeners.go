@@ -46,8 +46,8 @@ type Set struct {
 	refusing     bool
 }
 
-// Open binds all addresses. AMQPS and HTTPS need certificates. A failure of the Prometheus address
-// is only logged, since another broker on this machine often holds it.
+// Open binds all addresses. AMQPS and HTTPS need certificates. A failure to bind the Prometheus address
+// is only logged, since another broker on this machine often holds that address.
 func Open(c Config, source *certificates.Source) (*Set, error) {
 	s := &Set{config: c, certificates: source}
 	for kind, at := range base.InKeyOrder(c.Addresses) {

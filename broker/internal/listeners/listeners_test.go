@@ -31,7 +31,7 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 		{"configured host and port", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "outside.example:99"}, "amqp://outside.example:99 amqps://outside.example:6"},
 		{"both addresses configured", flags{AMQP: "0.0.0.0:1", AMQPS: "0.0.0.0:2", AdvertiseAMQP: "::1", AdvertiseAMQPS: "[::2]:9"}, "amqp://[::1]:5 amqps://[::2]:9"},
 		{"TLS alone", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
-		{"none", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
+		{"advertising is turned off", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
 	} {
 		s := Set{config: Config{
 			Addresses:     map[Kind]string{AMQP: c.config.AMQP, AMQPS: c.config.AMQPS},
@@ -43,7 +43,7 @@ func TestABrokerAdvertisesWhereClientsReachIt(t *testing.T) {
 		}
 		urls := s.Advertised(cmp.Or(c.config.Backbone, "b1.example:6222"))
 		if got := strings.Join(urls, " "); got != c.want {
-			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+			t.Errorf("%s: the broker advertises %s, want %s", c.what, got, c.want)
 		}
 		for _, u := range urls {
 			if _, err := url.Parse(u); err != nil {

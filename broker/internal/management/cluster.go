@@ -188,7 +188,7 @@ func (s *Source) Replace(ctx context.Context, name string) error {
 	case id == 0:
 		return fmt.Errorf("%w: %s can't be reached: start it first, with an empty data directory", httpapi.ErrRefused, name)
 	case !cluster.IsReplacement(id) && c.Trusted(name):
-		return fmt.Errorf("%w: %s has its data and takes part", httpapi.ErrRefused, name)
+		return fmt.Errorf("%w: %s still has its data and is an active member", httpapi.ErrRefused, name)
 	case !cluster.IsReplacement(id):
 		return fmt.Errorf("%w: %s has data of its own, or has only just started", httpapi.ErrRefused, name)
 	}

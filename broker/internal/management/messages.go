@@ -68,7 +68,7 @@ func (s *Source) MoveMessages(ctx context.Context, m messages.Move) (moved messa
 // messagesError explains the errors that a change of leader causes.
 func messagesError(err error) error {
 	if errors.Is(err, messages.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
-		return errors.New("another broker has begun to lead the queue: try again")
+		return errors.New("another broker has become the queue's leader: try again")
 	}
 	return err
 }

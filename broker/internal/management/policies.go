@@ -28,7 +28,7 @@ func (s *Source) PutPolicy(ctx context.Context, p topology.Policy) (created bool
 	})
 	if err = s.propose(ctx, !exists, ops, nil); err == nil {
 		if without := p.WithoutEffect(); without != "" {
-			s.Metadata.Logger.Warn("a policy has settings that change nothing here", "policy", p.Name, "vhost", p.Vhost, "settings", without)
+			s.Metadata.Logger.Warn("a policy has settings that have no effect in MirrorMQ", "policy", p.Name, "vhost", p.Vhost, "settings", without)
 		}
 	}
 	return !exists, err

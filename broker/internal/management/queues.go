@@ -189,8 +189,8 @@ func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []httpap
 	}
 }
 
-// addMessages adds the messages that a group has counted to a queue. It divides their bytes in
-// proportion to the ready and unacked counts, because their sizes are not tracked separately.
+// addMessages adds a group's message counts to q. It divides the bytes in proportion to the ready
+// and unacked counts, because the sizes of these two kinds are not tracked separately.
 func addMessages(q *httpapi.Queue, c *gateway.QueueCounts) {
 	if all := c.Ready + c.Unacked; all > 0 {
 		readyBytes := uint64(float64(c.Bytes) * float64(c.Ready) / float64(all))

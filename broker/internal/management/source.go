@@ -31,7 +31,7 @@ import (
 )
 
 // answerTime is the timeout for querying a group's loop. A healthy loop answers in microseconds. If
-// the broker is in trouble, the page must show that rather than hang.
+// the broker is in trouble, the web page must show the trouble rather than hang.
 const answerTime = time.Second
 
 // Config holds the data that is available before the broker's components start.

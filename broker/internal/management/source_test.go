@@ -27,7 +27,7 @@ func TestQueueStateDependsOnLeaderAndMajority(t *testing.T) {
 		{"a standalone broker", "b1", []string{"b1"}, []string{"b1"}, "running"},
 	} {
 		if got := stateOf(c.leader, c.Layout, c.living); got != c.want {
-			t.Errorf("%s: %s, want %s", c.what, got, c.want)
+			t.Errorf("%s: the state is %s, want %s", c.what, got, c.want)
 		}
 	}
 }

@@ -42,8 +42,8 @@ func (s *Source) Permissions() []topology.Permission { return read(s, (*topology
 
 func (s *Source) Vhosts() []topology.Vhost { return read(s, (*topology.State).Vhosts) }
 
-// propose submits ops to the topology, and returns the error of the first op. Set creates if the
-// ops create an object, so that the topology's size limit applies. A leader change may lose the
+// propose submits ops to the topology, and returns the error of the first op. Pass true for creates if
+// the ops create an object, so that the topology's size limit applies. A leader change may lose the
 // result of applied ops. The optional callback found then derives the result from the state.
 func (s *Source) propose(ctx context.Context, creates bool, ops []byte, found func(*topology.State) topology.OpResult) error {
 	if err := s.notServing(); err != nil {

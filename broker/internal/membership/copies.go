@@ -20,8 +20,8 @@ type Copies interface {
 }
 
 // AlignCopies opens the copies of queue groups that are newly placed on this broker, and closes
-// the copies that no longer are. The error names the copies that could not be closed. If a copy
-// can't be opened, the broker fails.
+// the copies that are no longer placed here. The error names the copies that could not be closed.
+// If a copy can't be opened, the broker fails.
 func (m *Member) AlignCopies(ctx context.Context) error {
 	select {
 	case m.aligning <- struct{}{}:
@@ -88,7 +88,7 @@ func (m *Member) closeCopy(ctx context.Context, id entry.GroupID) error {
 	return nil
 }
 
-// errStillMember keeps a copy open.
+// errStillMember means that a copy must stay open.
 var errStillMember = errors.New("the group still counts on this broker's copy")
 
 func (m *Member) checkRemoved(ctx context.Context, id entry.GroupID) error {

@@ -1,4 +1,4 @@
-// Package membership runs one broker's life in its cluster, from joining to removal. Package
+// Package membership manages one broker's membership in its cluster, from joining to removal. Package
 // cluster decides what the members should be, and package metadata replicates them. This package
 // requests changes and carries out their local effects.
 //

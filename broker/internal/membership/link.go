@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// MinSecret is how long a new cluster's secret should be, in bytes.
+// MinSecret is the minimum length that a new cluster's secret should have, in bytes.
 const MinSecret = 16
 
 // Link holds the settings with which this broker reaches the others. Joining a cluster and opening

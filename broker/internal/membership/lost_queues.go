@@ -14,7 +14,7 @@ import (
 
 const (
 	// memoryQueueGrace is how long a broker may be unreachable before its in-memory queues are
-	// deleted. There is no grace if its process is known to have exited.
+	// deleted. There is no grace period if its process is known to have exited.
 	memoryQueueGrace = 2 * time.Second
 	// deleteTimeout is how long the topology's leader waits for such a deletion before it checks
 	// whether the broker is back.
@@ -32,7 +32,7 @@ const (
 // majority either: the deletion would commit just when the brokers are back with their queues.
 func (m *Member) DeleteMemoryQueues(name string) {
 	for lost, gone := time.Now(), false; !m.Cluster.Trusted(name); {
-		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace: the broker may reconnect just after the others.
+		if m.Cluster.LacksMajority(entry.Topology) { // Restart the grace period: the broker may reconnect just after the others.
 			lost, gone = time.Now(), false
 		}
 		gone = gone || time.Since(lost) >= memoryQueueGrace || m.hasEnded(name)

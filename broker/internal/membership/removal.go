@@ -18,7 +18,7 @@ import (
 // during its removal doesn't know about it, and the others no longer talk to it.
 const removalInterval = 3 * time.Second
 
-// WatchRemoval ends this broker if it was removed from its cluster while it was away. The first
+// WatchRemoval stops this broker if it was removed from its cluster while it was away. The first
 // check runs immediately, because a majority of an abandoned cluster could come back together and
 // serve clients again. ask passes a request to Answer on another broker, and returns nil if no
 // broker replies.
@@ -90,7 +90,7 @@ func (m *Member) end(members *topology.Members) {
 	m.Life.Fail(cluster.ErrRemoved)
 }
 
-// awaitRemoval ends this removed broker once it has left the topology's raft group. Until then its
+// awaitRemoval stops this removed broker once it has left the topology's raft group. Until then its
 // vote may be needed.
 func (m *Member) awaitRemoval() {
 	for base.Sleep(m.Life.Context(), time.Second) == nil {

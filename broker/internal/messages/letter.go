@@ -58,7 +58,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 	return l
 }
 
-// lastDeath is the newest entry of x-death, nil if there is none.
+// lastDeath returns the newest entry of x-death, or nil if there is none.
 func lastDeath(headers amqp.Table) amqp.Table {
 	events, _ := headers["x-death"].([]any)
 	if len(events) == 0 {

@@ -30,7 +30,7 @@ func TestAMessageThatIsMovedAgainIsEnqueuedOnce(t *testing.T) {
 	l.id = 3<<54 + 1 // An id from another priority.
 	apply(l.append(nil, from))
 	if info, _ := m.Queue(l.to.ID); info.Messages != 5*sequences+1 {
-		t.Errorf("%d messages, want %d", info.Messages, 5*sequences+1)
+		t.Errorf("the target queue has %d messages, want %d", info.Messages, 5*sequences+1)
 	}
 }
 

@@ -44,8 +44,8 @@ type Moved struct {
 	Part
 	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// WithoutQueue counts messages without a target queue; they stay. Refused counts messages whose
-	// target was full; they stay too, unless the target dead-lettered them.
+	// WithoutQueue counts messages without a target queue; they stay in the source queue. Refused counts
+	// messages whose target was full; they stay too, unless the target dead-lettered them.
 	WithoutQueue, Refused int
 }
 

@@ -169,7 +169,7 @@ func (j *moveJob) buildBatches() (map[entry.GroupID]*batch, error) {
 		}
 		content, err := reader.Content(j.from.Group, m.Ref)
 		if errors.Is(err, log.ErrNotFound) {
-			continue // It was purged.
+			continue // The message was purged.
 		}
 		if err != nil {
 			return nil, err

@@ -6,8 +6,8 @@
 //
 //	Browse   queuegroup.Group.Browse lists the messages; their contents are read from the log
 //	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Group.Claim
-//	         2. enqueue them in their target queues, each with a producer's name and a sequence made from its queue and
-//	            its id
+//	         2. enqueue them in their target queues, each with a producer name and a sequence
+//	            number that are derived from its source queue and its id
 //	         3. settle the messages that arrived, and release the claim on the others
 //
 // If the leader is lost between steps 2 and 3, a message is in its source queue and may also be in
@@ -124,7 +124,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, f
 			part.Looked++
 			content, err := reader.Content(q.Group, m.Ref)
 			if errors.Is(err, log.ErrNotFound) {
-				continue // It has left the queue meanwhile.
+				continue // The message has left the queue meanwhile.
 			}
 			if err != nil {
 				return part, err

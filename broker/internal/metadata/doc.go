@@ -24,8 +24,8 @@
 // A queue exists in its group, which holds its messages, and in the registry, which routes
 // publishes and resolves names.
 //
-//	declare  1. make it in its group   2. register it
-//	delete   1. delete it in its group 2. unregister it
+//	declare  1. create it in its group   2. register it
+//	delete   1. delete it in its group   2. unregister it
 //
 // In this order, a new queue exists in its group before any publish can be routed to it. Reconcile
 // repairs the effects of a crash between the two steps. It runs when a standalone broker starts,

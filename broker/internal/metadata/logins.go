@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that
-	// each login from there waits for one of maxGuesses turns. A right password ends its turn
-	// at once, a wrong one after guessPause. Right passwords can't skip the wait: a guesser
+	// An address may send freeGuesses wrong passwords, and one more each second. Beyond that, each
+	// login from the address waits for one of maxGuesses turns. A correct password ends its turn at
+	// once, and a wrong one after guessPause. Correct passwords can't skip the wait: a guesser
 	// would treat a late answer as a refusal, and try the next password.
 	freeGuesses = 20
 	guessPause  = time.Second
@@ -73,7 +73,7 @@ func (m *Store) Authenticate(ctx context.Context, user, password string, remote 
 	}
 	if endTurn != nil {
 		if err != nil {
-			_ = base.Sleep(m.Context, guessPause) // Not ctx: hanging up must not shorten the turn.
+			_ = base.Sleep(m.Context, guessPause) // Don't use ctx: a disconnect must not shorten the turn.
 		}
 		endTurn()
 	}
@@ -195,8 +195,8 @@ func (l *logins) refused(from netip.Prefix) (more int, say bool) {
 	return more, true
 }
 
-// makeRoom shrinks a full table. It drops addresses that have regained all their free guesses, and
-// arbitrary others until half remain. It costs O(maxGuessers), amortized O(1) per new address.
+// makeRoom shrinks a full table. It drops addresses that have regained all their free guesses, then
+// arbitrary addresses until half remain. It costs O(maxGuessers), amortized O(1) per new address.
 func (l *logins) makeRoom() {
 	if l.guessers == nil {
 		l.guessers = make(map[netip.Prefix]*guesser)

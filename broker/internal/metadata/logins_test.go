@@ -50,7 +50,7 @@ func TestOnlyTheGuessingAddressIsThrottled(t *testing.T) {
 		}
 		guessing.Wait()
 		if n := guesses.Load(); n > freeGuesses+11*(maxGuesses+1) || n < 100 {
-			t.Errorf("%d guesses in 10 s, want about %d a second", n, maxGuesses)
+			t.Errorf("%d guesses were answered in 10 s, want about %d a second", n, maxGuesses)
 		}
 		if n := bytes.Count(lines.Bytes(), []byte("\n")); n < freeLines || n > freeLines+2 {
 			t.Errorf("the log has %d lines, want %d to %d", n, freeLines, freeLines+2)
@@ -125,7 +125,7 @@ func TestDisconnectingDoesNotBypassLoginThrottling(t *testing.T) {
 func TestOccasionalWrongPasswordsAreNotThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := loginStore(t)
-		for range 60 { // A client that has the wrong password and tries again.
+		for range 60 { // A client retries with a wrong password.
 			_ = m.Authenticate(t.Context(), "app", "old", from("127.0.0.1"))
 			began := time.Now()
 			if err := m.Authenticate(t.Context(), "guest", "guest", from("127.0.0.1")); err != nil || time.Since(began) > 0 {

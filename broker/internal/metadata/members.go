@@ -55,7 +55,7 @@ func (m *Store) ChangeMembers(ctx context.Context, change func(*topology.Members
 	}
 }
 
-// Rebalanced records that a queue group led here has reached its new placement. at holds its brokers' numbers.
+// Rebalanced records that a queue group led here has reached its new placement, the brokers numbered in at.
 func (m *Store) Rebalanced(g entry.GroupID, at []uint64) {
 	m.Spawn(func() {
 		ctx, cancel := context.WithTimeout(m.Context, rebalancedTimeout)

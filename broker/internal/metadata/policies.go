@@ -44,7 +44,7 @@ func (m *Store) TakeLead(g *queuegroup.Group) {
 		ctx, cancel := context.WithTimeout(m.Context, gateway.CallTimeout)
 		defer cancel()
 		if m.CatchUp(ctx) != nil {
-			return // The next sweep does it.
+			return // The next sweep completes the work.
 		}
 		var all []*topology.Queue
 		m.View(func(s *topology.State) {

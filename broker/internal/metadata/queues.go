@@ -71,7 +71,7 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 	if err != nil {
 		return topology.OpResult{}, err
 	}
-	// Without a result the op was applied under the previous leader, and the outcome is in the topology.
+	// If there is no result, the op was applied under the previous leader. The topology shows the outcome.
 	result := topology.OpResult{Code: topology.Exists}
 	if len(results) > 0 {
 		result = results[0]
@@ -83,10 +83,10 @@ func (m *Store) register(ctx context.Context, wanted *topology.Queue) (topology.
 		result.Code = topology.OK
 	}
 	if result.Queue == nil && len(results) == 0 {
-		result = m.checkLimit(wanted) // The queue limit may explain why it is missing.
+		result = m.checkLimit(wanted) // The queue limit may explain why the queue is missing.
 	}
 	if result.Queue == nil && result.Refusal(wanted.Vhost) == nil {
-		return result, topology.NoSuchQueue(wanted.Vhost, wanted.Name) // It was deleted at once.
+		return result, topology.NoSuchQueue(wanted.Vhost, wanted.Name) // The queue was deleted right after its creation.
 	}
 	return result, nil
 }

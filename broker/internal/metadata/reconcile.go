@@ -79,7 +79,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 			m.Logger.Info("removing what is left of a queue that another group has", "id", id, "group", g.ID())
 		case removable == nil || removable[id]:
 			ops = queue.AppendDelete(ops, id, false)
-			m.Logger.Info("removing a queue that was never announced", "id", id, "group", g.ID())
+			m.Logger.Info("removing a queue that was never registered", "id", id, "group", g.ID())
 		default:
 			left[id] = true
 		}
@@ -87,7 +87,7 @@ func (m *Store) Reconcile(ctx context.Context, g *queuegroup.Group, removable ma
 	for _, id := range slices.Sorted(maps.Keys(registered)) {
 		q := registered[id]
 		ops = queue.AppendCreate(ops, q.ID, queueargs.Settings(q))
-		m.Logger.Info("making a registered queue again", "queue", q.Name, "vhost", q.Vhost, "group", g.ID())
+		m.Logger.Info("recreating a registered queue that its group lacks", "queue", q.Name, "vhost", q.Vhost, "group", g.ID())
 	}
 	if len(ops) == 0 {
 		return left, nil

@@ -17,7 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A queue is relocated to another group in five steps. Package relocation does the last.
+// A queue is relocated to another group in five steps. Package relocation performs step 5.
 //
 //  1. The topology records the destination. The queue is now held: its publishers wait.
 //  2. Each broker announces when its clients' earlier publishes have reached the old group (flush).
@@ -98,9 +98,9 @@ func (m *Store) flush(count uint64, queues []topology.RelocatedQueue) {
 	}
 	for g := range groups {
 		// This broker's submissions are applied in order, so AwaitAll covers all earlier publishes.
-		// Every copy must have them: a publish that is resent after the queue was relocated is confirmed
-		// like the original, whatever quorum it asks for. A copy may be down for long, so the wait
-		// times out and is resubmitted. Otherwise it would retain all later submissions.
+		// Every copy must have them, because a publish that is resent after the relocation is confirmed
+		// like the original, whatever quorum it asks for. A copy may be down for a long time, so the wait
+		// times out and is resubmitted. Otherwise the pending wait would retain all later submissions.
 		for m.Context.Err() == nil {
 			ctx, cancel := context.WithTimeout(m.Context, releaseAfter)
 			err := m.Gateways.Get(g).AwaitAll(ctx)
@@ -243,7 +243,7 @@ func (m *Store) adopt(ctx context.Context, ids []entry.QueueID, from, to entry.G
 	}
 	adopted = slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(missing, id) })
 	next := m.Gateways.Get(to)
-	// Drop any remnant from a queue's earlier stay in that group. It has no messages.
+	// Drop any remnant from an earlier time when that group had the queue. A remnant has no messages.
 	left, err := next.CountNow(ctx, adopted)
 	if err != nil {
 		return nil, err

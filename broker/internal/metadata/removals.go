@@ -21,8 +21,8 @@ const (
 	// maxQueryTime limits how long a group is queried before its missing queues are unregistered,
 	// because its answers go stale.
 	maxQueryTime = 300 * time.Millisecond
-	// maxOwners bounds the remembered connections that own no queue in the local topology. They are
-	// remembered because a queue may have been registered while this broker was cut off.
+	// maxOwners bounds how many connections are remembered although they own no queue in the local
+	// topology. They are remembered because a queue may have been registered while this broker was cut off.
 	maxOwners = 1 << 16
 )
 
@@ -163,8 +163,8 @@ func (m *Store) tryRemovals() bool {
 	return r.running
 }
 
-// removeMissing checks the first n of one group's queues, and unregisters any that the group lacks.
-// It chooses n and returns it.
+// removeMissing checks the first n of the given queues, which belong to one group, and unregisters any
+// that the group lacks. It chooses n and returns it.
 func (m *Store) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(m.Context, removalTimeout)
 	defer cancel()

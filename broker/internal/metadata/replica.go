@@ -50,7 +50,7 @@ type replica struct {
 	// proposing is true while a submission from propose is in flight.
 	proposing atomic.Bool
 	version   atomic.Uint64
-	// started says that clients may be served: see Store.ForgetTransient.
+	// started is true once clients may be served: see Store.ForgetTransient.
 	started atomic.Bool
 	// announced is the applied index last announced to the other brokers.
 	announced uint64
@@ -266,7 +266,7 @@ func (r *replica) LoopEnded(error) {
 }
 
 // Snapshot encodes the state immediately, because the state changes before the result is written.
-// Unlike a queue group's state, it is small.
+// Unlike a queue group's state, the topology is small.
 func (r *replica) Snapshot() func(io.Writer) error {
 	var b bytes.Buffer
 	err := r.mu.state.Checkpoint(&b) // Only this goroutine changes it.

@@ -42,7 +42,7 @@ func TestSmallestQuorumAssumesTheWorstUntilCaughtUp(t *testing.T) {
 	for usual, want := range map[string][2]int{"majority": {4, 0}, "leader": {4, 0}, "2": {2, 2}, "all": {4, 0}} {
 		m.AckQuorum = usual
 		if one, two := m.SmallestQuorum(1), m.SmallestQuorum(2); one != want[0] || two != want[1] {
-			t.Errorf("default %s: the smallest quorums are %d and %d, want %v", usual, one, two, want)
+			t.Errorf("with the default quorum %s, the smallest quorums are %d and %d, want %v", usual, one, two, want)
 		}
 	}
 }

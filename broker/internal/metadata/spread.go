@@ -58,7 +58,7 @@ func (m *Store) spreadSome() bool {
 		m.Logger.Debug("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
-	m.Logger.Info("queues move, so that all groups have their share", "queues", len(relocated), "to", to)
+	m.Logger.Info("moving queues to even out the groups", "queues", len(relocated), "to", to)
 	return true
 }
 

@@ -39,7 +39,7 @@ func NewRegistry() *Registry {
 		}),
 		writtenBytes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "mirrormq_log_written_bytes_total",
-			Help: "Bytes written to the write-ahead log, compaction's included.",
+			Help: "Bytes written to the write-ahead log, including writes by compaction.",
 		}),
 	}
 	m.registry.MustRegister(

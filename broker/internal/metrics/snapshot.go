@@ -48,7 +48,7 @@ type snapshot struct {
 	connections func() []connection
 }
 
-// newSnapshot returns a snapshot with the queues and exchanges of the given vhosts, or of all.
+// newSnapshot returns a snapshot with the queues and exchanges of the given vhosts, or of all vhosts.
 func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 	unwanted := func(vhost string) bool { return len(vhosts) > 0 && !slices.Contains(vhosts, vhost) }
 	return &snapshot{

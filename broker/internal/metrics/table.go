@@ -17,7 +17,7 @@ var table = []family{
 		{counter, "channels_opened_total", "channels_opened_total", "Channels opened.", total(func(t totals) uint64 { return t.ChannelsOpened })},
 		{counter, "channels_closed_total", "channels_closed_total", "Channels closed.", total(func(t totals) uint64 { return t.ChannelsClosed })},
 		{counter, "", "queues_declared_total", "Queue declarations, including redeclarations.", total(func(t totals) uint64 { return t.QueuesDeclared })},
-		{counter, "", "queues_created_total", "Queues made.", total(func(t totals) uint64 { return t.QueuesCreated })},
+		{counter, "", "queues_created_total", "Queues created.", total(func(t totals) uint64 { return t.QueuesCreated })},
 		{counter, "", "queues_deleted_total", "Queues deleted.", total(func(t totals) uint64 { return t.QueuesDeleted })},
 	}},
 	{standard, "node_coarse_metrics", []metric{
@@ -30,7 +30,7 @@ var table = []family{
 		{gauge, "", "process_max_fds", "Files and sockets that can be open.", one(func(s *snapshot) int { return s.node().FilesTotal })},
 		{gauge, "", "process_max_tcp_sockets", "Connections that clients can have.", one(func(s *snapshot) int { return s.node().SocketsTotal })},
 		{gauge, "memory_limit_bytes", "resident_memory_limit_bytes", "Memory use at which publishers are blocked.", one(func(s *snapshot) int64 { return s.node().MemoryLimit })},
-		{gauge, "disk_free_limit_bytes", "disk_space_available_limit_bytes", "Space left below which publishers are blocked.", one(func(s *snapshot) int64 { return s.node().DiskFreeLimit })},
+		{gauge, "disk_free_limit_bytes", "disk_space_available_limit_bytes", "Free disk space below which publishers are blocked.", one(func(s *snapshot) int64 { return s.node().DiskFreeLimit })},
 		{gauge, "", "erlang_uptime_seconds", "Time since the broker's start.", one(func(s *snapshot) float64 { return time.Since(s.node().Started).Seconds() })},
 	}},
 	{standard, "ra_metrics", []metric{
@@ -51,7 +51,7 @@ var table = []family{
 	}},
 	{standard, "queue_metrics", []metric{
 		{gauge, "queue_messages_bytes", "queue_messages_bytes", "Bytes of the queue's messages.", each(queues, func(q *queue) uint64 { return q.BytesReady + q.BytesUnacked })},
-		{gauge, "", "queue_messages_ready_bytes", "Bytes of the messages that wait.", each(queues, func(q *queue) uint64 { return q.BytesReady })},
+		{gauge, "", "queue_messages_ready_bytes", "Bytes of the ready messages.", each(queues, func(q *queue) uint64 { return q.BytesReady })},
 		{gauge, "", "queue_messages_unacked_bytes", "Bytes of the messages delivered and not yet acknowledged.", each(queues, func(q *queue) uint64 { return q.BytesUnacked })},
 	}},
 	{standard, "channel_metrics", []metric{
@@ -74,7 +74,7 @@ var table = []family{
 		{counter, "", "channel_messages_delivered_total", "Messages delivered without acknowledgement.", channelCounter(func(c *counters) uint64 { return c.DeliverNoAck })},
 		{counter, "", "channel_messages_redelivered_total", "Messages delivered again.", channelCounter(func(c *counters) uint64 { return c.Redeliver })},
 		{counter, "", "channel_messages_acked_total", "Messages acknowledged.", channelCounter(func(c *counters) uint64 { return c.Ack })},
-		{counter, "", "channel_get_empty_total", "Gets that found nothing.", channelCounter(func(c *counters) uint64 { return c.GetEmpty })},
+		{counter, "", "channel_get_empty_total", "Calls of basic.get that found nothing.", channelCounter(func(c *counters) uint64 { return c.GetEmpty })},
 	}},
 	{standard, "connection_coarse_metrics", []metric{
 		{counter, "", "connection_incoming_bytes_total", "Bytes received.", each(connections, func(c *connection) uint64 { return c.BytesIn }).withTotal(func(t totals) uint64 { return t.BytesIn })},

@@ -20,7 +20,7 @@ type AckQuorums struct {
 	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
 }
 
-// NewAckQuorums takes the number of copies and the configured default: "" is the majority.
+// NewAckQuorums takes the number of copies and the configured default, where "" means the majority.
 func NewAckQuorums(copies int, defaultValue string) AckQuorums {
 	k := AckQuorums{copies: copies}
 	k.defaultValue = k.parse(defaultValue) // "" is the zero value: replicate.QuorumMajority.

@@ -18,8 +18,8 @@ const maxProducer = 255
 
 // PublishOptions holds the options that a publish sets through its headers.
 type PublishOptions struct {
-	// MinQuorum is the weakest quorum at which the publish may be confirmed. QuorumLeader
-	// leaves it to the queue.
+	// MinQuorum is the weakest quorum at which the publish may be confirmed. With QuorumLeader, the
+	// queue's quorum applies.
 	MinQuorum replicate.Quorum
 	// Producer and Sequence identify the publish of an idempotent producer. Sequence is 0
 	// for other publishes. Producer aliases the headers that were parsed.
@@ -29,8 +29,8 @@ type PublishOptions struct {
 	Rewrites bool
 }
 
-// ParseHeaders reads the options of a publish in one pass over its headers. Invalid ones give an
-// error with the code 406. It allocates only for an error.
+// ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
+// an error with the code 406. ParseHeaders allocates only for an error.
 //
 // An idempotent producer's publish is confirmed at a majority or more: whether its sequence
 // number is too old to be accepted is known only when it is committed.

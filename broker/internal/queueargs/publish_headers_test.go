@@ -34,7 +34,7 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 			t.Errorf("header %v: got quorum %d, error %v; want %d", r.value, q, err, r.want)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
-			t.Errorf("%v: %v allocations, want none", r.value, n)
+			t.Errorf("header %v: got %v allocations, want none", r.value, n)
 		}
 	}
 	for _, p := range []amqp.Properties{{}, {Headers: amqp.Table{"other": "all"}}} {
@@ -76,7 +76,7 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 			t.Errorf("sequence of type %T: got %+v, %v; want the producer, sequence 7 and the majority", sequence, o, err)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
-			t.Errorf("%T: %v allocations, want none", sequence, n)
+			t.Errorf("sequence of type %T: got %v allocations, want none", sequence, n)
 		}
 	}
 }

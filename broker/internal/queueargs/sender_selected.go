@@ -25,7 +25,7 @@ func TakeKeys(headers amqp.Table) (more, bcc []string, err error) {
 	return append(more, bcc...), bcc, nil
 }
 
-// MoreKeys returns the routing keys in the header name, which is CC or BCC. It returns a 406 error
+// MoreKeys returns the routing keys in the named header, CC or BCC. It returns a 406 error
 // if the header is not an array. Elements that are not strings are ignored.
 func MoreKeys(headers amqp.Table, name string) (keys []string, err error) {
 	value, found := headers[name]

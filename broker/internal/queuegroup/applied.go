@@ -40,17 +40,17 @@ func (a *appliedIndex) wake() {
 	a.changed.L.Unlock()
 }
 
-// applyTimeout is how long a mirror may take to apply what its leader has delivered. A
-// round trip is enough; a mirror that needs longer is in trouble.
+// applyTimeout is how long a mirror may take to apply the entry of a message that its leader has
+// delivered. A round trip is enough; a mirror that needs longer is in trouble.
 const applyTimeout = 5 * time.Second
 
 var errLagging = errors.New("broker: the mirror has not caught up")
 
-// Applied is the index of the last entry that was applied here. Any goroutine.
+// Applied returns the index of the last entry that was applied here. Safe from any goroutine.
 func (g *Group) Applied() uint64 { return g.applied.index.Load() }
 
 // AwaitApplied waits until the entry at index is applied locally. It fails after applyTimeout,
-// except while a checkpoint is being received, which may take long. Any goroutine.
+// except while a checkpoint is being received, which may take a long time. Safe from any goroutine.
 func (g *Group) AwaitApplied(index uint64) error {
 	a := &g.applied
 	if a.index.Load() >= index {

@@ -13,9 +13,9 @@ import (
 
 // Bodies keeps a group's entries, which hold the bodies of its messages.
 type Bodies interface {
-	// Recent returns an applied entry's payload if it is in memory. Any goroutine.
+	// Recent returns an applied entry's payload if it is in memory. Safe from any goroutine.
 	Recent(index uint64) ([]byte, bool)
-	// Read returns an entry's payload, appended to dst[:0]. It may read the disk. Any
+	// Read returns an entry's payload, appended to dst[:0]. It may read the disk. Safe from any
 	// goroutine.
 	Read(index uint64, dst []byte) ([]byte, error)
 	// Release drops entries that hold no live message.
@@ -65,9 +65,9 @@ func (g *Group) releaseBodies() {
 	}
 }
 
-// maxInlineToCopy is the most body bytes that are sent with deliveries to a broker that has a copy of the
-// group. Up to this size, sending the bodies is cheaper than sending each entry and commit to that
-// copy at once: see replicate's lazy appends.
+// maxInlineToCopy limits the body bytes that are sent with deliveries to a broker that has a copy of
+// the group. Up to this size, sending the bodies is cheaper than sending each entry and commit to
+// that copy at once: see replicate's lazy appends.
 const maxInlineToCopy = 16 << 10
 
 // inlineBodies returns the bodies of deliveries if the receiving broker has no copy of the group,

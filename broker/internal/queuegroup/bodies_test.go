@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A delivery that includes its body needs no read from the copy on the consumer's broker. So that
-// copy need not learn of the commit at once.
+// If a delivery includes its body, the consumer's broker does not read its copy of the group. That
+// copy therefore need not learn of the commit at once.
 func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -45,7 +45,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 			b1.Submit(&gateway.Submission{Ops: append(ops, make([]byte, c.size)...)})
 			u.run()
 			if ref.Index == 0 {
-				t.Fatal("nothing was delivered")
+				t.Fatal("nothing was delivered, want one delivery")
 			}
 			if body, along := b1.TakeBody(ref); along != c.along || along && len(body) != int(ref.Size) {
 				t.Errorf("a body of %d bytes was included: %v, want %v", len(body), along, c.along)

@@ -112,8 +112,8 @@ type Capture struct {
 	buffer []byte
 }
 
-// Capture returns a snapshot of the messages in the queues for which keep returns true. Any
-// goroutine.
+// Capture returns a snapshot of the messages in the queues for which keep returns true. Safe from
+// any goroutine.
 //
 // Errors: ErrCapturing, or an error of raftgroup.Ask.
 func (g *Group) Capture(ctx context.Context, keep func(*queue.Settings) bool) (*Capture, error) {

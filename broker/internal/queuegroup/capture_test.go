@@ -29,8 +29,8 @@ func (u *leaderUnderTest) capture() (c *Capture, err error) {
 	}
 }
 
-// A message that is consumed during a capture stays readable until the capture has passed it, and
-// no longer.
+// A message that is consumed during a capture stays readable until the capture has passed it. Then
+// its entry is released.
 func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	const messages = 3 * holdChunk

@@ -12,7 +12,7 @@ import (
 
 // This file serves operators' requests for single messages: see package messages. Any goroutine may
 // call its methods. They fail with raftgroup.ErrNotLeader if another broker leads, with
-// raftgroup.ErrStopping, or with the cause of ctx's end.
+// raftgroup.ErrStopping, or with context.Cause(ctx).
 
 // Browse returns up to limit messages of a queue, starting at id from. It changes nothing.
 func (g *Group) Browse(ctx context.Context, q entry.QueueID, from entry.MessageID, limit int) (list []queue.Browsed, err error) {

@@ -9,8 +9,8 @@ import "time"
 // leader's entries, to be ready to take over.
 //
 // A broker that has just started doesn't know the age of the last entry until it applies a new one.
-// It leads before that only if no other broker does, usually because all were stopped. It then
-// takes the time from its wall clock, but never sets the group's time back.
+// It becomes the leader before then only if no other broker leads, usually because all were stopped.
+// In that case it takes the time from its wall clock, but never sets the group's time back.
 type clock struct {
 	wall, monotonic func() time.Time
 	started         time.Time
@@ -43,7 +43,7 @@ func (c *clock) set(now int64) {
 	}
 }
 
-// setClock sets a mirror's clock from an applied entry if that is the leader's latest, and
+// setClock sets a mirror's clock from an applied entry if that entry is the leader's latest, and
 // therefore fresh. Raft's own entries have no time.
 func (g *Group) setClock(index uint64, payload []byte) {
 	if len(payload) == 0 || g.dispatcher != nil || g.config.Cluster == nil {

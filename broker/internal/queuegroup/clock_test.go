@@ -42,7 +42,7 @@ func TestGroupClockFollowsElapsedTime(t *testing.T) {
 			}
 			now = now.Add(time.Minute)
 			if passed := clock.now(last) - got; passed != int64(time.Minute) {
-				t.Errorf("%v passed in a minute", time.Duration(passed))
+				t.Errorf("the group's time advanced by %v, want one minute", time.Duration(passed))
 			}
 		})
 	}

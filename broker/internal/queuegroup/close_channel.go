@@ -9,8 +9,8 @@ import (
 )
 
 // To find the messages of a closed channel, the dispatcher walks all unacked messages of their
-// queues. One walk serves any number of channels, so channels that close one after the other are
-// closed together: at the end of the round, or before the next request that could notice them.
+// queues. One walk serves any number of channels, so consecutive closes are handled together. This
+// happens at the end of the round, or before the next request that could observe those channels.
 
 // closingChannel is a channel that waits for finishClosing.
 type closingChannel struct {
@@ -74,8 +74,8 @@ func (g *Group) removeChannels() (closed []closingChannel, requeued []queue.Chan
 	return closed, requeued
 }
 
-// channelsGone calls consumerGone once for each queue that lost consumers, and each channel's done.
-// The channel with a queue's last consumer waits for consumerGone.
+// channelsGone calls consumerGone once for each queue that lost consumers, and calls each channel's
+// done. The channel that had a queue's last consumer waits for consumerGone.
 func (g *Group) channelsGone(closed []closingChannel) {
 	last := make(map[entry.QueueID]*consumer)
 	for _, ch := range closed {

@@ -10,12 +10,12 @@ import (
 func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 	const channels = 50
 	for name, end := range map[string]func(*peerUnderTest){
-		"the clients vanish": func(p *peerUnderTest) {
+		"the clients disconnect": func(p *peerUnderTest) {
 			for i := range queue.ChannelID(channels) {
 				p.CloseChannel(i+1, func() {})
 			}
 		},
-		"their broker restarts": func(p *peerUnderTest) { p.start(99) },
+		"the clients' broker restarts": func(p *peerUnderTest) { p.start(99) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")
@@ -32,7 +32,7 @@ func TestChannelsThatCloseTogetherShareOneRequeue(t *testing.T) {
 			end(p)
 			u.run()
 			if n := u.requeues[linkQueue]; n != 1 || u.broker.orphaned != 1 {
-				t.Errorf("%d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, u.broker.orphaned)
+				t.Errorf("got %d requeues, and the queue lost its last consumer %d times; want 1 and 1", n, u.broker.orphaned)
 			}
 			order.held = false
 			u.expectLeft(channels, 0)

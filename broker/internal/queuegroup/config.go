@@ -45,7 +45,7 @@ type Cluster interface {
 	Room(broker string, size int) bool
 	// LeaderPosition returns the last entry that the leader is known to have, or zero.
 	LeaderPosition(entry.GroupID) entry.Position
-	// ReceivesCheckpoint reports whether the leader is sending a checkpoint. Any goroutine.
+	// ReceivesCheckpoint reports whether the leader is sending a checkpoint. Safe from any goroutine.
 	ReceivesCheckpoint(entry.GroupID) bool
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// sessionChannels is the leader's state for one gateway session: that broker's client channels that
-// use the group.
+// sessionChannels is the leader's state for one gateway session. It holds the AMQP channels on that
+// session's broker that use the group.
 type sessionChannels struct {
 	// gateway changes when the session resumes.
 	gateway *gateway.Session
@@ -36,7 +36,7 @@ func (g *Group) channelsOf(from *gateway.Session) *sessionChannels {
 	return from.Data().(*sessionChannels)
 }
 
-// consumer is a consumer of any broker's client.
+// consumer is the leader's record of a consumer, whose client may be connected to any broker.
 type consumer struct {
 	queue.Consumer
 	session *sessionChannels

@@ -10,7 +10,7 @@ import (
 
 // Counters holds counts since the broker's start, summed over all groups that it leads.
 type Counters struct {
-	// Duplicates and TooOld are publishes of producers (x-producer) that were not enqueued.
+	// Duplicates and TooOld count the publishes of producers (x-producer) that were not enqueued.
 	Duplicates, TooOld           atomic.Uint64
 	QueuesCreated, QueuesDeleted atomic.Uint64
 	// Totals cover all queues, whichever broker leads them.

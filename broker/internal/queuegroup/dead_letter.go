@@ -33,8 +33,8 @@ type deadLetterJobs struct {
 	messages uint64 // number of messages in the started jobs
 	// stream and last are the stream and the highest sequence of the queue's deaths: see queue.Death.
 	stream, last uint64
-	// settled is the sequence up to which all dead messages have left the queue. It stops rising
-	// once stuck is set: the worker had to leave a message for the next leader.
+	// settled is the sequence up to which all dead messages have left the queue. It stops rising once
+	// stuck is set, which means that the worker had to leave a message for the next leader.
 	settled uint64
 	stuck   bool
 }
@@ -165,13 +165,13 @@ func (g *Group) startDeadLettering() {
 // appendDeaths appends the ops that have to be committed before a job's dead letters are published.
 func (g *Group) appendDeaths(ops []byte, l *deadLetterJobs, j *deadLetterJob, numbered bool) []byte {
 	switch {
-	case j.last > 0: // An earlier leader has logged them.
+	case j.last > 0: // An earlier leader has logged these deaths.
 	case numbered:
 		ops = queue.AppendDie(ops, j.Queue, j.cause, l.stream, l.last+1, j.Ranges)
 		l.last += entry.Count(j.Ranges)
 		j.last = l.last
 	case j.cause == queue.MaxLength && !g.refusesPublishes(j.Queue):
-		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Otherwise the next leader might find room for them.
+		ops = queue.AppendDrop(ops, j.Queue, j.Ranges) // Otherwise the next leader might find room for the messages.
 	}
 	return ops
 }
@@ -202,8 +202,8 @@ func (g *Group) handOverAfter(ops []byte, jobs []*deadLetterJob) {
 // deadLettered finishes a job that the worker is done with.
 //
 // The worker may have left rejected messages in their queue. Below format level 2 a later leader
-// delivers them again. Since done removes them from their channel, they are first marked as
-// redelivered in the log. If that mark is not committed, the channel keeps them, and its gateway
+// delivers them again. They are therefore marked as redelivered in the log before done removes them
+// from their channel. If that mark is not committed, the channel keeps them, and its gateway
 // asks the next leader.
 func (g *Group) deadLettered(j *deadLetterJob, done func()) {
 	finish := func() {
@@ -292,8 +292,8 @@ func (g *Group) afterDeadLettering(q entry.QueueID, f func()) {
 	f()
 }
 
-// AwaitDeadLetters waits until the messages that are dead by now are dead-lettered, this broker
-// no longer leads the group, or ctx ends. Any goroutine.
+// AwaitDeadLetters waits until the currently dead messages are dead-lettered, this broker no longer
+// leads the group, or ctx ends. Safe from any goroutine.
 func (g *Group) AwaitDeadLetters(ctx context.Context) {
 	done := make(chan struct{})
 	waits, _ := raftgroup.AskReadOnly(ctx, g.loop, func() bool {
@@ -312,13 +312,13 @@ func (g *Group) AwaitDeadLetters(ctx context.Context) {
 	}
 }
 
-// HasQueue implements deadletter.Source. Any goroutine.
+// HasQueue implements deadletter.Source. Safe from any goroutine.
 func (g *Group) HasQueue(ctx context.Context, q entry.QueueID) bool {
 	there, _ := raftgroup.Ask(ctx, g.loop, func() bool { _, there := g.state.Queue(q); return there })
 	return there
 }
 
-// Messages implements deadletter.Source. Any goroutine.
+// Messages implements deadletter.Source. Safe from any goroutine.
 func (g *Group) Messages(ctx context.Context, q entry.QueueID, ranges []entry.Range) ([]deadletter.Message, error) {
 	return raftgroup.Ask(ctx, g.loop, func() (found []deadletter.Message) {
 		var settled uint64

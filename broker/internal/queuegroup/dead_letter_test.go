@@ -87,10 +87,10 @@ func TestRepeatedRejectionWaitsForRedeliveredMark(t *testing.T) {
 
 // Regression: a failed leader answered a rejection that it had neither dead-lettered nor logged.
 // The next leader would have delivered the message unmarked.
-func TestALoopThatHasEndedAnswersNoRejection(t *testing.T) {
+func TestEndedLoopDoesNotAnswerRejection(t *testing.T) {
 	for name, ends := range map[string]func(*leaderUnderTest, *deadletter.Job){
-		"before": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
-		"after":  func(u *leaderUnderTest, x *deadletter.Job) { x.Done(); u.End(raftgroup.ErrStopping) },
+		"the loop ends before the job is done": func(u *leaderUnderTest, x *deadletter.Job) { u.End(raftgroup.ErrStopping); x.Done() },
+		"the loop ends after the job is done":  func(u *leaderUnderTest, x *deadletter.Job) { x.Done(); u.End(raftgroup.ErrStopping) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := newLeaderUnderTest(t, "b1", "b2")
@@ -133,11 +133,11 @@ func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 		order.stalled = true
 		u.run()
 		if n := u.dispatcher.Ready(newQueue); n != 2 || len(u.deadLettering.busy()) != 1 || len(u.config.DeadLetters.(*deadLetterLog).taken) > 0 {
-			t.Fatalf("%d ready, %d queues with jobs, %d jobs at the worker; want 2, 1, 0", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
+			t.Fatalf("got %d ready messages, %d queues with jobs, %d jobs at the worker; want 2, 1, 0", n, len(u.deadLettering.busy()), len(u.config.DeadLetters.(*deadLetterLog).taken))
 		}
 		return u, order
 	}
-	t.Run("the leader stays", func(t *testing.T) {
+	t.Run("the leader stays in charge", func(t *testing.T) {
 		u, order := begin(t)
 		order.stalled = false
 		u.Wake()
@@ -153,7 +153,7 @@ func TestOverflowIsLoggedBeforeDeadLettering(t *testing.T) {
 		u.Wake()
 		u.run()
 		if n := len(u.config.DeadLetters.(*deadLetterLog).taken); n > 0 || len(u.deadLettering.busy()) > 0 {
-			t.Errorf("%d jobs at the worker, %d queues with jobs; want none", n, len(u.deadLettering.busy()))
+			t.Errorf("got %d jobs at the worker and %d queues with jobs, want none", n, len(u.deadLettering.busy()))
 		}
 	})
 }
@@ -192,7 +192,7 @@ func TestDeathsAreLoggedFromFormatLevel2On(t *testing.T) {
 	}
 }
 
-// Targets drop the dead letters up to the settled sequence, also when the next leader publishes them.
+// Target queues drop dead letters up to the settled sequence, even if the next leader publishes them.
 func TestSettledSequenceStopsAtStuckDeadMessage(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	worker := &deadLetterLog{}

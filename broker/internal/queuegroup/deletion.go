@@ -10,7 +10,7 @@ import (
 // A client may ask to delete a queue only if it is empty, or only if it is unused. Both are
 // decided when the deletion is applied:
 //
-//   - Messages that are published meanwhile are in the log before the deletion, which then
+//   - A message that is published meanwhile precedes the deletion in the log, so the deletion
 //     fails.
 //   - Consumers are only in the leader's memory. New consumers wait for the deletion's
 //     result.
@@ -18,7 +18,7 @@ import (
 // deletions maps each queue with a pending deletion to the callbacks that wait for the result.
 type deletions map[entry.QueueID][]func()
 
-// deleteQueue proposes to delete a queue, or replies with the reason why not. If messages of the
+// deleteQueue proposes to delete a queue, or replies with the reason for a refusal. If messages of the
 // queue are being dead-lettered, the gateway must wait for them once and then ask again.
 func (g *Group) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	ifUnused, ifEmpty, deadLettered := m.Delete()
@@ -79,7 +79,7 @@ func (g *Group) afterDeletion(from *gateway.Session, q entry.QueueID, f func()) 
 	}
 }
 
-// Discard deletes a queue if it exists and this broker leads the group. Any goroutine.
+// Discard deletes a queue if it exists and this broker leads the group. Safe from any goroutine.
 func (g *Group) Discard(q entry.QueueID) {
 	g.loop.Call(func() {
 		g.afterDeadLettering(q, func() {

@@ -53,10 +53,10 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 			u.Wake()
 			u.run()
 			if len(consumed) != 1 || !errors.Is(consumed[0], c.consumed) {
-				t.Errorf("consume: %v, want %v", consumed, c.consumed)
+				t.Errorf("the consume returned %v, want %v", consumed, c.consumed)
 			}
 			if !slices.Equal(*deleted, []error{c.deleted}) {
-				t.Errorf("delete: %v, want %d", *deleted, c.deleted)
+				t.Errorf("the delete returned %v, want %d", *deleted, c.deleted)
 			}
 			var want error
 			if c.consumed == nil {
@@ -72,7 +72,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 
 // A deposed leader leaves a deletion and a waiting consumer to the next leader, which receives the
 // consumer first.
-func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
+func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}
 	u.setConsensus(order)
@@ -85,7 +85,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	b2.consume(1)
 	u.run()
 	if n := u.dispatcher.Consumers(linkQueue); n != 0 {
-		t.Errorf("%d consumers of a queue that may be gone, want 0", n)
+		t.Errorf("the queue has %d consumers while its deletion is pending, want 0", n)
 	}
 	order.deposed = true
 	u.Wake()
@@ -98,7 +98,7 @@ func TestTheNextLeaderDecidesADeletionAnew(t *testing.T) {
 	b1.LinkRestored("leader")
 	u.run()
 	if n := u.dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
-		t.Errorf("%d consumers, delete answered %v; want 1 and ReplyInUse", n, *deleted)
+		t.Errorf("the queue has %d consumers and the delete returned %v, want 1 and ErrInUse", n, *deleted)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	b2.SetLeader("leader", 2)
 	u.run()
 	if !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
-		t.Errorf("delete answered %v, want ReplyInUse", *deleted)
+		t.Errorf("the delete returned %v, want ErrInUse", *deleted)
 	}
 	u.expectLeft(0, 2)
 	b2.settle(true, 1, 2)
@@ -139,16 +139,16 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 	b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
 	if told := b1.asksToDelete(conditions{}); !u.isDeadLettering(linkQueue) {
-		t.Fatal("nothing is dead-lettered")
+		t.Fatal("the queue has no dead-letter job, want one")
 	} else if u.run(); !slices.Equal(*told, []error{gateway.ErrDeadLettering}) {
-		t.Errorf("delete answered %v, want ReplyDeadLettering", *told)
+		t.Errorf("the delete returned %v, want ErrDeadLettering", *told)
 	}
 	if _, there := u.state.Queue(linkQueue); !there {
-		t.Error("the queue is gone")
+		t.Error("the queue was deleted although the delete was refused")
 	}
 	told := b1.asksToDelete(conditions{deadLettered: true})
 	u.run()
 	if _, there := u.state.Queue(linkQueue); there || !slices.Equal(*told, []error{nil}) {
-		t.Errorf("delete answered %v, queue exists: %v; want ReplyOK and false", *told, there)
+		t.Errorf("the delete returned %v, the queue exists: %v; want nil and false", *told, there)
 	}
 }

@@ -8,7 +8,7 @@
 //
 // # Neighbours
 //
-//	raftgroup   Loop owns the log's end: it batches submissions into entries and calls the
+//	raftgroup   Loop appends to the log: it batches submissions into entries and calls the
 //	            Group, its StateMachine, with the committed entries
 //	gateway     Server receives the requests of all brokers' gateways, and
 //	            calls the Group, its Handler
@@ -38,8 +38,8 @@
 // Consumers outlive the leader, since they belong to the gateway of the broker that their
 // client is connected to:
 //
-//  1. The next leader makes an empty Dispatcher (Lead) and delivers nothing yet.
-//  2. Each gateway greets it, and reports its channels, their consumers, and the messages
+//  1. The next leader creates an empty Dispatcher (Lead) and delivers nothing yet.
+//  2. Each gateway greets the leader, and reports its channels, their consumers, and the messages
 //     that are still unacked (gateway.Server). The Group attaches the consumers and
 //     restores their unacked messages.
 //  3. The log says which gateways may hold messages. A gateway that doesn't report in time is

@@ -38,7 +38,7 @@ func TestRejectionDoesNotWaitForAckQuorum(t *testing.T) {
 	u.setConsensus(fewCopies{u.consensus})
 	b2.DeadLetter(b2.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() {})
 	u.run()
-	worker.taken[0].Done() // It could not be dead-lettered.
+	worker.taken[0].Done() // The message could not be dead-lettered.
 	u.run()
 	u.clock = u.clock.Add(time.Minute + time.Second)
 	u.Tick()

@@ -13,8 +13,8 @@ import (
 // anything.
 func TestGetStopsRetryingWhenLeaderFails(t *testing.T) {
 	for name, end := range map[string]func(groupUnderTest){
-		"stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },
-		"follows": func(g groupUnderTest) {
+		"the leader stops": func(g groupUnderTest) { g.End(raftgroup.ErrStopping) },
+		"the leader is deposed": func(g groupUnderTest) {
 			g.SetConsensus(&deposedConsensus{stalledConsensus: stalledConsensus{Consensus: raftgroup.NewMemoryLog(), stalled: true}, deposed: true})
 			g.Round()
 		},

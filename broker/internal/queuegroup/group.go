@@ -67,17 +67,17 @@ func New(c Config) *Group {
 	return g
 }
 
-// ID is the group's number. Any goroutine.
+// ID returns the group's number. Safe from any goroutine.
 func (g *Group) ID() entry.GroupID { return g.config.ID }
 
-// Loop is the goroutine that owns the group. Any goroutine.
+// Loop returns the loop that owns the group. Safe from any goroutine.
 func (g *Group) Loop() *raftgroup.Loop { return g.loop }
 
-// Node returns the group's raft member, or nil for an in-memory group. Any goroutine.
+// Node returns the group's raft member, or nil for an in-memory group. Safe from any goroutine.
 func (g *Group) Node() *replicate.Node { return g.config.Node }
 
 // Checkpoints returns the group's checkpointer, or nil for an in-memory group.
 func (g *Group) Checkpoints() *raftgroup.Checkpointer { return g.config.Checkpoints }
 
-// State is the replicated state. For the loop's goroutine.
+// State returns the replicated state. Call it on the loop's goroutine.
 func (g *Group) State() *queue.Machine { return g.state }

@@ -217,7 +217,7 @@ func (u *leaderUnderTest) expectLeft(ready, unacked uint64) {
 	u.t.Helper()
 	u.run()
 	if r, h := u.dispatcher.Ready(linkQueue), u.dispatcher.Unacked(linkQueue); r != ready || h != unacked {
-		u.t.Errorf("%d ready, %d unacked, want %d, %d", r, h, ready, unacked)
+		u.t.Errorf("the queue has %d ready and %d unacked messages, want %d and %d", r, h, ready, unacked)
 	}
 }
 
@@ -227,8 +227,8 @@ func prefetch(n uint32) func(*queue.Consumer) {
 
 func withoutAcks(c *queue.Consumer) { c.NoAck = true }
 
-// forget drops a peer at the leader, which misses the acks or requeues made by settle. The peer
-// then sees the same state as with a new leader.
+// forget makes the leader drop a peer and miss the acks or requeues that the callback settle sends.
+// The peer then sees the same state as with a new leader.
 func (u *leaderUnderTest) forget(p *peerUnderTest, settle func()) {
 	p.mute = true
 	settle()

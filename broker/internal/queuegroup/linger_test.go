@@ -39,7 +39,7 @@ func TestCommitDelayBatchesPublishes(t *testing.T) {
 		t.Helper()
 		u.run()
 		if order.proposed != entries || !slices.Equal(wakes, woken) {
-			t.Errorf("%s: %d entries, want %d; woken in %v, want %v", what, order.proposed, entries, wakes, woken)
+			t.Errorf("%s: got %d entries, want %d; got the timers %v, want %v", what, order.proposed, entries, wakes, woken)
 		}
 		order.proposed, wakes = 0, nil
 	}
@@ -54,7 +54,7 @@ func TestCommitDelayBatchesPublishes(t *testing.T) {
 	u.publish(many - 1)
 	expect("the batch is not full", 0, time.Millisecond)
 	u.publish(1)
-	expect("many", 1)
+	expect("the batch is full", 1)
 	u.publish(1)
 	u.After(func() {})
 	expect("a request waits", 1, time.Millisecond)
@@ -101,12 +101,12 @@ func TestRequestsFlushLingeringAcks(t *testing.T) {
 			})
 			p.expect("2")
 			if _, there := u.state.Message(linkQueue, 1); !there {
-				t.Fatal("the ack did not wait")
+				t.Fatal("the ack was applied at once, want it to linger")
 			}
 			c.ask(p)
 			u.run()
 			if _, there := u.state.Message(linkQueue, 1); there {
-				t.Error("the ack still waits")
+				t.Error("the ack still lingers after the request, want it applied")
 			}
 		})
 	}

@@ -3,7 +3,7 @@ package queuegroup
 import "testing"
 
 // Regression: a leader was killed while a message was in flight to one consumer and a later message
-// had reached another. The second consumer then got the earlier message unmarked.
+// had reached another. The second consumer then got the earlier message without the redelivered flag.
 func TestDeliveryLostWithLeaderIsMarkedRedelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus}}

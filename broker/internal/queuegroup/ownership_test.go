@@ -45,7 +45,7 @@ func TestPausedBrokerLearnsOfReassignedMessages(t *testing.T) {
 	u.run()
 	judge(gateway.Reassigned, gateway.Reassigned, gateway.Reassigned, gateway.Owned)
 	if judged != 1 {
-		t.Errorf("%d ownership notifications, want 1", judged)
+		t.Errorf("OnOwnership was called %d times, want once", judged)
 	}
 	// b2 holds only message 4, so its consumers have room for more.
 	b1.settle(false, 2, 3)

@@ -18,12 +18,12 @@ import (
 const maxConfigured = 1000
 
 // ApplyPolicies proposes the settings that queues get from their arguments and current policies, if
-// they differ and this broker leads the group. Any goroutine.
+// the settings have changed and this broker leads the group. Safe from any goroutine.
 func (g *Group) ApplyPolicies(queues []*topology.Queue) {
 	for part := range slices.Chunk(queues, maxConfigured) {
 		g.loop.Call(func() {
 			if g.loop.Term() == 0 {
-				return // The leader does it.
+				return // Only the leader proposes settings.
 			}
 			ops := raftgroup.TakeOps()
 			for _, q := range part {

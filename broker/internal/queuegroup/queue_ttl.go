@@ -21,7 +21,7 @@ type queueTTL struct {
 type expiringQueue struct {
 	id        entry.QueueID
 	unusedFor time.Duration // x-expires
-	// lastUsed is when the queue was used last, or was seen to have consumers.
+	// lastUsed is when the queue was last used, or was last seen to have consumers.
 	lastUsed time.Time
 	check    time.Time // time of the next check. Invariant: at most lastUsed + unusedFor
 	index    int       // index in the heap

@@ -39,7 +39,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		}
 		return u, order, b2
 	}
-	t.Run("the leader stays", func(t *testing.T) {
+	t.Run("the leader stays in charge", func(t *testing.T) {
 		u, order, b2 := begin(t)
 		order.stalled = false
 		u.Wake()
@@ -59,7 +59,7 @@ func TestAConsumerIsCancelledOnceItsUnusedQueueIsGone(t *testing.T) {
 		b2.LinkRestored("leader")
 		u.run()
 		if n := u.dispatcher.Consumers(newQueue); n != 1 || b2.cancels > 0 {
-			t.Errorf("%d consumers, %d cancels; want 1 and 0", n, b2.cancels)
+			t.Errorf("got %d consumers and %d cancels, want 1 and 0", n, b2.cancels)
 		}
 	})
 }

@@ -41,7 +41,7 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		u.run()
 		expect(t, *answers, nil)
 		if n := u.dispatcher.Consumers(newQueue); n != 1 {
-			t.Errorf("%d consumers, want 1", n)
+			t.Errorf("the queue has %d consumers, want 1", n)
 		}
 	})
 	t.Run("the queue does not exist", func(t *testing.T) {
@@ -91,13 +91,13 @@ func TestOnlyConfirmedLeaderReportsMissingQueue(t *testing.T) {
 		u.Wake()
 		u.run()
 		if n := u.dispatcher.Consumers(newQueue); n != 0 || len(*answers) != 1 {
-			t.Errorf("%d consumers, replies %v; want no consumer and one reply", n, *answers)
+			t.Errorf("got %d consumers and the replies %v, want no consumer and one reply", n, *answers)
 		}
 	})
 }
 
-// Only a confirmed leader, never a cut-off one, answers these questions: whether a queue is empty
-// or unused for a delete, its counts for a declare, and whether a get finds nothing.
+// A cut-off leader must not report a queue's state; only a confirmed leader may. This covers whether
+// a queue is empty or unused for a delete, its counts for a declare, and whether a get finds nothing.
 func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 	begin := func(t *testing.T) (u *leaderUnderTest, order *deposedConsensus, told func(want string)) {
 		u = newLeaderUnderTest(t, "b1", "b2")
@@ -117,7 +117,7 @@ func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 		b2.ask()
 		return u, order, b2.expect
 	}
-	t.Run("the leader stays", func(t *testing.T) {
+	t.Run("the leader stays in charge", func(t *testing.T) {
 		u, order, told := begin(t)
 		told("now 0")
 		order.stalled = false

@@ -7,8 +7,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/gateway"
 )
 
-// slowly passes a peer's messages to the leader one at a time, and runs the leader until idle after
-// each, like a slow link.
+// slowly simulates a slow link. It passes a peer's messages to the leader one at a time, and after
+// each message it runs the leader until it is idle.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Remote.(link), true
 	var waiting []*gateway.Message
@@ -45,8 +45,8 @@ func TestAConsumerIsGivenNothingBeforeItsAcksAreApplied(t *testing.T) {
 	u.expectLeft(0, 2)
 }
 
-// A client acks while its broker is away. Messages that other consumers get meanwhile stay with
-// them. The rest count as settled once the broker is back, and are not delivered.
+// A client acks while its broker is away. Messages that other consumers get meanwhile stay with those
+// consumers. The other messages count as settled once the broker is back, and are not delivered.
 func TestMessagesWithResubmittedAcksAreNotDelivered(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
 	order := &stalledConsensus{Consensus: u.consensus}
@@ -138,7 +138,7 @@ func TestConsumerAttachedDuringLinkOutageIsServed(t *testing.T) {
 }
 
 // givenUp returns a leader that dropped b2 while b2's client held the given number of messages.
-// between runs before the next term, and may give those messages to b1.
+// The callback between runs before the next term, and may give those messages to b1.
 func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *leaderUnderTest, b1, b2 *peerUnderTest) {
 	u = newLeaderUnderTest(t, "b1", "b2")
 	u.setConsensus(&laterConsensus{u.consensus, 1})
@@ -159,12 +159,12 @@ func givenUp(t *testing.T, messages int, between func(b1 *peerUnderTest)) (u *le
 // leader. Other clients had since received and acked them, yet the broker delivered them again.
 func TestDismissedBrokerCannotClaimReassignedMessages(t *testing.T) {
 	for name, more := range map[string]func(*leaderUnderTest, *peerUnderTest){
-		"reports once": func(*leaderUnderTest, *peerUnderTest) {},
-		"reports again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
+		"the broker reports once": func(*leaderUnderTest, *peerUnderTest) {},
+		"the broker reports again before it is answered": func(_ *leaderUnderTest, b2 *peerUnderTest) {
 			b2.LinkBroken("leader")
 			b2.LinkRestored("leader")
 		},
-		"reports again because the answer was lost": func(u *leaderUnderTest, b2 *peerUnderTest) {
+		"the broker reports again because the answer was lost": func(u *leaderUnderTest, b2 *peerUnderTest) {
 			b2.deaf = true
 			u.run()
 			b2.resets()
@@ -256,8 +256,8 @@ func TestIsolatedLeaderRequeuesNothing(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// Regression: the first of two brokers to come back restored the majority. The second came back a
-// moment later and had lost its unacked messages.
+// Regression: two brokers were away, and the first to come back restored the majority. The second
+// came back a moment later and had lost its unacked messages.
 func TestLastBrokerToReconnectKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2", "b3")
 	order := &stalledConsensus{Consensus: u.consensus}

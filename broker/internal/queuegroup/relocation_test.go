@@ -11,7 +11,7 @@ func asCarrier(c *queue.Consumer) {
 	c.NoAck, c.Exclusive, c.Priority = true, true, gateway.RelocationPriority
 }
 
-// The carrier replaces a queue's consumers, whose connections may take long to follow the queue. The
+// The carrier replaces a queue's consumers, whose connections may be slow to follow the queue. The
 // next leader learns of the carrier before it learns of those consumers.
 func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
@@ -24,7 +24,7 @@ func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 		t.Helper()
 		u.run()
 		if n := u.Count(linkQueue).Consumers; n != want {
-			t.Errorf("%d consumers, want %d", n, want)
+			t.Errorf("the queue has %d consumers, want %d", n, want)
 		}
 	}
 	u.expel(linkQueue)

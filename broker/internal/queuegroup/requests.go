@@ -66,9 +66,9 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	}
 }
 
-// serveAttach attaches a consumer, or replies with the reason why not. A new consumer waits while a
-// deletion of its queue is pending. A reattaching consumer doesn't wait; it is cancelled if the
-// queue is deleted.
+// serveAttach attaches a consumer, or replies with the reason for a refusal. A new consumer waits
+// while a deletion of its queue is pending. A reattaching consumer doesn't wait; it is cancelled if
+// the queue is deleted.
 func (g *Group) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	s.recordReported(m.Consumer.Channel, m.Consumer.Queue, m.Ranges)
 	g.logSession(s.gateway)
@@ -109,8 +109,8 @@ func (g *Group) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*ga
 		}
 		from.AfterReadIndex(func() { g.afterDeletion(from, m.Consumer.Queue, again) })
 	default:
-		// The consumer attaches again after a change of leader. If its queue is deleted, cancel
-		// it now. If the deletion is only proposed, confirm leadership first: another leader
+		// The consumer is reattaching after a change of leader. If its queue is deleted, cancel the
+		// consumer now. If the deletion is only proposed, confirm leadership first: another leader
 		// may keep the queue.
 		cancelled := func() { s.gateway.Send(gateway.NewCancelled(m.Consumer.ID)) }
 		if g.ttl.isDeleting(m.Consumer.Queue) {

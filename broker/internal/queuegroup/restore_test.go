@@ -28,10 +28,10 @@ func TestNoEntryOfACheckpointIsReadBeforeItIsInTheLog(t *testing.T) {
 	}
 	adopt()
 	if applied := mirror.Applied(); applied != 0 {
-		t.Errorf("entries up to %d can be read before the log has the checkpoint", applied)
+		t.Errorf("entries up to %d can be read before the log has the checkpoint, want none", applied)
 	}
 	mirror.Installed()
 	if applied := mirror.Applied(); applied != 1 {
-		t.Errorf("entries up to %d can be read, not 1", applied)
+		t.Errorf("entries up to %d can be read, want up to 1", applied)
 	}
 }

@@ -17,9 +17,9 @@ import (
 //  1. Suspend: the leader delivers nothing more to the gateway's channels.
 //  2. BeginResume: the gateway has reconnected, and reports its channels, their consumers and
 //     their messages.
-//  3. FinishResume: a message that the leader has delivered, and the gateway doesn't report,
-//     was lost on the link. It is sent again, to the same consumer. A channel or consumer that
-//     the gateway doesn't report was closed meanwhile.
+//  3. FinishResume: if the gateway doesn't report a message that the leader has delivered, the
+//     message was lost on the link. It is sent again, to the same consumer. If the gateway doesn't
+//     report a channel or consumer, it was closed meanwhile.
 
 // resumingChannel holds a resuming gateway's report about one channel.
 type resumingChannel struct {
@@ -33,7 +33,7 @@ func (r *resumingChannel) has(q entry.QueueID, id entry.MessageID) bool {
 	return s != nil && s.Has(id)
 }
 
-// lost returns which of the messages in s the channel does not have.
+// lost returns the messages in s that the channel does not have.
 func (r *resumingChannel) lost(q entry.QueueID, s *idset.Set) (ranges []entry.Range) {
 	for _, each := range s.Ranges() {
 		for id := each.First; id <= each.Last; id++ {
@@ -104,7 +104,7 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 		return nil
 	}
 	var unwritten idset.Set
-	if c != nil { // The answer to its detach was lost: the gateway detaches it again.
+	if c != nil { // The answer to the consumer's detach was lost, so the gateway detaches it again.
 		g.consumers.remove(c)
 		unwritten = c.unwritten
 	}
@@ -115,8 +115,8 @@ func (g *Group) attachOrResume(s *sessionChannels, m *gateway.Message) error {
 	return err
 }
 
-// restoreUnacked assigns to a channel the unacked messages that its gateway reports. Messages that
-// are gone or belong to another channel are refused: it returns them and notifies the gateway. id
+// restoreUnacked assigns to a channel the unacked messages that its gateway reports. It refuses
+// messages that are gone or belong to another channel, returns them, and notifies the gateway. id
 // is the consumer that got the messages, or 0 for basic.get.
 func (g *Group) restoreUnacked(s *sessionChannels, id queue.ConsumerID, channel queue.ChannelID, q entry.QueueID, held []entry.Range) (refused []entry.Range) {
 	if len(held) == 0 {
@@ -168,7 +168,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	}
 	resuming := s.resuming
 	s.resuming = nil
-	var opened []queue.ChannelID // opened while the link was broken, so they lost nothing
+	var opened []queue.ChannelID // channels opened while the link was broken; they lost nothing
 	for _, channel := range s.sorted() {
 		if resuming[channel] == nil {
 			opened = append(opened, channel)
@@ -179,7 +179,7 @@ func (g *Group) FinishResume(from *gateway.Session) {
 	for _, channel := range slices.Sorted(maps.Keys(resuming)) {
 		switch {
 		case !s.isOpen(channel):
-		case !resuming[channel].reported: // It was closed meanwhile.
+		case !resuming[channel].reported: // The channel was closed meanwhile.
 			delete(s.open, channel)
 			g.closeChannel(channel, func() {})
 		default:
@@ -233,7 +233,7 @@ func (g *Group) appendUnwritten(lost []queue.Delivery, channel queue.ChannelID, 
 			for id := each.First; id <= each.Last; id++ {
 				if d, ok := g.dispatcher.Resend(c.ID, id); ok {
 					lost = append(lost, d)
-				} else { // It was written and is settled.
+				} else { // The message was written and is settled.
 					c.unwritten.Remove(entry.Range{First: id, Last: id})
 				}
 			}

@@ -50,7 +50,7 @@ func TestLostDeliveriesAreResentToSameConsumer(t *testing.T) {
 	u.publish(2)
 	b1.expect("7 8")
 	b2.returns()
-	b2.expect("4 6") // They arrive in order, and are not marked as redelivered.
+	b2.expect("4 6") // The lost messages arrive in order, and are not marked as redelivered.
 	b1.expect("")
 	b2.settle(false, 2, 4, 6)
 	b1.settle(false, 7, 8)
@@ -133,7 +133,7 @@ func TestNoAckConsumerGetsEachMessageOnceOverLossyLink(t *testing.T) {
 	u.expectLeft(0, 0)
 }
 
-// The consumer was cancelled before the leader knew. Regression: its lost message was never
+// The consumer is cancelled while the leader is unreachable. Regression: its lost message was never
 // delivered to any consumer.
 func TestLostDeliveryOfCancelledNoAckConsumerIsRequeued(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1", "b2")
@@ -144,7 +144,7 @@ func TestLostDeliveryOfCancelledNoAckConsumerIsRequeued(t *testing.T) {
 	b2.Detach(2, func() {})
 	u.run()
 	b2.resets()
-	b2.Limit(b2.holder, 5) // Its channel stays open.
+	b2.Limit(b2.holder, 5) // The consumer's channel stays open.
 	b2.Tick()              // A cancel doesn't wait for an unreachable leader.
 	b2.returns()
 	b1.consume(1)
@@ -189,7 +189,7 @@ func TestChannelClosedDuringLinkOutageRequeuesItsMessages(t *testing.T) {
 	b2.returns()
 	b1.expect("1r 2r")
 	if n := u.dispatcher.Consumers(linkQueue); n != 1 {
-		t.Errorf("%d consumers, want 1", n)
+		t.Errorf("the queue has %d consumers, want 1", n)
 	}
 }
 

@@ -32,7 +32,7 @@ func newSessionLog(earlier []entry.SessionID) *sessionLog {
 	return l
 }
 
-// logSession logs a session whose clients want messages. Nothing is delivered before that is
+// logSession logs a session whose clients want messages. Nothing is delivered until that op is
 // committed.
 //
 // An untrusted session is logged only after it has resumed. Otherwise, if this leader failed, the
@@ -55,7 +55,7 @@ func (g *Group) unlogSession(from *gateway.Session) {
 	}
 	delete(l.logged, from.ID())
 	for _, q := range g.deadLettering.busy() {
-		if slices.ContainsFunc(g.deadLettering.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 }) { // This session may have rejected them.
+		if slices.ContainsFunc(g.deadLettering.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 }) { // This session may have rejected the messages.
 			g.ownOps = queue.AppendMarkRedelivered(g.ownOps, q)
 		}
 	}
@@ -78,8 +78,8 @@ func (g *Group) PrepareDispatch() bool {
 }
 
 // redeliverMissing returns nil if all earlier sessions have resumed. Otherwise it returns ops that
-// mark their possible messages as redelivered, and that remove sessions without a gateway from the
-// log.
+// mark as redelivered any message that the missing sessions may have held. The ops also remove
+// sessions without a gateway from the log.
 func (g *Group) redeliverMissing() (ops []byte) {
 	for _, s := range g.sessions.earlier {
 		from := g.server.Session(s)
@@ -111,8 +111,8 @@ func (g *Group) AllSessionsKnown() bool {
 func (g *Group) MayBeReassigned(s entry.SessionID) bool { return !g.sessions.trusted[s] }
 
 // proposeBeforeDispatch proposes ops that have to be committed before anything is delivered.
-// It does not wait for the ack quorum: while a copy is being replaced, that may be more than
-// a majority.
+// It does not wait for the ack quorum, which may be more than a majority while a copy is being
+// replaced.
 func (g *Group) proposeBeforeDispatch(ops []byte) {
 	l := g.sessions
 	l.pending++

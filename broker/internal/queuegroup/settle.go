@@ -7,7 +7,7 @@ import (
 )
 
 // An ack, or a nack with requeue, comes as a submission with the ops that change the queue.
-// Its Settlements say which channel has the messages, for the dispatcher:
+// Its Settlements tell the dispatcher which channel has the messages:
 //
 //	NoteSettled     runs before the submission, and frees the channel's prefetch
 //	AwaitRequeued   runs after it, and pauses the channel's consumers until a requeue is applied

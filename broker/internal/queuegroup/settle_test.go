@@ -69,7 +69,7 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries, want 1", len(s.got))
+			t.Fatalf("got %d deliveries, want 1", len(s.got))
 		}
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
 		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
@@ -80,7 +80,7 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 		s.group.BrokerLost("b2")
 		s.play()
 		if info, _ := s.group.state.Queue(q); s.group.dispatcher.Ready(q) != info.Messages {
-			t.Errorf("%d of %d messages arrived: %d in the queue, %d ready; want all ready", arrived, len(s.sent)+arrived, info.Messages, s.group.dispatcher.Ready(q))
+			t.Errorf("after %d of %d gateway messages, the queue has %d messages and %d are ready; want all ready", arrived, len(s.sent)+arrived, info.Messages, s.group.dispatcher.Ready(q))
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: q, MaxUnwritten: 10, NoAck: noAck}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries, want 1", len(s.got))
+			t.Fatalf("got %d deliveries, want 1", len(s.got))
 		}
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
 		if !noAck {
@@ -106,13 +106,13 @@ func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendRequeue(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
 		if ready := s.group.dispatcher.Ready(q); ready != 0 {
-			t.Errorf("without acks %v: %d messages are ready, want 0", noAck, ready)
+			t.Errorf("with no-ack %v: %d messages are ready, want 0", noAck, ready)
 		}
 	}
 }
 
-// If a no-ack consumer's channel closes before a message is written, the message is delivered
-// again. This holds however many gateway messages arrive before the consumer's broker dies.
+// If a no-ack consumer's channel closes before a message is written, the message is delivered again.
+// It does not matter how many gateway messages arrive before the consumer's broker dies.
 func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 	const q, holder = entry.QueueID(1), queue.ChannelID(1)
 	for arrived := 0; ; arrived++ {
@@ -123,7 +123,7 @@ func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 		s.gateway.Attach(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10, NoAck: true}, to, func(error) {})
 		s.arrive(len(s.sent))
 		if len(s.got) != 1 {
-			t.Fatalf("%d deliveries, want 1", len(s.got))
+			t.Fatalf("got %d deliveries, want 1", len(s.got))
 		}
 		s.gateway.CloseChannel(holder, func() {})
 		last := arrived == len(s.sent)
@@ -133,7 +133,7 @@ func TestUnwrittenNoAckDeliveryIsRequeued(t *testing.T) {
 			s.play()
 		}
 		if info, _ := s.group.state.Queue(q); info.Messages != 1 || s.group.dispatcher.Ready(q) != 1 {
-			t.Errorf("%d messages arrived: %d in the queue, %d ready; want 1 and 1", arrived, info.Messages, s.group.dispatcher.Ready(q))
+			t.Errorf("after %d gateway messages, the queue has %d messages and %d are ready; want 1 and 1", arrived, info.Messages, s.group.dispatcher.Ready(q))
 		}
 		if last {
 			return

@@ -161,8 +161,8 @@ func (g *Group) LoopEnded(err error) {
 // goroutine while the state keeps changing.
 func (g *Group) Snapshot() func(io.Writer) error { return g.state.Snapshot().Checkpoint }
 
-// Restore reads a checkpoint that the leader has sent. Calling adopt on the loop's goroutine
-// replaces the state with the checkpoint.
+// Restore reads a checkpoint that the leader has sent. The returned function adopt replaces the state
+// with the checkpoint; call it on the loop's goroutine.
 func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error) {
 	state, err := queue.Restore(r)
 	if err == nil && state.Applied() != at.Index {

@@ -9,9 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Totals keeps the message totals of queues from falling. Only a leader counts deliveries and acks, in its memory:
-// the log holds no deliveries. Every broker reads these counts every few seconds and records them here, and a new
-// leader starts from the record of its own broker. The totals miss what a former leader counted after it was last read.
+// Totals keeps the message totals of queues from falling. Only a leader counts deliveries and acks,
+// and only in memory, because the log holds no deliveries. Every broker reads these counts every few
+// seconds and records them here. A new leader starts from the record of its own broker. The totals
+// miss anything that a former leader counted after the last reading.
 //
 // The zero value is ready for use by any goroutine.
 type Totals struct {
@@ -26,7 +27,7 @@ type total struct {
 	epoch     uint64 // the Epoch of the last reading
 	published uint64
 	traffic   gateway.QueueTraffic
-	// offset is added to the leader's numbers: it may have started below the totals that this broker has shown.
+	// offset is added to the leader's counts, which may start below the totals that this broker has shown.
 	offset gateway.QueueTraffic
 }
 
@@ -64,7 +65,7 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 	if epoch != 0 {
 		t.follow(epoch, &c.QueueTraffic)
 	}
-	t.published = max(t.published, c.Published) // It is replicated, but a mirror may lag.
+	t.published = max(t.published, c.Published) // This count is replicated, but a mirror may lag.
 	c.Published, c.QueueTraffic = t.published, t.traffic
 }
 
@@ -92,7 +93,7 @@ func (ts *Totals) raise(q entry.QueueID, counted *gateway.QueueTraffic) {
 	}
 }
 
-// KeepOnly drops the records of deleted queues, once there are more records than queues. It is O(queues) then.
+// KeepOnly drops the records of deleted queues if there are more records than queues. That costs O(queues).
 func (ts *Totals) KeepOnly(queues []*topology.Queue) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

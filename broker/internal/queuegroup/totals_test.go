@@ -27,13 +27,13 @@ func TestTotalsNeverFall(t *testing.T) {
 	} {
 		c := gateway.QueueCounts{Published: step.acked, QueueTraffic: gateway.QueueTraffic{Acked: step.acked}}
 		if totals.Record(1, Epoch(step.group, step.term, &c), &c); c.Acked != step.want {
-			t.Errorf("%s: %d acks, want %d", step.name, c.Acked, step.want)
+			t.Errorf("%s: the total of acks is %d, want %d", step.name, c.Acked, step.want)
 		}
 	}
 	totals.Record(2, 1, &gateway.QueueCounts{Published: 1})
 	totals.KeepOnly([]*topology.Queue{{ID: 2}})
-	totals.Record(3, 1, &gateway.QueueCounts{}) // It never had a message.
+	totals.Record(3, 1, &gateway.QueueCounts{}) // Queue 3 never had a message.
 	if len(totals.mu.queues) != 1 || totals.mu.queues[2] == nil {
-		t.Errorf("records %v, want only queue 2", totals.mu.queues)
+		t.Errorf("the records are %v, want only queue 2", totals.mu.queues)
 	}
 }

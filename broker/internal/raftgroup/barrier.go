@@ -11,8 +11,8 @@ import (
 // leader. Until then nothing is delivered, and no weak confirm is given.
 //
 // There are two reasons for a barrier:
-//   - The loop was paused for pause.Threshold, as after a SIGSTOP. After raft's whole
-//     election timeout the leader steps down instead.
+//   - The loop was paused for pause.Threshold, as after a SIGSTOP. If the pause exceeds raft's
+//     election timeout, the leader steps down instead.
 //   - The lease has run out: most mirrors have not answered for a while.
 
 // electionTimeout is raft's election timeout.
@@ -59,8 +59,8 @@ func (l *Loop) submitBarrier() {
 	l.SubmitInternal(barrier)
 }
 
-// BarrierPending reports whether another broker may lead without this one's knowledge, so
-// that nothing may be delivered.
+// BarrierPending reports whether another broker may have become the leader unnoticed. Nothing may be
+// delivered while it returns true.
 func (l *Loop) BarrierPending() bool {
 	return l.barrier != nil || l.quiescence.unproved != 0 || l.quiescence.quiescent && l.config.Clustered
 }

@@ -23,7 +23,7 @@ func TestALeaderStepsDownAfterALongPauseBeforeAnythingElse(t *testing.T) {
 	u.clock = u.clock.Add(electionTimeout + 1)
 	u.expect("1 not leader")
 	if want := []string{"paused", "completed", "advance"}; !slices.Equal(u.consensus.calls, want) {
-		t.Errorf("called %q, want %q", u.consensus.calls, want)
+		t.Errorf("the consensus got the calls %q, want %q", u.consensus.calls, want)
 	}
 
 	u = newLoopUnderTest(t, Config{})
@@ -31,7 +31,7 @@ func TestALeaderStepsDownAfterALongPauseBeforeAnythingElse(t *testing.T) {
 	u.consensus.calls = nil
 	u.Tick()
 	if want := []string{"paused", "tick"}; !slices.Equal(u.consensus.calls, want) {
-		t.Errorf("called %q, want %q", u.consensus.calls, want)
+		t.Errorf("the consensus got the calls %q, want %q", u.consensus.calls, want)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestALeaderSubmitsABarrierAfterAPause(t *testing.T) {
 	u.submit(1, atLeader, true)
 	u.expect()
 	if u.BarrierPending() {
-		t.Error("there is a barrier without a pause")
+		t.Error("a barrier is pending although there was no pause")
 	}
 	u.clock = u.clock.Add(pause.Threshold + 1)
 	u.consensus.confirms[atLeader] = 1

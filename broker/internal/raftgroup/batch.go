@@ -10,7 +10,7 @@ const (
 	// into the next batch. Two entries keep the disk busy; more would only make the batches smaller.
 	maxInFlight = 2
 	// AckLinger is the usual Config.AckLinger: acks that share an entry share its fsyncs
-	// on all mirrors. maxLingering is how many submissions linger at most.
+	// on all mirrors. maxLingering is the maximum number of submissions that may linger.
 	AckLinger    = 5 * time.Millisecond
 	maxLingering = 64
 	// appendDelay is how long small entries are batched before they are sent to the mirrors that are
@@ -65,9 +65,9 @@ func (l *Loop) setLinger(s *Submission) {
 	}
 }
 
-// lingers reports whether the pending submissions can wait for more. Acks can, because no client
-// waits for them and their prefetch was freed on arrival. With a commit delay, so can publishes
-// that closely follow the last entry.
+// lingers reports whether the pending submissions can wait for more. Acks can wait, because no client
+// waits for them and their prefetch was freed on arrival. With a commit delay, publishes that
+// closely follow the last entry can wait too.
 func (l *Loop) lingers() bool {
 	n := len(l.pending)
 	return n > 0 && n < maxLingering && !l.flush && l.Now().Before(l.lingerEnd)
@@ -134,8 +134,8 @@ func (l *Loop) propose() bool {
 	return proposed
 }
 
-// nextBatch returns how many of the pending submissions fit into one entry, and a bound of
-// its size.
+// nextBatch returns how many of the pending submissions fit into one entry, and an upper bound on
+// the entry's size.
 func (l *Loop) nextBatch() (count, size int) {
 	size = 64
 	for _, s := range l.pending {
@@ -147,8 +147,8 @@ func (l *Loop) nextBatch() (count, size int) {
 	return count, size
 }
 
-// batchBuffer returns an empty buffer with room for size bytes. Only oversized buffers are not
-// reused.
+// batchBuffer returns an empty buffer with room for size bytes. Buffers are reused unless they are
+// oversized.
 func (l *Loop) batchBuffer(size int) []byte {
 	if size > MaxBatchBytes {
 		return make([]byte, 0, size)

@@ -26,9 +26,9 @@ func TestAcksLinger(t *testing.T) {
 		then func(l *Loop, now *time.Time)
 		want int
 	}{
-		{"nothing else comes", func(*Loop, *time.Time) {}, 0},
-		{"AckLinger is over", func(_ *Loop, now *time.Time) { *now = now.Add(AckLinger) }, 1},
-		{"a publish comes", func(l *Loop, _ *time.Time) { l.SubmitInternal(&Submission{Ops: TakeOps()}) }, 1},
+		{"nothing else is submitted", func(*Loop, *time.Time) {}, 0},
+		{"AckLinger has passed", func(_ *Loop, now *time.Time) { *now = now.Add(AckLinger) }, 1},
+		{"a publish is submitted", func(l *Loop, _ *time.Time) { l.SubmitInternal(&Submission{Ops: TakeOps()}) }, 1},
 		{"a caller waits for earlier submissions", func(l *Loop, _ *time.Time) { l.After(func() {}) }, 1},
 		{"leadership is handed over", func(l *Loop, _ *time.Time) { l.Flush() }, 1},
 		{"many acks are pending", func(l *Loop, _ *time.Time) {
@@ -58,10 +58,10 @@ func TestAcksLinger(t *testing.T) {
 			for l.Round() {
 			}
 			if log.proposed != c.want {
-				t.Errorf("%d entries, want %d", log.proposed, c.want)
+				t.Errorf("%d entries were proposed, want %d", log.proposed, c.want)
 			}
 			if waiting := len(l.pending) > 0; waiting != (c.want == 0) {
-				t.Errorf("%d submissions are pending, want some exactly if no entry was proposed", len(l.pending))
+				t.Errorf("%d submissions are pending, want none if an entry was proposed, and otherwise at least one", len(l.pending))
 			}
 		})
 	}
@@ -92,7 +92,7 @@ func TestPipelinedPublishesLinger(t *testing.T) {
 		for l.Round() {
 		}
 		if log.proposed != c.entries {
-			t.Fatalf("%v: %d entries, want %d", now.Sub(time.Unix(0, 0)), log.proposed, c.entries)
+			t.Fatalf("after %v, %d entries were proposed, want %d", now.Sub(time.Unix(0, 0)), log.proposed, c.entries)
 		}
 	}
 }

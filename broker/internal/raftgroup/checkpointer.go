@@ -70,7 +70,7 @@ type Checkpointer struct {
 	applied   entry.Position
 	grown     int64 // how much the log has grown since the last checkpoint
 	requested bool
-	last      entry.Position // of the last checkpoint
+	last      entry.Position // position of the last checkpoint
 	lastSize  int64
 	ready     *readyCheckpoint
 	written   chan struct{} // closed when no checkpoint is being written; nil before the first

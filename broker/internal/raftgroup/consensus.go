@@ -8,7 +8,7 @@ import (
 )
 
 // Consensus puts payloads into one order and hands them back once they are committed.
-// Raft does so for a durable group, MemoryLog for a broker's in-memory queues. All
+// Raft implements it for a durable group, and MemoryLog for a broker's in-memory queues. All
 // methods are called on the loop's goroutine.
 type Consensus interface {
 	// Propose copies the payload and returns the index that its entry will have.
@@ -49,7 +49,7 @@ type Consensus interface {
 	ConfirmedIndex(replicate.Quorum) uint64
 	// AppendsDelayed reports whether small entries are being held back from the mirrors that are not
 	// needed for a majority. SendDelayed sends them. ExpectQuorum announces a quorum for the next
-	// entry. If it is more than a majority, nothing is delayed.
+	// entry. If that quorum is more than a majority, nothing is delayed.
 	AppendsDelayed() bool
 	SendDelayed()
 	ExpectQuorum(replicate.Quorum)
@@ -57,7 +57,7 @@ type Consensus interface {
 
 // StateMachine receives a loop's committed entries. Every method is called on the loop's goroutine.
 type StateMachine interface {
-	// AppendBatch begins an entry's payload, AppendSubmission adds a submission to it.
+	// AppendBatch begins an entry's payload. AppendSubmission adds a submission to the payload.
 	AppendBatch(dst []byte, now int64) []byte
 	AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops []byte) []byte
 	// Proposed is called when the entry is proposed. If the proposal is refused, the loop builds the
@@ -66,8 +66,8 @@ type StateMachine interface {
 	// Apply applies a committed entry, and calls Loop.Complete for each submission in
 	// it. The payload of a new leader's first entry is empty.
 	Apply(term, index uint64, payload []byte) error
-	// Lead is called when this broker has become the leader in a term, Follow when it no
-	// longer is.
+	// Lead is called when this broker has become the leader in a term. Follow is called when it stops
+	// being the leader.
 	Lead(term uint64)
 	Follow()
 	// AfterRound is called at the end of every round, after committed entries are applied.
@@ -84,7 +84,7 @@ type StateMachine interface {
 type Elections interface {
 	// AfterRound is called after every round and every tick, unless the loop is quiescent.
 	AfterRound(ticked bool)
-	// MayQuiesce reports whether the elector can do without ticks and rely on the brokers' beats.
+	// MayQuiesce reports whether the elector can do without ticks and rely on beats (elect.Beat).
 	MayQuiesce(now time.Time) bool
 	// Quiesced is called when the loop stops ticking, and Roused when it starts again.
 	Quiesced(now time.Time)

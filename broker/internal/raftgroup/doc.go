@@ -9,7 +9,7 @@
 //
 //	gateway     submits clients' publishes and acks            Loop.Submit, After, AfterReadIndex
 //	queuegroup  is a state machine                             StateMachine, Loop.Complete
-//	cluster     hands in raft's messages, drives elections     Loop.CallUrgent, SetElections
+//	cluster     passes in raft's messages, drives elections    Loop.CallUrgent, SetElections
 //	snapshot    sends and receives checkpoints                 Checkpointer
 //	replicate   is the raft node that Raft adapts              Consensus
 //	log         stores entries and checkpoints                 Storage, CheckpointLog
@@ -18,23 +18,23 @@
 //
 // Loop.Run runs rounds as long as there is work. A round has these steps:
 //
-//  1. Notice a pause of the process. After a long one a leader steps down, after a short one
-//     it submits a barrier.
+//  1. Check for a pause of the process. After a long pause a leader steps down; after a short
+//     pause it submits a barrier.
 //  2. Handle completed log writes, urgent calls, and up to 256 other calls, which add submissions.
 //  3. Make batches of the pending submissions, and propose each as one entry, while fewer
-//     than two entries wait for their fsync. Acks alone linger for up to 5 ms.
+//     than two entries wait for their fsync. A batch with only acks lingers for up to 5 ms.
 //  4. Apply what is committed. The state machine calls Complete for each submission, which
 //     notifies the submitter.
 //  5. Check whether this broker leads now, and tell the state machine of a change.
-//  6. Confirm submissions whose ack quorum holds, and answer reads that ReadIndex confirmed.
+//  6. Confirm submissions whose ack quorum is reached, and answer reads that ReadIndex confirmed.
 //  7. Let the state machine deliver messages (AfterRound), and run the elector.
 //
 // # A submission
 //
 //	pending    handed to Submit
 //	proposed   its entry is on its way through the log
-//	applied    Complete was called; OnApplied are run
-//	completed  its quorum holds too, or it was refused: Done is called
+//	applied    Complete was called; the OnApplied functions run
+//	completed  its quorum is reached too, or it was refused: Done is called
 //
 // A weak quorum needs fewer copies than a commit. For such a submission the loop calls OnWeakQuorum
 // in the proposed state. When this broker loses leadership, all uncompleted submissions fail with
@@ -46,7 +46,7 @@
 // mechanisms keep it from acting on stale state:
 //
 //   - The lease: a majority answered recently enough that no other leader can be elected yet.
-//   - A barrier: when the lease has run out, nothing is delivered and no weak confirm given
+//   - A barrier: when the lease has run out, nothing is delivered and no weak confirm is given
 //     until a newly proposed entry is committed.
 //   - ReadIndex: answers about a queue wait until a majority has confirmed the leader.
 package raftgroup

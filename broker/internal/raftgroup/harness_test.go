@@ -98,7 +98,7 @@ func (m *completingMachine) Proposed()                  {}
 func (m *completingMachine) LoopEnded(error)            {}
 func (m *completingMachine) NextDue() (time.Time, bool) { return m.due, true }
 
-// loopUnderTest is a loop whose rounds a test calls.
+// loopUnderTest is a loop whose rounds the test runs by hand.
 type loopUnderTest struct {
 	*Loop
 	t         *testing.T
@@ -125,7 +125,7 @@ const (
 	atAll      = replicate.QuorumAll
 )
 
-// submit submits at a quorum, in an entry of its own.
+// submit proposes a submission with the given quorum, in an entry of its own.
 func (u *loopUnderTest) submit(seq uint64, q replicate.Quorum, weak bool) {
 	var onWeakQuorum func()
 	if weak {

@@ -37,7 +37,7 @@ type Config struct {
 	// when the loop is stopped.
 	OnFailure func(error)
 
-	// Clustered says that another broker can be elected without this one's knowledge.
+	// Clustered is true if another broker can be elected without this broker's knowledge.
 	Clustered bool
 	// AckLinger is how long a batch with only acks waits for more submissions. It is 0 if entries
 	// need no fsync.
@@ -91,7 +91,7 @@ type Loop struct {
 	delayedSince time.Time // when the consensus began to delay appends; zero if it doesn't
 }
 
-// New makes a loop. Before Run or Round it needs SetConsensus and SetMachine.
+// New returns a loop. Call SetConsensus and SetMachine before Run or Round.
 func New(c Config) *Loop {
 	if c.Now == nil {
 		c.Now = time.Now
@@ -131,8 +131,8 @@ func (l *Loop) Latency() time.Duration { return l.pace.latency }
 // Term returns the term in which this broker leads the group, 0 when it does not.
 func (l *Loop) Term() uint64 { return l.term }
 
-// Elected reports whether this broker won the current term's election. Its Term is set
-// once it has applied the entries that earlier leaders committed.
+// Elected reports whether this broker won the current term's election. Term is set only once
+// this broker has applied the entries that earlier leaders committed.
 func (l *Loop) Elected() bool { return l.consensus.Elected() }
 
 // Err returns the error that ended the loop, or nil while it runs.
@@ -152,7 +152,7 @@ func (l *Loop) Run() {
 		if interval = l.tickInterval(); interval == TickInterval || interval == quiescentTick {
 			ticker.Next(interval)
 		} else {
-			ticker.Reset(interval) // The state machine has a timer due then.
+			ticker.Reset(interval) // A timer of the state machine is due after this interval.
 		}
 	}
 	tick := func() {

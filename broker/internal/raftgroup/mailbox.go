@@ -9,7 +9,7 @@ import (
 )
 
 // maxCalls is how many calls a loop handles in a round. Urgent calls, raft's progress
-// and ticks wait for no more than that.
+// and ticks wait for at most that many calls.
 const maxCalls = 256
 
 // mailbox holds the work that other goroutines pass to a loop. Urgent calls and completed log

@@ -46,7 +46,7 @@ type entryPace struct {
 	index       uint64 // the entry being timed, 0 for none
 	since       time.Time
 	took        time.Duration // from proposal to apply, capped at maxPublishLinger
-	latency     time.Duration // the same without the cap
+	latency     time.Duration // like took, but without the cap
 	submissions float64       // average number of submissions per entry
 }
 

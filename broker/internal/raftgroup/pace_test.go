@@ -12,8 +12,8 @@ func TestLingerGrowsWithEntryLatency(t *testing.T) {
 		took, want  time.Duration
 	}{
 		{"one submission per entry", 1, 3 * time.Millisecond, time.Millisecond},
-		{"entries are quick", 4, 300 * time.Microsecond, time.Millisecond},
-		{"entries take long", 4, 2 * time.Millisecond, 4 * time.Millisecond},
+		{"fast entries", 4, 300 * time.Microsecond, time.Millisecond},
+		{"slow entries", 4, 2 * time.Millisecond, 4 * time.Millisecond},
 		{"the disk hangs", 4, time.Minute, 5 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestLingerGrowsWithEntryLatency(t *testing.T) {
 				p.applied(index, now)
 			}
 			if got := p.linger().Round(10 * time.Microsecond); got != c.want {
-				t.Errorf("linger %v, want %v", got, c.want)
+				t.Errorf("linger() = %v, want %v", got, c.want)
 			}
 		})
 	}

@@ -60,8 +60,8 @@ func (l *Loop) Complete(session entry.SessionID, seq, index uint64, o Outcome) {
 	s.complete(o)
 }
 
-// confirm confirms submissions whose quorum holds: weak ones before their commit, the
-// others after. While a barrier is pending no weak one is confirmed, since another leader
+// confirm confirms submissions whose quorum is reached: weak submissions before their commit, and the
+// others after it. While a barrier is pending, no weak submission is confirmed, since another leader
 // may not have it.
 func (l *Loop) confirm() {
 	p := &l.proposals

@@ -2,7 +2,7 @@ package raftgroup
 
 import "time"
 
-// An idle group becomes quiescent: its loop stops ticking, and the brokers' beats (package elect)
+// An idle group becomes quiescent: its loop stops ticking, and the brokers' beats (elect.Beat)
 // show that its leader is alive. This matters because most groups are idle, and a tick costs as
 // much as a message.
 //

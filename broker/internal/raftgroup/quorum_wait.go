@@ -40,7 +40,7 @@ func (qs *quorumWaits) add(w quorumWait) {
 	*qs = append(*qs, quorumQueue{w.submission.Quorum, []quorumWait{w}})
 }
 
-// confirm completes the submissions whose quorum holds. confirmed returns the last index that
+// confirm completes the submissions whose quorum is reached. confirmed returns the last index that
 // satisfies a quorum. O(quorums in use + completed).
 func (qs quorumWaits) confirm(confirmed func(replicate.Quorum) uint64) {
 	for i := range qs {

@@ -55,7 +55,7 @@ func TestADeposedLeaderGivesNoWeakConfirm(t *testing.T) {
 	u.submit(4, atAll, false)
 	u.consensus.term, u.consensus.confirms = 0, map[replicate.Quorum]uint64{atLeader: 9, 2: 9, atAll: 9}
 	u.expect("1 not leader", "2 not leader", "3 not leader", "4 not leader")
-	// If it leads again in a later term, the earlier term's progress must not confirm a resubmission.
+	// If the broker leads again in a later term, the earlier term's progress must not confirm a resubmission.
 	u.consensus.term = 3
 	u.consensus.confirms = map[replicate.Quorum]uint64{}
 	u.expect()

@@ -17,11 +17,11 @@ type Submission struct {
 	Ops []byte
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
-	// Done is called once, on the loop: when the ops are applied and their quorum holds, or when they
-	// are refused. It must not block.
+	// Done is called once, on the loop: when the ops are applied and their quorum is reached, or when
+	// they are refused. It must not block.
 	Done func(Outcome)
 	// OnWeakQuorum is set if Quorum needs fewer copies than a commit. It is called at most once, before
-	// Done, when that quorum holds.
+	// Done, when that quorum is reached.
 	OnWeakQuorum func()
 
 	// MayLinger is set if the submission holds only acks. No client waits for it, so it may linger to
@@ -36,8 +36,8 @@ type Submission struct {
 	Seq     uint64
 	// KeepOps says that the gateway keeps Ops, for the next leader.
 	KeepOps bool
-	// The OnApplied functions run when the ops are applied or refused, even if their quorum does not
-	// hold yet. Loop.After adds them.
+	// The OnApplied functions run when the ops are applied or refused, even if their quorum is not
+	// reached yet. Loop.After adds them.
 	OnApplied []func()
 }
 
@@ -67,12 +67,12 @@ func (s *Submission) runOnApplied() {
 
 // Outcome is the result of a submission.
 type Outcome struct {
-	// Err is set when the submission was refused as a whole: the broker stops, the log
-	// failed, or it took too long. Its publishes must be nacked.
+	// Err is set when the submission was refused as a whole: the broker is stopping, the log
+	// failed, or the submission timed out. Its publishes must be nacked.
 	Err error
 	// Ops lists only the ops that have a result to report. It is valid only during the call to Done.
 	Ops []queue.OpResult
-	// Topology is the same for a submission to the topology group.
+	// Topology replaces Ops for a submission to the topology group, and follows the same rules.
 	Topology []topology.OpResult
 	// Index is the entry that applied the submission; 0 if it was not applied.
 	Index uint64

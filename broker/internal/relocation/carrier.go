@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// prefetch is the most messages in flight for one queue.
+	// prefetch is the maximum number of messages in flight for one queue.
 	prefetch = 1024
 	// submitBytes is the approximate size of a submission. maxInFlight limits the bytes in flight for
 	// one queue.
@@ -28,7 +28,7 @@ const (
 	// next group.
 	expelTime = 5 * time.Second
 	// deadLetterTime limits how long a queue's messages wait for its earlier dead letters. The limit
-	// is needed because consumers wait too, and a dead-letter target may be unavailable for long.
+	// is needed because consumers wait too, and a dead-letter target may be down for a long time.
 	deadLetterTime = 10 * time.Second
 	// stopTime is how long a stopping carrier may take to carry the messages that it holds.
 	stopTime = time.Second
@@ -81,7 +81,7 @@ func newCarrier(w *Worker, q *topology.Queue) *carrier {
 func (c *carrier) stop() {
 	c.stopOnce.Do(func() {
 		close(c.stopping)
-		c.change(func() {}) // It wakes run.
+		c.change(func() {}) // This wakes run.
 	})
 }
 
@@ -185,7 +185,7 @@ func (c *carrier) depart(ctx context.Context) bool {
 }
 
 // attach attaches the carrier's consumer in place of the clients' consumers, which follow the queue
-// at their own pace. With a single active consumer, the carrier waits its turn until they have
+// at their own pace. With a single active consumer, the carrier waits until those consumers have
 // left. It consumes without acks, so a message that it requeues counts as never delivered.
 func (c *carrier) attach(ctx context.Context) bool {
 	spec := queue.Consumer{

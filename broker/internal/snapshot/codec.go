@@ -14,8 +14,8 @@ import (
 // messageKind is the first byte of a message of the class backbone.Transfer.
 type messageKind byte
 
-// The leader sends offer, state, entries and end, or at any time abort. The mirror sends
-// answer and result. The package's documentation has the order.
+// The leader sends the kinds offer, state, entries and end, and may send abort at any time. The mirror
+// sends answer and result. The package's documentation shows the order.
 //
 //	any      kind 1 | transfer 8 | group uvarint | …
 //	offer    … | term uvarint | index uvarint

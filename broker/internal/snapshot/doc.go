@@ -18,7 +18,7 @@
 //	6  end: size and checksum               ────▶  reads the state back and installs it:
 //	                                               first in memory, then in the log
 //	7                                       ◀────  result: empty, or an error text
-//	8  raft continues after the checkpoint  ────▶  as any mirror
+//	8  raft continues after the checkpoint  ────▶  continues like any other mirror
 //
 // The log installs the checkpoint with one rename. If a transfer ends before that, even by a crash,
 // the mirror's group is unchanged, because nothing refers to the received entries yet.

@@ -91,7 +91,7 @@ func (s *receiver) next() ([]message, error) {
 		select {
 		case <-s.wake:
 		case <-timer.C:
-			return nil, fmt.Errorf("%w: nothing came for %v", errTransferLost, messageTimeout)
+			return nil, fmt.Errorf("%w: nothing was received for %v", errTransferLost, messageTimeout)
 		case <-s.context.Done():
 		}
 	}
@@ -109,7 +109,7 @@ func (s *receiver) run(earlier *receiver) {
 	s.release()
 	var result []byte
 	if err != nil {
-		logger.Warn("a checkpoint did not get here", "err", err)
+		logger.Warn("receiving a checkpoint failed", "err", err)
 		result = append(result, err.Error()...)
 	} else if installed {
 		logger.Info("caught up to a checkpoint", "state", s.file.size, "took", time.Since(started).Round(time.Millisecond))

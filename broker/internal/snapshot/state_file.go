@@ -43,7 +43,7 @@ func (f *stateFile) content() (io.Reader, error) {
 }
 
 func (f *stateFile) remove() {
-	_ = f.file.Close() // It is not needed any more.
+	_ = f.file.Close() // The file is not needed any more.
 	_ = os.Remove(f.file.Name())
 }
 

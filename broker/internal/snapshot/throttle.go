@@ -19,7 +19,7 @@ const (
 	// maxBurst is how long unused tokens accumulate. It exceeds the interval between raft's requests.
 	maxBurst = 2 * raftgroup.TickInterval
 	// idleTime is how long after the last commit the throttle is lifted. By then either no client is
-	// active, or commits are waiting for this very mirror. Most disk stalls are shorter.
+	// active, or commits are waiting for the throttled mirror itself. Most disk stalls are shorter.
 	idleTime = 500 * time.Millisecond
 )
 

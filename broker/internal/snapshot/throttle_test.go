@@ -31,7 +31,7 @@ func TestCatchUpRateFollowsCommitRate(t *testing.T) {
 	for _, commits := range []float64{1 << 20, 20 << 20, 40 << 20, 100 << 20} {
 		want := max(minThrottleRate, throttleShare*commits)
 		if got := throttled(4, commits); got < 0.95*want || got > 1.1*want {
-			t.Errorf("clients commit %.0f bytes a second, mirrors get %.0f, want %.0f", commits, got, want)
+			t.Errorf("while clients commit %.0f bytes a second, mirrors get %.0f, want %.0f", commits, got, want)
 		}
 	}
 	if got := throttled(2, 0); got < 1<<30 {

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/amqp"
 )
 
-// Quorums count only the group's members: a larger number is refused, and a majority of the members
-// is enough.
+// Quorums count only the group's members. A quorum above the number of members is refused, and a
+// majority of the members is enough.
 func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })

@@ -34,7 +34,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 	expect := func(user, path string, want int, text string) {
 		t.Helper()
 		if code, got := get(user, path); code != want || text != "" && got != text {
-			t.Errorf("%s as %s: %d %s, want %d %s", path, user, code, got, want, text)
+			t.Errorf("GET %s as user %s answered %d %s, want %d %s", path, user, code, got, want, text)
 		}
 	}
 

@@ -35,15 +35,15 @@ func TestConnectionAndChannelLimitsAreClusterWide(t *testing.T) {
 	first, second := bt.Dial(t, c.Address("b1")), bt.Dial(t, c.Address("b2"))
 	for _, path := range []string{"vhost-limits/%2f/max-connections", "user-limits/guest/max-connections"} {
 		limit(path)
-		c.Eventually("both connections count at b3", func() bool { return !enters("b3") })
+		c.Eventually("b3 to refuse a third connection", func() bool { return !enters("b3") })
 		bt.Request(t, c.Brokers["b1"], bt.Guest, "DELETE", path, "", 204)
-		c.Eventually("no limit at b3", func() bool { return enters("b3") })
+		c.Eventually("b3 to accept a connection after the limit is deleted", func() bool { return enters("b3") })
 	}
 
 	limit("user-limits/guest/max-channels")
 	kept := bt.OpenChannel(t, first)
 	bt.OpenChannel(t, first)
-	c.Eventually("the channels count at b2", func() bool {
+	c.Eventually("b2 to refuse a third channel", func() bool {
 		ch, err := second.Channel()
 		if err == nil {
 			err = ch.Close()
@@ -53,7 +53,7 @@ func TestConnectionAndChannelLimitsAreClusterWide(t *testing.T) {
 	if err := kept.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c.Eventually("the closed channel to stop counting", func() bool {
+	c.Eventually("b2 to accept a channel after another was closed", func() bool {
 		_, err := bt.Dial(t, c.Address("b2")).Channel()
 		return err == nil
 	})

@@ -60,7 +60,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	if err := errors.Join(b1.Begin(""), b2.Close()); err != nil {
 		t.Fatal(err)
 	}
-	c.Start("b1") // With its old flags.
+	c.Start("b1") // b1 starts with its old flags.
 	p = bt.Confirming(t, c.Address("b1"))
 	confirmed := uint64(0)
 	for name, id := range group {
@@ -72,7 +72,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		p.Publish("", name, "new")
 		p.ExpectAcks(confirmed, confirmed)
 		if got := p.Drain(name); len(got) != want+1 || got[want] != "new" {
-			t.Errorf(bt.BrokenPromise+"%s of group %d has %d messages, want %d", name, id, len(got), want+1)
+			t.Errorf(bt.BrokenPromise+"queue %s of group %d has %d messages, want %d", name, id, len(got), want+1)
 		}
 	}
 	at, secret := c.Configs["b1"].Cluster["b1"], c.Configs["b1"].ClusterSecret
@@ -80,7 +80,7 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 	c.JoinAt("b5", secret, at)
 	c.AwaitCopies(2)
 	c.Stop("b1")
-	s := bt.OpenSurvivor(t, c.Configs["b1"].Data) // It must know from its own data that b4 and b5 have joined.
+	s := bt.OpenSurvivor(t, c.Configs["b1"].Data) // b1 must know from its own data that b4 and b5 have joined.
 	if err := s.Close(); err != nil || s.Broker != "b1" || s.Cluster != "b1,b4,b5" {
 		t.Errorf("the survivor is %+v (error: %v), want b1 of the cluster b1,b4,b5", s, err)
 	}
@@ -93,10 +93,10 @@ func TestClusterIsRecoveredFromOneSurvivor(t *testing.T) {
 		_ = late.Stop(ctx)
 	}
 	if !errors.Is(err, broker.ErrLost) {
-		t.Errorf("the returning b2 ends with %v, want ErrLost", err)
+		t.Errorf("starting the lost broker b2 returned %v, want ErrLost", err)
 	}
 	if after := bt.OpenSurvivor(t, c.Configs["b2"].Data).Groups; !reflect.DeepEqual(before, after) {
-		t.Errorf("b2's groups changed from %+v to %+v", before, after)
+		t.Errorf("b2's groups changed from %+v to %+v, want no change", before, after)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 		c.Configs[name] = config
 	}
 	c.Start("b1", "b2", "b3")
-	c.Eventually("more groups", func() bool { return len(c.Status("b1").Groups)-1 == 6 })
+	c.Eventually("b1 to report 6 queue groups", func() bool { return len(c.Status("b1").Groups)-1 == 6 })
 	p := bt.Confirming(t, c.Address("b1"))
 	for q := range uint64(12) {
 		p.Declare(fmt.Sprint("q", q), bt.DurableQueue)
@@ -159,8 +159,8 @@ func TestASurvivorKnowsTheLatestMembers(t *testing.T) {
 	}
 }
 
-// This broker dropped its copy of a group and then got it back. The others were lost before the
-// copy had caught up.
+// The survivor dropped its copy of a group and then got it back. The other brokers were lost before
+// the copy had caught up.
 func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 3)

@@ -128,11 +128,11 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 	restored := bt.OpenChannel(t, bt.Dial(t, other.Address("b1")))
 	plain := drainQueue(t, restored, "plain")
 	if len(plain) != 8 || !reflect.DeepEqual(plain[0], bt.Message{Publishing: full, Exchange: "x", Key: "some.key"}) || !bytes.Equal(plain[7].Body, large) || plain[1].Expiration != "7200000" {
-		t.Errorf(bt.BrokenPromise+"plain has %d messages, first %+v; want the 8 published messages unchanged", len(plain), plain[0])
+		t.Errorf(bt.BrokenPromise+"queue plain has %d messages, the first is %+v; want the 8 published messages unchanged", len(plain), plain[0])
 	}
 	ranked := drainQueue(t, restored, "ranked")
 	if bodies := bodiesOf(ranked); !slices.Equal(bodies, []string{"2", "5", "1", "4", "0", "3"}) || !ranked[0].Redelivered {
-		t.Errorf(bt.BrokenPromise+"ranked: %q, redelivered %v; want 2 5 1 4 0 3, the first redelivered", bodies, ranked[0].Redelivered)
+		t.Errorf(bt.BrokenPromise+"queue ranked has %q, the first is redelivered: %v; want 2 5 1 4 0 3 and true", bodies, ranked[0].Redelivered)
 	}
 	if all := drainQueue(t, restored, "full"); len(all) != 2 || !all[0].Redelivered {
 		t.Errorf(bt.BrokenPromise+"queue full has %+v, want 2 messages, the first redelivered", all)
@@ -153,7 +153,7 @@ func TestBackupRestoresDefinitionsAndMessages(t *testing.T) {
 		t.Errorf("an appending restore answered %s, want 6 messages", answer)
 	}
 	if all := drainQueue(t, restored, "ranked"); len(all) != 12 {
-		t.Errorf(bt.BrokenPromise+"ranked has %d messages, want 12", len(all))
+		t.Errorf(bt.BrokenPromise+"queue ranked has %d messages, want 12", len(all))
 	}
 }
 
@@ -174,7 +174,7 @@ func TestConflictingRestoreChangesNothing(t *testing.T) {
 	answer := bt.RestoreTo(t, to, "", saved, 409)
 	for _, name := range []string{"exchange 'x'", "queue 'q'", `user \"u\"`} {
 		if !strings.Contains(answer, name) {
-			t.Errorf("%s is missing in %s", name, answer)
+			t.Errorf("want the refusal to name %s, got %s", name, answer)
 		}
 	}
 	if after := bt.Request(t, to, bt.Guest, "GET", "definitions", "", 200); after != before {
@@ -215,8 +215,8 @@ func TestFailedRestoreCanBeRetried(t *testing.T) {
 	}
 }
 
-// A fanout puts each message into two queues in one entry, and one consumer takes them in order. So
-// in any consistent state both queues end with the same message and have no gap.
+// A fanout puts each message into two queues in one entry, and a consumer reads one queue in order.
+// So in any consistent state both queues end with the same message and have no gap.
 func TestBackupUnderLoadIsConsistent(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
@@ -270,12 +270,12 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 			t.Errorf(bt.BrokenPromise+"queue kept has %d messages, want at least the %d confirmed before the backup", len(kept), atLeast)
 		}
 		if len(taken) > 0 && taken[len(taken)-1] != len(kept)-1 {
-			t.Errorf(bt.BrokenPromise+"one queue ends with %d, the other with %d", taken[len(taken)-1], len(kept)-1)
+			t.Errorf(bt.BrokenPromise+"one queue ends with message %d and the other with %d, want the same", taken[len(taken)-1], len(kept)-1)
 		}
 		for name, numbers := range queues {
 			for i := range numbers {
 				if numbers[i] != numbers[0]+i {
-					t.Fatalf(bt.BrokenPromise+"%s has %d after %d", name, numbers[i], numbers[i-1])
+					t.Fatalf(bt.BrokenPromise+"queue %s has message %d after %d, want consecutive numbers", name, numbers[i], numbers[i-1])
 				}
 			}
 		}
@@ -344,14 +344,14 @@ func TestRandomBacklogsAreRestoredInOrder(t *testing.T) {
 			model[name] = model[name][1:]
 		}
 	}
-	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclarePassive("q0", true, false, false, false, nil)) // The acks have arrived.
+	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclarePassive("q0", true, false, false, false, nil)) // This round trip ensures that the acks have arrived.
 	saved := bt.BackupOf(t, from.Brokers["b2"], "")
 	to := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups, c.Copies = 5, 1 })
 	bt.RestoreTo(t, to.Brokers["b3"], "", saved, 200)
 	restored := bt.OpenChannel(t, bt.Dial(t, to.Address("b2")))
 	for name, want := range model {
 		if bodies := bodiesOf(drainQueue(t, restored, name)); !slices.Equal(bodies, want) {
-			t.Errorf(bt.BrokenPromise+"%s has %d messages, want %d", name, len(bodies), len(want))
+			t.Errorf(bt.BrokenPromise+"queue %s has %d messages, want the model's %d in order", name, len(bodies), len(want))
 		}
 	}
 }

@@ -20,12 +20,12 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		code             int
 		want             string // a part of the answer
 	}{
-		{"nothing", "", `{}`, 200, `"made":0`},
+		{"an empty object", "", `{}`, 200, `"made":0`},
 		{"a list", "", `[]`, 400, "definitions must be a JSON object"},
 		{"a comment", "", "{\n  // mine\n}", 400, "line 2, column 3"},
 		{"a trailing comma", "", "{\"vhosts\": [\n {\"name\":\"a\"},\n]}", 400, "line 3, column 1"},
 		{"a byte-order mark", "", "\ufeff{\"vhosts\":[{\"name\":\"mark\"}]}", 200, `"made":1`},
-		{"another encoding", "", "{\"vhosts\":[{\"name\":\"caf\xe9\"}]}", 400, "UTF-8"},
+		{"text that is not UTF-8", "", "{\"vhosts\":[{\"name\":\"caf\xe9\"}]}", 400, "UTF-8"},
 		{"optional fields omitted", "", `{"vhosts":[{"name":"few"}],"queues":[{"name":"q","vhost":"few"}],"exchanges":[{"name":"x","vhost":"few","type":"fanout"}]}`, 200, `"made":3`},
 		{"null for optional fields", "", `{"vhosts":[{"name":"null","tags":null}],"policies":null,"users":[{"name":"n","password":"p","tags":null,"hashing_algorithm":null}],"queues":[{"name":"q","vhost":"null","durable":null,"arguments":null}]}`, 200, `"made":3`},
 		{"a string instead of a boolean", "", `{"vhosts":[{"name":"text"}],"queues":[{"name":"a","vhost":"text"},{"name":"b","vhost":"text","durable":"true"}]}`, 400, "queues[1] 'b' in 'text': durable: want true or false, not string"},
@@ -43,7 +43,7 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		{"no password, no tags", "", `{"users":[{"name":"cert","password_hash":"","tags":[]},{"name":"plain","password_hash":"AQIDBHZbaKvE9qiAu1kyb3ZaRxBJpVkoTmNOc7WfeKEWO4p2"}]}`, 200, `"made":2`},
 		{"an invalid hash", "", `{"users":[{"name":"h","password_hash":"AQID"}]}`, 400, "users[0] 'h': password_hash"},
 		{"no limits", "", `{"vhosts":[{"name":"few","limits":[]}]}`, 200, `"made":0,"kept":1`},
-		{"a template", "", `{"users":[{"name":"${APP}","password":"p"}]}`, 200, "the name looks like an unfilled template variable"},
+		{"an unfilled template variable", "", `{"users":[{"name":"${APP}","password":"p"}]}`, 200, "the name looks like an unfilled template variable"},
 		{"a conflicting queue", "", `{"queues":[{"name":"ok","vhost":"/","arguments":{"x-max-length":5}}]}`, 200, "queues[0] 'ok' in '/': the existing object is kept: inequivalent arg 'x-max-length'"},
 		{"a conflicting exchange", "", `{"exchanges":[{"name":"x","vhost":"few","type":"topic"}]}`, 200, "exchanges[0] 'x' in 'few': the existing object is kept: inequivalent arg 'type'"},
 		{"tags as text", "", `{"users":[{"name":"ops","password":"p","tags":"administrator, deploy ,"}]}`, 200, `"made":1`},
@@ -59,7 +59,7 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		{"no administrator left", "", `{"users":[{"name":"guest","password":"p","tags":""},{"name":"ops","password":"p","tags":""}]}`, 400, "this would leave no administrator"},
 	} {
 		if got := bt.Request(t, b, bt.Guest, "POST", "definitions"+c.path+"?report=true", c.text, c.code); !strings.Contains(got, c.want) {
-			t.Errorf("%s: %s, want %s", c.name, got, c.want)
+			t.Errorf("%s: the import answered %s, want it to contain %s", c.name, got, c.want)
 		}
 	}
 	bt.Request(t, b, bt.Guest, "GET", "vhosts/text", "", 404)
@@ -67,7 +67,7 @@ func TestImportOfRealWorldDefinitions(t *testing.T) {
 		"vhosts/ctl": `"default_queue_type":"quorum"`, "queues/ctl/q": `"type":"quorum"`, "permissions/%2f/ops": `"configure":"^a"`,
 	} {
 		if got := bt.Request(t, b, bt.Guest, "GET", path, "", 200); !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %s", path, got, want)
+			t.Errorf("GET %s answered %s, want it to contain %s", path, got, want)
 		}
 	}
 	bt.Request(t, b, "ops:p", "GET", "users", "", 200)
@@ -114,7 +114,7 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 		code, text := bt.Try(t, c.Brokers[names[0]], "guest:ours", "GET", "queues/%2f/"+q, "")
 		return code == 200 && strings.Contains(text, `"policy":"short"`)
 	}
-	c.Eventually("the queues are there", func() bool { return has("a") && has("b") })
+	c.Eventually("queues a and b to be imported", func() bool { return has("a") && has("b") })
 	ask("app:first", "PUT", "users/app", `{"password":"second","tags":"administrator"}`, 204)
 	ask("app:second", "DELETE", "queues/%2f/a", "", 204)
 
@@ -133,7 +133,7 @@ func TestDefinitionsAreAppliedAtAStart(t *testing.T) {
 	}
 	definitionsFile(t, path, "a", "c")
 	restart()
-	c.Eventually("the new queue is there", func() bool { return has("c") && has("a") })
+	c.Eventually("queues a and c to be imported from the changed file", func() bool { return has("c") && has("a") })
 	if ask("app:second", "GET", "queues/%2f/b", "", 200); !has("b") {
 		t.Error("a queue was deleted because the definitions don't list it")
 	}

@@ -64,7 +64,7 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 		}
 		want := []string{"unacknowledged a string 1 false", "ready b string 1 false", "ready /wA= base64 2 false", "ready ééééé string 200 false"}
 		if !slices.Equal(shown, want) || all.Next != nil || all.Looked != 4 {
-			t.Errorf("by %s: %q, want %q; %+v", name, shown, want, all)
+			t.Errorf("browsing at %s shows %q, want %q; the whole answer is %+v", name, shown, want, all)
 		}
 		first := look("?count=2")
 		if len(first.Messages) != 2 || first.Next == nil {
@@ -91,7 +91,7 @@ func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 }
 
 // Dead letters go back to the queue where they died, with their original routing. Messages without
-// such a queue stay.
+// such a queue stay in the dead-letter queue.
 func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 	t.Parallel()
 	c := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
@@ -113,7 +113,7 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 		}
 	}
 	publishAll(t, ch, "", "dead", "never died")
-	c.Eventually("the dead letters", func() bool {
+	c.Eventually("the dead letters to arrive", func() bool {
 		return strings.Contains(bt.Request(t, c.Brokers["b1"], bt.Guest, "GET", "queues/%2f/dead", "", 200), `"messages":7`)
 	})
 	bt.ValueOf[int](t)(ch.QueueDelete("lost", false, false, false))
@@ -125,7 +125,7 @@ func TestRetryMovesDeadLettersToOriginalQueue(t *testing.T) {
 		t.Errorf("retrying one match returned %+v, want 1 moved", done)
 	}
 	if done := retry("retry", `{}`); done.Moved != 3 || done.WithoutQueue != 3 || done.Next != nil {
-		t.Errorf("retrying all returned %+v, want 3 moved and 3 homeless", done)
+		t.Errorf("retrying all returned %+v, want 3 moved and 3 without a queue", done)
 	}
 	for _, name := range []string{"one", "two"} {
 		all := drainQueue(t, ch, name)
@@ -213,7 +213,7 @@ func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 	count := func(name string) uint64 {
 		return bt.Decode[httpapi.Queue](t, bt.Request(t, b, bt.Guest, "GET", "queues/%2f/"+name, "", 200)).Messages
 	}
-	c.Eventually("the dead letters", func() bool { return count("from") == 2 && count("dying") == 1 && count("full") == 2 })
+	c.Eventually("the dead letters to arrive", func() bool { return count("from") == 2 && count("dying") == 1 && count("full") == 2 })
 	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare("mine", false, false, true, false, nil))
 	bt.Request(t, b, bt.Guest, "GET", "queues/%2f/mine/messages", "", 409)
 	bt.Request(t, b, bt.Guest, "POST", "queues/%2f/from/messages/move", `{"to":"mine"}`, 409)
@@ -232,7 +232,7 @@ func TestMovedMessagesArriveOnceAcrossLeaderChanges(t *testing.T) {
 	for i := range messages {
 		bt.Must(t, ch.Publish("", "from", false, false, amqp091.Publishing{DeliveryMode: 2, Body: fmt.Append(nil, i)}))
 	}
-	c.Eventually("the messages", func() bool {
+	c.Eventually("all messages to reach the source queue", func() bool {
 		return strings.Contains(bt.Request(t, c.Brokers["b1"], bt.Guest, "GET", "queues/%2f/from", "", 200), fmt.Sprintf(`"messages":%d,`, messages))
 	})
 	moved := make(chan int, 1)

@@ -62,7 +62,7 @@ func TestQueuesAreDeclaredAndFilledOverHTTP(t *testing.T) {
 		{bt.Guest, "DELETE", "queues/%2f/q", ``, 404, ""},
 	} {
 		if got := bt.Request(t, b, c.as, c.method, c.path, c.body, c.code); !strings.Contains(got, c.answer) {
-			t.Errorf("%s %s %s: %s, want %s", c.method, c.path, c.body, got, c.answer)
+			t.Errorf("%s %s %s answered %s, want it to contain %s", c.method, c.path, c.body, got, c.answer)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 	} {
 		got := bt.Request(t, b, bt.Guest, "POST", "definitions", `{"policies":[{"vhost":"/","name":"cap","pattern":"x","definition":{"max-length":1}}],`+text+`}`, 400)
 		if !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %s", text, got, want)
+			t.Errorf("importing %s answered %s, want it to contain %s", text, got, want)
 		}
 	}
 	bt.Request(t, b, bt.Guest, "GET", "vhosts/shop", "", 404)
@@ -174,7 +174,7 @@ func TestDefinitionsAreImportedAndExported(t *testing.T) {
 	exported := bt.Request(t, b, guest, "GET", "definitions", "", 200)
 	for _, want := range []string{ordersQueue, eventsExchange, eventsToOrders, guestPermission, shortPolicy, operatorPolicy, shovel, shopLimits, globalParameter, eventsTopics, guestLimits} {
 		if !strings.Contains(exported, want) {
-			t.Errorf("%s is not in %s", want, exported)
+			t.Errorf("want %s in the export, got %s", want, exported)
 		}
 	}
 	// Repeat the import. Then import into a vhost that the definitions don't mention.
@@ -222,7 +222,7 @@ func TestEachBrokerAnswersForTheCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.Eventually("all brokers can be asked", func() bool {
+	c.Eventually("the overview to list all 3 brokers", func() bool {
 		read("overview", &overview)
 		return len(overview.Brokers) == 3
 	})

@@ -62,7 +62,7 @@ func TestMetricsUnderRabbitMQsNames(t *testing.T) {
 		got := get(c.path)
 		for _, text := range c.wanted {
 			if !strings.HasPrefix(got, "200") || !strings.Contains(got, text) {
-				t.Errorf("%s: no %s in %.2000s", c.path, text, got)
+				t.Errorf("%s: want status 200 and %s, got %.2000s", c.path, text, got)
 			}
 		}
 		for _, text := range c.other {

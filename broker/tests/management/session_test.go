@@ -58,7 +58,7 @@ func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 		everywhere := func(when string, want int) {
 			for name, b := range c.Brokers {
 				if a := request(b, "GET", "whoami", "", session...); a.StatusCode != want {
-					t.Errorf(bt.BrokenPromise+"at %s %s %s: got %s, want %d", name, when, how, a.Status, want)
+					t.Errorf(bt.BrokenPromise+"whoami at %s, %s %s: got %s, want %d", name, when, how, a.Status, want)
 				}
 			}
 		}
@@ -67,7 +67,7 @@ func TestLoginSessionIsValidOnEveryBroker(t *testing.T) {
 		end()
 		everywhere("after", http.StatusUnauthorized)
 		bt.Request(t, b1, bt.Guest, "POST", "definitions", exported, 204)
-		everywhere("with the user imported again after", http.StatusUnauthorized)
+		everywhere("with the user imported again, after", http.StatusUnauthorized)
 	}
 	if text := bt.Request(t, b1, bt.Guest, "GET", "definitions", "", 200); strings.Contains(text, "session") {
 		t.Error("the exported definitions contain the session key")

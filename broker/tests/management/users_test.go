@@ -84,12 +84,12 @@ func TestStandaloneBrokerCreatesFirstAdministrator(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	bt.Request(t, again, "root:toor", "GET", "users", "", 401) // It was not created, because a user already existed.
+	bt.Request(t, again, "root:toor", "GET", "users", "", 401) // The user root was not created, because another user existed.
 
 	for _, c := range []struct{ user, password string }{{"root", ""}, {"", "toor"}, {"guest", "toor"}} {
 		config.AdminUser, config.AdminPassword = c.user, c.password
 		if config.Validate() == nil {
-			t.Errorf("%q with password %q was accepted, want an error", c.user, c.password)
+			t.Errorf("user %q with password %q was accepted, want an error", c.user, c.password)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestUsersAreManagedOverHTTP(t *testing.T) {
 	c.ExpectConnectionError(320, "CONNECTION_FORCED - user 'u' is deleted")
 	loginRefused(t, address, "u", "test12")
 	if got := bt.Request(t, b, bt.Guest, "GET", "permissions", "", 200); strings.Contains(got, `"u"`) {
-		t.Errorf("the deleted user's permissions are left: %s", got)
+		t.Errorf("the permissions are %s, want none for the deleted user", got)
 	}
 }
 
