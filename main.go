@@ -1,5 +1,5 @@
-// Command mirrormq is a replicated message queue broker that RabbitMQ's clients can use, and
-// the tools around it. Package cli/command has its code.
+// Command mirrormq is a replicated message queue broker for RabbitMQ clients. It includes the
+// broker's command-line tools. The code is in package cli/command.
 package main
 
 import (

@@ -20,7 +20,7 @@ func newAlarm() (*alarm, error) {
 	return &alarm{os.NewFile(uintptr(fd), "timer")}, nil
 }
 
-// sleep waits for d, which is above 0.
+// sleep waits for d, which must be positive.
 func (a *alarm) sleep(d time.Duration) error {
 	raw, err := a.timer.SyscallConn()
 	if err != nil {

@@ -39,7 +39,7 @@ type BacklogReport struct {
 	Problems []string
 }
 
-// Write prints the report for a person.
+// Write prints the report as human-readable text.
 func (r BacklogReport) Write(w io.Writer) error {
 	how := "stopped"
 	if r.Killed {
@@ -70,7 +70,7 @@ type BacklogOptions struct {
 	QueueType      string
 	// Kill restarts with SIGKILL instead of a clean stop.
 	Kill bool
-	// Driver to use, AMQP091 when nil.
+	// Driver is the client to use; nil means AMQP091.
 	Driver driver.Driver
 }
 
@@ -147,7 +147,7 @@ func restart(ctx context.Context, broker *launch.Broker, report *BacklogReport) 
 	return again, nil
 }
 
-// stop gives brokers two minutes: RabbitMQ takes its time with a backlog.
+// stop allows the brokers two minutes to stop, because RabbitMQ stops slowly with a backlog.
 func stop(ctx context.Context, brokers interface{ Stop(context.Context) error }) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()

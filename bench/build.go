@@ -35,23 +35,23 @@ func isFile(path string) bool {
 	return err == nil
 }
 
-// buildOf returns a peer for the mirrormq binary at path. Its name appears in reports and must
-// differ from the names of the others.
+// buildOf returns a peer for the mirrormq binary at path. The name appears in reports and must
+// differ from the names of the other peers.
 func buildOf(ctx context.Context, name, path string, others []Peer) (Peer, error) {
 	if err := checkName(name, others); err != nil {
 		return Peer{}, fmt.Errorf("bench: build %q=%s: %w", name, path, err)
 	}
 	if path == "" {
-		return Peer{}, fmt.Errorf("bench: build %s= has no path: say %[1]s=PATH", name)
+		return Peer{}, fmt.Errorf("bench: build %s= has no path: use %[1]s=PATH", name)
 	}
-	binary, err := filepath.Abs(path) // Else a name without a slash would be looked for in $PATH.
+	binary, err := filepath.Abs(path) // Otherwise a name without a slash would be looked up in $PATH.
 	if err != nil {
 		return Peer{}, err
 	}
 	if _, err := exec.LookPath(binary); errors.Is(err, fs.ErrNotExist) {
 		return Peer{}, fmt.Errorf("bench: build %s=%s: there is no such file", name, path)
 	} else if err != nil {
-		// Not wrapped: an errno is also a net.Error, and would be mistaken for a broken connection.
+		// The error is not wrapped: an errno is also a net.Error, and would look like a broken connection.
 		return Peer{}, fmt.Errorf("bench: build %s=%s: not an executable file: %v", name, path, errors.Unwrap(err))
 	}
 	build := launch.MirrorMQ{Binary: binary, Label: name}

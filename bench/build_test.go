@@ -113,8 +113,8 @@ func TestEveryOtherRoundReversesThePeers(t *testing.T) {
 	}
 }
 
-// The program is compared with itself so briefly that either verdict is possible. The returned
-// error must match the printed verdict.
+// The program is compared with itself. The run is so short that either verdict is possible. The
+// returned error must match the printed verdict.
 func TestCompareTwoBuildsAndJudge(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder

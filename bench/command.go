@@ -54,7 +54,7 @@ func runningFlags() []cli.Flag {
 	}
 }
 
-// withTarget calls do with the broker that the flags name, started if need be.
+// withTarget calls do with the broker that the flags select. It starts the broker if necessary.
 func withTarget(c *cli.Context, do func(target Target, dataDir string) error) error {
 	if urls := c.String("url"); urls != "" {
 		target := Target{Name: "broker", URLs: strings.Split(urls, ","), PIDs: c.IntSlice("pid")}
@@ -118,7 +118,7 @@ func idleCommand(binary string) *cli.Command {
 		),
 		Action: func(c *cli.Context) error {
 			if c.String("url") != "" && !c.IsSet("pid") {
-				return errors.New("bench: idle looks at the broker's memory: give --pid with --url")
+				return errors.New("bench: idle measures the broker's memory: give --pid with --url")
 			}
 			if err := FilesFor(c.Int("connections")); err != nil {
 				return err
@@ -174,7 +174,7 @@ func pinnedCommand(binary string) *cli.Command {
 		),
 		Action: func(c *cli.Context) error {
 			if c.String("url") != "" && c.String("data") == "" {
-				return errors.New("bench: pinned looks at the data directory: give --data with --url")
+				return errors.New("bench: pinned measures the data directory: give --data with --url")
 			}
 			size, err := parseSize(c.String("size"))
 			if err != nil {

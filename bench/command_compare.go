@@ -42,9 +42,9 @@ func compareCommand(binary string) *cli.Command {
 		Name: "compare", Usage: "run the same scenarios on MirrorMQ and other brokers, and print the ratios",
 		Description: strings.TrimRight(text, "\n"),
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma list: " + strings.Join(PeerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
-			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma list of the scenarios above"},
-			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "brokers of each cluster: 1 or 3"},
+			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma-separated list: " + strings.Join(PeerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
+			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma-separated list of the scenarios above"},
+			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster: 1 or 3"},
 			connectionsFlag(),
 			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", judgedRounds), Usage: "number of rounds (A B, B A, …)"},
 			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and name the figures"},
@@ -114,7 +114,7 @@ func connectionsFlag() cli.Flag {
 	return &cli.IntFlag{Name: "connections", DefaultText: "the scenario's", Usage: "number of idle connections in the scenario idle"}
 }
 
-// judgedRounds is the minimum number of rounds for --no-worse. With fewer, one outlier decides.
+// judgedRounds is the minimum for --no-worse. With fewer rounds, one outlier decides the result.
 const judgedRounds = 5
 
 // roundsOf returns the number of rounds to run.

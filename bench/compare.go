@@ -13,8 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/launch"
 )
 
-// inDirectory calls do with a new directory below dir ("" for the system's
-// temporary one) and removes it.
+// inDirectory calls do with a new directory below dir, and then removes the new directory. An empty
+// dir means the system's temporary directory.
 func inDirectory(dir string, do func(own string) error) error {
 	own, err := os.MkdirTemp(dir, "mirrormq-bench-")
 	if err != nil {

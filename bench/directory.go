@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// directorySize returns the bytes on disk of all files below dir. Files that
-// vanish meanwhile don't count.
+// directorySize returns the bytes on disk of all files below dir. Files that are deleted during the
+// scan don't count.
 func directorySize(dir string) (int64, error) {
 	var size int64
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {

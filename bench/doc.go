@@ -36,8 +36,8 @@
 //     Go's monitor thread is woken rarely (package internal/processors).
 //   - With one broker a confirm takes little more than one fsync. With three it needs the fsyncs of
 //     two brokers, which are slower on a shared disk. A planned stop takes four fsyncs in a row.
-//   - At a fixed rate the machine determines the p99 once three brokers, their clients and the disk
-//     overload two cores: all stall for a few milliseconds and resume together (perf sched
-//     timehist). Fewer fsyncs help: --commit-delay.
+//   - At a fixed rate, three brokers, their clients and the disk can overload two cores. The machine
+//     then determines the p99: all processes stall for a few milliseconds and resume together (perf
+//     sched timehist). Fewer fsyncs help: see --commit-delay.
 //   - Turning off Go's garbage collector, or setting madvdontneed=0, makes no difference.
 package bench

@@ -33,14 +33,14 @@ func startNull(t *testing.T) (target Target, stop func()) {
 
 func TestBothDriversCompleteARun(t *testing.T) {
 	cases := map[string]func(*Scenario){
-		"smallest bodies":    func(s *Scenario) { s.Sizes = Fixed(MinimumSize) },
-		"defaults":           func(*Scenario) {},
-		"multi-frame bodies": func(s *Scenario) { s.Sizes, s.Count = Fixed(300_000), 100 },
-		"mixed sizes":        func(s *Scenario) { s.Sizes = Sizes{{MinimumSize, 2000, 1}, {131_000, 132_000, 0.05}} },
-		"one at a time":      func(s *Scenario) { s.Window, s.Prefetch, s.Count = 1, 1, 200 },
-		"multiple acks":      func(s *Scenario) { s.AckEvery = 50 },
-		"two queues":         func(s *Scenario) { s.Queues = 2 },
-		"fanout":             func(s *Scenario) { s.FanOut, s.Queues, s.Consumers = true, 3, 6 },
+		"smallest bodies":       func(s *Scenario) { s.Sizes = Fixed(MinimumSize) },
+		"defaults":              func(*Scenario) {},
+		"multi-frame bodies":    func(s *Scenario) { s.Sizes, s.Count = Fixed(300_000), 100 },
+		"mixed sizes":           func(s *Scenario) { s.Sizes = Sizes{{MinimumSize, 2000, 1}, {131_000, 132_000, 0.05}} },
+		"one message at a time": func(s *Scenario) { s.Window, s.Prefetch, s.Count = 1, 1, 200 },
+		"multiple acks":         func(s *Scenario) { s.AckEvery = 50 },
+		"two queues":            func(s *Scenario) { s.Queues = 2 },
+		"fanout":                func(s *Scenario) { s.FanOut, s.Queues, s.Consumers = true, 3, 6 },
 	}
 	for name, client := range drivers {
 		for what, change := range cases {

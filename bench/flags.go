@@ -28,8 +28,8 @@ func scenarioFlags(s *Scenario) []cli.Flag {
 		driverFlag(),
 		integer("publishers", s.Publishers, "publishing connections"),
 		integer("consumers", s.Consumers, "consuming connections; 0 only fills the queues"),
-		integer("queues", s.Queues, "queues, used side by side"),
-		&cli.BoolFlag{Name: "fan-out", DefaultText: text, Usage: "every message to all queues, through a fanout exchange"},
+		integer("queues", s.Queues, "number of queues, used in parallel"),
+		&cli.BoolFlag{Name: "fan-out", DefaultText: text, Usage: "send every message to all queues, through a fanout exchange"},
 		&cli.BoolFlag{Name: "fill-first", DefaultText: text, Usage: "publish --count messages before the first is consumed"},
 		&cli.StringFlag{Name: "queue-type", Value: s.QueueType, DefaultText: text, Usage: "x-queue-type argument; empty for none"},
 		&cli.StringFlag{Name: "ack-quorum", DefaultText: text, Usage: "x-ack-quorum argument of MirrorMQ's queues: leader, majority, all or a number"},
@@ -60,7 +60,7 @@ func driverFlag() cli.Flag {
 		Usage: "AMQP client to use: amqp091-go, or lean, which leaves more of the machine to the broker",
 		Action: func(_ *cli.Context, name string) error {
 			if drivers[name] == nil {
-				return fmt.Errorf("bench: unknown --driver %q: say amqp091-go or lean", name)
+				return fmt.Errorf("bench: unknown --driver %q: use amqp091-go or lean", name)
 			}
 			return nil
 		},
@@ -113,7 +113,7 @@ func named(list string) ([]Named, error) {
 	for name := range strings.SplitSeq(list, ",") {
 		at := slices.IndexFunc(all, func(n Named) bool { return n.Name == name })
 		if at < 0 {
-			return nil, fmt.Errorf("bench: unknown scenario %q: say %s", name, strings.Join(scenarioNames(), ", "))
+			return nil, fmt.Errorf("bench: unknown scenario %q: use one of %s", name, strings.Join(scenarioNames(), ", "))
 		}
 		chosen = append(chosen, all[at])
 	}

@@ -22,7 +22,7 @@ func TestAGapCountsFromTheLastEventBeforeItWasArmed(t *testing.T) {
 		g.note(at)
 	}
 	if g.longest.Load() != 90 {
-		t.Errorf("longest %d, want 90", g.longest.Load())
+		t.Errorf("the longest gap is %d, want 90", g.longest.Load())
 	}
 }
 

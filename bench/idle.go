@@ -27,7 +27,7 @@ type IdleReport struct {
 	Before, After procstat.Usage
 }
 
-// Write prints the report for a person.
+// Write prints the report as human-readable text.
 func (r IdleReport) Write(w io.Writer) error {
 	grown := r.After.RSS - r.Before.RSS
 	_, err := fmt.Fprintf(w, "%s: %d idle connections of %d channels, opened in %.1f s\n"+
@@ -38,7 +38,7 @@ func (r IdleReport) Write(w io.Writer) error {
 }
 
 // FilesFor raises the open-file limit to fit the given number of connections. Brokers that are
-// started later inherit the limit. It may need a privilege.
+// started later inherit the limit. Raising the limit may need privileges.
 func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
 // Idle opens connections with the given number of channels each, leaves them idle
@@ -47,10 +47,10 @@ func FilesFor(connections int) error { return raiseFileLimit(uint64(connections)
 func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
 	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
 	if len(target.PIDs) == 0 {
-		return result, errors.New("bench: idle measures a process: say which (--pid)")
+		return result, errors.New("bench: idle measures a process: give its id with --pid")
 	}
 	if connections < 1 || channels < 0 {
-		return result, fmt.Errorf("bench: %d connections of %d channels make no sense", connections, channels)
+		return result, fmt.Errorf("bench: invalid numbers: %d connections with %d channels each", connections, channels)
 	}
 	var err error
 	if result.Before, err = procstat.Of(target.PIDs...); err != nil {

@@ -47,8 +47,8 @@ func startJetStream(t *testing.T) (url string) {
 	}
 }
 
-// The test runs alone: if JetStream stalls for two seconds, the driver resends messages and causes
-// duplicates.
+// The test is not parallel: if JetStream stalls for two seconds, the driver resends messages and
+// causes duplicates.
 func TestJetStreamDriverCompletesARun(t *testing.T) {
 	url := startJetStream(t)
 	cases := map[string]func(*Scenario){

@@ -7,8 +7,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// latencyShards bounds the number of histograms, which take 200 KiB each. Additional workers share
-// them.
+// latencyShards bounds the number of histograms, which take 200 KiB each. If there are more workers
+// than histograms, the workers share them.
 const latencyShards = 8
 
 // latencies records one kind of latency for a run.

@@ -94,7 +94,7 @@ func (p *memoryPublisher) Close() error         { return nil }
 
 func (c *memoryConsumer) Ack(tag uint64, multiple bool) error {
 	if !multiple && tag != c.acked+1 {
-		return errors.New("a tag was left out")
+		return errors.New("an ack skipped a delivery tag")
 	}
 	c.acked = tag
 	c.ackCalls++

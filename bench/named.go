@@ -7,7 +7,7 @@ type Named struct {
 	Scenario
 	// Brokers is the size of the cluster.
 	Brokers int
-	// A description of the scenario, for help and reports.
+	// The What field describes the scenario, for help and reports.
 	What string
 }
 
@@ -33,7 +33,7 @@ func Scenarios() []Named {
 		change("idle", "three brokers, CPU time and memory without clients, then with 1,000 idle connections and 1,000 unused quorum queues", 3, func(s *Scenario) {
 			s.Connections, s.Queues = 1000, 1000
 		}),
-		change("after-load", "as cluster; then all clients leave, and memory is read again 10 s later", 3, func(s *Scenario) {
+		change("after-load", "like cluster; then all clients disconnect, and memory is read again 10 s later", 3, func(s *Scenario) {
 			s.Rest = 10 * time.Second
 		}),
 		change("fan-out", "three brokers, every message to 5 queues through a fanout exchange", 3, func(s *Scenario) {
@@ -42,7 +42,7 @@ func Scenarios() []Named {
 		change("backlog", "one broker, 500,000 messages published before the first is consumed", 1, func(s *Scenario) {
 			s.Backlog, s.Count, s.WarmUp, s.Duration = true, 500_000, 0, 0
 		}),
-		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second over the others", 3, func(s *Scenario) {
+		change("failover", "three brokers, the queue's leader killed (SIGKILL) while 3 publishers send 1,500 messages a second through the other brokers", 3, func(s *Scenario) {
 			s.Publishers, s.Consumers, s.Window, s.Prefetch, s.Rate = 3, 3, 100, 100, 1500
 			s.WarmUp, s.Duration, s.KillAfter = 2*time.Second, 20*time.Second, 5*time.Second
 		}),

@@ -44,7 +44,7 @@ func PeerOf(name, binary string) (Peer, error) {
 	case "mirrormq":
 		return mirrorMQ(launch.MirrorMQ{Binary: binary}), nil
 	case "rabbitmq":
-		// A quorum queue's leader starts where it is declared.
+		// A quorum queue's first leader is the broker at which the queue was declared.
 		first := func(context.Context, *launch.Cluster, string) (int, error) { return 0, nil }
 		return Peer{Program: launch.RabbitMQ{}, leader: first}, nil
 	case "jetstream", "jetstream-sync":
@@ -56,7 +56,7 @@ func PeerOf(name, binary string) (Peer, error) {
 	case "null":
 		return Peer{Program: launch.Null{Binary: binary}, isNull: true}, nil
 	default:
-		return Peer{}, fmt.Errorf("bench: unknown broker %q: say %s", name, strings.Join(PeerNames, ", "))
+		return Peer{}, fmt.Errorf("bench: unknown broker %q: use one of %s", name, strings.Join(PeerNames, ", "))
 	}
 }
 

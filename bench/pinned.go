@@ -18,16 +18,16 @@ import (
 
 // PinnedReport holds the results of Pinned.
 type PinnedReport struct {
-	// Run is the traffic that went past the held message.
+	// Run reports the traffic that passed through the queue while the message was held.
 	Run benchreport.Report
 	// Bytes is the total size of that traffic's bodies.
 	Bytes int64
-	// Peak is the largest size of the data directory during the traffic, End
-	// the size right after it, Settled the size a while later.
+	// Peak is the largest size of the data directory during the traffic. End is the size right after
+	// the traffic, and Settled is the size a while later.
 	Peak, End, Settled int64
 }
 
-// Write prints the report for a person.
+// Write prints the report as human-readable text.
 func (r PinnedReport) Write(w io.Writer) error {
 	if err := r.Run.Write(w); err != nil {
 		return err

@@ -17,7 +17,7 @@ type publisher struct {
 	id     uint32
 	window *window
 	out    driver.Publisher
-	// interval is the time from a message to the next, 0 when there is no rate.
+	// interval is the time between two messages, or 0 if the rate is unlimited.
 	interval time.Duration
 	alarm    *alarm
 

@@ -264,8 +264,8 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 	return result, context.Cause(ctx)
 }
 
-// limit returns how many messages publisher id sends in all, 0 for no limit. A count
-// without warm-up or duration is exact; otherwise it only ends the measurement.
+// limit returns the total number of messages that publisher id sends, or 0 for no limit. Count is
+// an exact limit only without warm-up and duration; otherwise it just ends the measurement.
 func (r *run) limit(id uint32) uint64 {
 	if r.Count == 0 || r.WarmUp > 0 || r.Duration > 0 {
 		return 0
@@ -278,7 +278,7 @@ func (r *run) limit(id uint32) uint64 {
 }
 
 // phases runs the warm-up and the measurement. Without a warm-up, the publishers start after the
-// measurement has begun, so that it misses no message.
+// measurement has begun, so that every message is measured.
 func (r *run) phases(ctx context.Context, target Target, result *report.Report, publish func()) error {
 	if r.WarmUp > 0 {
 		publish()
@@ -335,9 +335,9 @@ func (r *run) fillAndDrain(ctx context.Context, target Target, result *report.Re
 	return r.endMeasuring(ctx, target, before, result)
 }
 
-// wait waits until duration has passed or the number of confirms reaches confirmed. Zero disables
-// either bound; with neither, wait returns at once. With a count it also waits until the consumers
-// have received that many messages.
+// wait waits until duration has passed or the number of confirms reaches confirmed. Zero disables a
+// bound; if both are zero, wait returns at once. If confirmed is set, wait also waits until the
+// consumers have received that many messages.
 func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64) error {
 	if duration <= 0 && (r.Count == 0 || confirmed == 0) {
 		return nil

@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	cli.HelpFlag = nil // Each command writes to this global, and tests run commands side by side.
+	cli.HelpFlag = nil // Each command writes to this global, and tests run commands in parallel.
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(status int) {
 		_ = os.RemoveAll(built.dir) // "" when no test needed it
 		os.Exit(status)
@@ -106,7 +106,7 @@ func TestVerificationDetectsBrokerFaults(t *testing.T) {
 			}
 			return [][]byte{body}
 		}, "1 messages damaged"},
-		{"two in the wrong order", func(n int, body []byte) [][]byte {
+		{"two messages in the wrong order", func(n int, body []byte) [][]byte {
 			if n == 500 {
 				kept = [][]byte{body}
 				return nil

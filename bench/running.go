@@ -44,7 +44,7 @@ func splitAgainst(list string) ([][]string, error) {
 			peers[len(peers)-1] = append(peers[len(peers)-1], item)
 			continue
 		case isURL(item):
-			return nil, fmt.Errorf("bench: item %d of --against is a URL without a name: say NAME=URL", i+1)
+			return nil, fmt.Errorf("bench: item %d of --against is a URL without a name: use NAME=URL", i+1)
 		}
 		running = isURL(afterName(item))
 		if !running && strings.Contains(item, "@") && !isFile(afterName(item)) {
@@ -85,8 +85,8 @@ func (t Target) check() error {
 	for i, one := range t.URLs {
 		// The parser's error may quote the password.
 		if _, err := amqp.ParseURI(one); err != nil || !isURL(one) {
-			return fmt.Errorf("URL %d is not an AMQP URL: say amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
-				"with special characters as %%40 for @", i+1)
+			return fmt.Errorf("URL %d is not an AMQP URL: use amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, "+
+				"and escape special characters, such as %%40 for @", i+1)
 		}
 	}
 	for i, pid := range t.PIDs {
@@ -130,7 +130,7 @@ func (p Peer) checkDriver(by driver.Driver) error {
 	}
 	for i, one := range p.running.URLs {
 		if strings.HasPrefix(one, "amqps:") {
-			return fmt.Errorf("bench: running broker %s: URL %d: --driver lean speaks no TLS: say --driver amqp091-go", p.Name(), i+1)
+			return fmt.Errorf("bench: running broker %s: URL %d: --driver lean does not support TLS: use --driver amqp091-go", p.Name(), i+1)
 		}
 	}
 	return nil

@@ -124,9 +124,9 @@ func TestCompareWithARunningBroker(t *testing.T) {
 	d := compare(t, "--against", against, "--scenario", "one-broker", "--count", "200")
 	results := d.History().Results["one-broker"]
 	if ours, theirs := results["mirrormq"], results["theirs"]; theirs["rate"].Value <= 0 || theirs["end_p99_ms"].Value <= 0 || theirs["load_cpu_us"].Value <= 0 {
-		t.Errorf("ours %v, theirs %v, want their rate, latency and client CPU time measured", ours, theirs)
+		t.Errorf("our results are %v and the peer's are %v, want the peer's rate, latency and client CPU time measured", ours, theirs)
 	} else if _, known := theirs["cpu_us"]; known || theirs["peak_mib"].Value != 0 || ours["peak_mib"].Value <= 0 {
-		t.Errorf("ours %v, theirs %v, want CPU time and memory known for our broker only", ours, theirs)
+		t.Errorf("our results are %v and the peer's are %v, want CPU time and memory known for our broker only", ours, theirs)
 	}
 
 	d = compare(t, "--against", against, "--scenario", "idle", "--brokers", "1", "--duration", "50ms", "--connections", "20", "--queues", "30")
@@ -137,6 +137,6 @@ func TestCompareWithARunningBroker(t *testing.T) {
 		}
 	}
 	if ours.Connections != 20 || ours.Queues != 30 || theirs.Broker != "theirs" || theirs.Alone.Percent() >= 0 || theirs.Connected.MiB() >= 0 {
-		t.Errorf("ours %+v, theirs %+v, want 20 connections and 30 queues in ours, and their usage unknown", ours, theirs)
+		t.Errorf("our report is %+v and the peer's is %+v, want 20 connections and 30 queues in our report, and the peer's usage unknown", ours, theirs)
 	}
 }

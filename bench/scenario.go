@@ -30,7 +30,7 @@ type Scenario struct {
 	// nothing is published. The run measures the brokers without clients, and then with these
 	// connections and the Queues.
 	Connections int
-	// Sizes of the bodies in bytes, at least MinimumSize each.
+	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.
 	Window int
@@ -52,9 +52,8 @@ type Scenario struct {
 	KillAfter time.Duration
 	// WarmUp runs before measuring begins.
 	WarmUp time.Duration
-	// The measurement ends after Duration, or once Count messages were
-	// confirmed since it began, whichever is first. Zero means no such bound;
-	// one is needed.
+	// The measurement ends after Duration, or once Count messages have been confirmed since it began,
+	// whichever comes first. Zero disables a bound. At least one of the two must be set.
 	Duration time.Duration
 	Count    int
 	// Drain is how long consumers may go without a delivery before the
@@ -63,7 +62,7 @@ type Scenario struct {
 	// Rest is how long to wait after the last client disconnects before measuring the brokers' memory
 	// again; 0 skips that measurement.
 	Rest time.Duration
-	// Driver to use, driver.AMQP091 when nil.
+	// Driver is the client to use; nil means driver.AMQP091.
 	Driver driver.Driver
 }
 
@@ -108,10 +107,10 @@ func (s *Scenario) validate() error {
 	case s.Consumers < 0 || s.Rate < 0 || s.WarmUp < 0 || s.KillAfter < 0 || s.Rest < 0 || s.Connections < 0:
 		return errors.New("bench: consumers, connections, rate, warm-up, rest and the time of a kill can't be negative")
 	case s.Connections > 0 && s.Duration <= 0:
-		return errors.New("bench: idle brokers are measured for a duration: give one")
+		return errors.New("bench: an idle scenario needs a duration")
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check
 	case !s.FanOut && s.Queues > s.Publishers || s.Consumers > 0 && s.Queues > s.Consumers:
-		return fmt.Errorf("bench: %d queues need as many publishers and consumers", s.Queues)
+		return fmt.Errorf("bench: %d queues need at least as many publishers and consumers", s.Queues)
 	case s.Duration <= 0 && s.Count <= 0:
 		return errors.New("bench: give a duration or a count")
 	case s.Backlog && (s.Count < 1 || s.Consumers < 1):

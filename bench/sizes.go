@@ -13,7 +13,7 @@ import (
 // from that range.
 type Sizes []SizeRange
 
-// SizeRange is the sizes from Low to High bytes, both included.
+// SizeRange is the range of sizes from Low to High bytes, inclusive.
 type SizeRange struct {
 	Low, High int
 	Weight    float64

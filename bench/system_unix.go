@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// diskBytes counts allocated blocks: a preallocated file counts in full, a
-// sparse one only where it was written.
+// diskBytes counts allocated blocks. A preallocated file counts in full. For a sparse file, only
+// the written parts count.
 func diskBytes(info fs.FileInfo) int64 {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return stat.Blocks * 512
@@ -17,8 +17,8 @@ func diskBytes(info fs.FileInfo) int64 {
 	return info.Size()
 }
 
-// raiseFileLimit lets this process, and the brokers that it starts, open n
-// files. Above the hard limit that takes a privilege.
+// raiseFileLimit lets this process, and the brokers that it starts, open n files. Exceeding the
+// hard limit needs privileges.
 func raiseFileLimit(n uint64) error {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

@@ -53,7 +53,7 @@ func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) err
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if tag == 0 || tag > w.mu.published {
-		return fmt.Errorf("bench: confirm of tag %d, published %d", tag, w.mu.published)
+		return fmt.Errorf("bench: got a confirm for unknown tag %d; %d messages were published", tag, w.mu.published)
 	}
 	size := uint64(len(w.sentAt))
 	first := tag
@@ -69,9 +69,8 @@ func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) err
 	for w.mu.oldest <= w.mu.published && w.sentAt[w.mu.oldest%size].Load() == 0 {
 		w.mu.oldest++
 	}
-	// An eighth of the window must be free before the publisher is woken: to
-	// wake it for every single confirm would cost the machine more than the
-	// publishing itself.
+	// The publisher is woken only when an eighth of the window is free. Waking it for every confirm
+	// would cost more than the publishing itself.
 	room := max(1, size/16)
 	if w.mu.waiting && w.mu.published-w.mu.confirmed <= size/2-room {
 		w.mu.waiting = false

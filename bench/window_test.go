@@ -22,7 +22,7 @@ func TestAWindowSettlesEachMessageOnce(t *testing.T) {
 				confirmSome(t, w, outstanding)
 			}
 			if len(outstanding) > size {
-				t.Fatalf("%d outstanding in a window of %d", len(outstanding), size)
+				t.Fatalf("%d messages are outstanding, want at most the window size %d", len(outstanding), size)
 			}
 			published, confirmed := w.counts()
 			if got := published - confirmed; got != uint64(len(outstanding)) {

@@ -9,7 +9,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// A publish to any broker would be replicated to the broker whose disk is full.
+// All brokers block publishers, because any publish would be replicated to the full disk.
 func TestAlarmBlocksPublishersOnAllBrokers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)

@@ -51,7 +51,7 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 		name := fmt.Sprint("new", i)
 		declare(name)
 		if q := b.Metadata().Queue("/", name); q.Group != emptied {
-			t.Errorf("%s is in group %d, though %d has fewer queues", name, q.Group, emptied)
+			t.Errorf("%s is in group %d, want group %d, which has fewer queues", name, q.Group, emptied)
 		}
 	}
 	even(queues / groups)

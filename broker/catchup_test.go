@@ -57,7 +57,7 @@ func (c *catchupTest) channel(name string) (*amqp091.Channel, func()) {
 	return channel, func() { connection.Close() }
 }
 
-// publishBodies publishes bodies through a living broker and waits for their confirms.
+// publishBodies publishes bodies through a running broker and waits for their confirms.
 func (c *catchupTest) publishBodies(queue string, bodies ...[]byte) {
 	c.T.Helper()
 	channel, hangUp := c.channel(c.Others(c.away)[0])
@@ -137,7 +137,7 @@ func (c *catchupTest) last() uint64 {
 	return last.Index
 }
 
-// arriving waits until a checkpoint is on its way to the mirror.
+// arriving waits until the mirror is receiving a checkpoint.
 func (c *catchupTest) arriving() {
 	c.T.Helper()
 	// Spin, because Eventually could miss the transfer between two polls.
@@ -151,7 +151,7 @@ func (c *catchupTest) arriving() {
 // installed waits until the mirror's log has a checkpoint beyond the missed index.
 func (c *catchupTest) installed(missed uint64) {
 	c.T.Helper()
-	c.Eventually("a checkpoint", func() bool { return c.Brokers[c.away].Log().Floor(1).Index > missed })
+	c.Eventually("the mirror to install a checkpoint", func() bool { return c.Brokers[c.away].Log().Floor(1).Index > missed })
 }
 
 // serve makes the mirror the leader and checks that it delivers all waiting messages.
@@ -196,7 +196,7 @@ func TestCatchUpSurvivesLeaderLoss(t *testing.T) {
 	missed := c.miss()
 	c.arriving()
 	c.cut(c.leader)
-	c.Eventually("another leader", func() bool { return c.Leader(1, c.leader) == c.third })
+	c.Eventually("the third broker to become the leader", func() bool { return c.Leader(1, c.leader) == c.third })
 	c.installed(missed)
 	c.Stop(c.leader)
 	c.Start(c.leader)

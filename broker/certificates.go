@@ -19,7 +19,7 @@ func (s certificateSources) all() []*certificates.Source {
 }
 
 // openCertificates reads all certificate files. After an error it still returns the readable ones.
-// joined is certificates.Config.Joined.
+// joined is passed on as certificates.Config.Joined.
 func (c Config) openCertificates(joined func() []string) (s certificateSources, _ error) {
 	var clientsError, clusterError error
 	if c.TLSCert != "" {
@@ -41,7 +41,7 @@ func (c Config) openCertificates(joined func() []string) (s certificateSources, 
 // hosts returns this broker's backbone host and the hosts of all configured brokers.
 func (c Config) hosts() (own string, all []string) {
 	for _, at := range slices.AppendSeq(slices.Clone(c.Join), maps.Values(c.Cluster)) {
-		if host, _, err := net.SplitHostPort(at); err == nil { // The backbone refuses the others.
+		if host, _, err := net.SplitHostPort(at); err == nil { // The backbone refuses malformed addresses.
 			all = append(all, host)
 		}
 	}

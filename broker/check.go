@@ -77,7 +77,7 @@ func (o *Outlook) checkData() error {
 	if free, err := machine.FreeDisk(there); err == nil {
 		o.FreeDisk = free
 	}
-	logger := slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
+	logger := slog.New(slog.DiscardHandler) // The warnings would only repeat what Outlook reports.
 	if c.Cluster, err = c.peers(logger); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (o *Outlook) checkAddresses() error {
 // checkCertificates reads all certificate files, and checks that the cluster's links are secure.
 func (o *Outlook) checkCertificates() error {
 	c := o.Config
-	c.Logger = slog.New(slog.DiscardHandler) // The warnings would repeat the outlook.
+	c.Logger = slog.New(slog.DiscardHandler) // The warnings would only repeat what Outlook reports.
 	sources, err := c.openCertificates(nil)
 	for _, source := range sources.all() {
 		for _, life := range source.Lives() {

@@ -82,8 +82,8 @@ func (f *raftFilter) Message(class backbone.Class, from string, payload []byte) 
 	f.Handler.Message(class, from, payload)
 }
 
-// cut disconnects a broker from the backbone for good. To the others it looks killed, but it keeps
-// running and serving its clients.
+// cut disconnects a broker from the backbone permanently. To the other brokers it looks killed, but
+// it keeps running and serving its clients.
 func (c *testCluster) cut(name string) {
 	c.T.Helper()
 	c.Isolated[name] = true
@@ -100,7 +100,7 @@ func (c *testCluster) dropRaftFrom(from string, names ...string) {
 	}
 }
 
-// acceptRaftFrom ends dropRaftFrom.
+// acceptRaftFrom undoes dropRaftFrom.
 func (c *testCluster) acceptRaftFrom(from string, names ...string) {
 	for _, name := range names {
 		c.dropped.Delete(raftLink{from, name})
@@ -168,9 +168,9 @@ func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 			return false
 		}
 		if err != nil || len(moved) != 1 {
-			c.T.Fatalf("queue %s does not move from %d to %d: %v", name, q.Group, to, err)
+			c.T.Fatalf("relocating queue %s from group %d to group %d failed: %v", name, q.Group, to, err)
 		}
 		return true
 	})
-	c.Eventually(fmt.Sprint("queue in group ", to), func() bool { return b.Metadata().Queue("/", name).Home() == topology.Home{Group: to} })
+	c.Eventually(fmt.Sprint("the queue to finish relocating to group ", to), func() bool { return b.Metadata().Queue("/", name).Home() == topology.Home{Group: to} })
 }

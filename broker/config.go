@@ -28,8 +28,8 @@ import (
 const (
 	// MaxMessageSizeLimit is the largest value of Config.MaxMessageSize.
 	MaxMessageSizeLimit = 512 << 20
-	// MinClusterSecret is how long a new cluster's secret should be, in bytes. A shorter
-	// one works, with a warning.
+	// MinClusterSecret is the recommended minimum length of a new cluster's secret, in bytes. A
+	// shorter secret works, but causes a warning.
 	MinClusterSecret = membership.MinSecret
 )
 
@@ -54,8 +54,8 @@ type Config struct {
 	// TLSCert and TLSKey are PEM files, required with AMQPS and HTTPS. A running broker reloads these
 	// and all other certificate files when they change.
 	TLSCert, TLSKey string
-	// TLSClientCA is a PEM file: when set, clients of AMQPS must show a certificate
-	// that it signed.
+	// TLSClientCA is a PEM file. If it is set, AMQPS clients must present a certificate that this CA
+	// signed.
 	TLSClientCA string
 	// HTTP is the address of metrics, health and the management API. Default
 	// 127.0.0.1:15672; "-" for none.
@@ -73,7 +73,7 @@ type Config struct {
 	// AckQuorum is the default ack quorum of queues: leader, majority, all, or a number up to Copies.
 	// It must be the same on all brokers.
 	AckQuorum string
-	// Groups is the number of queue groups. Default: 3 in a cluster, 1 for a broker alone. An
+	// Groups is the number of queue groups. Default: 3 in a cluster, 1 for a standalone broker. An
 	// existing data directory keeps its number.
 	Groups int
 	// Copies is how many brokers have a copy of each queue. Default: 3, or all brokers if there are
@@ -91,7 +91,7 @@ type Config struct {
 	DiskFreeLimit int64
 	// Heartbeat is the interval that the broker proposes in connection.tune. Default 60 s.
 	Heartbeat time.Duration
-	// FrameMax is the largest frame in bytes that is proposed at tune. Default
+	// FrameMax is the maximum frame size in bytes that the broker proposes in connection.tune. Default
 	// 131072, at least 4096.
 	FrameMax int
 	// ChannelMax is the largest number of channels of a connection. Default 2047.
@@ -102,11 +102,11 @@ type Config struct {
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
 	// nacked. The wait for a leader counts only while no earlier publish completes. Default 30 s.
 	PublishTimeout time.Duration
-	// CommitDelay is how long after the previous batch a publish may wait, so that more publishes
-	// share its write and fsync. Default 0: no delay.
+	// CommitDelay is how long a publish may wait, counted from the previous batch, so that more
+	// publishes share its write and fsync. Default 0: no delay.
 	CommitDelay time.Duration
-	// Cluster maps the name of every broker, including this one, to its backbone address. Empty for a
-	// broker alone.
+	// Cluster maps the name of every broker, including this one, to its backbone address. It is empty
+	// for a standalone broker.
 	Cluster map[string]string
 	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
 	// that cluster, and reconnects to it on later starts. Cluster must be empty if Join is set.
@@ -134,7 +134,7 @@ type Config struct {
 	// Clock is the wall clock. It measures the time during which no broker ran, for the expiry of
 	// messages and producers. A running broker uses elapsed time instead. Default: time.Now.
 	Clock func() time.Time
-	// Logger takes the broker's events. Default: none.
+	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
 }
 
@@ -182,7 +182,7 @@ func (c Config) layout() cluster.LayoutConfig {
 // clustered reports whether the broker is configured as part of a cluster.
 func (c Config) clustered() bool { return len(c.Cluster)+len(c.Join) > 0 }
 
-// clusterTLS says whether any certificate file for the other brokers is given.
+// clusterTLS reports whether any certificate file for TLS between brokers is set.
 func (c Config) clusterTLS() bool {
 	return c.ClusterTLSCert != "" || c.ClusterTLSKey != "" || c.ClusterTLSCA != ""
 }
@@ -211,8 +211,8 @@ func (c Config) readDefinitions() (f definitions.StartupConfig, _ error) {
 	return f, nil
 }
 
-// withOpened adjusts the configuration of a broker that started alone and was later opened to
-// others. Such a broker restarts as if it had joined its cluster.
+// withOpened adjusts the configuration of a broker that started standalone and was later opened for
+// other brokers to join. Such a broker restarts as if it had joined its cluster.
 func (c Config) withOpened() (Config, error) {
 	if c.clustered() || c.Data == "" || c.NATS != "" {
 		return c, nil

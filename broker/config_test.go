@@ -44,7 +44,7 @@ func TestALoopbackAddressCanNotJoinAnotherMachine(t *testing.T) {
 	} {
 		_, err := Config{Name: "b2", Data: t.TempDir(), Backbone: c.listens, Join: []string{c.join}}.peers(nil) // It opens no connection.
 		if refused := err != nil && strings.Contains(err.Error(), "loopback"); refused != c.refused {
-			t.Errorf("%s joins %s: got %v, want a refusal: %v", c.listens, c.join, err, c.refused)
+			t.Errorf("listening on %s and joining %s: got error %v, want refused = %v", c.listens, c.join, err, c.refused)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func TestAcksBeforeAChannelErrorTakeEffect(t *testing.T) {
 		c.Send(1, &amqp.BasicAck{DeliveryTag: 1}, second)
 		bt.Receive[*amqp.ChannelClose](c, 1)
 		if first := <-calls; first != "settled" {
-			t.Errorf("%s: the channel's end came before its ack", name)
+			t.Errorf("%s: the channel was closed before its ack was submitted, want the ack first", name)
 		}
 		c.Send(1, &amqp.ChannelCloseOk{})
 		<-calls // Discard the second call.
@@ -166,7 +166,7 @@ func TestStopTellsClientsAndWaitsForThem(t *testing.T) {
 		t.Error("the port is still open")
 	}
 	if n := len(f.ListConnections()); n != 0 {
-		t.Errorf("%d connections are left", n)
+		t.Errorf("%d connections are left, want 0", n)
 	}
 	f.Stop(ctx, "again")
 }
@@ -282,7 +282,7 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 		case <-ctx.Done():
-			t.Fatalf(bt.BrokenPromise+"delivery %d did not come", i)
+			t.Fatalf(bt.BrokenPromise+"timed out waiting for delivery %d", i)
 		}
 	}
 	for i := range n {
@@ -292,7 +292,7 @@ func TestPublishedMessagesAreConfirmedAndConsumedInOrder(t *testing.T) {
 				t.Fatalf("publish %d was refused", c.DeliveryTag)
 			}
 		case <-ctx.Done():
-			t.Fatalf("confirm %d did not come", i)
+			t.Fatalf("timed out waiting for confirm %d", i)
 		}
 	}
 }
@@ -377,10 +377,10 @@ func TestPublishingClientReceivesCloseReason(t *testing.T) {
 		end  func(c *bt.Raw)
 		code uint16
 	}{
-		"an error": {func(c *bt.Raw) { c.Send(2, &amqp.BasicGet{Queue: "q"}) }, 504},
-		"an operator": {func(c *bt.Raw) {
+		"closed after a protocol error": {func(c *bt.Raw) { c.Send(2, &amqp.BasicGet{Queue: "q"}) }, 504},
+		"closed by an operator": {func(c *bt.Raw) {
 			if !f.CloseConnection(c.Socket.LocalAddr().String()+" -> "+address, "by an operator") {
-				t.Error("there is no such connection")
+				t.Error("CloseConnection did not find the connection")
 			}
 		}, 320},
 	} {
@@ -432,7 +432,7 @@ func TestMessagesAreRequeuedWhenBlockedClientDies(t *testing.T) {
 	c.Socket.Close()
 	bt.Call[*amqp.BasicConsumeOk](other, &amqp.BasicConsume{Queue: "q"})
 	if d, body := other.Delivery(); body != "held" || !d.Redelivered {
-		t.Errorf("got %q, %+v; want held, redelivered", body, d)
+		t.Errorf("got %q, %+v; want the message 'held', redelivered", body, d)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestABrokerWithoutACopyServesClientsOfTheQueue(t *testing.T) {
 	leader := c.PreferredLeader(bt.FirstGroup)
 	outsider := c.Outsider(bt.FirstGroup)
 	if c.Brokers[outsider].Groups().Get(bt.FirstGroup) != nil {
-		t.Fatal("the outsider has a copy of the group")
+		t.Fatal("the broker outside the group has a copy of it, want none")
 	}
 	p := bt.Confirming(t, c.Address(outsider))
 	p.Declare("q", bt.DurableQueue)
@@ -73,7 +73,7 @@ func (f forgetful) Recent(index uint64) ([]byte, bool) {
 	return f.Bodies.Recent(index)
 }
 
-// A body is fetched if it has left the leader's memory or is too large to go with its delivery.
+// A body is fetched if it is no longer in the leader's memory, or is too large to be sent inline.
 func TestABrokerWithoutACopyFetchesBodies(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 5, func(c *broker.Config) { c.Copies = 3 })

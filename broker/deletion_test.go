@@ -81,8 +81,8 @@ func refused(t *testing.T, err error, code int) bool {
 	return err != nil
 }
 
-// besideDeletes runs rounds with a new queue each, on a single broker and on a cluster. Two clients
-// act concurrently; in the cluster they use different brokers.
+// besideDeletes calls round repeatedly, each time with a new queue, on a single broker and on a
+// cluster. Two clients act concurrently; in the cluster they use different brokers.
 func besideDeletes(t *testing.T, round func(t *testing.T, leader *broker.Broker, name string, one, other bt.Client)) {
 	play := func(t *testing.T, leader, b1, b2 *broker.Broker) {
 		one, other := bt.Dial(t, b1.AMQPAddr().String()), bt.Dial(t, b2.AMQPAddr().String())
@@ -129,7 +129,7 @@ func TestDeleteIfEmptyLosesNoConcurrentPublish(t *testing.T) {
 				t.Errorf(bt.BrokenPromise+"%s was not deleted, and has %d of 4 messages", name, n)
 			}
 		} else if n := taken.Load() - before; n > 0 {
-			t.Errorf(bt.BrokenPromise+"%s was deleted with %d messages", name, n)
+			t.Errorf(bt.BrokenPromise+"%s was deleted with %d messages, want it deleted only when empty", name, n)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func TestDeleteIfUnusedDropsNoConcurrentConsumer(t *testing.T) {
 		}
 		if used {
 			if d := bt.Next(t, deliveries); string(d.Body) != "mine" {
-				t.Errorf(bt.BrokenPromise+"%s: got %q, want mine", name, d.Body)
+				t.Errorf(bt.BrokenPromise+"%s: got %q, want 'mine'", name, d.Body)
 			}
 		}
 	})
@@ -196,12 +196,12 @@ func TestACancelDoesNotWaitForDeadLettersForLong(t *testing.T) {
 	c.Send(1, &amqp.BasicReject{DeliveryTag: d.DeliveryTag})
 	bt.Call[*amqp.BasicCancelOk](c, &amqp.BasicCancel{ConsumerTag: "last"})
 	if b.Metadata().Queue("/", "q") == nil {
-		t.Error("the queue is deleted before its dead letters have reached their target")
+		t.Error("the queue was deleted before its dead letters reached their target")
 	}
 	reach()
-	bt.Within(t, 2*bt.Timeout, "the queue is deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
+	bt.Within(t, 2*bt.Timeout, "the queue to be deleted", func() bool { return b.Metadata().Queue("/", "q") == nil })
 	if _, _, body := c.Get("dead"); body != "dies" {
-		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want dies", body)
+		t.Errorf(bt.BrokenPromise+"the dead letter is %q, want 'dies'", body)
 	}
 }
 

@@ -7,13 +7,14 @@
 //
 // # Overload
 //
-// When the processors can't keep up, the order of the work matters. In order of arrival, a
-// heartbeat, a vote or a group's loop would wait for hundreds of connections at each step, and
-// other brokers would consider this one lost. So connections are throttled in three places:
+// When the processors can't keep up, the order of the work matters. If work ran in order of
+// arrival, a heartbeat, a vote or a group's loop would wait for hundreds of connections at each
+// step. Other brokers would then consider this one lost. So connections are throttled in three
+// places:
 //
-//	slots        two connections for each processor work at a time
+//	slots        at most two connections per processor work at the same time
 //	raftgroup    in each round a group's loop handles what raft and elections need, and then
 //	             at most 256 other calls
-//	amqpserver   at most 16 MiB and 1,024 submissions are on their way to a group; the rest
+//	amqpserver   at most 16 MiB and 1,024 submissions are in flight to a group; the rest
 //	             stays in the clients' sockets
 package broker

@@ -37,7 +37,7 @@ func (b events) OnPeerUp()                                 { b.metadata.Announce
 
 func (b events) OnPeerDown(name string) { b.life.Spawn(func() { b.member.DeleteMemoryQueues(name) }) }
 
-// OnAlarm blocks publishers for the given reason. A memory alarm also holds up new declarations.
+// OnAlarm blocks publishers for the given reason. A memory alarm also delays new declarations.
 func (b events) OnAlarm(reason string) {
 	b.metadata.SetMemoryAlarm(strings.Contains(reason, "memory"))
 	b.server.Block(reason)
@@ -95,9 +95,9 @@ func (b *Broker) watchLog() {
 }
 
 // readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
-// brokers have the missing data, and this one must neither serve nor lead without it. A broker with
-// the only copy of a group (it is alone, or others are still joining) keeps running and serves the
-// messages that it can read.
+// brokers have the missing data, and this broker must neither serve nor lead without it. A broker
+// may have the only copy of a group, because it is standalone or others are still joining. Such a
+// broker keeps running and serves the messages that it can read.
 func (b *Broker) readFailed(err error) {
 	if b.cluster.Mirrored() && errors.Is(err, log.ErrDamaged) {
 		b.life.Fail(err)

@@ -67,7 +67,7 @@ func (c checkedCopies) Forget(g entry.GroupID, reached entry.Position) error {
 	return c.Copies.Forget(g, reached)
 }
 
-// Source returns a source for the HTTP API, however the broker was started.
+// Source returns a source for the HTTP API, no matter how the broker was started.
 func (b *Broker) Source() *management.Source {
 	s := b.newManagement(b.listeners, listeners.Limits{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())

@@ -11,7 +11,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 )
 
-// The delivery count survives the leader that counted the requeues.
+// The delivery count survives the loss of the leader that counted the requeues.
 func TestDeliveryLimitSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
@@ -35,7 +35,7 @@ func TestDeliveryLimitSurvivesFailover(t *testing.T) {
 	}
 	select {
 	case d := <-deliveries:
-		t.Errorf(bt.BrokenPromise+"delivered once more: %q", d.Body)
+		t.Errorf(bt.BrokenPromise+"%q was delivered again, want no delivery beyond the limit", d.Body)
 	default:
 	}
 }
@@ -75,14 +75,14 @@ func TestLengthLimitsSurviveFailover(t *testing.T) {
 // awaitMessage waits for a message in a queue.
 func awaitMessage(c bt.Client, queue string) (d amqp091.Delivery, err error) {
 	c.T.Helper()
-	bt.Eventually(c.T, "a message comes", func() (ok bool) {
+	bt.Eventually(c.T, "a message to arrive", func() (ok bool) {
 		d, ok, err = c.Get(queue, true)
 		return ok || err != nil
 	})
 	return d, err
 }
 
-// When a leader is lost, a consumer on a living broker keeps its unacked messages of all
+// When a leader is lost, a consumer on a surviving broker keeps its unacked messages of all
 // priorities. The other messages arrive in order within each priority.
 func TestPrioritiesSurviveFailover(t *testing.T) {
 	t.Parallel()
@@ -140,7 +140,7 @@ func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 	changed := time.Now()
 	cluster.cut(leader)
 	cluster.Leader(bt.FirstGroup, leader)
-	// The timer restarts.
+	// The expiry timer restarts when the leader changes.
 	bt.AwaitDeleted(t, cluster.Brokers[mirrors[1]], "unused")
 	if took := time.Since(changed); took < time.Second {
 		t.Errorf("the queue expired %v after the change of leader, want at least 1s", took)
@@ -152,7 +152,7 @@ func TestUnusedQueuesExpireAfterFailover(t *testing.T) {
 }
 
 // The active consumer stays active when the leader is lost, whichever consumer reattaches first.
-// The next in line takes over when the active one leaves.
+// The next consumer takes over when the active one leaves.
 func TestSingleActiveConsumerSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t, 3)
@@ -208,9 +208,9 @@ func TestNextConsumerBecomesActiveAfterBrokerLoss(t *testing.T) {
 	d := bt.Next(t, second)
 	begins, err := strconv.Atoi(string(d.Body)) // The last acks may have been lost with the broker.
 	if err != nil || begins > 5 || !d.Redelivered {
-		t.Fatalf(bt.BrokenPromise+"the second consumer begins with %s, want a redelivered message up to 5", bt.Marked(d))
+		t.Fatalf(bt.BrokenPromise+"the second consumer's first delivery is %s, want a redelivered message numbered 5 or lower", bt.Marked(d))
 	}
 	bt.Must(t, d.Ack(false))
 	bt.ExpectRange(t, second, begins+1, 30)
-	_ = connection.CloseDeadline(time.Now()) // Its broker can't detach the consumer.
+	_ = connection.CloseDeadline(time.Now()) // The cut-off broker can't detach the consumer.
 }

@@ -99,7 +99,7 @@ func FuzzConnection(f *testing.F) {
 		select {
 		case <-served:
 		case <-time.After(bt.Timeout):
-			t.Fatal("the connection does not end")
+			t.Fatal("the connection did not end after the client closed its socket")
 		}
 		reading.Wait()
 	})

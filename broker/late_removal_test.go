@@ -60,7 +60,7 @@ type frontStore interface {
 }
 
 // Regression: a client's delete failed because its broker was cut off. Hours later the queue was
-// deleted anyway, with all messages confirmed since.
+// deleted anyway, with all messages that had been confirmed in the meantime.
 func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -144,7 +144,7 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 	reach()
 	bt.Within(t, 2*bt.Timeout, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {
-		t.Error(bt.BrokenPromise + "the queue is gone with its message")
+		t.Error(bt.BrokenPromise + "the recreated queue was deleted with its message")
 	}
 }
 

@@ -34,7 +34,7 @@ func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 				{"deleted", &amqp.QueueDelete{Queue: "deleted"}, func(client *bt.Raw) { bt.Receive[*amqp.QueueDeleteOk](client, 1) }},
 				{"declared", &amqp.QueueDeclare{Queue: "declared"}, func(client *bt.Raw) {
 					if ok := bt.Receive[*amqp.QueueDeclareOk](client, 1); ok.MessageCount != 0 {
-						t.Errorf("a new queue has %d messages", ok.MessageCount)
+						t.Errorf("the newly declared queue has %d messages, want 0", ok.MessageCount)
 					}
 				}},
 				{"owned", &amqp.QueueDeclare{Queue: "owned", Exclusive: true}, func(client *bt.Raw) { bt.Receive[*amqp.QueueDeclareOk](client, 1) }},
@@ -73,7 +73,7 @@ func TestRequestsForQueuesOfKilledBrokerEndPromptly(t *testing.T) {
 				a.expect(clients[i])
 			}
 			if _, _, body := publisher.Get("keep"); body != "kept" {
-				t.Errorf(bt.BrokenPromise+"queue keep has %q, want kept", body)
+				t.Errorf(bt.BrokenPromise+"queue 'keep' has the message %q, want 'kept'", body)
 			}
 		})
 	}

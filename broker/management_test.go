@@ -112,7 +112,7 @@ func TestBackupFailsWhenSourceBrokerStops(t *testing.T) {
 	}
 
 	c.Brokers[leader].Alarmed("low on disk")
-	c.Eventually("the alarm is known", func() bool { return asked.AnyAlarm() != "" })
+	c.Eventually("the other broker to learn of the alarm", func() bool { return asked.AnyAlarm() != "" })
 	if err := source.Backup(t.Context(), topology.Selection{}, io.Discard); err == nil || !strings.Contains(err.Error(), leader+" is low on disk") {
 		t.Errorf("a backup during a disk alarm returned %v, want an error that names the alarm", err)
 	}
@@ -139,7 +139,7 @@ func TestImportIsAtomicAcrossFailover(t *testing.T) {
 	go func() {
 		defer close(imported)
 		done, err := admin.Importer(at.Source()).Import(t.Context(), d, "guest")
-		t.Logf("made %d: %v", done.Made, err)
+		t.Logf("the import made %d objects, error %v", done.Made, err)
 	}()
 	<-time.After(20 * time.Millisecond)
 	c.cut(leader)

@@ -54,7 +54,7 @@ func TestClientsReceiveAllBrokerAddresses(t *testing.T) {
 		}
 	}
 	for _, name := range c.Names {
-		c.Eventually("what "+name+" tells", all(name))
+		c.Eventually("broker "+name+" to advertise the addresses of all brokers", all(name))
 	}
 	// After a restart the broker listens on another port, and the old port is no longer advertised.
 	gone := c.Address("b3")
@@ -76,7 +76,7 @@ func TestBrokersReconnectAfterAddressChanges(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 2)
 	c.Join("b3")
-	c.Eventually("b3 to vote, and b2's first address", func() bool {
+	c.Eventually("b3 to become a voter, and b2 to announce its first address", func() bool {
 		return c.Brokers["b1"].Layout().Members().Member(3).State == topology.Active && len(c.Brokers["b1"].Layout().Members().Member(2).Announced) > 0
 	})
 	c.Stop("b2", "b3")
@@ -118,7 +118,7 @@ func TestStoredMembersOverrideFlags(t *testing.T) {
 	c.Leader(entry.Topology)
 }
 
-// Until others have joined there is only one copy, so no other broker could replace a damaged log.
+// Until other brokers join, there is only one copy, so no broker could replace a damaged log.
 func TestOpenedBrokerWithoutPeersToleratesDamagedLog(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 1, bt.Standalone)

@@ -19,13 +19,13 @@ func (c Config) largestMessage(memory int64) int64 {
 	return min(c.MaxMessageSize, memory/memoryPerMessage)
 }
 
-// memoryNeeded returns the bytes of memory with which a broker accepts MaxMessageSize.
+// memoryNeeded returns the bytes of memory that a broker needs to accept MaxMessageSize.
 func (c Config) memoryNeeded() int64 { return c.MaxMessageSize * memoryPerMessage }
 
 // warnOfMessageSize logs a warning if this machine has too little memory for c.MaxMessageSize.
 func warnOfMessageSize(c Config) {
 	if largest := c.largestMessage(machine.Memory()); largest < c.MaxMessageSize {
-		c.Logger.Warn("too little memory for --max-message-size: larger messages than the limit are refused",
+		c.Logger.Warn("too little memory for --max-message-size: messages larger than the limit are refused",
 			"limit", bytesize.Format(largest), "configured", bytesize.Format(c.MaxMessageSize), "memory needed", bytesize.Format(c.memoryNeeded()))
 	}
 }

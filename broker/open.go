@@ -57,7 +57,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.Applied, c.Notify, c.Logger = from.Members, from.At, l.Notify, b.logger
 	c.Transport, c.Feeder = b.cluster.NewRaftTransport(g), b.cluster.Transfers().NewFeeder(l, g, c.Log)
-	// The topology sends at once, because each change waits until all brokers have applied it.
+	// The topology group sends without delay, because each change waits until all brokers apply it.
 	c.PiggybackCommits, c.LazyAppends = g != entry.Topology, g != entry.Topology
 	var node *replicate.Node
 	c.OnRecent = func() { expireRecent(l, node) }

@@ -25,7 +25,7 @@ func newMoveTest(t *testing.T, brokers, copies int) *moveTest {
 	return c
 }
 
-// placed returns the brokers with a copy of the group, and the brokers without.
+// placed returns the brokers that have a copy of the group, and the brokers that have none.
 func (c *moveTest) placed() (has, free []uint64) {
 	m := c.Brokers[c.Running()[0]].Layout().Members()
 	for _, b := range m.Brokers {
@@ -106,8 +106,8 @@ func TestFormerMembersCannotElectALeader(t *testing.T) {
 	c.allThere(brokerName(y))
 }
 
-// The broker that receives a copy is cut off as soon as it can vote. No other broker drops its copy
-// in exchange.
+// The broker that receives a copy is cut off as soon as it can vote. No other broker may drop its
+// copy in exchange for the unreachable one.
 func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	t.Parallel()
 	c := newMoveTest(t, 4, 3)
@@ -123,7 +123,7 @@ func TestOldCopyIsKeptWhileNewCopyIsUnreachable(t *testing.T) {
 	c.cut(brokerName(free[0]))
 	<-time.After(2 * time.Second) // There is no event to wait for: the test checks that nothing happens.
 	if c.Brokers[leader].Layout().HasCopy(brokerName(goes), bt.FirstGroup) != (c.Brokers[brokerName(goes)].Groups().Get(bt.FirstGroup) != nil) {
-		t.Errorf("%s has given its copy up", brokerName(goes))
+		t.Errorf("%s has dropped its copy, want the copy kept", brokerName(goes))
 	}
 	c.publishNext(301, 100)
 	c.allThere(leader)
@@ -143,7 +143,7 @@ func TestAReplacedBrokerGivesUpItsCopy(t *testing.T) {
 	m.place(slices.DeleteFunc(append(free, has...), func(n uint64) bool { return n == mirrors[0] })...)
 	c.AwaitCopies(3)
 	if c.Brokers[c.away].Groups().Get(bt.FirstGroup) != nil {
-		t.Errorf("%s still has the group", c.away)
+		t.Errorf("%s still has a copy of the group, want the copy dropped", c.away)
 	}
 }
 

@@ -34,7 +34,7 @@ func (c *twoGroups) move() {
 	c.T.Helper()
 	q := c.broker.Metadata().Queue("/", "q")
 	if moved, err := c.broker.Metadata().RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, 3-q.Group); err != nil || len(moved) != 1 {
-		c.T.Fatalf("the queue does not move from group %d: %v", q.Group, err)
+		c.T.Fatalf("relocating the queue from group %d failed: %v", q.Group, err)
 	}
 }
 
@@ -108,8 +108,8 @@ func TestATransactionKeepsItsOrder(t *testing.T) {
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "1", "2")
 }
 
-// A client may take many messages before it acks any. So it must get more while it holds messages
-// of the former group.
+// A client may take many messages before it acks any. So it must get more deliveries while it still
+// holds messages from the queue's former group.
 func TestTheActiveConsumerGetsMoreBeforeItAcks(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, amqp.Table{"x-single-active-consumer": true})
@@ -170,7 +170,7 @@ func TestRequeuedMessagesKeepPositionAfterRelocation(t *testing.T) {
 	c.finish()
 }
 
-func TestMessagesKeepTheirPriorityAndTheirTimeToLive(t *testing.T) {
+func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, amqp.Table{"x-max-priority": int32(3), "x-message-ttl": int32(60000)})
 	priority := func(n uint8) func(*amqp.BasicPublish, *amqp.Properties) {
@@ -224,7 +224,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 		t.Errorf("%d messages deleted, want 1", ok.MessageCount)
 	}
 	for _, g := range c.broker.Groups().All() {
-		bt.Eventually(c.T, fmt.Sprint("nothing left in group ", g.ID()), func() bool {
+		bt.Eventually(c.T, fmt.Sprint("all queues to be removed from group ", g.ID()), func() bool {
 			there := make(chan int, 1)
 			g.Loop().Call(func() { there <- len(g.State().Queues()) })
 			return <-there == 0

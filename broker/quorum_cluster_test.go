@@ -63,10 +63,10 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	p.ExpectQueue("weak", "waits")
 }
 
-// With a quorum of 2 among 5, only the leader and one mirror may have a confirmed message. When the
-// leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
+// With a quorum of 2 among 5, a confirmed message may be on the leader and one mirror only. When
+// the leader is lost, that mirror must be promoted. A majority vote alone would not ensure that.
 func TestQuorumTwoOfFiveSurvivesLeaderLoss(t *testing.T) {
-	// Not parallel: other clusters in this process would make its brokers time out.
+	// This test is not parallel: other clusters in this process would make its brokers time out.
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			c := startCluster(t, 5, func(c *broker.Config) { c.Copies = 5 })
@@ -163,7 +163,7 @@ func TestAPausedLeaderStepsDownBeforeItHandlesRequests(t *testing.T) {
 	roles := make(chan replicate.Role, 1)
 	l := g.Loop()
 	l.Call(func() {
-		<-time.After(time.Second + 50*time.Millisecond) // As if stopped for longer than raft's election timeout.
+		<-time.After(time.Second + 50*time.Millisecond) // Simulate a pause longer than raft's election timeout.
 		// The leader steps down in its loop's next round.
 		l.Call(func() { l.Call(func() { roles <- g.Node().Status().Role }) })
 	})

@@ -43,7 +43,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 	}
 	c.Send(1, &amqp.ChannelCloseOk{})
 	c.OpenChannel(1)
-	// In memory there is one copy, and no quorum applies.
+	// An in-memory queue has one copy, so no quorum applies.
 	declare(int32(6), func(m *amqp.QueueDeclare) { m.Durable = false })
 	bt.Receive[*amqp.QueueDeclareOk](c, 1)
 	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
@@ -116,7 +116,7 @@ func TestASubmissionHasOneQuorum(t *testing.T) {
 
 	send(publish("", "weak", nil), publish("", "weak", "all"))
 	c.ExpectSilence()
-	expect("without confirms", atMajority)
+	expect("publishes without confirms", atMajority)
 
 	bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
 	send(publish("", "usual", nil), publish("", "usual", nil), publish("", "usual", "all"), publish("", "usual", nil))

@@ -16,8 +16,8 @@ import (
 const leaderTimeout = 3 * time.Second
 
 // awaitReady waits until every group has a leader, and reconciles the registry with the groups that
-// this broker leads. The topology must have a leader. A queue group without a majority doesn't hold
-// up the start: its requests wait in its gateway while the other queues are served.
+// this broker leads. The topology must have a leader. A queue group without a majority doesn't
+// delay the start: its requests wait in its gateway while the other queues are served.
 func (b *Broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -35,7 +35,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	brief, cancelAlign := context.WithTimeout(ctx, leaderTimeout)
 	defer cancelAlign()
 	if err := b.member.AlignCopies(brief); err != nil && b.life.Failure() == nil {
-		b.member.Wake() // It retries in the background.
+		b.member.Wake() // The member retries in the background.
 	}
 	if err := b.awaitLeaders(ctx); err != nil {
 		return err
@@ -69,8 +69,8 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-// retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority may
-// come and go while a broker starts.
+// retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority
+// may be lost and regained while a broker starts.
 func retryOnTimeout(do func() error) error {
 	for {
 		if err := do(); !errors.Is(err, raftgroup.ErrPublishTimeout) {
@@ -126,7 +126,7 @@ func (b *Broker) awaitLeaders(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			b.logger.Warn("starting without a leader of a group: most of the brokers that have it can't be reached",
+			b.logger.Warn("starting although a group has no leader: most of the group's brokers can't be reached",
 				"group", id, "brokers", b.layout.BrokersOf(id))
 		}
 	}

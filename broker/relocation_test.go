@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// The keys survive a transaction, moving the message to another queue, moving the queue to another
-// group, a restart, and a backup.
+// The BCC keys survive a transaction, a move of the message to another queue, a relocation of the
+// queue to another group, a restart, and a backup.
 func TestBCCKeysAreKeptForDeadLettering(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 2 })
@@ -86,7 +86,7 @@ func TestDeadLettersKeepTheOrderOfRejectionsInTwoGroups(t *testing.T) {
 	dead := c.Subscribe("dead")
 	for want := range 2 * half {
 		if got := string(bt.Next(t, dead).Body); got != strconv.Itoa(want) {
-			t.Fatalf(bt.BrokenPromise+"dead letter %s came, want %d", got, want)
+			t.Fatalf(bt.BrokenPromise+"got dead letter %s, want %d", got, want)
 		}
 	}
 }
@@ -110,8 +110,8 @@ func (l *moveLoad) problem(format string, args ...any) {
 	}
 }
 
-// ways lists the routes from publishers to the queue: its name, headers, and an additional routing
-// key.
+// ways lists how each publisher reaches the queue: by the queue's name, by headers, or by an
+// additional routing key.
 var ways = map[string]struct {
 	exchange, key string
 	headers       amqp091.Table
@@ -216,12 +216,12 @@ func TestQueueRelocatesUnderLoad(t *testing.T) {
 	}
 	close(l.done)
 	l.working.Wait()
-	c.Eventually("the last message ("+bt.BrokenPromise+"one is lost)", func() bool { return l.left() == 0 })
+	c.Eventually("all messages to be delivered ("+bt.BrokenPromise+"a message is lost)", func() bool { return l.left() == 0 })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for body, n := range l.got {
 		if n > 1 {
-			l.problems = append(l.problems, fmt.Sprintf(bt.BrokenPromise+"%s came %d times", body, n))
+			l.problems = append(l.problems, fmt.Sprintf(bt.BrokenPromise+"%s was delivered %d times, want once", body, n))
 		}
 	}
 	for _, p := range l.problems {

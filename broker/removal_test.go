@@ -72,7 +72,7 @@ func TestARemovedBrokerStaysWhileItsVoteIsNeeded(t *testing.T) {
 				c.Stop("b2")
 			}
 			if err := <-ended; !errors.Is(err, broker.ErrRemoved) {
-				t.Errorf("b2 ends with %v, want ErrRemoved", err)
+				t.Errorf("b2 ended with %v, want ErrRemoved", err)
 			}
 			p := bt.Confirming(t, c.Address("b1"))
 			p.Declare("q", bt.DurableQueue)
@@ -91,7 +91,7 @@ func TestLeftoverCopyIsDroppedAfterRestart(t *testing.T) {
 		b.BeforeDroppingCopy(func() error { return errors.New("killed here") })
 	}
 	c.changeMembers("b1", func(m *topology.Members) { m.Copies = 1 })
-	c.Eventually("one copy", func() bool {
+	c.Eventually("the group to have one copy", func() bool {
 		p := c.Brokers["b1"].Layout().Members().Groups[bt.FirstGroup]
 		return len(p.Brokers) == 1 && len(p.Before) == 0
 	})
@@ -112,7 +112,7 @@ func TestRemovalSucceedsDespiteNeverStartedMember(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 3)
 	c.enter("b4")
-	c.Post("b1", "drain", httpapi.Member{Broker: "b4"}, 409) // It has never started.
+	c.Post("b1", "drain", httpapi.Member{Broker: "b4"}, 409) // b4 has never started.
 	for _, name := range []string{"b3", "b4"} {
 		c.Post("b1", "remove", httpapi.Member{Broker: name}, 200)
 	}
@@ -120,7 +120,7 @@ func TestRemovalSucceedsDespiteNeverStartedMember(t *testing.T) {
 	c.AwaitRemoval("b4")
 }
 
-// b2 has lost its data and came back as a replacement, and it dies before it has a vote.
+// b2 loses its data and comes back as a replacement. The replacement dies before it can vote.
 func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	t.Parallel()
 	c := startFormedCluster(t, 5)
@@ -129,7 +129,7 @@ func TestRemovalSucceedsDespiteDeadReplacement(t *testing.T) {
 	})
 	c.AwaitCopies(3)
 	c.Stop("b2")
-	c.Eventually("b2 to be away", func() bool { return !c.Reaches("b1", "b2") })
+	c.Eventually("b2 to become unreachable", func() bool { return !c.Reaches("b1", "b2") })
 	c.changeMembers("b1", func(m *topology.Members) {
 		b := &m.Brokers[1]
 		b.RaftIDs = append(slices.Clone(b.RaftIDs), 0b10<<62|1<<56|4711)

@@ -42,7 +42,7 @@ func (c *catchupTest) loseData() <-chan error {
 // an election, which can happen on a busy machine.
 func (c *catchupTest) approve(started <-chan error) {
 	c.T.Helper()
-	c.Eventually("the replacement to be let in", func() bool {
+	c.Eventually("the replacement to be admitted", func() bool {
 		err := c.Brokers[c.third].Source().Replace(c.T.Context(), c.away)
 		if err != nil && !strings.Contains(err.Error(), "has no leader") {
 			c.T.Fatal(err)
@@ -114,7 +114,7 @@ func TestABrokerCanBeReplacedTwiceFromTheLogAlone(t *testing.T) {
 		c.replace(c.loseData())
 		// The replacement must record its peers now, because a peer may lose its data before they
 		// reconnect.
-		c.Eventually("the replacement to know the others", func() bool {
+		c.Eventually("the replacement to record the other brokers' incarnations", func() bool {
 			var incarnations map[string]uint64
 			content, _ := os.ReadFile(filepath.Join(c.Configs[c.away].Data, "peers.json"))
 			return json.Unmarshal(content, &incarnations) == nil && incarnations[c.leader] != 0 && incarnations[c.third] != 0

@@ -32,7 +32,7 @@ func bodies(c bt.Client, queue string) map[string]bool {
 }
 
 // A broker that stops while it dead-letters loses nothing. Each message is in the source or the
-// target queue, even after a stop without grace.
+// target queue, even after a stop without a grace period.
 func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, grace := range []time.Duration{0, 10 * time.Second} {
@@ -68,7 +68,7 @@ func TestBehaviour23StopDuringDeadLetteringLosesNothing(t *testing.T) {
 			left := bodies(c, "work")
 			b.Groups().Get(b.Metadata().Queue("/", "work").Group).AwaitDeadLetters(t.Context()) // The restarted broker resumes dead-lettering.
 			if grace > 0 && len(left) > 0 {
-				t.Errorf(bt.BrokenPromise+"%d messages are in their queue again", len(left))
+				t.Errorf(bt.BrokenPromise+"%d messages are back in the source queue, want 0", len(left))
 			}
 			for i := range 3 {
 				found := bodies(c, fmt.Sprint("dead", i))
@@ -207,9 +207,9 @@ func TestLogFreesTopologyEntriesBelowCheckpoint(t *testing.T) {
 		return floor.Index > 20 && live == 0
 	}
 	b.CheckpointNow()
-	bt.Eventually(t, "nothing is kept below the checkpoint", freed)
+	bt.Eventually(t, "the entries below the checkpoint to be freed", freed)
 	bt.Must(t, b.Stop(t.Context()))
 	// A restart finds the entries that were not compacted yet.
 	b = bt.StartIn(t, data)
-	bt.Eventually(t, "nothing is kept after a restart", freed)
+	bt.Eventually(t, "the entries to be freed again after the restart", freed)
 }

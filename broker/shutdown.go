@@ -17,8 +17,8 @@ const stopGrace = 2 * time.Second
 // not arrived by then are marked as redelivered.
 const relocationGrace = time.Second
 
-// Stop closes all connections with 320 CONNECTION_FORCED, writes checkpoints
-// and syncs the log. Idempotent; later calls return the first one's error.
+// Stop closes all connections with 320 CONNECTION_FORCED, writes checkpoints and syncs the log. It
+// is idempotent: later calls return the error of the first call.
 func (b *Broker) Stop(ctx context.Context) error {
 	b.stopOnce.Do(func() { b.stopError = b.stop(ctx) })
 	return b.stopError
@@ -88,9 +88,9 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	b.removeRecipients(ctx)
 }
 
-// stopFailed stops a broker whose log has failed. Its groups receive nothing more, not even changes
-// of leader. So it fails all pending requests and disconnects clients at once, to let them fail
-// over.
+// stopFailed stops a broker whose log has failed. The broker's groups receive nothing more, not
+// even changes of leader. So stopFailed fails all pending requests and disconnects clients at once,
+// to let them fail over.
 func (b *Broker) stopFailed(ctx context.Context) {
 	if b.server != nil {
 		b.server.CloseAll(stopReason)
@@ -128,7 +128,7 @@ func (b *Broker) awaitCommits(ctx context.Context) {
 		}
 		ctx, cancel := b.cluster.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, raftgroup.TakeOps()); err != nil {
-			b.logger.Warn("stopping with work undone", "group", id, "err", err)
+			b.logger.Warn("stopping before all submissions are committed", "group", id, "err", err)
 		}
 		cancel()
 	}
@@ -143,7 +143,7 @@ func (b *Broker) removeRecipients(ctx context.Context) {
 		}
 		ctx, cancel := b.cluster.UntilMinority(ctx, id)
 		if _, err := w.SubmitAndWait(ctx, queue.AppendRemoveRecipient(raftgroup.TakeOps(), w.Session)); err != nil {
-			b.logger.Debug("stopping without telling a group that clients hold nothing", "group", id, "err", err)
+			b.logger.Debug("stopping without telling a group that this broker's clients hold no deliveries", "group", id, "err", err)
 		}
 		cancel()
 	}

@@ -32,9 +32,9 @@ type simBroker struct {
 	name        string
 	incarnation int
 	data        string // directory for the files of incoming checkpoints
-	// directories are created in advance for the broker's later lives. Creating them during a run
-	// would sometimes crash the test: Go's runtime fails if a system call in a bubble has to wait for
-	// the processor.
+	// directories are created in advance, for each time that the broker starts without data. Creating
+	// them during a run would sometimes crash the test: Go's runtime fails if a system call in a bubble
+	// has to wait for the processor.
 	directories []string
 	disk        *simDisk
 	members     *topology.Members // the members known to its last process; nil before format level 1
@@ -45,14 +45,14 @@ type simBroker struct {
 	process              *simProcess // nil while it is down
 	// upgraded is true if the broker reads newer formats than the previous release.
 	upgraded bool
-	// disturbed is when this broker was last lost, paused or cut off, which lets other brokers
+	// disturbed is when this broker was last lost, paused or cut off. Such an event lets other brokers
 	// reassign its deliveries. bumpy is when a link last lost a message. Such a loss must be harmless
 	// unless the leader changes.
 	disturbed, bumpy time.Duration
 }
 
-// simProcess is one life of a broker. It runs the real code with a simulated disk, network and
-// clients.
+// simProcess is one run of a broker, from its start to its exit. It runs the real code with a
+// simulated disk, network and clients.
 type simProcess struct {
 	channels, consumers uint64 // counters for the ids of its clients
 	s                   *simulation
@@ -70,7 +70,7 @@ type simProcess struct {
 	last  map[string]time.Duration // when each peer was last heard
 
 	paused, stopping, ready, dead bool
-	since, went                   time.Duration // start and end of its last pause
+	since, went                   time.Duration // start and end of the process's last pause
 	confirmed, delivered          time.Duration // when its clients last got a confirm and a delivery
 	stalled                       []func()      // events deferred until the pause ends
 	unsent                        []func()      // sends deferred until the pause ends; they run before stalled
@@ -85,7 +85,7 @@ type simLoop struct {
 	ended     bool
 }
 
-// simLives is how often a broker can begin with an empty directory.
+// simLives is how many times a broker can start with an empty directory.
 const simLives = 10
 
 func newSimBroker(s *simulation, name string) *simBroker {
@@ -136,13 +136,13 @@ func (s *simulation) broker(name string) *simBroker {
 	return s.brokers[slices.IndexFunc(s.brokers, func(b *simBroker) bool { return b.name == name })]
 }
 
-// died reports whether a broker's process has died lately.
+// died reports whether a broker's process has died recently.
 func (s *simulation) died(name string) bool {
 	b := s.broker(name)
 	return b.process == nil || s.now-b.process.started < 2*simSilence
 }
 
-// stood reports whether a broker's process is paused, or was recently.
+// stood reports whether a broker's process is paused, or was paused recently.
 func (s *simulation) stood(name string) bool {
 	p := s.broker(name).process
 	return p != nil && (p.paused || p.went > 0 && s.now-p.went < 2*simSilence)
@@ -343,7 +343,7 @@ func (p *simProcess) rouse() {
 			return
 		}
 		if !p.of.disk.broken {
-			p.s.fatalf("%s fails: %v", p.of.name, p.broker.life.Failure())
+			p.s.fatalf("%s failed although its disk works: %v", p.of.name, p.broker.life.Failure())
 		}
 		p.of.crash()
 	}

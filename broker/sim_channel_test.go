@@ -63,10 +63,10 @@ func (d *simDelivery) place() simPlace { return simPlace{d.Queue, d.group} }
 type simConsumer struct {
 	queue.Consumer
 	onAttached                  func()
-	former                      []queue.ConsumerID // its ids in groups that it has not left yet
+	former                      []queue.ConsumerID // the consumer's ids in groups that it has not left yet
 	group                       entry.GroupID
 	attached, leaves, cancelled bool // leaves is true once a cancel was requested
-	follows                     bool // it is following its queue to the next group
+	follows                     bool // the consumer is following its queue to the next group
 }
 
 func (ch *simChannel) String() string { return ch.name + "@" + ch.p.of.name }
@@ -107,7 +107,7 @@ func (ch *simChannel) receiver(g entry.GroupID) *gateway.Receiver {
 					return
 				}
 				if !ch.drains {
-					ch.p.s.fatalf("%s: consumer %d is cancelled", ch, id)
+					ch.p.s.fatalf("%s: consumer %d was cancelled unexpectedly", ch, id)
 				}
 			},
 		}
@@ -127,9 +127,9 @@ func (ch *simChannel) waits() string {
 		return fmt.Sprintf("%s waits for %d acks", ch, ch.settling)
 	case ch.closed:
 	case len(ch.unwritten) > 0:
-		return fmt.Sprintf("%s has %d unwritten", ch, len(ch.unwritten))
+		return fmt.Sprintf("%s has %d unwritten deliveries", ch, len(ch.unwritten))
 	case ch.unacked > 0:
-		return fmt.Sprintf("%s has %d unacked", ch, ch.unacked)
+		return fmt.Sprintf("%s has %d unacked deliveries", ch, ch.unacked)
 	}
 	return ""
 }
@@ -176,7 +176,7 @@ func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, r
 	s := ch.p.s
 	for _, d := range deliveries {
 		if ch.closed {
-			s.fatalf("%s is closed and gets %d/%d", ch, d.Queue, d.Message)
+			s.fatalf("%s got message %d/%d after it was closed", ch, d.Queue, d.Message)
 		}
 		if !slices.ContainsFunc(ch.consumers, func(c *simConsumer) bool {
 			return !c.cancelled && (c.ID == d.Consumer && (c.attached || c.follows) || slices.Contains(c.former, d.Consumer))
@@ -249,7 +249,7 @@ func (ch *simChannel) check(d simDelivery) {
 	message := s.model.queues[d.place()].messages[d.Message]
 	from := ch.p.readsFrom(d.group)
 	if from == nil {
-		return // The copy has just gone; a real client would wait.
+		return // The copy has just been dropped; a real client would wait.
 	}
 	bodies := from.bodies[d.group]
 	payload, ok := bodies.Recent(d.Ref.Index)
@@ -264,7 +264,7 @@ func (ch *simChannel) check(d simDelivery) {
 	}
 	content, err := entry.ParseContent(payload[d.Ref.Offset : d.Ref.Offset+d.Ref.Size])
 	if err != nil || strings.TrimRight(string(content.Body), " ") != message.content {
-		s.fatalf("%s reads %q, %v for %d/%d %s", ch, content.Body, err, d.Queue, d.Message, message.content)
+		s.fatalf("%s read the body %q (error %v) for message %d/%d, want %s", ch, content.Body, err, d.Queue, d.Message, message.content)
 	}
 }
 
@@ -294,7 +294,7 @@ func (ch *simChannel) process(d simDelivery) {
 			s.counts.acked++
 			s.model.acked(d)
 		}
-		s.tell("%s settles %d/%d back %v", ch, d.Queue, d.Message, back)
+		s.tell("%s settles %d/%d, requeue: %v", ch, d.Queue, d.Message, back)
 		s.model.release(ch, d)
 		ch.settling++
 		d.gateway(ch).Submit(&gateway.Submission{

@@ -92,13 +92,13 @@ func (s *simulation) done() string {
 		for g := range s.groups() {
 			w := b.process.broker.gateways.Get(g)
 			if submissions, calls := w.Pending(); submissions > 0 || calls > 0 {
-				return fmt.Sprintf("gateway of %s has %d submissions and %d calls", b.name, submissions, calls)
+				return fmt.Sprintf("the gateway of %s has %d submissions and %d calls pending", b.name, submissions, calls)
 			}
 			if b.process.groups[g] == nil {
 				continue
 			}
 			if n, all := b.process.groups[g].Applied(), len(s.model.groups[g].log); n != uint64(all) {
-				return fmt.Sprintf("%s has applied %d of %d of group %d", b.name, n, all, g)
+				return fmt.Sprintf("%s has applied %d of %d entries of group %d", b.name, n, all, g)
 			}
 		}
 	}
@@ -118,9 +118,9 @@ func (p *simProcess) standing(g entry.GroupID) string {
 func (s *simulation) describe(at simPlace) string {
 	leader := s.leader(at.group)
 	if leader == nil || leader.process.groups[at.group].Loop().Term() == 0 {
-		return "nobody leads"
+		return "the group has no leader"
 	}
 	d := leader.process.groups[at.group].Count(at.queue)
-	return fmt.Sprintf("%s says %d ready, %d unacked, %d consumers in group %d, and it is in %v",
+	return fmt.Sprintf("%s reports %d ready, %d unacked, %d consumers in group %d; the queue's home is %v",
 		leader.name, d.Ready, d.Unacked, d.Consumers, at.group, leader.process.where(at.queue))
 }

@@ -10,11 +10,11 @@ import (
 // Each broker's wall clock is either right or off by an hour. A wrong clock may affect a group only
 // if a new leader can't learn the group's time from another broker.
 
-// simClock tracks the offset of the time in a group's entries from the true time.
+// simClock tracks how far the time in a group's entries differs from the true time.
 type simClock struct {
 	ahead int64
 	known bool
-	// asked counts the leaders' readings of their wall clocks, minus the jumps of the group's time.
+	// asked is how often leaders read their wall clocks, minus how often the group's time jumped.
 	asked int
 }
 
@@ -35,13 +35,13 @@ func (p *simProcess) wallClock(g entry.GroupID) func() time.Time {
 	asked := false
 	return func() time.Time {
 		if asked {
-			s.fatalf("%s asks its clock for the time of group %d again", p.of.name, g)
+			s.fatalf("%s read its wall clock for group %d twice, want at most once", p.of.name, g)
 		}
 		asked = true
 		if model := s.model.groups[g]; model != nil {
 			model.clock.asked++
 		}
-		s.tell("%s asks its clock for the time of group %d", p.of.name, g)
+		s.tell("%s reads its wall clock for group %d", p.of.name, g)
 		return time.Now().Add(wrong)
 	}
 }
@@ -53,10 +53,10 @@ func (g *simModelGroup) passes(now int64) {
 	case !c.known:
 		c.ahead, c.known = ahead, true
 	case ahead < c.ahead-int64(simSlow):
-		g.s.fatalf("group %d: the time falls behind by %v", g.id, time.Duration(c.ahead-ahead))
+		g.s.fatalf("group %d: the group's time fell behind by %v, want at most simSlow", g.id, time.Duration(c.ahead-ahead))
 	case ahead > c.ahead+int64(simLate):
 		if c.asked == 0 || ahead > c.ahead+int64(simLeap) {
-			g.s.fatalf("group %d: the time leaps by %v", g.id, time.Duration(ahead-c.ahead))
+			g.s.fatalf("group %d: the group's time jumped ahead by %v, which no wall clock explains", g.id, time.Duration(ahead-c.ahead))
 		}
 		c.ahead = ahead
 		c.asked-- // Other brokers that read their wall clocks may lead later, and jump too.

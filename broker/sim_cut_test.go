@@ -11,7 +11,7 @@ import (
 )
 
 // With one link cut, the clients of all brokers keep working, because a broker that reaches all
-// others takes the lead.
+// others becomes the leader.
 func TestOneCutLinkStopsNoClient(t *testing.T) {
 	for seed := range uint64(2) {
 		plan := simPlan{
@@ -50,14 +50,14 @@ func (s *simulation) playCut() {
 		s.playFor(stands)
 		for _, c := range s.brokers {
 			if p := c.process; s.now-min(p.confirmed, p.delivered) > stands || p.confirmed == 0 || p.delivered == 0 {
-				s.fatalf("clients of %s have had no confirm since %v, no message since %v; %s is cut from %s since %v",
+				s.fatalf("clients of %s stalled: last confirm at %v, last delivery at %v; the link between %s and %s was cut at %v",
 					c.name, p.confirmed, p.delivered, a.name, b.name, cut)
 			}
 		}
 		if s.now > cut+2*stands {
 			for g := range s.groups() {
 				if leader := s.leader(g); leader == a || leader == b {
-					s.fatalf("%s leads group %d, though %s is cut from %s", leader.name, g, a.name, b.name)
+					s.fatalf("%s leads group %d although the link between %s and %s is cut, want another leader", leader.name, g, a.name, b.name)
 				}
 			}
 		}

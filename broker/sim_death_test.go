@@ -55,7 +55,7 @@ func (s *simulation) isDead(id entry.QueueID) bool {
 	return s.plan.rejects > 0 && len(s.queues) == s.plan.queues && id == s.queues[len(s.queues)-1]
 }
 
-// published are the queues that publishers publish to.
+// published returns the queues that publishers publish to.
 func (s *simulation) published() []entry.QueueID {
 	if s.plan.rejects > 0 {
 		return s.queues[:len(s.queues)-1]
@@ -87,9 +87,9 @@ type simDeaths struct {
 	reached   map[string]int // for each ordering, the position of the latest dead letter to arrive
 }
 
-// simDeath is the death of one message.
+// simDeath records how one message was dead-lettered.
 type simDeath struct {
-	// promised is true if all brokers already numbered deaths when the message was published.
+	// promised is true if all brokers gave deaths sequence numbers when the message was published.
 	promised   bool
 	rejections []simTurn
 	turns      []simTurn // the positions that its dead letter must respect
@@ -104,8 +104,8 @@ type simTurn struct {
 	event int
 }
 
-// simRemovals names the order of all deaths other than rejections, across groups. A moving queue
-// keeps that order for up to simMovePatience.
+// simRemovals names the order of all deaths other than rejections, across groups. A queue that is
+// being relocated keeps that order for up to simMovePatience.
 const (
 	simRemovals     = "the removals"
 	simMovePatience = 10 * time.Second
@@ -127,7 +127,7 @@ func (d *simDeaths) next() int {
 	return d.events
 }
 
-// numbersDeaths reports whether all brokers that serve know of format level 2.
+// numbersDeaths reports whether all serving brokers know that the format level is at least 2.
 func (s *simulation) numbersDeaths() (all bool) {
 	for _, b := range s.brokers {
 		if p := b.process; p != nil && p.broker.deadLetters.IsTopologyReady() {
@@ -178,14 +178,14 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	for _, turn := range death.turns {
 		excused := !death.promised || turn.order == simRemovals && m.s.now >= death.at+simMovePatience
 		if turn.event < m.deaths.reached[turn.order] && !excused {
-			m.s.fatalf("the dead letter of %s comes behind a later one, want the order of %s", content, turn.order)
+			m.s.fatalf("the dead letter of %s arrived after a later dead letter, want the order of %s", content, turn.order)
 		}
 		m.deaths.reached[turn.order] = turn.event
 	}
 	return true
 }
 
-// acked records that a client has acked a message, or got it without acks.
+// acked records that a client has acked a message, or received it in no-ack mode.
 func (m *simModel) acked(d simDelivery) {
 	message := m.held(d)
 	message.seen, message.acked = true, true

@@ -43,7 +43,7 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 		g.s.fatalf("%s applies entry %d before any broker has applied entry %d", p.of.name, index, len(g.log)+1)
 	case index <= uint64(len(g.log)):
 		if was := g.log[index-1]; was.term != r.term || was.hash != r.hash {
-			g.s.fatalf("%s applies %d/%d %x where %s applied %d/%d %x", p.of.name, term, index, r.hash, was.by, was.term, index, was.hash)
+			g.s.fatalf("%s applies entry %d/%d %x, but %s applied %d/%d %x; want the same entry", p.of.name, term, index, r.hash, was.by, was.term, index, was.hash)
 		}
 		return
 	}
@@ -87,7 +87,7 @@ func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint6
 				q.adopted(g.s, at, &info)
 			}
 			if info.Messages != uint64(q.live) || info.Published() != q.newest {
-				g.s.fatalf("queue %d of %s has %d messages of %d at entry %d, want %d of %d", at.queue, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
+				g.s.fatalf("queue %d on %s holds %d of %d published messages at entry %d, want %d of %d", at.queue, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
 			}
 		}
 	}

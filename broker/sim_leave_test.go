@@ -17,7 +17,7 @@ func (s *simulation) leave(by *simProcess, name string) {
 		return
 	}
 	s.counts.leaves++
-	s.tell("%s has %s leave, or another stay: %v", by.of.name, name, stays)
+	s.tell("%s requests the removal of %s; cancels a pending removal instead: %v", by.of.name, name, stays)
 	by.changeMembers(func(m *topology.Members) (*topology.Members, error) {
 		for i := range m.Brokers {
 			if b := &m.Brokers[i]; b.State == topology.Draining {

@@ -78,14 +78,14 @@ func (b *simBroker) upgrade() {
 	}
 }
 
-// asReleased returns a message to another broker as the previous release would write it.
+// asReleased rewrites a message for another broker in the format of the previous release.
 func (b *simBroker) asReleased(c backbone.Class, payload []byte) []byte {
 	if b.upgraded || c != backbone.Gateway || payload[0] != gateway.ToGateway || payload[2] != byte(gateway.MsgApplied) {
 		return payload
 	}
 	m, err := gateway.ParseMessage(payload[1:])
 	if err != nil {
-		b.s.fatalf("%s sends %q: %v", b.name, payload, err)
+		b.s.fatalf("%s sent the unparsable message %q: %v", b.name, payload, err)
 	}
 	a := m.Applied()
 	a.FormatLevel = 0
@@ -141,7 +141,7 @@ func (b *simBroker) end() {
 	for _, other := range s.brokers {
 		q := other.process
 		if q == nil || s.network.cut[[2]string{b.name, other.name}] {
-			continue // That broker finds out by timeout.
+			continue // That broker detects the exit by a timeout.
 		}
 		q.loses(p)
 	}
@@ -161,7 +161,7 @@ func (p *simProcess) loses(other *simProcess) {
 	})
 }
 
-// pause is SIGSTOP and, later, SIGCONT.
+// pause simulates SIGSTOP, followed by SIGCONT after d.
 func (p *simProcess) pause(d time.Duration) {
 	p.s.tell("pause %s for %v", p.of.name, d)
 	p.s.counts.pauses++
@@ -227,7 +227,7 @@ func (p *simProcess) stop() {
 		context.AfterFunc(b.life.Context(), cancel)
 		b.cluster.HandOver(ctx)
 		if p.dead {
-			return // It was killed meanwhile.
+			return // The process was killed meanwhile.
 		}
 		p.leave()
 		if err := b.stop(ctx); err != nil && b.life.Failure() == nil && !p.dead && !p.of.disk.broken {

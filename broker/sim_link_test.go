@@ -35,7 +35,7 @@ type simIn struct {
 	consumed          uint64
 }
 
-// renew ends a link's life.
+// renew ends a link's current life (one sequence of numbered frames) and begins the next.
 func (b *simBackbone) renew(key simLinkKey, down bool) {
 	l := b.out[key]
 	tell := l.used
@@ -90,7 +90,7 @@ func (b *simBackbone) tend(key simLinkKey, l *simOut) {
 	})
 }
 
-// frame sends the given message of a link's life. Number 0 opens the life.
+// frame sends the message with the given number in a link's life. Number 0 opens the life.
 func (b *simBackbone) frame(key simLinkKey, l *simOut, life, number uint64, payload []byte) {
 	s := b.s
 	p, to := b.p, l.to
@@ -226,7 +226,7 @@ func (b *simBackbone) post(key simLinkKey, l *simOut, payload []byte) {
 	})
 }
 
-// simWindow is how many messages of a transfer may be on their way.
+// simWindow is how many messages of a transfer may be in flight.
 const simWindow = 3
 
 func (b *simBackbone) admit(key simLinkKey) error {

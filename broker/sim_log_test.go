@@ -148,7 +148,7 @@ func (c simCheckpoints) begin(g entry.GroupID, at entry.Position, state []byte, 
 	}})
 }
 
-// written ends a checkpoint.
+// written reports the result of writing a checkpoint.
 func (p *simProcess) written(done chan error, err error) {
 	delete(p.files, done)
 	done <- err
@@ -162,7 +162,7 @@ func (c simCheckpoints) install(g entry.GroupID, at entry.Position, state []byte
 	}
 	seen := simLogOf(d.seen, g)
 	if at.Index < seen.floor.Index || at.Index == seen.floor.Index && at != seen.floor {
-		return fmt.Errorf("checkpoint at %v lies behind the floor %v", at, seen.floor)
+		return fmt.Errorf("the checkpoint at %v is older than the floor %v", at, seen.floor)
 	}
 	continues := seen.has(at)
 	c.p.s.tell("%s: checkpoint of group %d at %v, continues %v", c.p.of.name, g, at, continues)
@@ -231,7 +231,7 @@ func (l *simLog) refill(e replicate.Entry) {
 	}
 }
 
-// raise raises the floor over entries that the group has.
+// raise moves the floor up to an entry that the log already has.
 func (l *simLog) raise(at entry.Position, state []byte) {
 	l.compact(at.Index)
 	l.floor, l.checkpoint = at, state

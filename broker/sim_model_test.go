@@ -79,8 +79,8 @@ type simMessage struct {
 	term    uint64
 	first   time.Duration // time of the first delivery
 	holds   []simHold
-	// late is true if a client settled or requeued the message after its broker was dropped, when
-	// another client may already have got it.
+	// late is true if a client settled or requeued the message after its broker was dropped. By then
+	// another client may already have received the message.
 	late bool
 }
 
@@ -91,7 +91,7 @@ const simExcuse = 3 * time.Second
 // leader.
 const simOnItsWay = 50 * time.Millisecond
 
-// simHold says that a channel has a message.
+// simHold records that a channel holds a message.
 type simHold struct {
 	by   *simChannel
 	term uint64
@@ -219,7 +219,7 @@ func (m *simModel) take(q *simQueue, op *queue.Op) {
 func (m *simModel) enqueue(at simPlace, priority uint8, content string) {
 	q, id := m.queues[at], at.queue
 	if q == nil {
-		m.s.fatalf("%s goes to queue %d in group %d, which is not there", content, id, at.group)
+		m.s.fatalf("%s is enqueued in queue %d of group %d, but that queue does not exist", content, id, at.group)
 	}
 	publisher, number, _ := strings.Cut(content, "/")
 	n, _ := strconv.ParseUint(number, 10, 64)
@@ -278,7 +278,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	s, term := m.s, d.term
 	message := m.queues[d.place()].messages[d.Message]
 	if message == nil {
-		s.fatalf("%s gets message %d/%d, which is not there", ch, d.Queue, d.Message)
+		s.fatalf("%s gets message %d/%d, which does not exist", ch, d.Queue, d.Message)
 	}
 	s.counts.delivered++
 	if d.Redelivered {
@@ -293,7 +293,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 		if h.by.closed || excused {
 			continue
 		}
-		s.fatalf("%s gets %d/%d %s (redelivered %v) in term %d, which %s has held since %v, term %d",
+		s.fatalf("%s gets %d/%d %s (redelivered %v) in term %d, although %s has held the message since %v, term %d",
 			ch, d.Queue, d.Message, message.content, d.Redelivered, term, h.by, h.at, h.term)
 	}
 	if n := len(message.holds); n > 0 && message.holds[n-1].by == ch && !ch.closed {
@@ -303,10 +303,10 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	// message that its predecessor dead-lettered.
 	crossed := !message.acked && s.now <= message.settledAt+simOnItsWay
 	if message.settled && !excused && !message.late && !crossed && (message.acked || !ch.disturbed(s.now-simExcuse)) {
-		s.fatalf("%s gets %d/%d %s, which is settled", ch, d.Queue, d.Message, message.content)
+		s.fatalf("%s gets %d/%d %s, although the message is already settled", ch, d.Queue, d.Message, message.content)
 	}
 	if message.deadLettered && !ch.disturbed(s.now-simExcuse) { // A dropped broker may still write its buffered deliveries.
-		s.fatalf("%s gets %d/%d %s in term %d, which is dead-lettered", ch, d.Queue, d.Message, message.content, term)
+		s.fatalf("%s gets %d/%d %s in term %d, although the message is already dead-lettered", ch, d.Queue, d.Message, message.content, term)
 	}
 	switch {
 	case d.Redelivered && d.Deliveries == 0 && message.given == 0:
@@ -404,7 +404,7 @@ func (m *simModel) final() {
 	for at, q := range m.queues {
 		for i, message := range q.messages {
 			if !message.gone {
-				m.s.fatalf("message %d/%d, %s, is left in group %d", at.queue, i, message.content, at.group)
+				m.s.fatalf("message %d/%d, %s, is left in group %d, want all messages consumed", at.queue, i, message.content, at.group)
 			}
 		}
 	}

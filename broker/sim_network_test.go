@@ -135,7 +135,7 @@ type simBackbone struct {
 	in   map[simLinkKey]*simIn
 	keys []simLinkKey
 	beat func() []byte // returns the payload of a hello
-	// places maps the names of this broker and its peers to their places.
+	// places maps the names of this broker and its peers to their backbone slots.
 	places map[string]uint8
 }
 
@@ -192,7 +192,7 @@ func (b *simBackbone) hearsHello(from *simProcess, heard uint64) {
 	case heard == p.epoch && !p.up[name]:
 		b.up(from)
 	case heard != p.epoch && p.up[name]:
-		b.down(name, "it lost us")
+		b.down(name, "the peer lost this broker")
 		p.heard[name] = from.epoch // Otherwise the two brokers could keep declaring each other lost.
 	}
 }
@@ -282,7 +282,7 @@ func (b *simBackbone) leaves(send func()) {
 // Leave implements carrier.
 func (b *simBackbone) Leave(context.Context) error { return nil }
 
-// begin records the places of the brokers that are known when a process starts.
+// begin records the slots of the brokers that are known when a process starts.
 func (b *simBackbone) begin(c backbone.Config) {
 	b.places, b.beat = maps.Clone(c.Slots), c.Beat
 	for i, name := range c.Founders {

@@ -13,10 +13,10 @@ import (
 )
 
 // Only the majority side of a partition can change the members. The cut-off broker is removed, and
-// finds out when it is back. Changes requested from it meanwhile never happen.
+// learns of that when it reconnects. Changes that it requested meanwhile never take effect.
 func TestABrokerIsRemovedWhileItIsCutOff(t *testing.T) {
 	plan := simPlan{
-		name: "a part is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
+		name: "a cut-off broker is removed", brokers: 5, founders: 5, copies: 3, queues: 3, groups: 3, leaves: 1, slow: 2 * time.Millisecond,
 		checkpoint: 8 << 10, usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
 	}
 	for seed := range uint64(3) {

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// simPlan describes a run's faults and client behaviour. For the odds, n means about once in n
-// chances, and 0 means never.
+// simPlan describes a run's faults and client behaviour. Odds of n mean about one time in n, and
+// odds of 0 mean never.
 type simPlan struct {
 	name    string
 	brokers int
@@ -59,7 +59,7 @@ type simPlan struct {
 	linger time.Duration
 }
 
-// simWork is how long a quick client works on a message at most.
+// simWork is the longest time that a fast client takes to process a message.
 const simWork = 10 * time.Millisecond
 
 // simPlans lists the kinds of runs. The seed selects one.
@@ -166,7 +166,7 @@ func drawPlan(seed uint64) simPlan {
 	return p
 }
 
-// simLulls is the odds that an idle period takes the place of a fault.
+// simLulls gives the odds that an idle period replaces a fault.
 const simLulls = 12
 
 // trouble may inject a random fault.
@@ -176,7 +176,7 @@ func (s *simulation) trouble() {
 	}
 	if s.chance(simLulls) {
 		s.lull = s.now + s.between(time.Second, s.between(2*time.Second, 20*time.Second))
-		s.tell("lull until %v", s.lull)
+		s.tell("clients are idle until %v", s.lull)
 		s.after(s.idle()-s.between(0, 100*time.Millisecond), s.trouble)
 		return
 	}
@@ -205,7 +205,7 @@ func (s *simulation) trouble() {
 			s.declareMore(p)
 		}
 	case up && s.chance(s.plan.crash):
-		if s.chance(10) { // power is lost
+		if s.chance(10) { // Simulate a power failure of all brokers.
 			for _, other := range s.brokers {
 				other.crash()
 			}

@@ -20,7 +20,7 @@ func (s *simulation) changePolicy(by *simProcess) {
 	}
 	s.counts.policies++
 	limit := s.chance(2)
-	s.tell("%s puts a policy: %v", by.of.name, limit)
+	s.tell("%s changes the length policy, set: %v", by.of.name, limit)
 	ops := topology.AppendDeletePolicy(raftgroup.TakeOps(), "/", "short", false)
 	if limit {
 		policy := &topology.Policy{
@@ -62,14 +62,14 @@ func (s *simulation) declareMore(by *simProcess) {
 	}()
 }
 
-// obeys describes a copy of a queue whose settings differ from its policies, or a broker with more
-// queues than a limit allows. It returns "" if there is neither.
+// obeys describes the first violation that it finds, or returns "". A violation is a copy of a
+// queue whose settings differ from its policies, or a broker with more queues than a limit allows.
 func (s *simulation) obeys() string {
 	for _, b := range s.brokers {
 		queues := 0
 		b.process.broker.metadata.View(func(state *topology.State) { queues = len(state.Queues("full")) })
 		if queues > simMaxQueues {
-			return fmt.Sprintf("%s has %d queues where %d may be", b.name, queues, simMaxQueues)
+			return fmt.Sprintf("%s has %d queues, want at most %d", b.name, queues, simMaxQueues)
 		}
 		for g := range s.groups() {
 			group := b.process.groups[g]
@@ -81,7 +81,7 @@ func (s *simulation) obeys() string {
 				var record *topology.Queue
 				b.process.broker.metadata.View(func(state *topology.State) { record = state.QueueByID(id) })
 				if there && record != nil && !reflect.DeepEqual(info.Settings.Configured(queueargs.Settings(record)), info.Settings) {
-					return fmt.Sprintf("queue %d of group %d at %s has settings %+v", id, g, b.name, info.Settings)
+					return fmt.Sprintf("queue %d of group %d at %s has settings %+v, want the settings from the topology", id, g, b.name, info.Settings)
 				}
 			}
 		}

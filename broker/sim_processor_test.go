@@ -11,7 +11,7 @@ import (
 // run only while the driver sleeps until the next event.
 //
 // A goroutine that holds the processor must not block or make system calls, because the runtime
-// panics if they take long. Its output is buffered until it releases the processor.
+// panics if they take long. The goroutine's output is buffered until it releases the processor.
 type simProcessor struct {
 	held    int
 	printed []func()

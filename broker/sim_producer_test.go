@@ -29,7 +29,7 @@ type simProducer struct {
 	unconfirmed []simNumbered
 }
 
-// user is "" in half of the runs, as below format level 1.
+// user returns the producer's user. In half of the runs it is "", as it is below format level 1.
 func (c *simProducer) user() string {
 	if c.s.seed%2 == 0 {
 		return ""
@@ -55,7 +55,7 @@ type simConnection struct {
 	sent [][]simNumbered
 }
 
-// produce makes the producers of a run.
+// produce creates the producers of a run.
 func (s *simulation) produce() {
 	for i := range s.plan.producers {
 		c := &simProducer{
@@ -117,7 +117,7 @@ func (c *simProducer) connect() {
 	}
 	n := &simConnection{of: c, p: b.process}
 	c.connection, c.progress = n, s.now
-	s.tell("%s goes to %s with %d unconfirmed", c.name, b.name, len(c.unconfirmed))
+	s.tell("%s connects to %s with %d unconfirmed publishes", c.name, b.name, len(c.unconfirmed))
 	s.counts.repeated += len(c.unconfirmed)
 	for again := range slices.Chunk(slices.Clone(c.unconfirmed), 1+s.random.IntN(5)) {
 		n.send(again)
@@ -130,7 +130,7 @@ func (c *simProducer) publish() {
 	quorum := c.connection.p.broker.metadata.AckQuorums().Stronger(s.plan.quorums[s.random.IntN(len(s.plan.quorums))], replicate.QuorumMajority)
 	first, most := len(c.unconfirmed), 2
 	if s.plan.rehomes > 0 {
-		most = 1 // Otherwise the queues could be in different groups when it is republished.
+		most = 1 // Otherwise the queues could be in different groups when the message is republished.
 	}
 	queues, group := c.connection.p.draw(most)
 	if len(queues) == 0 {
@@ -200,7 +200,7 @@ func (n *simConnection) submitTo(group entry.GroupID, publishes []simNumbered) {
 // even if the producer no longer waits for it.
 func (n *simConnection) told(publishes []simNumbered, quorum replicate.Quorum, o raftgroup.Outcome) {
 	c, s := n.of, n.of.s
-	s.tell("%s told of %v: %v", c.name, publishes, o.Err)
+	s.tell("%s gets the result of %v: %v", c.name, publishes, o.Err)
 	if len(o.Ops) > 0 {
 		s.fatalf("%s: the publishes %v got the unexpected results %+v", c.name, publishes, o.Ops)
 	}

@@ -100,11 +100,11 @@ func (c *simPublisher) publish() {
 		}
 		ended = true
 		c.outstanding--
-		s.tell("%s told of %v: %v", c.name, messages, o.Err)
+		s.tell("%s gets the result of %v: %v", c.name, messages, o.Err)
 		if o.Err != nil {
 			s.counts.refused += len(messages)
 			if s.calm && o.Err.Error() != raftgroup.ErrPublishTimeout.Error() && o.Err != raftgroup.ErrStopping {
-				s.fatalf("%s: %v is refused: %v", c.name, messages, o.Err)
+				s.fatalf("%s: %v was refused after all faults had ended: %v", c.name, messages, o.Err)
 			}
 			return
 		}

@@ -74,8 +74,8 @@ func (l *simLog) contains(content string) bool {
 }
 
 // kept checks that every confirmed message was enqueued, unless its quorum allows the loss. A
-// message that a living broker's gateway still held must never be lost. With a quorum below the
-// majority, a message may be lost only if an election heard from too few brokers.
+// message must never be lost if the gateway of a running broker still held it. With a quorum below
+// the majority, a message may be lost only if an election heard from too few brokers.
 func (m *simModel) kept() {
 	unclean := m.s.counts.unclean
 	for _, b := range m.s.brokers {
@@ -87,9 +87,9 @@ func (m *simModel) kept() {
 			continue
 		}
 		m.s.counts.forgotten++
-		m.s.tell("%s was confirmed at %d and is forgotten", c.content, c.quorum)
+		m.s.tell("%s was confirmed with quorum %d and is lost", c.content, c.quorum)
 		if !c.early(m.s) || !c.by.dead || c.quorum != replicate.QuorumLeader && unclean == 0 {
-			m.s.fatalf("%s was confirmed at %d disks and is lost (%d unclean promotions, its broker is dead: %v)",
+			m.s.fatalf("%s was confirmed with a quorum of %d disks and is lost (%d unclean promotions, its broker is dead: %v)",
 				c.content, c.by.broker.metadata.AckQuorums().Disks(c.quorum), unclean, c.by.dead)
 		}
 	}

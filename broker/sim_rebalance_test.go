@@ -29,7 +29,7 @@ func (s *simulation) move(by *simProcess, g entry.GroupID) {
 	}
 	from, to := has[s.random.IntN(len(has))], lacks[s.random.IntN(len(lacks))]
 	s.counts.moves++
-	s.tell("%s has group %d go from %d to %d", by.of.name, g, from, to)
+	s.tell("%s asks to move a copy of group %d from broker %d to broker %d", by.of.name, g, from, to)
 	by.changeMembers(func(m *topology.Members) (*topology.Members, error) {
 		p := m.Groups[g]
 		if len(p.Before) > 0 || !slices.Contains(p.Brokers, from) || slices.Contains(p.Brokers, to) {
@@ -98,7 +98,7 @@ func (p *simProcess) played(what string, do func() error) error {
 	return <-done
 }
 
-var errSimBusy = errors.New("what was written before is not on the disk yet")
+var errSimBusy = errors.New("earlier writes are not on the disk yet")
 
 // simCopies opens and drops copies on the simulated disk.
 type simCopies struct {
@@ -173,13 +173,13 @@ func (p *simProcess) readsFrom(g entry.GroupID) *simProcess {
 func (p *simProcess) settled() string {
 	for g := range p.s.groups() {
 		if has, wanted := p.groups[g] != nil, p.broker.layout.HasCopy(p.of.name, g); has != wanted {
-			return fmt.Sprintf("%s has a copy of group %d: %v, it is to have one: %v", p.of.name, g, has, wanted)
+			return fmt.Sprintf("%s has a copy of group %d: %v, want %v", p.of.name, g, has, wanted)
 		}
 		if members := p.broker.layout.Members(); len(members.Groups[g].Before) > 0 {
-			return fmt.Sprintf("group %d is on its way to %v", g, members.Groups[g].Brokers)
+			return fmt.Sprintf("group %d is still moving to the brokers %v", g, members.Groups[g].Brokers)
 		}
 		if l := p.of.disk.durable[g]; l != nil && p.groups[g] == nil && (l.last().Index > 0 || len(l.bodies) > 0) {
-			return fmt.Sprintf("%s has entries of group %d left", p.of.name, g)
+			return fmt.Sprintf("%s has leftover entries of group %d", p.of.name, g)
 		}
 	}
 	return ""

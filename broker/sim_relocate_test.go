@@ -16,14 +16,14 @@ func (s *simulation) rehome(by *simProcess) {
 	q := s.queues[s.random.IntN(len(s.queues))]
 	to := entry.GroupID(1 + s.random.IntN(s.plan.groups))
 	s.counts.rehomes++
-	s.tell("%s has queue %d go to group %d", by.of.name, q, to)
+	s.tell("%s asks to relocate queue %d to group %d", by.of.name, q, to)
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 3*time.Second)
 		defer cancel()
 		moved, err := by.broker.metadata.RelocateQueues(ctx, []entry.QueueID{q}, to)
 		s.posted.post("rehomed "+by.of.name, func() {
 			s.counts.rehomed += len(moved)
-			s.tell("queue %d is in group %d: %v, %v", q, to, len(moved) > 0, err)
+			s.tell("relocation of queue %d to group %d: done %v, error %v", q, to, len(moved) > 0, err)
 		})
 	}()
 }
@@ -83,7 +83,7 @@ func (ch *simChannel) follow(c *simConsumer) {
 	})
 }
 
-// isSingle reports whether one consumer of a queue is active at a time.
+// isSingle reports whether a queue has a single active consumer.
 func (s *simulation) isSingle(q entry.QueueID) bool {
 	return s.plan.single && len(s.queues) > 1 && q == s.queues[1]
 }
@@ -113,14 +113,14 @@ func (m *simModel) adopt(p *simProcess, at simPlace, number uint64) {
 	}
 }
 
-// adopted copies the message ids that the new group knows into the model. Nothing is published
-// meanwhile, but waiting dead letters arrive at once if moving the queue is cancelled.
+// adopted updates the model with the message ids that the new group knows. Nothing is published
+// meanwhile, but waiting dead letters arrive at once if the relocation is cancelled.
 func (q *simQueue) adopted(s *simulation, at simPlace, info *queue.Info) {
 	if !q.moved.fresh {
 		return
 	}
 	if n := info.Published(); n != q.newest && !s.isDead(at.queue) {
-		s.fatalf("queue %d comes to group %d with %d messages, and had %d in the former one", at.queue, at.group, n, q.newest)
+		s.fatalf("queue %d arrives in group %d with %d published messages, want %d as in its former group", at.queue, at.group, n, q.newest)
 	}
 	q.last = []entry.MessageID{info.Last}
 	for _, l := range info.Lower {
@@ -135,7 +135,7 @@ func (m *simModel) abandon(at simPlace, number uint64) {
 		return
 	}
 	if q.live > 0 {
-		m.s.fatalf("queue %d is given up by group %d with %d messages", at.queue, at.group, q.live)
+		m.s.fatalf("queue %d is dropped by group %d with %d messages, want it empty", at.queue, at.group, q.live)
 	}
 	delete(m.queues, at)
 }
@@ -149,7 +149,7 @@ func (m *simModel) carry(at simPlace, op *queue.Op, content string) {
 	q.moved.came[id] = true
 	old := q.moved.from.messages[id]
 	if old == nil || old.content != content {
-		m.s.fatalf("%s comes to queue %d in group %d with id %d, which it did not have in the former group", content, at.queue, at.group, id)
+		m.s.fatalf("%s arrives in queue %d of group %d with id %d, want the id that it had in the former group", content, at.queue, at.group, id)
 	}
 	m.s.counts.carried++
 	old.carried = true

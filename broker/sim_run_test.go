@@ -59,8 +59,8 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 	}
 }
 
-// As the table of quorums says, a message confirmed by the leader's disk alone can be lost with
-// that broker. Every run checks that nothing else is lost.
+// A message that was confirmed with only the leader's disk can be lost with that broker, as the
+// table of quorums says. Every run checks that nothing else is lost.
 func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
 	const likely = 9 // This seed is known to lose a message, so it saves the search.
 	for i := range uint64(40) {
@@ -68,7 +68,7 @@ func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
 		plan := drawPlan(seed)
 		plan.name, plan.crash, plan.quorums = "leaders killed", 2, []replicate.Quorum{replicate.QuorumLeader}
 		if s, _ := simulate(t, seed, plan, 60000); s.counts.forgotten > 0 {
-			t.Logf("seed %d loses %d of %d", seed, s.counts.forgotten, s.counts.confirmed)
+			t.Logf("seed %d loses %d of %d confirmed messages", seed, s.counts.forgotten, s.counts.confirmed)
 			return
 		}
 	}

@@ -29,10 +29,10 @@ var (
 	simSeed   = flag.Uint64("sim.seed", 0, "simulate only this seed")
 	simFirst  = flag.Uint64("sim.first", 1, "the first of several seeds")
 	simSeeds  = flag.Int("sim.seeds", 10, "seeds to simulate")
-	simJobs   = flag.Int("sim.jobs", 1, "processes that share the seeds among them")
-	simSteps  = flag.Int("sim.steps", 60000, "steps of trouble in each run")
-	simLinger = flag.Duration("sim.linger", -1, "have acks wait so long for more to share an entry with; below 0: as the seed says")
-	simDeadly = flag.Bool("sim.dead", false, "give every seed dead letters, and queues that change their groups")
+	simJobs   = flag.Int("sim.jobs", 1, "number of processes that share the seeds")
+	simSteps  = flag.Int("sim.steps", 60000, "number of steps with faults in each run")
+	simLinger = flag.Duration("sim.linger", -1, "how long acks wait to share an entry; if negative, the seed decides")
+	simDeadly = flag.Bool("sim.dead", false, "use dead letters and queue relocations with every seed")
 	simTrace  = flag.Bool("sim.trace", false, "print what happens")
 	simLogs   = flag.Bool("sim.log", false, "print what the brokers log")
 )
@@ -43,19 +43,19 @@ var (
 //
 // One goroutine, the driver, runs the events in order. The brokers' background goroutines live in
 // the same testing/synctest bubble, and run only while the driver sleeps until the next event. All
-// share one processor: see beside.
+// goroutines share one processor: see the method beside.
 //
 //	sim_test.go           time, randomness, and the phases of a run
 //	sim_processor_test.go pinning the processor
 //	sim_plan_test.go      the faults of a run
 //	sim_network_test.go   the backbone
-//	sim_link_test.go      its links
+//	sim_link_test.go      the backbone's links
 //	sim_disk_test.go      the logs
 //	sim_log_test.go       checkpoints and bodies
 //	sim_broker_test.go    a broker's process
-//	sim_life_test.go      its life: start, crash, pause, stop
-//	sim_rebalance_test.go copies of groups that go from one broker to another
-//	sim_relocate_test.go  queues that go from one group to another
+//	sim_life_test.go      a process's lifecycle: start, crash, pause, stop
+//	sim_rebalance_test.go copies of groups that move from one broker to another
+//	sim_relocate_test.go  queues that are relocated from one group to another
 //	sim_leave_test.go     brokers that are removed, and rejoin as new members
 //	sim_client_test.go    clients and their pending work
 //	sim_publisher_test.go publishers
@@ -65,7 +65,7 @@ var (
 //	sim_clock_test.go     wall clocks that are wrong
 //	sim_quorum_test.go    the guarantees of confirms
 //	sim_model_test.go     the reference model
-//	sim_group_test.go     its groups
+//	sim_group_test.go     the model's groups
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
 //	sim_part_test.go      a run in which a broker is removed while it is cut off
 //	sim_run_test.go       the tests
@@ -92,7 +92,7 @@ type simulation struct {
 	calm, ending, populated, over bool
 	// lull is the time until which clients stay idle, so that groups become quiescent.
 	lull time.Duration
-	// troubled is the last time when living brokers lost one another, which allows redeliveries.
+	// troubled is the last time when running brokers lost contact, which allows redeliveries.
 	// paused is the last time when a broker was paused.
 	troubled, paused time.Duration
 
@@ -210,7 +210,7 @@ func (s *simulation) shut() {
 		}
 	}
 	s.posted.take()
-	pass(time.Minute) // This outlasts all their timeouts.
+	pass(time.Minute) // This outlasts all timeouts of the goroutines.
 	s.posted.take()
 }
 
@@ -251,7 +251,7 @@ func (s *simulation) beside() {
 	s.now = time.Since(simStart)
 }
 
-// besides ends the section that beside began.
+// besides ends the section that the method beside began.
 func (s *simulation) besides() { s.processor.release() }
 
 type simLogWriter struct{ s *simulation }
@@ -275,7 +275,7 @@ func (s *simulation) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(s.random.Int64N(int64(high-low)+1))
 }
 
-// chance is true once in n times.
+// chance returns true with a probability of 1/n.
 func (s *simulation) chance(n int) bool { return n > 0 && s.random.IntN(n) == 0 }
 
 // tell appends a line to the history, whose hash identifies the run.
@@ -376,7 +376,7 @@ func (s *simulation) declare() {
 		s.queues = append(s.queues, q.ID)
 		s.declared[q.ID] = q.Group
 		if s.plan.groups > 1 {
-			i++ // A queue is led where it is declared.
+			i++ // The broker that declares a queue also leads it.
 		}
 		s.besides()
 	}
@@ -398,7 +398,7 @@ func (s *simulation) heal() {
 	for _, b := range s.brokers {
 		b.heal()
 	}
-	s.until(time.Minute, "all brokers are connected and led", s.settled)
+	s.until(time.Minute, "all brokers are connected and all groups have leaders", s.settled)
 	s.ending = true
 	s.until(6*time.Minute, "all work is done", s.done) // A consumer with a prefetch of 1 handles only 40 messages a second.
 	s.model.final()
@@ -448,7 +448,7 @@ func (s *simulation) settled() string {
 			return why
 		}
 		if known == nil || !reflect.DeepEqual(known, members) || countActive(known) != len(s.brokers) {
-			return fmt.Sprintf("%s has the members %+v, another %+v", b.name, known, members)
+			return fmt.Sprintf("%s has the members %+v, and another broker has %+v; want them equal and all active", b.name, known, members)
 		}
 		for g, w := range p.broker.gateways.All() {
 			if leader, term := w.Known(); g < entry.Volatile && leader == "" {

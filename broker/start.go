@@ -16,7 +16,7 @@ import (
 )
 
 // Start opens the data directory, applies its log, and serves. It returns when clients can connect.
-// An error says what is wrong and where, and leaves nothing running.
+// On failure it leaves nothing running, and the error says what is wrong and where.
 func Start(ctx context.Context, c Config) (*Broker, error) {
 	return startTuned(ctx, c, tuning{})
 }

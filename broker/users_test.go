@@ -19,7 +19,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/topology"
 )
 
-// Regression: two brokers each deleted one administrator, because each still saw the other one.
+// Regression: two brokers each deleted one of the two administrators, because each broker still saw
+// the other administrator.
 func TestConcurrentDeletesKeepOneAdministrator(t *testing.T) {
 	t.Parallel()
 	b := broker.StartInMemory(t, 1)
@@ -123,8 +124,8 @@ func TestAVhostIsDeletedWithItsContents(t *testing.T) {
 	again.ExpectChannelError(404, "NOT_FOUND - no queue 'q' in vhost 'v'")
 }
 
-// deletingCore runs a deletion right after the first check of a vhost. The View before that check
-// reads the cluster's name.
+// deletingCore runs a deletion right after the first check of a vhost. That check is the second
+// call of View; the first call reads the cluster's name.
 type deletingCore struct {
 	amqpserver.Metadata
 	views int

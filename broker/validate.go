@@ -37,7 +37,7 @@ func (c Config) validate() error {
 	var errs []error
 	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if !membership.ValidName(c.Name) {
-		refuse("name %q: use letters, digits, '-', '_', '.' and '@', at most 64", c.Name)
+		refuse("name %q: use letters, digits, '-', '_', '.' and '@', at most 64 characters", c.Name)
 	}
 	if c.Data == "" {
 		refuse("data directory: none given")
@@ -45,7 +45,7 @@ func (c Config) validate() error {
 	c.validateAddresses(refuse)
 	c.validateTLS(refuse)
 	if _, known := fsyncPolicies[c.Fsync]; !known {
-		refuse("fsync %q: always, interval or never", c.Fsync)
+		refuse("fsync %q: want always, interval or never", c.Fsync)
 	}
 	errs = append(errs, validFirstUser(c.AdminUser, c.AdminPassword))
 	if c.LoadDefinitions != "" {
@@ -53,10 +53,10 @@ func (c Config) validate() error {
 		errs = append(errs, err)
 	}
 	if c.FsyncInterval < time.Millisecond || c.FsyncInterval > time.Minute {
-		refuse("fsync interval %v: from 1ms to 1m", c.FsyncInterval)
+		refuse("fsync interval %v: must be from 1ms to 1m", c.FsyncInterval)
 	}
 	if c.CommitDelay < 0 || c.CommitDelay > time.Second {
-		refuse("commit delay %v: from 0 to 1s", c.CommitDelay)
+		refuse("commit delay %v: must be from 0 to 1s", c.CommitDelay)
 	}
 	if err := validAckQuorum(c.AckQuorum); err != nil {
 		errs = append(errs, err)
@@ -71,7 +71,7 @@ func (c Config) validate() error {
 	}
 	c.validateJoin(refuse)
 	if c.Groups < 0 || c.Groups > cluster.MaxGroups {
-		refuse("groups %d: from 1 to %d", c.Groups, cluster.MaxGroups)
+		refuse("groups %d: must be from 1 to %d", c.Groups, cluster.MaxGroups)
 	}
 	switch brokers := len(c.Cluster); {
 	case len(c.Join) > 0: // The cluster determines the number of copies.
@@ -81,22 +81,22 @@ func (c Config) validate() error {
 		refuse("copies %d: from 1 to the %d brokers of the cluster", c.Copies, brokers)
 	}
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
-		refuse("max message size %d: from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
+		refuse("max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
 	}
 	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
-		refuse("memory and disk limits: not below 0")
+		refuse("memory and disk limits: must not be negative")
 	}
 	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
-		refuse("heartbeat %v: from 0 to 65535s", c.Heartbeat)
+		refuse("heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
 	}
 	if c.FrameMax < amqpserver.MinFrameMax || c.FrameMax > 1<<30 {
-		refuse("frame max %d: from %d to %d", c.FrameMax, amqpserver.MinFrameMax, 1<<30)
+		refuse("frame max %d: must be from %d to %d", c.FrameMax, amqpserver.MinFrameMax, 1<<30)
 	}
 	if c.MaxConnections < 0 {
-		refuse("max connections %d: at least 1", c.MaxConnections)
+		refuse("max connections %d: must be at least 1", c.MaxConnections)
 	}
 	if c.ChannelMax < 1 || c.ChannelMax > 65535 {
-		refuse("channel max %d: from 1 to 65535", c.ChannelMax)
+		refuse("channel max %d: must be from 1 to 65535", c.ChannelMax)
 	}
 	return errors.Join(errs...)
 }
@@ -150,15 +150,15 @@ func (c Config) validateAddresses(refuse func(format string, args ...any)) {
 	}
 }
 
-// validAckQuorum checks an ack quorum's spelling, not whether a group is large
-// enough for it.
+// validAckQuorum checks an ack quorum's syntax. It does not check whether a group is large enough
+// for the quorum.
 func validAckQuorum(quorum string) error {
 	switch quorum {
 	case "leader", "majority", "all":
 		return nil
 	}
 	if n, err := strconv.Atoi(quorum); err != nil || n < 1 {
-		return fmt.Errorf("ack quorum %q: leader, majority, all, or a number from 1", quorum)
+		return fmt.Errorf("ack quorum %q: want leader, majority, all, or a positive number", quorum)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func validFirstUser(name, password string) error {
 	case name == topology.Guest:
 		return errors.New("admin user guest: this user already exists and can log in only over loopback; choose another name")
 	case len(name) > 255:
-		return errors.New("admin user: a name of more than 255 bytes")
+		return errors.New("admin user: the name is longer than 255 bytes")
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ const Version = "0.3.0-dev"
 // modulePath is the module path in go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
-// BuildVersion is the version that clients, the HTTP API and metrics see: a release's tag,
-// or Version with the commit behind it (0.3.0-dev+86c43418ed5e, and .dirty if files had
-// been changed). A program that contains a broker may set it before the first one starts.
+// BuildVersion is the version that clients, the HTTP API and metrics see. It is a release's tag, or
+// Version followed by the commit (0.3.0-dev+86c43418ed5e, plus .dirty if files had been changed). A
+// program that embeds a broker may set BuildVersion before the first broker starts.
 //
 // Revision is the commit that was built, or "" if the build doesn't record it.
 var BuildVersion, Revision = buildVersion(debug.ReadBuildInfo())

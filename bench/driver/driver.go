@@ -23,8 +23,7 @@ type Topology struct {
 	// address a queue by name.
 	Queues   []string
 	Exchange string
-	// QueueType is the x-queue-type argument and AckQuorum x-ack-quorum; ""
-	// omits the argument.
+	// QueueType is the x-queue-type argument, and AckQuorum is x-ack-quorum. "" omits the argument.
 	QueueType, AckQuorum string
 	// MaxUnacked limits the unacked messages of all consumers of a queue together. It is used for
 	// brokers that have such a limit per queue.
@@ -35,14 +34,14 @@ type Topology struct {
 // read from the Queue.
 type Route struct{ Exchange, Queue string }
 
-// Admin declares and deletes. Not for use by several goroutines.
+// Admin declares and deletes a Topology. It is not safe for concurrent use.
 type Admin interface {
 	Declare(Topology) error
 	Delete(Topology) error
 	Close() error
 }
 
-// Publisher publishes to one route. Not for use by several goroutines.
+// Publisher publishes to one route. It is not safe for concurrent use.
 type Publisher interface {
 	// Publish sends or buffers body. The caller may reuse body afterwards.
 	Publish(persistent bool, body []byte) error
@@ -56,7 +55,7 @@ type Publisher interface {
 
 // Consumer consumes on one channel. Ack may be called from deliver.
 type Consumer interface {
-	// Ack settles the delivery with that tag, and with multiple all before it.
+	// Ack settles the delivery with that tag. If multiple is set, it also settles all earlier ones.
 	Ack(tag uint64, multiple bool) error
 	Failed() <-chan error
 	// Close closes the connection and waits until deliver has returned for the last time.

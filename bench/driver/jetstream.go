@@ -20,7 +20,7 @@ import (
 // message is removed. An exchange becomes a stream with one durable consumer per queue, which keeps
 // a message until all of them have acked it.
 type JetStream struct {
-	// Replicas of each stream and consumer: 1 or 3.
+	// Replicas is the number of replicas of each stream and consumer: 1 or 3.
 	Replicas int
 }
 
@@ -146,7 +146,7 @@ func (a *jetStreamAdmin) Declare(t Topology) error {
 	return nil
 }
 
-// retried tries until do succeeds or ctx ends, and returns the last error.
+// retried calls do until it succeeds or ctx ends, and returns the last error.
 func retried(ctx context.Context, do func() error) error {
 	poll := time.NewTicker(100 * time.Millisecond)
 	defer poll.Stop()
@@ -286,7 +286,7 @@ func (p *jetStreamPublisher) Publish(_ bool, body []byte) error {
 // Flush does nothing: nats.go has a goroutine that flushes.
 func (p *jetStreamPublisher) Flush() error { return nil }
 
-// Close closes the connection and ends confirming.
+// Close closes the connection and stops reporting confirms.
 func (p *jetStreamPublisher) Close() error {
 	p.once.Do(func() { close(p.stop) })
 	p.confirms.Wait()

@@ -16,9 +16,9 @@ import (
 )
 
 // Lean is a Driver that uses a fraction of AMQP091's CPU time and sends the same methods. It uses our
-// own codec and reuses its buffers. It batches publishes until the window is full, and acks until
-// the socket has no further delivery. On a small machine the load generator would otherwise take
-// the cores from the broker that it measures.
+// own codec and reuses its buffers. It batches publishes until the window is full, and batches acks
+// until the socket has no further delivery. On a small machine the load generator would otherwise
+// take the cores from the broker that it measures.
 type Lean struct{}
 
 const (
@@ -40,8 +40,8 @@ type leanConn struct {
 	closing  atomic.Bool
 	reading  sync.WaitGroup
 
-	// mu guards out: publishes, acks and the close come from several
-	// goroutines. Writing happens under it, so that the bytes keep their order.
+	// mu guards out, because publishes, acks and the close come from several goroutines. It is held
+	// during writes, so that the bytes keep their order.
 	mu  sync.Mutex
 	out []byte
 }
@@ -52,7 +52,7 @@ func dialLean(url string) (*leanConn, error) {
 		return nil, fmt.Errorf("driver: %w", err)
 	}
 	if uri.Scheme != "amqp" {
-		return nil, fmt.Errorf("driver: the lean driver speaks amqp only, not %s", uri.Scheme)
+		return nil, fmt.Errorf("driver: the lean driver supports only amqp, not %s", uri.Scheme)
 	}
 	conn, err := net.DialTimeout("tcp", net.JoinHostPort(uri.Host, strconv.Itoa(uri.Port)), leanTimeout)
 	if err != nil {
@@ -87,7 +87,7 @@ func (c *leanConn) handshake(uri amqp091.URI) error {
 	}
 	c.frameMax = tune.FrameMax
 	c.reader.SetMaxFrame(tune.FrameMax)
-	// Heartbeat 0: a run is short and notices a dead broker by its silence.
+	// Heartbeats are off: a run is short, and notices a dead broker because nothing arrives.
 	c.method(0, &amqp.ConnectionTuneOk{ChannelMax: tune.ChannelMax, FrameMax: tune.FrameMax})
 	c.method(0, &amqp.ConnectionOpen{VirtualHost: uri.Vhost})
 	if _, err := call[*amqp.ConnectionOpenOk](c); err != nil {

@@ -61,7 +61,7 @@ func (p *leanPublisher) Flush() error {
 
 func (p *leanPublisher) onFrame(frame amqp.Frame) error {
 	if frame.Type != amqp.FrameMethod {
-		return fmt.Errorf("driver: frame of type %d at a publisher", frame.Type)
+		return fmt.Errorf("driver: a publisher got an unexpected frame of type %d", frame.Type)
 	}
 	id, arguments, err := amqp.CutMethod(frame.Payload)
 	if err != nil {
@@ -115,7 +115,7 @@ func (Lean) OpenConsumer(url string, from Route, prefetch int, deliver func(Deli
 	return consumer, nil
 }
 
-// Ack buffers; onFrame flushes once the socket has no further frame.
+// Ack buffers the ack. onFrame flushes it once the socket has no further frame.
 func (c *leanConsumer) Ack(tag uint64, multiple bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -165,14 +165,14 @@ func (c *leanConsumer) take(frame amqp.Frame) error {
 	case amqp.FrameBody:
 		return c.takeBody(frame.Payload)
 	default:
-		return fmt.Errorf("driver: frame of type %d at a consumer", frame.Type)
+		return fmt.Errorf("driver: a consumer got an unexpected frame of type %d", frame.Type)
 	}
 	return nil
 }
 
 func (c *leanConsumer) takeBody(payload []byte) error {
 	if uint64(len(payload)) > c.missing {
-		return errors.New("driver: a body longer than its header says")
+		return errors.New("driver: a body is longer than its header says")
 	}
 	c.missing -= uint64(len(payload))
 	switch {

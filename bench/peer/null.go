@@ -74,7 +74,7 @@ func (b *nullBroker) route(exchange, key string) []*nullQueue {
 // nullQueue is a queue without storage: just a list of consumers.
 type nullQueue struct {
 	mu        sync.Mutex
-	changed   sync.Cond // a consumer came, went, or got credit
+	changed   sync.Cond // signals that a consumer was added, was removed, or got credit
 	consumers []*nullConsumer
 	next      int
 }

@@ -102,8 +102,7 @@ func (c *nullConn) send(channel uint16, m amqp.Method) {
 	c.append(func(b []byte) []byte { return amqp.AppendMethod(b, channel, m) })
 }
 
-// deliver is called with the consumer's queue locked, so that tags go out in
-// their order.
+// deliver is called with the consumer's queue locked, so that delivery tags are sent in order.
 func (c *nullConn) deliver(to *nullConsumer, exchange, key, properties, body []byte) {
 	c.append(func(b []byte) []byte {
 		b = amqp.AppendDeliver(b, to.channel, to.tag, to.handed, false, exchange, key)
@@ -243,7 +242,7 @@ func (c *nullConn) header(frame amqp.Frame) error {
 func (c *nullConn) content(frame amqp.Frame) error {
 	size := uint64(len(frame.Payload))
 	if size > c.missing {
-		return fmt.Errorf("peer: a body longer than its header says")
+		return fmt.Errorf("peer: a body is longer than its header says")
 	}
 	c.missing -= size
 	if c.missing == 0 && len(c.body) == 0 {

@@ -37,9 +37,9 @@ func (u *Usage) add(other Usage) {
 	u.Written += other.Written
 }
 
-// Of adds up the processes and all their descendants: RabbitMQ's virtual
-// machine is a child of the script that starts it. An error means that a process is
-// gone or that there is no /proc.
+// Of adds up the usage of the processes and all their descendants. Descendants count because
+// RabbitMQ's virtual machine is a child of its start script. An error means that a process has
+// exited or that there is no /proc.
 func Of(pids ...int) (Usage, error) {
 	children, err := processChildren()
 	if err != nil {
@@ -55,7 +55,7 @@ func Of(pids ...int) (Usage, error) {
 		for pending := children[pid]; len(pending) > 0; pending = pending[1:] {
 			child := pending[0]
 			pending = append(pending, children[child]...)
-			if usage, err := One(child); err == nil { // else it ended since it was listed
+			if usage, err := One(child); err == nil { // An error means that the child has exited meanwhile.
 				total.add(usage)
 			}
 		}
@@ -67,7 +67,7 @@ func Of(pids ...int) (Usage, error) {
 func processChildren() (map[int][]int, error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		// Not wrapped: callers would mistake it for a missing process.
+		// The error is not wrapped, because callers would mistake it for a missing process.
 		return nil, fmt.Errorf("procstat: process usage needs Linux's /proc: %v", err)
 	}
 	children := make(map[int][]int)
@@ -87,8 +87,8 @@ func processChildren() (map[int][]int, error) {
 	return children, nil
 }
 
-// statFields returns the fields of /proc/pid/stat from the third on (proc(5)): the
-// second is the program's name, which may hold spaces and brackets.
+// statFields returns the fields of /proc/pid/stat, starting with the third (proc(5)). The second
+// field is the program's name, which may contain spaces and brackets.
 func statFields(pid int) ([][]byte, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

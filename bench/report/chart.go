@@ -39,7 +39,7 @@ type line struct {
 
 type point struct{ x, y float64 }
 
-// series is a line in the figures' own units.
+// series is a line in data units, not in SVG coordinates.
 type series struct {
 	broker int
 	name   string

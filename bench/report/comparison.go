@@ -11,7 +11,7 @@ import (
 // compared with the first.
 type Comparison struct {
 	Scenario string
-	// A description of the scenario.
+	// The What field describes the scenario.
 	What    string
 	Reports [][]Report
 }
@@ -23,7 +23,7 @@ type Figure struct {
 	// Of extracts the number. The result is negative if it is unknown or does not apply to the
 	// scenario.
 	Of func(Report) float64
-	// Format is for fmt.
+	// Format is the fmt format of the number.
 	Format string
 }
 

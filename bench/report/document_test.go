@@ -55,7 +55,7 @@ func TestADocumentReadsBackFromJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a, b := got.Comparisons[0].Reports[1][0], want.Comparisons[0].Reports[1][0]; a.ConfirmGap != b.ConfirmGap || a.Confirm.P99 != b.Confirm.P99 {
-		t.Errorf("read %+v, wrote %+v", a, b)
+		t.Errorf("the report read back is %+v, want %+v", a, b)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestAHistoryIsOneLineOfMediansAndRatios(t *testing.T) {
 	}
 	// Our rates in the two rounds are 900 and 450 messages/s. The peer's are 300 and 225.
 	if want := (Result{Value: 262.5, Ratio: 2.571, Range: [2]float64{2, 3}}); got.Results["failover"]["<theirs>"]["rate"] != want {
-		t.Errorf("their rate is %+v, want %+v", got.Results["failover"]["<theirs>"]["rate"], want)
+		t.Errorf("the peer's rate is %+v, want %+v", got.Results["failover"]["<theirs>"]["rate"], want)
 	}
 	if got.Results["failover"]["ours"]["rate"] != (Result{Value: 675}) {
 		t.Errorf("our results are %+v, want rate 675 without a ratio", got.Results["failover"]["ours"])

@@ -80,10 +80,10 @@ func TestNoWorseChecksIdleBounds(t *testing.T) {
 		now, before Report
 		missed      string
 	}{
-		"the same":               {idle("new", 10, 100), idle("old", 10, 100), ""},
+		"same idle usage":        {idle("new", 10, 100), idle("old", 10, 100), ""},
 		"more CPU time":          {idle("new", 13, 100), idle("old", 10, 100), "no client is 1.300"},
 		"more memory":            {idle("new", 10, 120), idle("old", 10, 100), "memory MiB, idle clients is 1.200"},
-		"rests":                  {rested(100), rested(100), ""},
+		"same memory after load": {rested(100), rested(100), ""},
 		"more memory after load": {rested(120), rested(100), "after load is 1.200"},
 	} {
 		err := Comparison{Reports: [][]Report{{c.now}, {c.before}}}.NoWorse(&strings.Builder{}, 1)

@@ -27,7 +27,7 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 		now    []Report
 		missed []string // empty if the build is no worse
 	}{
-		"the same":                  {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
+		"same figures":              {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
 		"better":                    {build("new", 500, 10, 2000, 2000, 2000, 2000, 2000), nil},
 		"at the bounds":             {build("new", 1030, 102, 970, 970, 970, 970, 970), nil},
 		"slow in two rounds":        {build("new", 1000, 100, 10, 10, 1000, 1000, 1000), nil},

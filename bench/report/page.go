@@ -102,8 +102,8 @@ func (c Comparison) row(f Figure) row {
 	return r
 }
 
-// latencies returns the brokers' curves: at each percentile the median of the
-// rounds, in milliseconds.
+// latencies returns each broker's latency curve in milliseconds. Each point is the median of one
+// percentile over the rounds.
 func (c Comparison) latencies(of func(Report) Latency) []series {
 	var all []series
 	for i, reports := range c.Reports {

@@ -60,11 +60,10 @@ type Report struct {
 	// Filled and Drained are how long a backlog took to publish and to consume;
 	// zero if both happened at the same time.
 	Filled, Drained time.Duration
-	// Confirm is the time from a publish to its confirm, EndToEnd to its
-	// delivery.
+	// Confirm is the time from a publish to its confirm. EndToEnd is the time to its delivery.
 	Confirm, EndToEnd Latency
-	// BrokerCPU was spent by the broker's processes during the measurement,
-	// LoadCPU by the load generator's. BrokerCPU is 0 when no pid is known.
+	// BrokerCPU is the CPU time of the broker's processes during the measurement, or 0 if no pid is
+	// known. LoadCPU is the load generator's CPU time.
 	BrokerCPU, LoadCPU time.Duration
 	// RSS is the broker's memory at the end of the measurement, in bytes. PeakRSS is its peak since
 	// the broker started.
@@ -129,8 +128,8 @@ func perMessage(cpu time.Duration, messages float64) time.Duration {
 	return time.Duration(float64(cpu) / messages)
 }
 
-// FillRate returns how fast a backlog was published, in messages per second; 0
-// without one.
+// FillRate returns how fast a backlog was published, in messages per second. It returns 0 if the
+// run had no backlog.
 func (r Report) FillRate() float64 {
 	if r.Filled <= 0 {
 		return 0
@@ -161,7 +160,7 @@ func known(format string, value float64) string {
 	return fmt.Sprintf(format, value)
 }
 
-// Write prints the report for a person.
+// Write prints the report as human-readable text.
 func (r Report) Write(w io.Writer) error {
 	if r.Connections > 0 {
 		_, err := io.WriteString(w, r.idleText())

@@ -29,11 +29,11 @@ func isWildcardHost(host string) bool {
 	return host == "" || err == nil && ip.IsUnspecified()
 }
 
-// CheckListening checks the spelling of a listen address.
+// CheckListening checks the syntax of a listen address.
 func CheckListening(address string) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return errors.New("write HOST:PORT, as in 127.0.0.1:5672; an IPv6 host stands in [brackets]")
+		return errors.New("write HOST:PORT, as in 127.0.0.1:5672; put an IPv6 host in [brackets]")
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
 		return fmt.Errorf("%q is no port: from 0, for a free one, to 65535", port)
@@ -41,7 +41,7 @@ func CheckListening(address string) error {
 	return nil
 }
 
-// CheckAdvertised checks the spelling of HOST or HOST:PORT; "" and "-" are fine.
+// CheckAdvertised checks the syntax of HOST or HOST:PORT. It also accepts "" and "-".
 func CheckAdvertised(address string) error {
 	host := strings.Trim(address, "[]")
 	if h, p, err := net.SplitHostPort(address); err == nil {
@@ -53,7 +53,7 @@ func CheckAdvertised(address string) error {
 		return errors.New("write HOST or HOST:PORT")
 	}
 	if address != "" && isWildcardHost(host) {
-		return errors.New("clients can't connect to all addresses of a machine")
+		return errors.New("clients can't connect to a wildcard address")
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func MayLeadTo(address, listens string) bool {
 // Current returns the address at which other brokers reach a restarted member. A member that
 // listens on a wildcard address keeps its former host, unless it is unreachable there.
 func Current(listens, former string, others []string) string {
-	host, port, _ := net.SplitHostPort(listens) // It was validated.
+	host, port, _ := net.SplitHostPort(listens) // The address was validated earlier.
 	if !isWildcardHost(host) {
 		return listens
 	}
@@ -103,7 +103,7 @@ func Towards(listens, to string) (string, error) {
 	if err != nil || !isWildcardHost(host) {
 		return listens, err
 	}
-	conn, err := net.Dial("udp", to) // It sends nothing.
+	conn, err := net.Dial("udp", to) // Dialing UDP sends no packet.
 	if err != nil {
 		return "", err
 	}

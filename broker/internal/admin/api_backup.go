@@ -31,7 +31,7 @@ func selectionOf(w http.ResponseWriter, r *http.Request) (selected topology.Sele
 	query := r.URL.Query()
 	selected = topology.Selection{Vhost: query.Get("vhost"), Queue: query.Get("queue")}
 	if selected.Queue != "" && selected.Vhost == "" {
-		badRequest(w, "queue: its vhost is missing")
+		badRequest(w, "queue: a vhost is required too")
 		return selected, false
 	}
 	return selected, true

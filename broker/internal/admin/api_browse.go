@@ -39,7 +39,7 @@ func (s *Server) browse(w http.ResponseWriter, r *http.Request, args []string) {
 		payload, payloadErr = defaultPayload, nil
 	}
 	if afterErr != nil || countErr != nil || count > maxBrowsed || payloadErr != nil || payload < 0 {
-		badRequest(w, fmt.Sprintf("want the id of a message as after, 1 to %d as count, and a number of bytes as truncate", maxBrowsed))
+		badRequest(w, fmt.Sprintf("after: want a message id; count: want 1 to %d; truncate: want a number of bytes", maxBrowsed))
 		return
 	}
 	queue, selected := httpapi.QueueName{Vhost: args[0], Name: args[1]}, messages.Selection{After: after, Match: query.Get("match")}

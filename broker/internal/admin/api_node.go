@@ -83,7 +83,7 @@ func (s *Server) addOthers(w http.ResponseWriter, r *http.Request, v *httpapi.Ov
 		v.Brokers = append(v.Brokers, a.broker)
 		v.ObjectTotals.Connections += other.ObjectTotals.Connections
 		v.ObjectTotals.Channels += other.ObjectTotals.Channels
-		if viewerOf(r).has(monitoring) { // For other viewers, narrow has already counted consumers cluster-wide.
+		if viewerOf(r).has(monitoring) { // For other viewers, s.narrow has already counted consumers cluster-wide.
 			v.ObjectTotals.Consumers += other.ObjectTotals.Consumers
 		}
 		if v.Listeners != nil && other.Listeners != nil {

@@ -35,12 +35,12 @@ func TestClientFindsAndClosesItsConnection(t *testing.T) {
 		t.Fatalf("delete: %d %s, want 204", w.Code, w.Body)
 	}
 	if f.closed[peer] != "Closed via management plugin" {
-		t.Fatalf("closed: %v, want the default reason", f.closed)
+		t.Fatalf("the close reasons are %v, want the default reason", f.closed)
 	}
 	r := request("DELETE", "/api/connections/"+url.PathEscape(peer))
 	r.Header.Set("X-Reason", "maintenance")
 	if serve(s, r); f.closed[peer] != "maintenance" {
-		t.Fatalf("closed: %v, want the reason 'maintenance'", f.closed)
+		t.Fatalf("the close reasons are %v, want the reason 'maintenance'", f.closed)
 	}
 }
 
@@ -422,7 +422,7 @@ func TestExchangesAndChannelsAreSampledOnDemand(t *testing.T) {
 	for _, path := range []string{"/api/exchanges", "/api/channels"} {
 		get[[]object](t, s, path)
 		if n := sampled(askedRounds); n == 0 {
-			t.Errorf("%s: nothing is sampled", path)
+			t.Errorf("%s: no objects are sampled after the request, want some", path)
 		}
 		if n := sampled(1); n != 0 {
 			t.Errorf("%s: %d objects are still sampled after askedRounds, want 0", path, n)

@@ -180,7 +180,7 @@ func (s *Server) protectVhost(w http.ResponseWriter, r *http.Request, args []str
 }
 
 func (s *Server) unprotectVhost(w http.ResponseWriter, r *http.Request, args []string) {
-	s.setProtection(w, r, args[0], "vhost's protection ended over http", s.config.Source.DeleteParameter)
+	s.setProtection(w, r, args[0], "vhost protection removed over http", s.config.Source.DeleteParameter)
 }
 
 func (s *Server) setProtection(w http.ResponseWriter, r *http.Request, vhost, did string, set func(context.Context, topology.Parameter) error) {

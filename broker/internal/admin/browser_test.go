@@ -32,7 +32,7 @@ func TestCrossOriginChangesAreRefused(t *testing.T) {
 	r := request("GET", "/api/overview")
 	r.Header.Set("Sec-Fetch-Site", "cross-site") // The user follows a link from another site.
 	if w := serve(newServer(newFake()), r); w.Code != 200 {
-		t.Errorf("a link: %d, want 200", w.Code)
+		t.Errorf("following a link from another site: got %d, want 200", w.Code)
 	}
 }
 
