@@ -119,7 +119,7 @@ func (x *index) remove(i uint64) {
 				return
 			}
 		}
-		panic("log: remove of an entry that the index does not hold")
+		panic("log: cannot remove an entry that the index does not hold")
 	}
 	c.dense[slot] = place{}
 	if c.count > sparseMin {

@@ -103,8 +103,8 @@ type gapError struct {
 }
 
 // Inspect calls fn for every record of the stopped log in dir, oldest first, and
-// changes nothing. It stops at fn's error, and with a *DamagedError at a damaged
-// record. It skips missing segments, and a torn tail, which Open would cut off.
+// changes nothing. It stops at fn's first error, or returns a *DamagedError at a damaged
+// record. It skips missing segments. It also skips a torn tail, which Open would cut off.
 func Inspect(dir string, fn func(RecordInfo) error) (err error) {
 	s, err := openStoppedLog(dir)
 	if err != nil {

@@ -22,7 +22,7 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 		t.Helper()
 		e, err := l.ReadEntry(1, i, buffer)
 		if err != nil || e.Term != term || e.Index != i || e.Kind != kind || len(e.Payload) != 300 {
-			t.Fatalf("%d/%d of kind %d, %v, want %d/%d of kind %d", e.Term, e.Index, e.Kind, err, term, i, kind)
+			t.Fatalf("ReadEntry = entry %d/%d of kind %d, %v, want %d/%d of kind %d", e.Term, e.Index, e.Kind, err, term, i, kind)
 		}
 		buffer = e.Payload
 	}

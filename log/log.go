@@ -15,20 +15,20 @@ import (
 type Entry = entry.Entry
 
 // HardState is a group's durable raft state. Term and Vote are durable when the append
-// that carries them is done. Commit is advisory: it is written with the next append
-// that is synced, or by Close, so that after a crash an older one may be found.
+// that carries them is done. Commit is advisory: it is written with the next synced
+// append, or by Close, so the log may have an older Commit after a crash.
 type HardState = entry.HardState
 
 // Append is a request to the writer: entries of one group, its hard state, or both. The
-// entries are consecutive. The first may have an index that the group has already; all
-// older entries from there on are then discarded (raft's conflict).
+// entries are consecutive. If the group already has the first entry's index, the group's
+// entries from that index on are discarded (a raft conflict).
 type Append struct {
 	Group     entry.GroupID
 	Entries   []Entry
 	HardState *HardState
 	// Done is called on the writer's goroutine, in the order of Append calls: once the
 	// append is as durable as Options.Fsync promises, or with the error that has
-	// stopped the log. It must not block nor call Append. May be nil.
+	// stopped the log. It must not block or call Append. May be nil.
 	Done func(error)
 }
 
@@ -121,9 +121,9 @@ func (l *Log) Append(a Append) {
 }
 
 // Pending lets the caller detect a hung disk. ok reports whether the writer has work, and since is
-// the time from which it has made no progress. slowest is the longest such stall of the last few
-// seconds, capped at 1 s; a disk that stalls only slightly longer is slow, not hung. Only queued
-// appends count, not calls that are blocked in Append. Pending never waits for I/O.
+// when its current stall began. slowest is the longest stall of the last few seconds, capped at
+// 1 s; a disk that stalls only slightly longer is slow, not hung. Only queued appends count, not
+// calls that are blocked in Append. Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor: the
@@ -200,7 +200,7 @@ func (l *Log) Release(id entry.GroupID, indexes ...uint64) {
 
 // ReleaseExcept releases every entry at or below the floor for which live is false. It
 // is called after a restart and its replay, and after a Checkpoint that replaced the
-// log. Entries above the floor are released by Release alone, during the replay too.
+// log. Only Release releases entries above the floor, even during the replay.
 // live is called without a lock, in no particular order. O(entries below the floor).
 func (l *Log) ReleaseExcept(id entry.GroupID, live func(index uint64) bool) {
 	l.mu.RLock()

@@ -109,7 +109,7 @@ func TestAConflictDiscardsLaterEntries(t *testing.T) {
 		}
 		for i, want := range map[uint64]uint64{0: 0, 3: 1, 4: 3, 5: 3} {
 			if term, err := l.Term(1, i); err != nil || term != want {
-				t.Fatalf("term of %d: %d, %v, want %d", i, term, err, want)
+				t.Fatalf("Term of entry %d = %d, %v, want %d", i, term, err, want)
 			}
 		}
 		if _, err := l.Term(1, 6); !errors.Is(err, ErrNotFound) {
@@ -197,7 +197,7 @@ func TestReleaseExceptKeepsEntriesAboveTheFloor(t *testing.T) {
 	for i := uint64(1); i <= 300; i++ {
 		_, err := l.Read(1, i, nil)
 		if gone := i <= 250 && i%10 != 0; gone != errors.Is(err, ErrNotFound) {
-			t.Fatalf("entry %d: %v, want it gone: %v", i, err, gone)
+			t.Fatalf("reading entry %d returned the error %v; ErrNotFound expected: %v", i, err, gone)
 		}
 	}
 	l.Release(1, 260, 999)
@@ -243,16 +243,16 @@ func TestConcurrentReadsAppendsAndCompaction(t *testing.T) {
 						t.Errorf("Read returned different bytes than were appended")
 					}
 				} else if now, _ := low.Load(g); !errors.Is(err, ErrNotFound) || i >= now.(uint64) {
-					t.Errorf("entry %d/%d: %v", g, i, err)
+					t.Errorf("reading live entry %d/%d: %v", g, i, err)
 				}
 				err = l.ReadRange(g, i, last.Index, func(e Entry) error {
 					if !bytes.Equal(e.Payload, body(g, 1, e.Index, 100)) {
-						return errors.New("other bytes")
+						return errors.New("the payload differs from the appended one")
 					}
 					return nil
 				})
 				if now, _ := low.Load(g); err != nil && (!errors.Is(err, ErrNotFound) || i >= now.(uint64)) {
-					t.Errorf("range from %d/%d: %v", g, i, err)
+					t.Errorf("reading the range from live entry %d/%d: %v", g, i, err)
 				}
 			}
 		}()
@@ -296,7 +296,7 @@ func TestABodyLargerThanManySegments(t *testing.T) {
 		}
 		err = l.ReadRange(1, 1, 3, func(e Entry) error {
 			if e.Index == 1 && !bytes.Equal(e.Payload, payload) {
-				return errors.New("other bytes")
+				return errors.New("the payload differs from the appended one")
 			}
 			return nil
 		})

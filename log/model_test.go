@@ -178,14 +178,14 @@ func (w *model) differs(l *Log) string {
 	for id, g := range w.groups {
 		_, last, ok := l.Bounds(id)
 		if ok != g.known() || ok != slices.Contains(l.Groups(), id) {
-			return fmt.Sprintf("group %d: known is %v", id, ok)
+			return fmt.Sprintf("group %d: Bounds reports ok = %v, which disagrees with the model or with Groups", id, ok)
 		}
 		floor := l.Floor(id)
 		if floor.Index < g.floor.Index {
 			return fmt.Sprintf("group %d: floor %v, want %v", id, floor, g.floor)
 		}
 		if last.Index != max(g.last, floor.Index) {
-			return fmt.Sprintf("group %d: last %v, want %d", id, last, g.last)
+			return fmt.Sprintf("group %d: the last entry is %v, want index %d", id, last, g.last)
 		}
 		if h, _ := l.HardState(id); h.Term != g.hard.Term || h.Vote != g.hard.Vote || h.Commit > last.Index {
 			return fmt.Sprintf("group %d: hard state %v, want %v", id, h, g.hard)
@@ -196,7 +196,7 @@ func (w *model) differs(l *Log) string {
 				continue
 			}
 			if err != nil || !bytes.Equal(b, body(id, e.term, i, e.size)) {
-				return fmt.Sprintf("group %d: entry %d: %v: %x, want term %d, %d bytes, want %d, floor %v, last %d, released %v", id, i, err, b[:min(16, len(b))], e.term, len(b), e.size, floor, last.Index, g.released[i])
+				return fmt.Sprintf("group %d: entry %d: error %v, payload starts with %x, want term %d; payload has %d bytes, want %d (floor %v, last index %d, released %v)", id, i, err, b[:min(16, len(b))], e.term, len(b), e.size, floor, last.Index, g.released[i])
 			}
 			if term, err := l.Term(id, i); i >= floor.Index && (err != nil || term != e.term) {
 				return fmt.Sprintf("group %d: term of %d is %d, want %d: %v", id, i, term, e.term, err)
@@ -207,7 +207,7 @@ func (w *model) differs(l *Log) string {
 				continue
 			}
 			if b, err := l.Read(id, i, nil); err != nil || !bytes.Equal(b, body(id, e.term, i, e.size)) {
-				return fmt.Sprintf("group %d: refilled entry %d: %v", id, i, err)
+				return fmt.Sprintf("group %d: refilled entry %d is unreadable or has the wrong payload: %v", id, i, err)
 			}
 		}
 		if d := g.life.differs(l, id); d != "" {
@@ -216,12 +216,12 @@ func (w *model) differs(l *Log) string {
 		i := floor.Index
 		err := l.ReadRange(id, i+1, last.Index, func(e Entry) error {
 			if i++; e.Index != i || e.Term != g.entries[i].term || !bytes.Equal(e.Payload, body(id, e.Term, i, len(e.Payload))) {
-				return fmt.Errorf("entry %d is %d/%d", i, e.Term, e.Index)
+				return fmt.Errorf("entry %d differs from the model: got %d/%d", i, e.Term, e.Index)
 			}
 			return nil
 		})
 		if err != nil || i != last.Index {
-			return fmt.Sprintf("group %d: ReadRange to %d of %d: %v", id, i, last.Index, err)
+			return fmt.Sprintf("group %d: ReadRange ended at index %d, want %d: %v", id, i, last.Index, err)
 		}
 	}
 	return ""
@@ -233,7 +233,7 @@ func (f *life) differs(l *Log, id entry.GroupID) string {
 		b, err := l.Read(id, i, nil)
 		written := func(e modelEntry) bool { return bytes.Equal(b, body(id, e.term, i, e.size)) }
 		if err == nil && !slices.ContainsFunc(f.written[i], written) {
-			return fmt.Sprintf("group %d: entry %d has come back in life %d", id, i, f.ordinal)
+			return fmt.Sprintf("group %d: entry %d from before Forget has reappeared in life %d", id, i, f.ordinal)
 		}
 	}
 	return ""
@@ -250,7 +250,7 @@ type player struct {
 	o      Options
 
 	// done is the model as of the last finished append, and pending holds the writes in flight after
-	// it. files.mu guards them, since the crash hook reads them.
+	// it. files.mu guards both fields, since the crash hook reads them.
 	done    *model
 	pending []write
 	states  map[string]string // expected checkpoint contents, keyed by group/index
@@ -364,7 +364,7 @@ func (p *player) release() {
 	var list []uint64
 	for _, i := range slices.Sorted(maps.Keys(g.entries)) {
 		if p.transfers[id] != nil && i > g.committed() {
-			break // not applied
+			break // These entries are not applied yet.
 		}
 		if i <= g.last-min(g.last, 3) && p.random.IntN(8) > 0 {
 			list = append(list, i)
@@ -561,6 +561,6 @@ func TestTheLogMatchesItsModelAcrossPowerFailures(t *testing.T) {
 	}
 	t.Logf("%d crashes, %d checkpoints installed, %d groups forgotten, %d bytes rewritten", crashes, installed, forgotten, rewritten)
 	if (rewritten == 0 || installed == 0 || forgotten == 0) && !t.Failed() {
-		t.Error("nothing was compacted, nothing installed, or nothing forgotten")
+		t.Error("want at least one compaction, one installed checkpoint and one forgotten group")
 	}
 }

@@ -60,14 +60,14 @@ const (
 // Options are a log's settings. The zero value asks for the defaults.
 type Options struct {
 	// SegmentBytes is the size at which a segment ends and the next one begins. A
-	// segment grows beyond it with its last record. Default 8 MiB.
+	// segment's last record may extend beyond that size. Default 8 MiB.
 	SegmentBytes int
 	// Fsync decides when appends become durable. Default Always.
 	Fsync Policy
 	// FsyncInterval is the interval of the policy Interval. Default 100 ms.
 	FsyncInterval time.Duration
-	// SlackBytes is the constant in "disk <= 2 × live + constant". Up to two files of
-	// dropped segments are kept besides, for new segments. Default 64 MiB.
+	// SlackBytes is the constant in "disk <= 2 × live + constant". In addition, up to two files
+	// of dropped segments are kept for reuse as new segments. Default 64 MiB.
 	SlackBytes int64
 	// QueueBytes and QueueAppends bound the pending appends. Append blocks above either limit.
 	// Defaults 64 MiB and 4096.

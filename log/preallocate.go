@@ -51,7 +51,7 @@ func (w *writer) preallocate() error {
 	return nil
 }
 
-// trimTail cuts the newest segment's file off after its records.
+// trimTail truncates the newest segment's file to the end of its records.
 func (w *writer) trimTail() error {
 	if w.allocated <= w.written {
 		return nil

@@ -46,7 +46,7 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	})
 	passThrough(t, l, 1, 1000)
 	if n := len(spareFiles(t, dir)); n > maxSpares {
-		t.Errorf("%d spare files, want at most maxSpares", n)
+		t.Errorf("there are %d spare files, want at most maxSpares", n)
 	}
 	mustClose(t, l)
 	if n := l.Stats().Compactions; n < uint64(reused) {
@@ -115,7 +115,7 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 	}
 	f.hook(nil)
 	if len(copies) < 50 {
-		t.Fatalf("%d crashes, want at least 50", len(copies))
+		t.Fatalf("the test simulated %d crashes, want at least 50", len(copies))
 	}
 	for _, c := range copies {
 		again, err := open(c.dir, Options{SegmentBytes: small, SlackBytes: 4 * small}, fastFiles{})
@@ -132,7 +132,7 @@ func TestAPowerFailureInAReusedFile(t *testing.T) {
 }
 
 // The power fails after a segment has begun in a spare file, but before the rename is durable. The
-// spare reappears, and holds records of the segment that the next process begins again.
+// spare reappears. It holds old records of the same segment that the next process creates again.
 func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	dir, lost := t.TempDir(), t.TempDir()
 	mustClose(t, mustOpen(t, dir, Options{}))
@@ -160,7 +160,7 @@ func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 11, 8, 300)}) // Not yet acknowledged when the power fails.
 	f.hook(nil)
 	if !done {
-		t.Fatal("no segment was begun")
+		t.Fatal("the log did not start a new segment")
 	}
 	l = mustOpen(t, lost, Options{})
 	if left := spareFiles(t, lost); len(left) > 0 {
@@ -225,6 +225,6 @@ func TestASideIndexWaitsForTheDirectorySync(t *testing.T) {
 	files.before.Store(&before)
 	fill(t, l, 1, 1, 1, 3*small/300, 300)
 	if begun == 0 {
-		t.Error("no segment was begun")
+		t.Error("the log did not start a new segment")
 	}
 }

@@ -89,7 +89,7 @@ func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	return err
 }
 
-// hasLeft reports whether an entry has left the given place. If so, a read error there is
+// hasLeft reports whether an entry is no longer at the given place. If so, a read error there is
 // harmless: compaction drops a segment once it has copied the entries.
 func (l *Log) hasLeft(id entry.GroupID, index uint64, from located) bool {
 	at, err := l.locate(id, index)
@@ -110,8 +110,8 @@ func verify(b []byte, id entry.GroupID, index uint64, at located) (record, []byt
 
 // ReadRange calls fn for each entry from first to last, both included, reading ahead in
 // large pieces. The payload is valid until fn returns. It stops at fn's first error and
-// returns it. A missing entry is ErrNotFound. If an entry is overwritten by a newer one
-// meanwhile, fn may get either.
+// returns it. For a missing entry it returns ErrNotFound. If an entry is overwritten
+// meanwhile, fn may get the old entry or the new one.
 func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) error) error {
 	w := l.window()
 	defer l.buffers.Put(w)

@@ -17,7 +17,7 @@ const (
 	kindRewritten kind = 2 // an entry that compaction copied to a new place; `log inspect` prints "moved"
 	kindHardState kind = 3 // term and vote, commit as index; payload: 8 bytes vote
 	kindSynced    kind = 4 // all records before it were synced before it was written
-	kindFront     kind = 5 // the segments before the sequence in index are dropped
+	kindFront     kind = 5 // index holds a sequence; all segments before that sequence are dropped
 	kindRefill    kind = 6 // an entry for a future checkpoint; joins the group once the floor reaches it
 )
 
@@ -45,7 +45,7 @@ const (
 	// maxRecord keeps a record's size within the 32 bits of a place.
 	maxRecord = math.MaxUint32
 	// maxEntryKind is the highest Entry.Kind. It shares a byte with the record's kind.
-	// In records from before Entry.Kind existed it is 0.
+	// In records written before Entry.Kind existed, the entry kind is 0.
 	maxEntryKind   = 0x0f
 	recordKindMask = 0x0f
 	entryKindShift = 4
@@ -121,7 +121,7 @@ func parseHeader(b []byte, size int64) (r record, sum uint32, err error) {
 		size:      size,
 	}
 	if r.entryKind != 0 && !r.isEntry() {
-		return record{}, 0, fmt.Errorf("%v record with the kind of an entry", r.kind)
+		return record{}, 0, fmt.Errorf("%v record has an entry kind but no entry", r.kind)
 	}
 	switch payload := size - headerSize; r.kind {
 	case kindEntry, kindRewritten, kindRefill:

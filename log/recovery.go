@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// recovery opens a data directory: first the checkpoints, then the segments, by their
-// side indexes if these are valid. It repairs a torn tail and refuses damage.
+// recovery opens a data directory. It loads the checkpoints, then the segments, using their
+// side indexes if they are valid. It repairs a torn tail and refuses to open a damaged log.
 type recovery struct {
 	dir             string
 	files           files

@@ -47,7 +47,7 @@ func wantMissing(t testing.TB, l *Log, g entry.GroupID, indexes ...uint64) {
 	t.Helper()
 	for _, i := range indexes {
 		if _, err := l.Read(g, i, nil); !errors.Is(err, ErrNotFound) {
-			t.Fatalf("entry %d/%d: %v, want ErrNotFound", g, i, err)
+			t.Fatalf("reading entry %d/%d: %v, want ErrNotFound", g, i, err)
 		}
 	}
 }

@@ -94,7 +94,7 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 			wantRepaired(t, dir, 5)
 		})
 	}
-	t.Run("room", func(t *testing.T) {
+	t.Run("preallocated bytes", func(t *testing.T) {
 		dir, tail, _ := tailed(t)
 		if n := len(mustRead(t, tailFile(t, dir))); n <= len(tail) {
 			t.Fatalf("the file has %d bytes, want more than the %d bytes of records", n, len(tail))
@@ -107,7 +107,7 @@ func TestOpenTruncatesGarbageAfterTheLastRecord(t *testing.T) {
 		mustWrite(t, tailFile(t, dir), append(bytes.Clone(tail), tail...))
 		wantRepaired(t, dir, 5)
 	})
-	t.Run("a hole with valid records behind it", func(t *testing.T) {
+	t.Run("a hole followed by valid records", func(t *testing.T) {
 		// The pages of one batch may reach the disk in any order. The batch was never acknowledged, so
 		// it is torn and not damaged.
 		dir, tail, batch := tailed(t)
@@ -141,7 +141,7 @@ func TestAFlippedByteBeforeASyncedPointIsRefused(t *testing.T) {
 			mustWrite(t, tailFile(t, dir), b)
 			damaged := wantDamage(t, dir)
 			if damaged.File != tailFile(t, dir) || damaged.Offset != int64(first) {
-				t.Fatalf("refused %s at %d, want %s at %d", damaged.File, damaged.Offset, tailFile(t, dir), first)
+				t.Fatalf("the damage is reported in %s at offset %d, want %s at offset %d", damaged.File, damaged.Offset, tailFile(t, dir), first)
 			}
 			if err := Inspect(dir, func(RecordInfo) error { return nil }); err == nil {
 				t.Fatal("Inspect did not report the damage")
@@ -151,7 +151,7 @@ func TestAFlippedByteBeforeASyncedPointIsRefused(t *testing.T) {
 				t.Fatalf("Verify = %+v, %v, want one damaged file", report, err)
 			}
 			if !bytes.Equal(mustRead(t, tailFile(t, dir)), b) {
-				t.Fatal("a refused log was changed")
+				t.Fatal("the damaged segment was modified, want it unchanged")
 			}
 		})
 	}
@@ -182,7 +182,7 @@ func sealed(t *testing.T) string {
 	}
 	mustClose(t, l)
 	if n := len(segmentFiles(t, dir)); n < 4 {
-		t.Fatalf("%d segments, want at least 4", n)
+		t.Fatalf("the log has %d segments, want at least 4", n)
 	}
 	return dir
 }
@@ -192,7 +192,7 @@ func TestAMissingSegmentIsRefused(t *testing.T) {
 	paths := segmentFiles(t, dir)
 	for k, path := range paths {
 		for _, indexes := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%d of %d, side indexes %v", k, len(paths), indexes), func(t *testing.T) {
+			t.Run(fmt.Sprintf("segment %d of %d, side indexes %v", k, len(paths), indexes), func(t *testing.T) {
 				again := t.TempDir()
 				copyTree(t, dir, again)
 				missing := filepath.Join(again, segmentsName, filepath.Base(path))
@@ -209,7 +209,7 @@ func TestAMissingSegmentIsRefused(t *testing.T) {
 				}
 				damaged := wantDamage(t, again)
 				if k < len(paths)-1 && damaged.File != missing {
-					t.Fatalf("refused because of %v, want %s", damaged, missing)
+					t.Fatalf("Open returned %v, want an error about %s", damaged, missing)
 				}
 			})
 		}
@@ -220,13 +220,13 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 	dir := sealed(t)
 	path := segmentFiles(t, dir)[1]
 	whole := mustRead(t, path)
-	t.Run("cut off", func(t *testing.T) {
+	t.Run("truncated segment", func(t *testing.T) {
 		mustWrite(t, path, whole[:len(whole)-1])
 		if damaged := wantDamage(t, dir); damaged.File != path {
 			t.Fatalf("got %v, want damage in the changed segment", damaged)
 		}
 	})
-	t.Run("grown", func(t *testing.T) {
+	t.Run("extra byte at the end", func(t *testing.T) {
 		mustWrite(t, path, append(bytes.Clone(whole), 0))
 		if damaged := wantDamage(t, dir); damaged.File != path || damaged.Offset != int64(len(whole)) {
 			t.Fatalf("got %v, want damage at the end of the changed segment", damaged)
@@ -235,7 +235,7 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 	flipped := bytes.Clone(whole)
 	flipped[len(whole)/2] ^= 1
 	mustWrite(t, path, flipped)
-	t.Run("flipped, without side index", func(t *testing.T) {
+	t.Run("flipped bit, without side index", func(t *testing.T) {
 		again := t.TempDir()
 		copyTree(t, dir, again)
 		if err := os.RemoveAll(filepath.Join(again, indexesName)); err != nil {
@@ -245,7 +245,7 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 			t.Fatalf("got %v, want damage in the changed segment", damaged)
 		}
 	})
-	t.Run("flipped, with side index", func(t *testing.T) {
+	t.Run("flipped bit, with side index", func(t *testing.T) {
 		// Open does not read the damaged payload. Read does, and returns an error.
 		l := mustOpen(t, dir, Options{})
 		bad := 0
@@ -258,7 +258,7 @@ func TestADamagedSealedSegmentIsRefused(t *testing.T) {
 		}
 		err := l.ReadRange(1, 1, 60, func(Entry) error { return nil })
 		if bad != 1 || err == nil || !strings.Contains(err.Error(), path) {
-			t.Fatalf("%d entries refused, ReadRange: %v; want 1, and an error that names the file", bad, err)
+			t.Fatalf("Read failed for %d entries and ReadRange returned %v; want 1 failure, and an error that names the file", bad, err)
 		}
 		mustClose(t, l)
 		if report, err := Verify(dir); err != nil || len(report.Damaged) == 0 {
@@ -313,9 +313,9 @@ func TestTheNewestSegmentMayBeEmptyOrFull(t *testing.T) {
 	mustClose(t, l)
 	paths := segmentFiles(t, dir)
 	if len(paths) != 2 {
-		t.Fatalf("%d segments, want 2", len(paths))
+		t.Fatalf("the log has %d segments, want 2", len(paths))
 	}
-	// A crash before the writer has begun the next segment.
+	// Simulate a crash before the writer has begun the next segment.
 	full := t.TempDir()
 	copyTree(t, dir, full)
 	for _, name := range []string{segmentsName, indexesName} {

@@ -28,7 +28,7 @@ func (l *Log) KeepReserve(free int64) {
 	size, has := int64(l.options.SegmentBytes), &l.reserves
 	var err error
 	switch {
-	case has.release && free < size/8: // If freed sooner, the process filling the disk would take it.
+	case has.release && free < size/8: // If the space were freed sooner, whatever fills the disk would take it.
 		has.release = false
 		l.options.Logger.Warn("the disk is full: the log frees the space that it reserved for acks", "bytes", size)
 		err = l.files.remove(filepath.Join(l.mu.dir, releaseReserve))

@@ -52,7 +52,7 @@ func TestTheReserveIsReleasedWhenTheDiskIsFull(t *testing.T) {
 	}{{2*small - 1, 0}, {3 * small, 1}, {3 * small, 1}, {4 * small, 2}, {small / 8, 2}, {small/8 - 1, 1}, {0, 1}, {3 * small, 1}, {4 * small, 2}} {
 		l.KeepReserve(c.free)
 		if n := len(spareFiles(t, dir)); n != c.files {
-			t.Errorf("%d files with %d bytes free, want %d", n, c.free, c.files)
+			t.Errorf("there are %d reserve files with %d bytes free, want %d", n, c.free, c.files)
 		}
 	}
 }

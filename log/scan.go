@@ -35,8 +35,8 @@ func scanSegment(path string, first uint64, fn func(record) error) (*damage, err
 	return scanRecords(f, first, info.Size(), fn)
 }
 
-// scanRecords is scanSegment for the first size bytes of a segment, which it reads from
-// in.
+// scanRecords is like scanSegment, but reads the first size bytes of a segment from the
+// reader in.
 func scanRecords(in io.Reader, first uint64, size int64, fn func(record) error) (*damage, error) {
 	s := scanner{in: bufio.NewReaderSize(in, int(min(size, scanBuffer))), first: first, size: size}
 	for s.offset < s.size {

@@ -22,7 +22,7 @@ type sideIndex struct {
 	count uint64
 	end   int64 // size of the segment
 	body  []byte
-	prev  record // the next record is encoded as the difference from it
+	prev  record // the previous record; the next one is encoded as a difference from it
 }
 
 const (

@@ -155,7 +155,7 @@ func (a *aioContext) probe() error {
 	return nil
 }
 
-// sync syncs a file and waits for the result. ended is false if it could not begin.
+// sync syncs a file and waits for the result. ended is false if the sync could not start.
 func (a *aioContext) sync(fd uintptr) (ended bool, result error) {
 	begun := false
 	err := a.ended.Read(func(uintptr) bool {

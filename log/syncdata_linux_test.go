@@ -42,7 +42,7 @@ func TestSyncDataReturnsTheKernelsResult(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := syncData(f); err == nil {
-		t.Error("a closed file was synced")
+		t.Error("syncData succeeded on a closed file, want an error")
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -106,6 +106,6 @@ func forbid(t *testing.T, call, code uint32) {
 	}
 	_, _, e := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program)))
 	if e != 0 {
-		t.Skip("skipped: no filter of system calls can be set here: ", e)
+		t.Skip("skipped: cannot install a seccomp filter here: ", e)
 	}
 }

@@ -15,8 +15,8 @@ import (
 //
 // Two cheaper ways do not work:
 //   - Syncing, and then reading from the disk. There may be another cache below the
-//     file system that has failed in the same way, such as that of a virtual machine's
-//     host.
+//     file system that has failed in the same way, such as the cache of a virtual
+//     machine's host.
 //   - Writing the same bytes to the same place. ext4 (Linux 6.18) syncs them
 //     successfully, but leaves blocks that were new when the first fsync failed marked
 //     as never written. After the next boot they read as zeros.
@@ -98,8 +98,8 @@ func closingRecord(s *segment) ([]byte, error) {
 }
 
 // rewriteClosingRecord writes the closing record again, since its own fsync may have
-// failed. It is first cut off, so that the file system forgets the state of those
-// bytes.
+// failed. It truncates the record first, so that the file system forgets the state of
+// those bytes.
 func (r *recovery) rewriteClosingRecord(s *segment, mark []byte) error {
 	at := s.size - int64(len(mark))
 	if err := r.files.truncate(s.path, at); err != nil {

@@ -154,10 +154,10 @@ func (w *writer) commitAll(items []item, t *task) {
 	}
 }
 
-// stall returns the next task, nil if there is none. While the disk is above its bound
-// it waits for a task for up to maxStall, or until the disk is below the bound. So
-// compaction keeps up with any rate of appends, which are slowed down but never
-// stopped.
+// stall returns the next task, or nil if there is none. While disk usage is above its bound,
+// stall waits until a task arrives, usage falls below the bound, or maxStall has passed.
+// This slows appends down without ever stopping them, so compaction keeps up with any
+// rate of appends.
 func (w *writer) stall() *task {
 	m := w.log.compactor
 	if !m.overBound.Load() {
@@ -189,7 +189,7 @@ func (w *writer) stall() *task {
 }
 
 // commit is one group commit: one write and at most one fsync, after which all
-// appends are done. An error stops the log for good.
+// appends are done. An error stops the log permanently.
 func (w *writer) commit(items []item, t *task) {
 	err := w.log.failure.get()
 	if err == nil {

@@ -82,11 +82,11 @@ func TestManifestReferencesResolve(t *testing.T) {
 	}
 	for _, s := range m.services {
 		if !labels.SelectorFromSet(s.Spec.Selector).Matches(pod) {
-			t.Errorf("service %s has no pods", s.Name)
+			t.Errorf("service %s selects no pods", s.Name)
 		}
 		for _, p := range s.Spec.Ports {
 			if !slices.Contains(ports, p.TargetPort.StrVal) {
-				t.Errorf("service %s: no port %q", s.Name, p.TargetPort.StrVal)
+				t.Errorf("service %s targets port %q, which the container does not have", s.Name, p.TargetPort.StrVal)
 			}
 		}
 		// Brokers must be able to find pods that are not ready; clients must not.
@@ -94,9 +94,9 @@ func TestManifestReferencesResolve(t *testing.T) {
 			t.Errorf("service %s: provides pod DNS names %v, cluster IP %q, publishes unready pods %v; want only the DNS service to be headless and to publish unready pods", s.Name, own, s.Spec.ClusterIP, s.Spec.PublishNotReadyAddresses)
 		}
 	}
-	// The first broker is not ready before there is a second one.
+	// The first broker does not become ready until a second broker runs.
 	if spec.PodManagementPolicy != apps.ParallelPodManagement {
-		t.Errorf("pods start by the policy %q, want Parallel", spec.PodManagementPolicy)
+		t.Errorf("the pod management policy is %q, want Parallel", spec.PodManagementPolicy)
 	}
 	if !slices.ContainsFunc(m.services, func(s *core.Service) bool { return s.Name == spec.ServiceName }) {
 		t.Errorf("there is no service %s", spec.ServiceName)
@@ -108,7 +108,7 @@ func TestManifestReferencesResolve(t *testing.T) {
 	}
 	for _, term := range spec.Template.Spec.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution {
 		if !labels.SelectorFromSet(term.PodAffinityTerm.LabelSelector.MatchLabels).Matches(pod) {
-			t.Errorf("pods don't avoid one another by %s", term.PodAffinityTerm.TopologyKey)
+			t.Errorf("the anti-affinity rule for %s does not select the broker's pods", term.PodAffinityTerm.TopologyKey)
 		}
 	}
 	for _, mount := range container.VolumeMounts {
@@ -124,7 +124,7 @@ func TestKubernetesSettingsMatchTheImage(t *testing.T) {
 	spec := readManifests(t).set.Spec.Template.Spec
 	container, as := spec.Containers[0], spec.SecurityContext
 	if runs := fmt.Sprintf("%d:%d", *as.RunAsUser, *as.RunAsGroup); runs != config.Config.User || *as.FSGroup != *as.RunAsGroup {
-		t.Errorf("runs as %s, with a volume of the group %d; the image's user is %s", runs, *as.FSGroup, config.Config.User)
+		t.Errorf("the pod runs as %s and its volume belongs to group %d; want both to match the image's user %s", runs, *as.FSGroup, config.Config.User)
 	}
 	if len(container.Command) > 0 || container.Args[0] != config.Config.Cmd[0] {
 		t.Errorf("the container runs %q %q, want the image's command %q %q", container.Command, container.Args, config.Config.Entrypoint, config.Config.Cmd)
@@ -150,7 +150,7 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 	} {
 		port := probe.HTTPGet.Port.StrVal
 		if probe.HTTPGet.Path != probe.path || !slices.ContainsFunc(container.Ports, func(p core.ContainerPort) bool { return p.Name == port && p.ContainerPort == 15672 }) {
-			t.Errorf("the %s probe asks %s at port %q, want %s at 15672", probe.name, probe.HTTPGet.Path, port, probe.path)
+			t.Errorf("the %s probe requests %s at port %q, want %s at 15672", probe.name, probe.HTTPGet.Path, port, probe.path)
 		}
 	}
 	at := slices.IndexFunc(container.Args, func(arg string) bool { return strings.HasPrefix(arg, "--stop-timeout=") })
@@ -159,7 +159,7 @@ func TestKubernetesDoesNotKillBrokersTooEarly(t *testing.T) {
 	}
 	stop, err := time.ParseDuration(strings.TrimPrefix(container.Args[at], "--stop-timeout="))
 	if grace := time.Duration(*spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second; err != nil || grace <= stop {
-		t.Errorf("a broker takes %v to stop, and is killed after %v (%v)", stop, grace, err)
+		t.Errorf("the stop timeout is %v and the grace period is %v (%v), want a longer grace period", stop, grace, err)
 	}
 	// The kernel may kill a broker that relies on more memory than the pod has reserved.
 	if limits, requests := container.Resources.Limits, container.Resources.Requests; limits.Memory().IsZero() || !limits.Memory().Equal(*requests.Memory()) || !limits.Cpu().IsZero() {

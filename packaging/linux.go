@@ -38,7 +38,7 @@ func debs(r *release, out string) ([]string, error) {
 // rpms builds the packages for Fedora, Red Hat, SUSE and their derivatives.
 func rpms(r *release, out string) ([]string, error) {
 	return r.pack(out, rpm.DefaultRPM, func(info *nfpm.Info) {
-		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // Their package has another name on SUSE.
+		info.Depends = []string{"/usr/sbin/groupadd", "/usr/sbin/useradd"} // The package with these programs has a different name on SUSE.
 		info.RPM.Summary, info.RPM.Group, info.RPM.Packager = summary, "System Environment/Daemons", info.Maintainer
 		info.RPM.BuildHost = "localhost" // A fixed name keeps the build reproducible.
 		info.RPM.Compression = "zstd"

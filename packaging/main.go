@@ -29,9 +29,9 @@ var makers = map[string]maker{"archives": archives, "deb": debs, "rpm": rpms, "i
 
 func main() {
 	var r release
-	out := flag.String("out", "dist", "`directory` to write to; made if missing")
-	kinds := flag.String("kinds", "archives,deb,rpm,image,sbom", "which `kinds` to make")
-	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to make them for; deb, rpm and image are for Linux alone")
+	out := flag.String("out", "dist", "output `directory`; created if missing")
+	kinds := flag.String("kinds", "archives,deb,rpm,image,sbom", "`kinds` of package to build")
+	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64,windows/amd64,windows/arm64", "`platforms` to build for; deb, rpm and image are built only for Linux")
 	flag.StringVar(&r.root, "source", "..", "`directory` of the source")
 	flag.StringVar(&r.setVersion, "version", "", "the `version`, if the source is not in a repository")
 	flag.StringVar(&r.prebuilt, "binary", "", "package this program at `path` for this machine's platform, instead of building one")
@@ -47,7 +47,7 @@ func main() {
 func run(ctx context.Context, r *release, out string, kinds, platforms []string) error {
 	for _, kind := range kinds {
 		if makers[kind] == nil {
-			return fmt.Errorf("there is no kind %q: archives, deb, rpm, image or sbom", kind)
+			return fmt.Errorf("unknown kind %q: want archives, deb, rpm, image or sbom", kind)
 		}
 	}
 	var err error
@@ -96,7 +96,7 @@ func removeEarlier(out string) error {
 	return nil
 }
 
-// writeSums writes SHA256SUMS as sha256sum --check reads it.
+// writeSums writes SHA256SUMS in the format that sha256sum --check reads.
 func writeSums(out string, names []string) error {
 	slices.Sort(names)
 	var sums strings.Builder

@@ -48,7 +48,7 @@ func copySource(t *testing.T, to string, mode os.FileMode, changed time.Time) {
 	}
 }
 
-// TestTheSameSourceMakesTheSameBytes builds all kinds in two directories.
+// TestTheSameSourceMakesTheSameBytes builds every kind of package twice, in different directories.
 func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	kinds := slices.Sorted(maps.Keys(makers))
@@ -71,7 +71,7 @@ func TestTheSameSourceMakesTheSameBytes(t *testing.T) {
 		t.Errorf("the checksums of two builds differ; first\n%s\nthen\n%s", sums[0], sums[1])
 	}
 	if n := strings.Count(sums[0], "\n"); n != len(kinds) {
-		t.Errorf("%d files, want %d:\n%s", n, len(kinds), sums[0])
+		t.Errorf("SHA256SUMS lists %d files, want %d:\n%s", n, len(kinds), sums[0])
 	}
 	checkImage(t, out)
 	checkRPM(t, out)
@@ -158,7 +158,7 @@ func checkImage(t *testing.T, out string) {
 		t.Fatal(err)
 	}
 	if want := (v1.Platform{OS: "linux", Architecture: runtime.GOARCH}); !manifest.Manifests[0].Platform.Equals(want) || !config.Platform().Equals(want) {
-		t.Errorf("an image for %v and %v, want %v", manifest.Manifests[0].Platform, config.Platform(), want)
+		t.Errorf("the manifest has platform %v and the config has %v, want %v for both", manifest.Manifests[0].Platform, config.Platform(), want)
 	}
 	data := ""
 	for files := tar.NewReader(mutate.Extract(img)); ; {

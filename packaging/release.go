@@ -43,7 +43,7 @@ func (r *release) build(ctx context.Context, platforms []string) (err error) {
 	for _, platform := range platforms {
 		system, processor, ok := strings.Cut(platform, "/")
 		if !ok {
-			return fmt.Errorf("platform %q: write it as linux/amd64", platform)
+			return fmt.Errorf("invalid platform %q: want a form such as linux/amd64", platform)
 		}
 		p, err := r.compile(ctx, system, processor)
 		if err != nil {

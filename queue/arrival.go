@@ -43,12 +43,12 @@ type formerProducer struct {
 	window dedupWindow
 }
 
-// formerProducerMemory limits which producers a relocated queue takes along: they must have published within
-// this time. That is enough because a producer retries unconfirmed publishes as soon as it
+// formerProducerMemory limits which producers are relocated with a queue: they must have published
+// within this time. That is enough because a producer retries unconfirmed publishes as soon as it
 // reconnects.
 const formerProducerMemory = 10 * time.Minute
 
-// maxFormerProducers is the most producers that a queue takes along, newest first. Each takes up to 1 KiB.
+// maxFormerProducers limits the producers relocated with a queue, newest first. Each takes up to 1 KiB.
 const maxFormerProducers = 100
 
 // arriving reports whether the queue still expects messages from its former group.
@@ -132,7 +132,7 @@ const RelocationPriority = math.MinInt32
 // AppendDepart appends a Depart: the queue's ready messages are about to be copied to its next
 // group. From then on only a consumer with RelocationPriority gets them, and none of them dies here.
 // Otherwise both copies could be dead-lettered, because a later leader can't tell which messages
-// were copied. number is as for AppendAbandon. Brokers read the op from format level 2 on.
+// were copied. See AppendAbandon for number. Brokers read the op from format level 2 on.
 func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
 }

@@ -17,7 +17,7 @@ type move struct {
 	random   *rand.Rand
 	old, now *side
 	bodies   map[string]int // maps each body to its position in publish order
-	plain    int            // the last number consumed without the redelivered flag
+	plain    int            // position of the last message consumed without the redelivered flag
 	consumed int
 }
 
@@ -220,7 +220,7 @@ func TestRelocationKeepsTheActiveConsumer(t *testing.T) {
 	var active []ConsumerID
 	now.d.NewlyActive(func(id ConsumerID) { active = append(active, id) })
 	if given := now.dispatch(); len(given) != 1 || given[0].Consumer != 2 || !slices.Equal(active, []ConsumerID{2}) {
-		t.Errorf("delivered %+v, newly active %v, want one delivery and consumer 2 for both", given, active)
+		t.Errorf("delivered %+v, newly active consumers %v; want one delivery to consumer 2, and only consumer 2 activated", given, active)
 	}
 }
 
@@ -234,7 +234,7 @@ func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	fx := now.apply(2*time.Minute, publishes([]entry.QueueID{relocatedQueue, 3}, "p", 9000, 9001))
 	there := func(q entry.QueueID) int { return now.m.find(q).messages.live }
 	if there(relocatedQueue) != 1 || there(3) != 2 || fx.Duplicates != 1 {
-		t.Errorf("%d messages in the queue that was relocated, %d in the other, %d duplicates, want 1, 2 and 1", there(relocatedQueue), there(3), fx.Duplicates)
+		t.Errorf("got %d messages in the relocated queue, %d in the other queue and %d duplicates, want 1, 2 and 1", there(relocatedQueue), there(3), fx.Duplicates)
 	}
 	if fx = now.apply(2*time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 3)); len(fx.TooOld) != 1 || there(relocatedQueue) != 1 {
 		t.Errorf("a publish below the former group's window has effects %+v, want TooOld", fx)
@@ -244,7 +244,7 @@ func TestPublishesAreDeduplicatedAfterRelocation(t *testing.T) {
 	third.apply(3*time.Minute, again)
 	third.apply(3*time.Minute, publishes([]entry.QueueID{relocatedQueue}, "p", 9000, 9001, 9002))
 	if n := third.m.find(relocatedQueue).messages.live; n != 1 {
-		t.Errorf("%d messages after the queue was relocated again, want 1", n)
+		t.Errorf("the queue has %d messages after its second relocation, want 1", n)
 	}
 	third.apply(3*time.Minute+producerMemory, publishes([]entry.QueueID{relocatedQueue}, "p", 3))
 	if q := third.m.find(relocatedQueue); q.messages.live != 2 || q.arrival.producers != nil {

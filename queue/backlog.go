@@ -59,7 +59,7 @@ func (s *Snapshot) Backlog(now int64, keep func(*Settings) bool) *Backlog {
 		b.messages += uint64(q.count)
 		b.bytes += q.bytes
 		for chunks := q.chunks; len(chunks) > 0; {
-			// No chunk has messages of two ranks: their ids lie too far apart.
+			// No chunk has messages of two ranks, because the ids of different ranks are too far apart.
 			rank, n := chunks[0].base>>rankShift, 1
 			for n < len(chunks) && chunks[n].base>>rankShift == rank {
 				n++

@@ -115,8 +115,8 @@ func classOf(n int) int {
 	return class
 }
 
-// pool keeps spare chunks, so that a queue through which messages flow
-// allocates nothing. Its tables belong to one goroutine.
+// pool keeps spare chunks, so that a steady flow of messages through a queue
+// allocates nothing. All tables that share a pool belong to one goroutine.
 type pool[V comparable] struct {
 	spare [chunkClasses][]*chunk[V]
 }

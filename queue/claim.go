@@ -33,8 +33,8 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 }
 
 // Claim reserves the ready messages in ranges and returns them, so that the caller can move them
-// elsewhere. They are not delivered until the caller calls Unclaim; otherwise it proposes their
-// Settle. REQUIRES: the ranges cover at most a few thousand messages.
+// elsewhere. The caller then either proposes their Settle or calls Unclaim; until Unclaim they are
+// not delivered. REQUIRES: the ranges cover at most a few thousand messages.
 func (d *Dispatcher) Claim(q entry.QueueID, ranges []entry.Range) (claimed []entry.Range) {
 	d.removeInherited()
 	dq := d.open(q)

@@ -42,7 +42,7 @@ const (
 	// Prioritized precedes an enqueue: it carries the message's priority.
 	// Batch.NextOp returns both as one Op with the enqueue's kind.
 	Prioritized Kind = 16
-	// Drop excludes messages from delivery for good.
+	// Drop permanently excludes messages from delivery.
 	Drop Kind = 17
 	// DeleteEmpty removes a queue in which nothing is ready.
 	DeleteEmpty Kind = 18
@@ -60,8 +60,8 @@ const (
 	Abandon Kind = 24
 	// Configure changes a queue's settings after a policy change. See policy.go.
 	Configure Kind = 25
-	// Die numbers messages that wait to be dead-lettered. DeadLetter precedes the enqueue of a dead
-	// letter, and has that number. Batch.NextOp returns both as one Op with the enqueue's kind.
+	// Die assigns sequences to messages that wait to be dead-lettered. DeadLetter precedes a dead
+	// letter's enqueue and carries its sequence. Batch.NextOp returns both as one Op with the enqueue's kind.
 	Die        Kind = 26
 	DeadLetter Kind = 27
 	// Depart says that a queue was relocated to another group, and that its messages follow.
@@ -88,7 +88,7 @@ func AppendBatch(dst []byte, now int64) []byte {
 // AppendSubmission appends a submission to a batch: ops that were built with
 // the Append functions below, in order. session and seq make it idempotent:
 // a machine drops a submission whose seq is not above the session's last.
-// Session 0 is exempt from that: it is the leader itself.
+// Session 0, the leader itself, is exempt from that check.
 func AppendSubmission(dst []byte, session entry.SessionID, seq uint64, ops []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(session))
 	dst = binary.AppendUvarint(dst, seq)
@@ -100,13 +100,13 @@ func AppendSubmission(dst []byte, session entry.SessionID, seq uint64, ops []byt
 //
 // A queue that doesn't exist when the op is applied is ignored: RabbitMQ confirms a publish
 // to a queue that was deleted in the meantime. The result is Full if a queue refuses the
-// message: the others get it.
+// message; the other queues still get it.
 func AppendEnqueue(dst []byte, queues []entry.QueueID, contentSize int) []byte {
 	return appendEnqueue(append(dst, byte(Enqueue)), queues, contentSize)
 }
 
 // AppendEnqueueExpiring is AppendEnqueue for a message that expires after expiration, or
-// earlier if a queue's own TTL says so. expiration counts in whole milliseconds and is
+// earlier if a queue's own TTL is shorter. expiration is truncated to whole milliseconds and
 // limited to 0 … maxTTL.
 func AppendEnqueueExpiring(dst []byte, expiration time.Duration, queues []entry.QueueID, contentSize int) []byte {
 	dst = binary.AppendUvarint(append(dst, byte(EnqueueExpiring)), milliseconds(expiration))
@@ -183,7 +183,7 @@ func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []by
 }
 
 // AppendPurge appends the removal of all messages that have an id ≤ upto and are not in except.
-// Dispatcher.PurgeArguments returns both arguments. The result has the number removed.
+// Dispatcher.PurgeArguments returns both arguments. The result has the number of messages removed.
 func AppendPurge(dst []byte, q entry.QueueID, upto entry.MessageID, except []entry.Range) []byte {
 	dst = binary.AppendUvarint(appendOp(dst, Purge, q), uint64(upto))
 	return appendRanges(dst, except)

@@ -75,7 +75,7 @@ type channel struct {
 // full reports whether the prefetch is used up.
 func (ch *channel) full() bool { return ch.prefetch > 0 && ch.unacked >= ch.prefetch }
 
-// link enters a consumer in the lists of its channel and its queue.
+// link adds a consumer to the lists of its channel and its queue.
 func (c *consumer) link() {
 	c.channelIndex = len(c.channel.consumers)
 	c.channel.consumers = append(c.channel.consumers, c)
@@ -172,7 +172,7 @@ type dispatchQueue struct {
 	unackedBytes     uint64        // their sum
 	overLength       bool          // in Dispatcher.overLength
 	unackedChanged   bool          // in Dispatcher.unackedChanged
-	proposed         totals        // changes of the unacked count that are proposed and not applied; negative ones wrap
+	proposed         totals        // changes of the unacked count that are proposed and not applied; negative values wrap around
 	proposedCapacity uint64        // the capacity that was reported last
 
 	removable    [causeCount][]entry.Range // settling messages for the next Removable

@@ -14,7 +14,7 @@ const (
 	streamMemory = 24 * time.Hour
 	streamSweep  = time.Hour
 	// maxStreamRuns bounds the runs in all streams of a group. Most streams have one run, and take
-	// about 100 bytes. Above the bound the older half is forgotten.
+	// about 100 bytes. Above the bound, the older half of the runs is forgotten.
 	maxStreamRuns = 1 << 17
 )
 
@@ -31,7 +31,7 @@ type receivedLetters struct {
 type letterStream struct {
 	latest int64 // the highest Death.At
 	// runs are the sequences that the queue has received, or that are settled at their source.
-	// Invariant: they ascend and don't touch.
+	// Invariant: the runs ascend, and are neither adjacent nor overlapping.
 	runs []sequenceRun
 }
 
@@ -61,9 +61,9 @@ func (s *letterStream) add(r sequenceRun) {
 	}
 }
 
-// AppendDeadLetter marks the enqueue that the caller appends next as the dead letter of a death.
-// Each target queue accepts it once, however often it is retried. All dead messages up to the
-// sequence settled have left the source queue. Brokers read the op from format level 2 on.
+// AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
+// target queue accepts it once, however often it is retried. settled is the sequence up to which all
+// dead messages have left the source queue. Brokers read the op from format level 2 on.
 //
 // REQUIRES: of.Sequence > 0.
 func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
@@ -71,7 +71,7 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 }
 
 // enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full
-// queue refuses it for good, but the other queues still accept it.
+// queue refuses it permanently, but the other queues still accept it.
 func (m *Machine) enqueueDeadLetter(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.find(op.QueueAt(i))
@@ -132,7 +132,7 @@ func (m *Machine) forgetStreams(upTo int64) {
 	}
 }
 
-// medianDeath returns the time with which forgetStreams forgets at least half of the runs.
+// medianDeath returns a cutoff time for which forgetStreams forgets at least half of the runs.
 func (m *Machine) medianDeath() int64 {
 	times := make([]int64, 0, m.streamRuns)
 	for _, q := range m.queues {

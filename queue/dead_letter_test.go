@@ -73,7 +73,7 @@ func TestTheNextLeaderInheritsDeathsInTheirOrder(t *testing.T) {
 		t.Errorf("inherited %s, want %s", got, want)
 	}
 	if got, want := s.m.Death(1, 2), (Death{7, 3, 5}); got != want {
-		t.Errorf("message 2 has the death %v, want its first one, %v", got, want)
+		t.Errorf("the death of message 2 is %v, want its first death, %v", got, want)
 	}
 	s.expectLiving(t, 1, "[c]")
 }
@@ -107,7 +107,7 @@ func TestDeadLettersAreDeduplicatedAfterRelocation(t *testing.T) {
 	next.apply(1, append(letter(Death{7, 1, 1}, 0, 1), letter(Death{7, 2, 1}, 0, 1)...))
 	next.expectLiving(t, 1, "[2]")
 	if next.apply(1, AppendDelete(nil, 1, false)); next.m.streamRuns != 0 {
-		t.Errorf("%d runs are counted without a queue, want 0", next.m.streamRuns)
+		t.Errorf("streamRuns = %d after the queue was deleted, want 0", next.m.streamRuns)
 	}
 }
 

@@ -48,7 +48,7 @@ func TestADedupWindowTakesLittleMemory(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := new(dedupWindow).seen(c.seen...)
 			if len(w.words) != c.words || cap(w.words) > 9+4*c.words+ProducerWindow/64*c.words {
-				t.Errorf("%d words with room for %d, want %d", len(w.words), cap(w.words), c.words)
+				t.Errorf("the window has %d words with capacity %d, want %d words and little spare capacity", len(w.words), cap(w.words), c.words)
 			}
 			if !w.valid() {
 				t.Errorf("the window breaks its invariants: %+v", w)

@@ -118,8 +118,8 @@ func describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r rec
 // the head.
 //
 // If ok is false and remaining is 0, nothing is ready or there is no such queue. If ok is
-// false and remaining is not 0, the next message lies above the high-water mark: Get may be
-// tried again when the ops of AppendReserves are applied.
+// false and remaining is not 0, the next message lies above the high-water mark: the caller
+// may retry Get once the ops of AppendReserves are applied.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
 	d.removeInherited()
 	dq := d.open(q)

@@ -285,7 +285,7 @@ func (d *Dispatcher) wake(ch *channel) {
 		return
 	}
 	c.leaveList()
-	if !c.woken { // Else it is in the queue's list already.
+	if !c.woken { // Otherwise it is already in the queue's list.
 		c.woken = true
 		c.queue.woken = append(c.queue.woken, c)
 	}

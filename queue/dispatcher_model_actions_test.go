@@ -158,7 +158,7 @@ func (w *dispatchModel) attach(t *rapid.T, ch ChannelID, q entry.QueueID) {
 		want = ErrNoQueue
 	}
 	if got := w.d.Attach(c); got != want {
-		t.Fatalf("attach %+v: %v, want %v", c, got, want)
+		t.Fatalf("Attach(%+v) = %v, want %v", c, got, want)
 	}
 	if want == nil {
 		w.nextID++
@@ -180,7 +180,7 @@ func (w *dispatchModel) get(t *rapid.T, q entry.QueueID, ch ChannelID) {
 	before := len(w.ready(q))
 	if info, _ := w.m.Queue(q); before > 0 && levelIn(info, w.ready(q)[0].ID).HighWater < w.ready(q)[0].ID {
 		if _, remaining, ok := w.d.Get(q, ch, noAck); ok || remaining != uint64(before) || !w.awaitsReserve(q, w.ready(q)[0].ID) {
-			t.Fatalf("Get above the mark: ok %v, %d remaining, want false, %d and a pending Reserve", ok, remaining, before)
+			t.Fatalf("Get above the high-water mark: ok %v, %d remaining, want false, %d and a pending Reserve", ok, remaining, before)
 		}
 		return
 	}
@@ -211,7 +211,7 @@ func (w *dispatchModel) getLostAnswer(t *rapid.T, q entry.QueueID, ch ChannelID)
 		}
 		d, remaining, ok := w.d.Get(q, ch, false)
 		if !ok || d.Message != id || d.Channel != ch || d.Consumer != 0 || remaining != uint64(len(w.ready(q))) {
-			t.Fatalf("get: %v %+v, %d remain, want the lost message %d", ok, d, remaining, id)
+			t.Fatalf("Get: ok %v, delivery %+v, %d remaining, want the lost message %d", ok, d, remaining, id)
 		}
 		return true
 	}
@@ -301,7 +301,7 @@ func (w *dispatchModel) rare(t *rapid.T, q entry.QueueID) {
 		}
 		unready := w.d.NotReady(q)
 		if !slices.Equal(unready, want) {
-			t.Fatalf("queue %d: %v are not ready, want %v", q, unready, want)
+			t.Fatalf("NotReady(%d) = %v, want %v", q, unready, want)
 		}
 		w.propose(AppendDeleteEmpty(nil, q, unready))
 	case 9, 10, 11:
@@ -359,7 +359,7 @@ func (w *dispatchModel) restoreUnacked(t *rapid.T, held map[entry.QueueID]map[en
 		id := ids[at]
 		ids = slices.Delete(ids, at, at+1)
 		if err := w.d.Attach(specs[id]); err != nil {
-			t.Fatalf("attach again: %v", err)
+			t.Fatalf("reattaching a consumer: %v", err)
 		}
 		w.specs[id] = specs[id]
 	}

@@ -321,7 +321,7 @@ func (w *dispatchModel) commit() {
 	w.apply(ops)
 	for _, q := range w.fx.Deleted {
 		if Kind(ops[0]) == DeleteEmpty && len(ready[q]) > 0 {
-			panic(fmt.Sprintf("queue %d was deleted with %v ready", q, ready[q]))
+			panic(fmt.Sprintf("queue %d was deleted although the messages %v were ready", q, ready[q]))
 		}
 	}
 	for _, c := range w.d.Applied(&w.fx) {

@@ -73,7 +73,7 @@
 //	queues, their settings and messages          consumers, their limits and priorities
 //	how often each message was requeued          which channel has which delivered message
 //	which messages are dropped or dead           which messages are settling or requeuing
-//	which gateways' sessions are recipients      which messages have expired or are too many
+//	which gateways' sessions are recipients      which messages are expired or over the limit
 //	delivery high-water marks
 //
 // So a new leader starts with all messages ready, until the gateways report which messages their
@@ -116,14 +116,14 @@
 //	Create                4 | queue(8) | settings size(v) | settings
 //	Delete                5 | queue(8) | if-empty(1)
 //	Purge                 6 | queue(8) | up to(v) | ranges (spared)
-//	EnqueueExpiring       9 | expiration in ms(v) | as Enqueue from queues on
+//	EnqueueExpiring       9 | expiration in ms(v) | the fields of Enqueue
 //	ProducerSequence     10 | producer | sequence(v) | an op 1, 9 or 16
 //	Reserve              11 | queue(8) | up to(v)
 //	AddRecipient         12 | session(8)
 //	RemoveRecipient      13 | session(8)
 //	MarkRedelivered      14 | queue(8), 0 for all
 //	ReportUnacked        15 | queue(8) | messages(z) | bytes(z) | capacity(v)
-//	Prioritized          16 | priority(1) | an op 1 or 9; behind ProducerSequence
+//	Prioritized          16 | priority(1) | an op 1 or 9; comes after ProducerSequence
 //	Drop                 17 | queue(8) | ranges
 //	DeleteEmpty          18 | queue(8) | ranges (not ready)
 //	UserProducerSequence 19 | producer | user size(v) | user | as ProducerSequence from sequence on
@@ -146,14 +146,14 @@
 // (n) is a little-endian integer of n bytes, (v) an unsigned varint, (z) a signed one.
 // Content is an encoded entry.Content; an enqueue to several queues of the group carries
 // it once. now is the leader's clock in nanoseconds of the Unix epoch. A message that has
-// an expiration, or comes to a queue with a TTL, expires at now plus the smaller of both.
+// an expiration, or comes to a queue with a TTL, expires at now plus the smaller of the two.
 // An empty payload is an empty batch (raft's own entries at the start of a term).
 //
 // # Producers
 //
-// A submission is applied once, by its session and sequence: a broker's gateway may hand
-// it to one leader after another. A client that loses its broker has no such protection:
-// it publishes again over another broker, in another session, and the first copy may
+// A submission is applied once, identified by its session and sequence, so a broker's gateway
+// may send it to one leader after another. A client that loses its broker has no such protection:
+// it publishes again through another broker, in another session, and the first copy may
 // still arrive. So a client may name itself as a producer and number its publishes. Each
 // group remembers which of the last 8192 numbers of a producer it has enqueued:
 //
@@ -164,8 +164,8 @@
 // A producer is identified by vhost, user and name, so another user can't use up its numbers.
 // Release 0.1.0 did not record the user (op 10, instead of op 19). Its sequences stay under vhost
 // and name for a day after the upgrade. Lookups check that key too, so a publish that is retried
-// after the upgrade is recognized. One duplicate remains possible: the first copy, without a user,
-// arrives after the retry, with a user, has been enqueued.
+// after the upgrade is recognized. A duplicate is still possible in one case: the retry (with a
+// user) is enqueued, and the first copy (without a user) arrives after it.
 //
 // Producers are forgotten after a day without a publish. Above 100,000 producers or 64 MiB, the
 // least recently active producers are forgotten.
@@ -173,11 +173,11 @@
 // # Dead letters
 //
 // A dead letter is enqueued in one group, and then its message is settled in another. If the
-// source's leader is lost in between, the next one publishes the dead letter again. It is
-// enqueued once all the same:
+// source's leader is lost in between, the next leader publishes the dead letter again. These
+// rules ensure that it is still enqueued only once:
 //
 //  1. The leader logs the death before it publishes anything (Die). That gives the message a
-//     stream and a sequence. Later leaders publish it with the same ones, in the same order.
+//     stream and a sequence. Later leaders publish it with the same values, in the same order.
 //  2. Each target queue remembers which sequences of each stream it has received, and keeps that
 //     record when the queue is relocated to another group.
 //  3. Each dead letter says up to which sequence the source has settled its dead messages. That
@@ -210,8 +210,8 @@
 //     fits. A later leader might have room for them, so messages that will be dead-lettered are
 //     dropped in the log first.
 //   - reject-publish, reject-publish-dlx: the state machine decides, so that a publish has
-//     one outcome, however often it is submitted. It counts the queue's messages less the
-//     unacked ones, which the leader reports (ReportUnacked) ahead of the publishes of a
+//     one outcome, however often it is submitted. It counts the queue's messages minus the
+//     unacked ones, which the leader reports (ReportUnacked) before the publishes of a
 //     batch. With consumers that count is up to two entries old; otherwise it is exact.
 //
 // Only a message's body counts towards a byte limit.
@@ -247,15 +247,15 @@
 //
 // Sessions and queues ascend by id, so that equal states have equal bytes. Producers come
 // in the order of their last publishes. Entry times are kept for entries with messages
-// that expire by their queue's TTL, expirations for messages that have their own. In a
-// queue with priorities a message may lie in an earlier entry than the one before it:
-// there the difference of their indexes is (z).
+// that expire by their queue's TTL; expirations are kept for messages that have their own. In a
+// queue with priorities, a message may lie in an earlier entry than the previous message,
+// so the difference of their indexes is signed (z).
 //
 // No release wrote versions 1 to 5. These older versions are read too:
 //
-//	6  without users of producers: written while there are none
+//	6  without users of producers: written while no producer has a user
 //	7  without arrivals: written while no queue has come from another group
-//	8  without departed, deaths and received: written while no queue has any
+//	8  without departed, deaths and received: written while no queue uses these fields
 //
 // The references to each entry are counted from the messages, so a checkpoint can't
 // contradict itself. It carries no checksum: its file has one.

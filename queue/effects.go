@@ -16,8 +16,8 @@ type Effects struct {
 	Created, Deleted []entry.QueueID
 	// Configured lists the queues whose settings changed.
 	Configured []entry.QueueID
-	// Released has the indexes of entries that no message needs any more,
-	// possibly the applied one itself.
+	// Released has the indexes of entries that no message needs any more. It may
+	// include the entry that was just applied.
 	Released []uint64
 	// Settled and Requeued hold the ops' ranges unfiltered, including ids that were already gone.
 	Settled, Requeued []Change
@@ -69,7 +69,7 @@ const (
 	Exists        // Create: the queue exists, and stays as it is
 	NoQueue       // Delete, DeleteEmpty, Purge: there is no such queue
 	NotEmpty      // Delete if empty, DeleteEmpty: it has messages
-	TooOld        // enqueue with a producer's sequence that is too low to tell whether it was enqueued
+	TooOld        // enqueue: the producer's sequence is too old to check for a duplicate
 	Full          // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused it
 )
 

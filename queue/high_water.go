@@ -38,7 +38,7 @@ func (d *Dispatcher) NeedsReserve() bool { return d.needsReserve }
 // Otherwise the queue's ready messages wait for a higher mark, or for the older messages to arrive.
 func (d *Dispatcher) mayDeliver(dq *dispatchQueue, l *dispatchLevel, id uint64) bool {
 	if dq.state.withheld(id) {
-		return false // Until Arrived is applied.
+		return false // The message is withheld until Arrived is applied.
 	}
 	if id <= uint64(l.ids.HighWater) {
 		return true

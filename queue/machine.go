@@ -13,8 +13,8 @@ import (
 // broker.
 //
 // A message costs 20 bytes and its entry 8 more (shared by all messages of the entry), plus
-// less than a byte for the chunks they lie in. A message with an expiration of its own costs
-// 12 more, and so does an entry with messages of a queue with a TTL.
+// less than a byte for the chunks they lie in. A message with its own expiration costs 12 more
+// bytes. So does an entry that has messages for a queue with a TTL.
 //
 // A Machine belongs to one goroutine, even for reads: lookups update its tables' cached positions.
 type Machine struct {
@@ -159,7 +159,7 @@ func (m *Machine) Applied() uint64 { return m.applied }
 // epoch. It never goes back.
 func (m *Machine) Now() int64 { return m.now }
 
-// Queue describes a queue; false if there is none.
+// Queue describes a queue. It returns false if the queue does not exist.
 func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 	q := m.find(id)
 	if q == nil {
@@ -174,8 +174,8 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 // Queues returns the ids of all queues, ascending. O(queues log queues).
 func (m *Machine) Queues() []entry.QueueID { return slices.Sorted(maps.Keys(m.queues)) }
 
-// Session returns the sequence of a session's last submission, and the time of its batch;
-// false if the session is unknown.
+// Session returns the sequence of a session's last submission, and the time of its batch.
+// ok is false if the session is unknown.
 func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) {
 	s := m.sessions[id]
 	if s == nil {
@@ -187,7 +187,7 @@ func (m *Machine) Session(id entry.SessionID) (seq uint64, seen int64, ok bool) 
 // Recipients returns the sessions of gateways that may have been given messages, ascending.
 func (m *Machine) Recipients() []entry.SessionID { return slices.Sorted(maps.Keys(m.recipients)) }
 
-// Message looks up a message; false if it or its queue is gone.
+// Message looks up a message. It returns false if the message or its queue is gone.
 func (m *Machine) Message(q entry.QueueID, id entry.MessageID) (Message, bool) {
 	if s := m.find(q); s != nil {
 		if r, ok := s.messages.get(uint64(id)); ok {

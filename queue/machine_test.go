@@ -98,8 +98,8 @@ func TestMalformedBatchesReturnDescriptiveErrors(t *testing.T) {
 		payload []byte
 		want    string
 	}{
-		{"version", []byte{2, 0}, "batch version"},
-		{"short head", []byte{1, 0}, "truncated"},
+		{"unknown batch version", []byte{2, 0}, "batch version"},
+		{"truncated batch header", []byte{1, 0}, "truncated"},
 		{"truncated submission", sub(1, 2, 3)[:15], "truncated"},
 		{"submission longer than the batch", sub(1, 2, 3)[:20], "truncated"},
 		{"unknown kind", op(99), "kind of op"},
@@ -220,7 +220,7 @@ func TestLaterEntriesDoNotChangeASnapshot(t *testing.T) {
 	fill(m, 3, 20_000, 7)
 	must(<-done)
 	if !bytes.Equal(got.Bytes(), want.Bytes()) {
-		t.Error("the snapshot changed")
+		t.Error("entries applied after the snapshot changed its checkpoint")
 	}
 	if s.Applied() == m.Applied() {
 		t.Error("the machine applied no entry after the snapshot")

@@ -18,8 +18,8 @@ func (d *Dispatcher) openLimited(q entry.QueueID) *dispatchQueue {
 	return nil
 }
 
-// addUnackedBytes counts the body of a message that got an owner, in a queue of limited
-// length.
+// addUnackedBytes adds a message's body size to the unacked bytes when the message gets an
+// owner, in a queue of limited length.
 func (d *Dispatcher) addUnackedBytes(dq *dispatchQueue, id uint64) {
 	d.noteUnackedChange(dq)
 	if !dq.state.settings.LimitsBytes {
@@ -108,9 +108,9 @@ func (d *Dispatcher) noteUnackedChange(dq *dispatchQueue) {
 }
 
 // AppendUnackedReports appends a ReportUnacked for each queue that refuses publishes and whose
-// unacked count or capacity differs from the log. Reports are not worth their own entry: the caller
-// adds them to a batch, ahead of the publishes. The caller must propose them unless this broker
-// stops leading. O(consumers) per such queue.
+// unacked count or capacity differs from the log. A report does not justify its own entry: the
+// caller adds the reports to a batch, ahead of the publishes. The caller must propose them unless
+// this broker stops leading. O(consumers) per such queue.
 func (d *Dispatcher) AppendUnackedReports(dst []byte) []byte {
 	for _, dq := range d.unackedChanged {
 		dq.unackedChanged = false

@@ -134,7 +134,7 @@ func (w *model) step(t *rapid.T, m *Machine, fx *Effects, gap uint64, subs []mod
 	}
 	payload, contents := encode(now, subs)
 	if err := m.Apply(index, payload, fx); err != nil {
-		t.Fatalf("apply: %v", err)
+		t.Fatalf("applying an entry: %v", err)
 	}
 	want := w.apply(index, now, subs, contents)
 	if got, want := fx.print(), want.print(); got != want {

@@ -80,8 +80,8 @@ func (w *model) full(o modelOp) bool {
 	return false
 }
 
-// overflow applies an enqueue that some of its queues refuse. The others get the message, unless
-// it has a producer's sequence.
+// overflow applies an enqueue that some of its queues refuse. The other queues get the message,
+// unless the enqueue has a producer's sequence.
 func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Effects) {
 	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
 	if _, known := w.sessions[r.Session]; known {

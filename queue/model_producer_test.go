@@ -39,7 +39,7 @@ func (w *model) forget() {
 	w.producers = slices.DeleteFunc(w.producers, func(p *modelProducer) bool { return w.now-p.seen >= int64(24*time.Hour) })
 }
 
-// touch makes a producer the newest of the list.
+// touch moves a producer to the end of the list, as the most recently active one.
 func (w *model) touch(p *modelProducer) {
 	p.seen = w.now
 	w.producers = append(slices.DeleteFunc(w.producers, func(other *modelProducer) bool { return other == p }), p)
@@ -78,7 +78,7 @@ func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 	return true
 }
 
-// remember records an enqueue that a queue took.
+// remember records an enqueue that at least one queue accepted.
 func (w *model) remember(o modelOp) {
 	if o.sequence == 0 {
 		return

@@ -357,14 +357,14 @@ func (fx *Effects) print() string {
 		}
 		return named
 	}
-	return fmt.Sprintf("results %+v\ntouched %v expiring %v created %v deleted %v released %v\nsettled %v returned %v purged %v dropped %d too old %v refused %v away %v configured %v",
+	return fmt.Sprintf("results %+v\ntouched %v expiring %v created %v deleted %v released %v\nsettled %v requeued %v purged %v duplicates %d too old %v overflowed %v unacked %v configured %v",
 		fx.Results, once(fx.Touched), once(fx.Expiring), fx.Created, fx.Deleted, released, fx.Settled, fx.Requeued, fx.Purged, fx.Duplicates, fx.TooOld, fx.Overflowed, fx.Unacked, fx.Configured)
 }
 
 // compare compares the machine's state with the model's.
 func (w *model) compare(fail func(string, ...any), m *Machine) {
 	if m.Applied() != w.applied || m.Now() != w.now {
-		fail("applied entry %d at time %d, want %d at %d", m.Applied(), m.Now(), w.applied, w.now)
+		fail("the machine has applied entry %d at time %d, want %d at %d", m.Applied(), m.Now(), w.applied, w.now)
 	}
 	if got, want := slices.Sorted(maps.Keys(m.sessions)), slices.Sorted(maps.Keys(w.sessions)); !slices.Equal(got, want) {
 		fail("sessions %v, want %v", got, want)
@@ -427,7 +427,7 @@ func (w *model) compare(fail func(string, ...any), m *Machine) {
 	}
 	for index := range live {
 		if !m.Live(index) {
-			fail("entry %d is not live", index)
+			fail("entry %d is not live, although the model has a message in it", index)
 		}
 	}
 }

@@ -93,8 +93,8 @@ func (q *queueState) removeBodySizes(first, last uint64) {
 	}
 }
 
-// full reports whether the queue refuses a message with a body of that size. It refuses as
-// RabbitMQ's classic queues do. REQUIRES: settings.Refuses().
+// full reports whether the queue refuses a message with a body of that size. The rule is the same
+// as in RabbitMQ's classic queues. REQUIRES: settings.Refuses().
 //
 // Consumers may have had spare capacity when the leader built the batch. That many ready messages
 // are about to be delivered, so they don't count. They are assumed to be of average size.

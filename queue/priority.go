@@ -177,7 +177,7 @@ func (dq *dispatchQueue) firstReady(first, last int) (id uint64, r record, ok bo
 		}
 		for l.cursor <= end {
 			id, r, ok = dq.state.messages.next(l.cursor)
-			if !ok || id > end { // So that an empty level is not searched again.
+			if !ok || id > end { // Avoid searching an empty level again.
 				l.cursor = end + 1
 				break
 			}

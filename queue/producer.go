@@ -71,8 +71,8 @@ func (ps *producers) find(key []byte) *producer {
 	return p
 }
 
-// remember records that a publish was enqueued. REQUIRES: its sequence was not seen before,
-// nor is it below the window.
+// remember records that a publish was enqueued. REQUIRES: its sequence is new and not below
+// the window.
 func (ps *producers) remember(op *Op, now int64) {
 	p := ps.find(op.producer)
 	if p == nil {
@@ -211,7 +211,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 				if p.window.below(m.op.Sequence) {
 					p.refuse(ordinal, &m.op, fx)
 				}
-				continue // Unless too old, it was enqueued: the first time, or later in another session.
+				continue // Unless it is too old, the publish was enqueued: at the first attempt, or later in another session.
 			}
 		}
 		if refused, known := s.refused.has(m.batch.Seq, uint32(ordinal)); refused || !known && m.mayRefuse(&m.op) {

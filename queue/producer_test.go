@@ -276,6 +276,6 @@ func TestLaterPublishesDoNotChangeASnapshot(t *testing.T) {
 	p.apply(3, publishes([]entry.QueueID{1}, "q", 10, 64, 65))
 	must(s.Checkpoint(&got))
 	if !bytes.Equal(got.Bytes(), want.Bytes()) {
-		t.Error("the snapshot changed")
+		t.Error("publishes applied after the snapshot changed its checkpoint")
 	}
 }

@@ -15,7 +15,7 @@ type refusals struct {
 	runs  []refusal // ascending
 }
 
-// refusal is a run of adjoining ops of one submission.
+// refusal is a run of consecutive ops of one submission.
 type refusal struct {
 	seq         uint64
 	first, last uint32
@@ -36,7 +36,7 @@ func (r *refusals) add(seq uint64, op uint32) {
 		r.runs = r.runs[n:]
 	}
 	if seq < r.floor {
-		return // The submission alone has more than maxRefusals runs.
+		return // This one submission has more than maxRefusals runs.
 	}
 	r.runs = append(r.runs, refusal{seq, op, op})
 }

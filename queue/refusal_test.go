@@ -27,14 +27,14 @@ func TestASubmissionMayHaveMoreRefusalsThanAreRemembered(t *testing.T) {
 	}
 	for index := uint64(2); index < 4; index++ { // The second pass is a resubmission.
 		if n := len(apply(index, 2, ops)); n != maxRefusals+1 {
-			t.Errorf("%d publishes are refused by entry %d, want %d", n, index, maxRefusals+1)
+			t.Errorf("%d publishes were refused in entry %d, want %d", n, index, maxRefusals+1)
 		}
 	}
 	// Later refusals are remembered.
 	few := append(AppendEnqueue(nil, []entry.QueueID{1}, 1), 'z')
 	for index := uint64(4); index < 6; index++ {
 		if n := len(apply(index, 3, few)); n != 1 {
-			t.Errorf("%d publishes are refused by entry %d, want 1", n, index)
+			t.Errorf("%d publishes were refused in entry %d, want 1", n, index)
 		}
 	}
 	if refused, known := m.sessions[5].refused.has(3, 0); !refused || !known {

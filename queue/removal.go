@@ -12,11 +12,11 @@ type Cause uint8
 
 // The causes. Their values are in the log: never change one.
 const (
-	Expired       Cause           = iota // its time to live is over
+	Expired       Cause           = iota // its time to live has passed
 	DeliveryLimit                        // it was requeued more often than the queue allows
 	MaxLength                            // the queue exceeds its limit on ready messages or bytes
 	Rejected                             // a consumer rejected it
-	causeCount    = int(Rejected)        // the causes that Removable reports
+	causeCount    = int(Rejected)        // the number of causes that Removable reports
 )
 
 // String returns the cause's name.

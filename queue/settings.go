@@ -16,8 +16,8 @@ type Settings struct {
 	Vhost     string // for diagnostics
 	Name      string // for diagnostics
 	AckQuorum string // leader, a number, majority or all; empty: the broker's default
-	// Expires says that a message expires after MessageTTL: a whole number of milliseconds
-	// from 0, at most maxTTL.
+	// Expires says that a message expires after MessageTTL, which is a whole number of
+	// milliseconds from 0 to maxTTL.
 	Expires    bool
 	MessageTTL time.Duration
 	// LimitsDeliveries says that a message leaves the queue when it was requeued more than
@@ -52,7 +52,7 @@ const (
 	tagBytes         = 7  // (v)
 	tagOverflow      = 8  // (v)
 	tagUnusedFor     = 9  // milliseconds(v)
-	tagPriority      = 10 // the highest(v)
+	tagPriority      = 10 // the highest priority(v)
 	tagSingle        = 11 // 1(v)
 )
 

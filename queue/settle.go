@@ -76,8 +76,8 @@ func (d *Dispatcher) takeFrom(ch ChannelID, q entry.QueueID, ranges []entry.Rang
 // will be applied, so it marks the ready and requeuing messages that they settle as settling.
 // Delivered messages keep their owner until the ops are applied.
 //
-// REQUIRES: the ops were not applied before. Else a message that was requeued since would
-// stay settling for ever. O(ops + messages settled).
+// REQUIRES: the ops were not applied before. Otherwise a message that was requeued since would
+// stay settling forever. O(ops + messages settled).
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
@@ -175,8 +175,8 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 }
 
 // makeReady makes the requeuing messages of an applied Requeue ready. The Requeue may be stale:
-// proposed to an earlier leader, or for a broker that has been given up since. A message that has a
-// new owner by now stays with that owner.
+// proposed to an earlier leader, or for a broker that has since been declared lost. A message that
+// has a new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
 	type given struct {
 		id    uint64

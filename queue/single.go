@@ -14,9 +14,9 @@ import (
 //  1. A consumer that is attached gets the next number.
 //  2. A consumer that becomes active gets the next number with activeFlag, before it gets any
 //     message.
-//  3. With a new leader the highest number with activeFlag is active; without any, the lowest
-//     number. The latest activation wins, because a leader may have given up an
-//     active consumer that comes back to the next leader.
+//  3. Under a new leader, the consumer with the highest number and activeFlag is active. If none
+//     has the flag, the lowest number wins. The latest activation counts, because a leader may have
+//     given up on an active consumer that then reattaches to the next leader.
 //     The same rule applies while a queue is relocated here from another group: see arrival.go.
 //  4. An active consumer that reattaches after Recovered has lost its precedence, and gets a new
 //     number.
@@ -24,7 +24,7 @@ import (
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
 
-// precedes reports whether a consumer with precedence a is active before one with b.
+// precedes reports whether a consumer with precedence a becomes active before one with precedence b.
 func precedes(a, b uint64) bool {
 	if (a|b)&activeFlag != 0 {
 		return a > b
@@ -57,8 +57,8 @@ func (d *Dispatcher) NewlyActive(fn func(ConsumerID)) {
 // singleActive reports whether only one of the consumers gets messages.
 func (dq *dispatchQueue) singleActive() bool { return dq.state.settings.SingleActive }
 
-// setPrecedence gives a new consumer its precedence, and makes it active if it comes before
-// the active one. A later leader's numbers are above those of an earlier one, because it has
+// setPrecedence gives a new consumer its precedence, and makes it active if it precedes the
+// active consumer. A later leader assigns higher numbers than an earlier leader, because it has
 // applied more entries.
 func (d *Dispatcher) setPrecedence(c *consumer) {
 	dq := c.queue
@@ -110,7 +110,7 @@ func (d *Dispatcher) replaceActive(dq *dispatchQueue) {
 }
 
 // confirmActive gives each active consumer a new precedence after a change of leader. Later leaders
-// then prefer it to a formerly active consumer that this leader has given up. O(queues).
+// then prefer it to a formerly active consumer that this leader has given up on. O(queues).
 func (d *Dispatcher) confirmActive() {
 	var single []*dispatchQueue
 	for _, dq := range d.queues {

@@ -34,7 +34,7 @@ func (t *table[V]) locate(key uint64) int {
 			continue
 		}
 		if i+1 < len(t.chunks) && t.chunks[i+1].base <= key {
-			i++ // a walk has come to the next chunk
+			i++ // a scan has reached the next chunk
 		}
 		if i+1 == len(t.chunks) || key < t.chunks[i+1].base {
 			t.recent[p] = t.recent[0]
@@ -233,8 +233,8 @@ func (t *table[V]) insert(key uint64, v V) {
 		c.insert(slot, key, v)
 		t.live++
 	case cap(c.keys) == maxChunk && slot == len(c.keys) && c.live > maxChunk/2 && (i+1 == len(t.chunks) || !c.holds(t.chunks[i+1].base)):
-		// The table grows in order, or one priority of it does: the next chunk is
-		// likely to be filled too.
+		// Keys are added in order, in the whole table or in one priority, so the next
+		// chunk is likely to fill up too.
 		t.insertChunk(i+1, chunkClasses-1, key, v)
 	default:
 		t.makeRoom(i)
@@ -314,7 +314,7 @@ func (t *table[V]) deleteRange(first, last uint64, fn func(key uint64, v V)) {
 		t.removeChunks(cut, emptied)
 		touched -= emptied - cut
 	}
-	// Only the first and the last of the touched chunks can be left.
+	// Of the touched chunks, only the first and the last can remain.
 	if touched-1 > start {
 		t.shrink(touched - 1)
 	}
@@ -389,7 +389,7 @@ func (t *table[V]) recycle(c *chunk[V]) {
 	}
 }
 
-// removeChunks takes chunks i…j-1 out of the spine: at the front O(1).
+// removeChunks removes chunks i…j-1 from the spine. It is O(1) at the front.
 func (t *table[V]) removeChunks(i, j int) {
 	if i == j {
 		return

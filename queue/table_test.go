@@ -33,11 +33,11 @@ func (t *table[V]) check(fail func(string, ...any)) {
 			}
 		}
 		if live != c.live || c.vals[c.first] == zero {
-			fail("chunk %d: counted %d live keys, want %d; first %d", i, live, c.live, c.first)
+			fail("chunk %d: counted %d live keys, want %d, and slot %d must be live", i, live, c.live, c.first)
 		}
 		for slot := range c.first {
 			if c.vals[slot] != zero {
-				fail("chunk %d: slot %d is live, first is %d", i, slot, c.first)
+				fail("chunk %d: slot %d is live, but the first live slot should be %d", i, slot, c.first)
 			}
 		}
 		total += live
@@ -76,7 +76,7 @@ func TestTableIsASortedMap(t *testing.T) {
 		del := func(first, last uint64) {
 			tab.deleteRange(first, last, func(k uint64, v uint32) {
 				if model[k] != v || k < first || k > last {
-					t.Fatalf("deleted %d=%d, want %d", k, v, model[k])
+					t.Fatalf("deleteRange removed key %d with value %d, want a key in the range with value %d", k, v, model[k])
 				}
 				delete(model, k)
 			})
@@ -115,7 +115,7 @@ func TestTableIsASortedMap(t *testing.T) {
 					want = model[below[len(below)-1]]
 				}
 				if v, ok := tab.floor(k); v != want || ok != (want != 0) {
-					t.Fatalf("floor of %d: %d, want %d", k, v, want)
+					t.Fatalf("floor(%d) = %d, want %d", k, v, want)
 				}
 			},
 			"delete": func(t *rapid.T) { k := key.Draw(t, "k"); del(k, k) },
@@ -142,7 +142,7 @@ func TestTableIsASortedMap(t *testing.T) {
 				a, b := key.Draw(t, "a"), key.Draw(t, "b")
 				tab.update(min(a, b), max(a, b), func(k uint64, v *uint32) bool {
 					if model[k] != *v {
-						t.Fatalf("update of %d=%d, want %d", k, *v, model[k])
+						t.Fatalf("update passed key %d with value %d, want %d", k, *v, model[k])
 					}
 					*v += 2
 					model[k] += 2
@@ -162,7 +162,7 @@ func TestTableIsASortedMap(t *testing.T) {
 				tab.check(t.Fatalf)
 				k := key.Draw(t, "look")
 				if v, ok := tab.get(k); v != model[k] || ok != (model[k] != 0) {
-					t.Fatalf("get %d: %d %v, want %d", k, v, ok, model[k])
+					t.Fatalf("get(%d) = %d, %v, want %d", k, v, ok, model[k])
 				}
 				if p := tab.ref(k); (p != nil) != (model[k] != 0) {
 					t.Fatalf("ref(%d) = %v, want nil exactly if the key is absent", k, p)
@@ -181,20 +181,20 @@ func TestTableIsASortedMap(t *testing.T) {
 					}
 				}
 				if got, v, ok := tab.next(k); ok != found || ok && (got != want || v != model[want]) {
-					t.Fatalf("next %d: %d %v, want %d %v", k, got, ok, want, found)
+					t.Fatalf("next(%d) = %d, %v, want %d, %v", k, got, ok, want, found)
 				}
 				n := 0
 				last := uint64(0)
 				tab.each(0, func(k uint64, v uint32) bool {
 					if model[k] != v || n > 0 && k <= last {
-						t.Fatalf("each: %d=%d after %d, want %d", k, v, last, model[k])
+						t.Fatalf("each passed key %d with value %d after key %d, want ascending keys and value %d", k, v, last, model[k])
 					}
 					last = k
 					n++
 					return true
 				})
 				if n != len(model) || n != tab.live || n > 0 && tab.maxKey() < last {
-					t.Fatalf("%d keys, bound %d, want %d", n, tab.maxKey(), len(model))
+					t.Fatalf("each visited %d keys and maxKey is %d, want %d keys, none above maxKey", n, tab.maxKey(), len(model))
 				}
 			},
 		})

@@ -34,7 +34,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	for {
 		for n.dirty || len(n.readies) > 0 {
 			// With AutoLeave, raft appends its own entry to end a membership change. Don't stop early
-			// then: Propose must know of that entry to predict an index.
+			// in that case: Propose must know about that entry to predict an index.
 			if n.appliedBytes >= n.config.MaxApply && !n.storage.members.AutoLeave && n.raft.HasReady() {
 				n.send()
 				return true, nil
@@ -65,7 +65,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 func (n *Node) ready() (raft.Ready, bool) {
 	if len(n.readies) > 0 {
 		ready := n.readies[0]
-		n.readies = nil // Install never leaves more than one.
+		n.readies = nil // Install never leaves more than one Ready.
 		return ready, true
 	}
 	n.dirty = false
@@ -231,8 +231,8 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 	}
 }
 
-// send gives the outbox to the Transport, without duplicate answers and without appends
-// that may wait.
+// send gives the outbox to the Transport, except for duplicate responses and appends that
+// can be delayed.
 func (n *Node) send() {
 	// The answer to a snapshot that was installed while no leader was known has no recipient.
 	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool { return m.GetTo() == raft.None || n.isDuplicateAck(m) })

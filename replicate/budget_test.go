@@ -84,10 +84,10 @@ func TestForgetRecentKeepsUnappliedEntries(t *testing.T) {
 		}
 	}
 	if _, ok := leader.node.Ring().Get(applied); ok {
-		t.Error("an entry that was applied long ago is held")
+		t.Error("the ring still holds an entry that was applied long ago")
 	}
 	if _, ok := leader.node.Ring().Get(last); !ok {
-		t.Error("an entry that is not applied is gone")
+		t.Error("the ring evicted an entry that is not applied yet")
 	}
 	c.exchange(t)
 	if leader.node.ForgetRecent() || leader.log.reads != 0 {
@@ -101,6 +101,6 @@ func TestAReplacedLogGivesItsShareBack(t *testing.T) {
 	fill(r, 9)
 	r.clear()
 	if budget.held.Load() != 0 || r.Bytes() != 0 {
-		t.Errorf("%d bytes are held, %d by the ring, want 0 and 0", budget.held.Load(), r.Bytes())
+		t.Errorf("the budget counts %d bytes and the ring holds %d, want 0 and 0", budget.held.Load(), r.Bytes())
 	}
 }

@@ -19,7 +19,7 @@ const maxNumber = 1 << 62
 func (n *Node) check(m *raftpb.Message) error {
 	switch {
 	case m == nil:
-		return fmt.Errorf("%w: none", ErrMessage)
+		return fmt.Errorf("%w: the message is nil", ErrMessage)
 	case m.GetTo() != n.config.ID:
 		return fmt.Errorf("%w: for member %x, not %x", ErrMessage, m.GetTo(), n.config.ID)
 	case m.GetFrom() == 0 || m.GetFrom() == n.config.ID:

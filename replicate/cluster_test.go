@@ -98,7 +98,7 @@ func TestProposeReturnsEntryIndex(t *testing.T) {
 		}
 	}
 	if len(want) != 20 {
-		t.Errorf("%d indexes for 20 proposals, want 20", len(want))
+		t.Errorf("Propose returned %d distinct indexes for 20 proposals, want 20", len(want))
 	}
 }
 
@@ -188,11 +188,11 @@ func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 		}
 	}
 	if s := one.node.Status(); s.Term != 3 || two.log.last() != (entry.Position{Term: 1, Index: 2}) || one.node.ConfirmedIndex(2) != s.Commit || s.Commit != 0 {
-		t.Errorf("status %+v, member 2 ends at %v, confirmed %d; want term 3, commit 0, 1/2 and 0", s, two.log.last(), one.node.ConfirmedIndex(2))
+		t.Errorf("status %+v, member 2 ends at %v, confirmed index %d; want term 3 with commit 0, member 2 ending at 1/2, and confirmed index 0", s, two.log.last(), one.node.ConfirmedIndex(2))
 	}
 	c.exchange(t, 1, 2)
 	if got := one.node.ConfirmedIndex(2); got != 0 {
-		t.Errorf("with 3/3 on two disks and nothing of term 3 committed, %d is confirmed, want 0", got)
+		t.Errorf("with entry 3/3 on two disks and nothing of term 3 committed, the confirmed index is %d, want 0", got)
 	}
 	one.node.Tick() // An append to member 3 was lost.
 	c.exchange(t, 1, 2, 3)
@@ -201,7 +201,7 @@ func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 	}
 	c.exchange(t, 1, 2)
 	if got := one.node.ConfirmedIndex(2); got != 4 {
-		t.Errorf("with 3/4 on two disks, %d is confirmed, want 4", got)
+		t.Errorf("with entry 3/4 on two disks, the confirmed index is %d, want 4", got)
 	}
 }
 
@@ -256,20 +256,20 @@ func TestTheLogIsRetainedForMirrorsWithinBounds(t *testing.T) {
 	}
 	write(4)
 	check("all members are up to date", leader, 5)
-	check("a short log is kept by a mirror", c[1], 0)
+	check("a mirror keeps all of a short log", c[1], 0)
 	write(4, 1, 2)
-	check("3 lags", leader, 5)
+	check("member 3 lags", leader, 5)
 	write(12, 1, 2)
 	leader.node.ticks += electionTick
 	leader.node.contacts[2] = contact{tick: leader.node.ticks, term: 1}
 	check("member 3 is unreachable", leader, 21-8)
-	check("a mirror keeps a tail", c[1], 21-4)
+	check("a mirror keeps only the tail of a long log", c[1], 21-4)
 	leader.node.contacts[3] = contact{tick: leader.node.ticks, term: 1}
 	check("member 3 responds again", leader, 5)
 	leader.node.SnapshotStarted(3, entry.Position{Term: 1, Index: 10})
-	check("member 3 is sent a checkpoint", leader, 10)
+	check("a checkpoint is being sent to member 3", leader, 10)
 	leader.node.SnapshotEnded(3)
-	check("member 3 still lags", leader, 5)
+	check("member 3 still lags after the transfer", leader, 5)
 }
 
 // A learner that was just added gets a checkpoint, is made a voter, and then counts towards quorums.
@@ -330,7 +330,7 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	}
 }
 
-func TestAFailedInstallEndsTheMember(t *testing.T) {
+func TestAFailedInstallStopsTheMember(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t, 1, 2)
 	propose(t, leader, "a")
@@ -394,7 +394,7 @@ func TestMirrorsReportsProgress(t *testing.T) {
 	}
 }
 
-// A raft follower would forward the request to its leader.
+// A raft follower would forward the transfer request to its leader.
 func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	leader := c.elect(t)

@@ -168,16 +168,16 @@ func TestIdenticalAppendsShareOneEnvelope(t *testing.T) {
 		messages []*raftpb.Message
 		want     string
 	}{
-		{"the same entries", []*raftpb.Message{message(1, 5, 2, 4), message(3, 5, 2, 4), message(4, 5, 2, 5)}, "[1 3 4] 5+2 commit 5"},
-		{"others", []*raftpb.Message{message(1, 5, 2, 4), message(3, 5, 1, 4), message(4, 4, 2, 4)}, "[1] 5+2 commit 4, [3] 5+1 commit 4, [4] 4+2 commit 4"},
+		{"appends with the same entries", []*raftpb.Message{message(1, 5, 2, 4), message(3, 5, 2, 4), message(4, 5, 2, 5)}, "[1 3 4] 5+2 commit 5"},
+		{"appends with different entries", []*raftpb.Message{message(1, 5, 2, 4), message(3, 5, 1, 4), message(4, 4, 2, 4)}, "[1] 5+2 commit 4, [3] 5+1 commit 4, [4] 4+2 commit 4"},
 		{"two appends for each member", []*raftpb.Message{message(1, 5, 2, 4), message(1, 7, 1, 4), message(3, 5, 2, 4), message(3, 7, 1, 4)},
 			"[1 3] 5+2 commit 4, [1 3] 7+1 commit 4"},
 		{"each member's order is kept", []*raftpb.Message{message(1, 5, 2, 4), message(3, 7, 1, 4), message(3, 5, 2, 4)},
 			"[1] 5+2 commit 4, [3] 7+1 commit 4, [3] 5+2 commit 4"},
 		{"duplicates for one member stay separate", []*raftpb.Message{message(1, 5, 0, 4), message(1, 5, 0, 4)}, "[1] 5+0 commit 4, [1] 5+0 commit 4"},
 		{"heartbeats with the same commit index", []*raftpb.Message{beat(1, 4), beat(3, 3), beat(4, 4)}, "[1 4] 0+0 commit 4, [3] 0+0 commit 3"},
-		{"votes", []*raftpb.Message{vote, vote}, "[4] 0+0 commit 0, [4] 0+0 commit 0"},
-		{"nothing", nil, ""},
+		{"vote requests stay separate", []*raftpb.Message{vote, vote}, "[4] 0+0 commit 0, [4] 0+0 commit 0"},
+		{"no messages", nil, ""},
 	} {
 		envelopes = Coalesce(envelopes[:0], c.messages)
 		var got []byte

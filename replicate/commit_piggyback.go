@@ -10,9 +10,9 @@ import (
 )
 
 // Commit piggybacking. raft sends an empty append whenever the commit index advances. When
-// publishes come one at a time, these are half of a leader's messages, yet a mirror whose broker
-// has no consumers does not need them at once. Config.PiggybackCommits delays such an append until
-// SendCommits, the next tick, or the next entries, which carry the commit index too.
+// publishes come one at a time, such appends are half of a leader's messages, yet a mirror whose
+// broker has no consumers does not need them at once. Config.PiggybackCommits delays such an append
+// until SendCommits, the next tick, or the next entries, which carry the commit index too.
 
 // delayAppends moves appends that may wait from the outbox to delayedAppends. It merges each
 // outgoing append with the delayed append for the same mirror. Probes are never delayed, because
@@ -49,7 +49,7 @@ func (n *Node) isReplicating(id uint64) bool {
 }
 
 // SendCommits flushes the delayed appends of each member for which to returns true. These members
-// are not lazy for the next second. Unlike other methods, it may be called from apply.
+// are not lazy for one second afterwards. Unlike other methods, it may be called from apply.
 func (n *Node) SendCommits(to func(id uint64) bool) {
 	if n.err != nil {
 		return

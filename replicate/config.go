@@ -112,8 +112,8 @@ type Log interface {
 	//   - Entries and their payloads must not change afterwards.
 	//   - done is called once both are durable, in the order of Append, on another
 	//     goroutine and never from within Append.
-	//   - If the log writes the two one after the other, the hard state goes first.
-	//   - Append may block while too much waits to be written.
+	//   - If the log writes entries and hard state separately, the hard state goes first.
+	//   - Append may block while too much data is waiting to be written.
 	Append(group entry.GroupID, entries []Entry, state *HardState, done func(error))
 	// Bounds returns the position of the checkpoint (the floor) and the position of the last
 	// entry. They are equal if no entry follows the checkpoint, and zero if there never

@@ -31,7 +31,7 @@
 //     writes before it are durable. Such responses are answers to appends and votes, and
 //     the leader's count of its own copy. A response without a write of its own waits for
 //     the writes that were handed over before it.
-//   - A new term or vote is a write of its own. A new commit index is not: it goes along
+//   - A new term or vote needs its own write. A new commit index does not: it is stored
 //     with the next write (the Raft thesis, section 3.8, lists it as volatile).
 //   - An entry is applied once it is committed and durable here.
 //   - A proposal is confirmed as ConfirmedIndex says: by this disk, by the disks that mirrors
@@ -40,7 +40,7 @@
 //
 // # Messages to mirrors
 //
-// codec.go has their encoding. Coalesce combines identical messages to several mirrors.
+// codec.go defines their encoding. Coalesce combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
 // calls ReportUnreachable; otherwise the next heartbeat reveals it. Three techniques
 // save messages when publishes come one at a time:
@@ -51,7 +51,7 @@
 //
 // # A mirror that is behind
 //
-//	by up to 4 MiB                         gets entries as fast as it takes them
+//	by up to 4 MiB                         gets entries as fast as it can accept them
 //	by more, and the log has the entries   gets them from a Feeder, at the owner's pace (feed.go)
 //	by more than the log has               gets a snapshot through the owners (install.go)
 //

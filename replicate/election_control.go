@@ -8,7 +8,7 @@ import (
 )
 
 // Package elect controls elections with these methods, through the owner. They don't change raft's
-// rules, only when an election begins and which leaders a member listens to.
+// rules. They only decide when an election begins and which leaders a member listens to.
 
 // Campaign starts an election for the next term. It does nothing on a leader and on a
 // member that cannot lead. The owner may repeat it until a leader is known.
@@ -27,8 +27,8 @@ func (n *Node) Campaign() (err error) {
 // RaiseTerm moves this member to a later term, without a leader and without a vote, as
 // a message of that term from another member would. A leader steps down.
 //
-// A member whose term is more than one below a fence needs it before it campaigns: it
-// would otherwise win a term whose entries the fenced members refuse.
+// A member whose term is more than one below a fence must call RaiseTerm before it campaigns.
+// Otherwise it would win a term whose entries the fenced members refuse.
 func (n *Node) RaiseTerm(term uint64) (err error) {
 	if n.err != nil {
 		return n.err
@@ -113,13 +113,13 @@ func (n *Node) ReportUnreachable(id uint64) {
 	n.dirty = true
 }
 
-// Fence makes this member refuse appends and heartbeats of leaders whose term is below
-// term, for ever. It never lowers an earlier fence.
+// Fence makes this member permanently refuse appends and heartbeats from leaders of terms
+// below the given term. It never lowers an earlier fence.
 //
 // Once Fenced returns the term, Status.Last is a promise: no earlier leader can append
-// to this log any more, not even after a restart. For that the log stores the fence as
-// this member's own term, without a vote; a member that restarts with it ignores all
-// lower terms. Costs an fsync.
+// to this log any more, not even after a restart. To ensure this, the log stores the fence as
+// this member's own term, without a vote; a member that restarts with that term ignores all
+// lower terms. Fence costs an fsync.
 //
 // REQUIRES: Advance was called since the last Step.
 func (n *Node) Fence(term uint64) {
@@ -156,9 +156,9 @@ func (n *Node) noteLogged(state HardState) *HardState {
 	return &state
 }
 
-// fenced reports whether m comes from a leader below the fence. A message of a term
-// below raft's own goes to raft all the same: raft's answer makes that leader step
-// down.
+// fenced reports whether m comes from a leader below the fence. A message whose term is
+// below raft's own term is still passed to raft, because raft's response makes that leader
+// step down.
 func (n *Node) fenced(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow:
@@ -167,10 +167,10 @@ func (n *Node) fenced(m *raftpb.Message) bool {
 	return false
 }
 
-// DisableElectionTimeout sets whether ticks are barred from starting elections. They must be
-// in a group with an ack quorum 1 < n < majority: there the winner has to know the
-// positions of N−n+1 members, which raft does not ask for. The owner then starts
-// elections, with ForgetLeader on every member that should vote, and Campaign.
+// DisableElectionTimeout sets whether ticks are barred from starting elections. They must be barred
+// in a group with an ack quorum 1 < n < majority: there the winner has to know the positions of
+// N−n+1 members, which raft does not ask for. The owner then starts elections itself: it calls
+// ForgetLeader on every member that should vote, and then Campaign.
 func (n *Node) DisableElectionTimeout(disabled bool) { n.noElectionTimeout = disabled }
 
 // Tick advances raft's clock by one tick: 50 ms.

@@ -41,8 +41,8 @@ func Coalesce(dst []Envelope, messages []*raftpb.Message) []Envelope {
 	return dst
 }
 
-// sameFor finds the envelope that m can join without overtaking another message for the
-// same member, -1 for none.
+// sameFor returns the index of the envelope that m can join without overtaking another
+// message for the same member, or -1 if there is none.
 func sameFor(envelopes []Envelope, m *raftpb.Message) int {
 	if m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgHeartbeat {
 		return -1

@@ -45,10 +45,10 @@ type checkpoint struct {
 
 func (l *fakeLog) Append(_ entry.GroupID, entries []Entry, state *HardState, done func(error)) {
 	if len(entries) == 0 && state == nil {
-		panic("an append of nothing")
+		panic("Append was called with neither entries nor a hard state")
 	}
 	if n := len(l.waiting); n > 0 && l.waiting[n-1].replace != nil {
-		panic("an append while a checkpoint replaces the log")
+		panic("Append was called while a checkpoint replaces the log")
 	}
 	l.appends++
 	l.waiting = append(l.waiting, fakeAppend{entries: entries, state: state, done: done})
@@ -83,7 +83,7 @@ func (l *fakeLog) persist() func(error) {
 func (l *fakeLog) floorCheck(a fakeAppend) {
 	for i, e := range a.entries {
 		if e.Index <= l.floor.Index || e.Index > l.floor.Index+uint64(len(l.entries)+1+i) {
-			panic(fmt.Sprintf("append of entry %d/%d to a log of %v and %d entries", e.Term, e.Index, l.floor, len(l.entries)))
+			panic(fmt.Sprintf("entry %d/%d does not fit a log with floor %v and %d entries", e.Term, e.Index, l.floor, len(l.entries)))
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (l *fakeLog) sync(n int) {
 	}
 }
 
-// crash loses all pending appends except the oldest ones; kept is their number. It calls no
+// crash keeps the oldest pending appends, as many as kept says, and loses the others. It calls no
 // callbacks.
 func (l *fakeLog) crash(kept int) {
 	for ; kept > 0 && len(l.waiting) > 0; kept-- {
@@ -110,7 +110,7 @@ func (l *fakeLog) crash(kept int) {
 	l.waiting = nil
 }
 
-// checkpoint raises the floor over applied entries.
+// checkpoint raises the floor to the position of an applied entry.
 func (l *fakeLog) checkpoint(at entry.Position, applied []Entry, members Members) {
 	l.entries = slices.Clone(l.entries[at.Index-l.floor.Index:])
 	l.floor, l.machine, l.members = at, slices.Clone(applied[:at.Index]), members

@@ -7,13 +7,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// How a mirror that is far behind gets entries that the log still has.
+// This file serves a mirror that is far behind, as long as the log still has the missing entries.
 //
 // On a leader, raft asks its Storage for entries on every response, proposal and heartbeat.
 // Returning old entries at once would cause two problems:
 //   - Reading from the disk would block the owner's loop, and with it the whole group.
-//   - Sending as fast as the mirror takes it would use up disks, processors and network
-//     that publishers need.
+//   - Sending as fast as the mirror accepts entries would use up disk, CPU and network
+//     capacity that publishers need.
 //
 // So the owner reads such entries ahead on another goroutine, and decides when they may be sent
 // (Feeder). Until then Storage returns errNotYet. raft concludes that the mirror needs a snapshot,
@@ -25,11 +25,11 @@ import (
 const (
 	// feedNear is the size of the log's tail that is never paced, because commits may wait for it.
 	feedNear = 4 << 20
-	// feedPiece bounds one paced message, except for a single larger entry: an append
-	// that all mirrors wait for may be queued behind it.
+	// feedPiece bounds one paced message, because an append that all mirrors wait for may be
+	// queued behind it. A single larger entry is still sent whole.
 	feedPiece = 256 << 10
-	// feedAhead is how much is read ahead for one mirror, feedRead how much at a time.
-	// Both are more than may be sent between two requests of raft.
+	// feedAhead is how many bytes are read ahead for one mirror; feedRead is the size of one read.
+	// Both exceed the bytes that may be sent between two requests from raft.
 	feedAhead = 8 << 20
 	feedRead  = 2 << 20
 	// maxFeeds bounds the number of mirrors for which entries are read ahead.
@@ -43,8 +43,8 @@ type Feeder interface {
 	// as many as fit into maxBytes of payload, and at least one. The owner hands the
 	// result to Node.Fetched.
 	Fetch(lo, hi, maxBytes uint64)
-	// Allow reports whether this many bytes may be sent to such a mirror now. If not,
-	// it is asked again, at the next heartbeat at the latest.
+	// Allow reports whether this many bytes may be sent to such a mirror now. If not, the
+	// Node asks again no later than the next heartbeat.
 	Allow(bytes uint64) bool
 }
 
@@ -139,7 +139,7 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	}
 	at := slices.IndexFunc(n.storage.feeds, func(f *feed) bool { return f.reading && f.next == lo })
 	if at < 0 {
-		return // It was for an earlier leadership, or its feed was replaced.
+		return // The read was for an earlier leadership, or its feed was replaced.
 	}
 	f := n.storage.feeds[at]
 	f.reading = false

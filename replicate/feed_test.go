@@ -103,7 +103,7 @@ func TestLaggingMirrorStaysWithinAllowance(t *testing.T) {
 	propose(t, c[0], "others go on")
 	c.exchange(t)
 	if n, want := len(c[1].applied), len(c[0].applied); n != want {
-		t.Fatalf("the other mirror has %d of %d entries", n, want)
+		t.Fatalf("the other mirror has %d entries, want %d", n, want)
 	}
 	budget = 1 << 20
 	for range 20 {
@@ -120,7 +120,7 @@ func TestLaggingMirrorStaysWithinAllowance(t *testing.T) {
 	}
 }
 
-func TestAFailedReadForAMirrorEndsTheLeader(t *testing.T) {
+func TestAFailedReadForAMirrorStopsTheLeader(t *testing.T) {
 	c, f := farBehind(t, 100)
 	c.tick(t)
 	c[0].log.failure = errDisk

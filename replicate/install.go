@@ -10,8 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/entry"
 )
 
-// How a mirror gets a snapshot: a checkpoint of the leader, for a mirror that needs
-// entries which the log no longer has.
+// This file handles snapshots. A snapshot is a checkpoint of the leader, sent to a mirror that
+// needs entries which the log no longer has.
 //
 // raft's own mechanism (MsgSnap from the leader, StateSnapshot) is not used. A snapshot may be
 // gigabytes, which the owners transfer, and a leader in StateSnapshot waits for a report that may
@@ -110,7 +110,7 @@ func (n *Node) Install(at entry.Position, members Members) (adopted bool, err er
 	if !n.raft.HasReady() {
 		return false, nil
 	}
-	// If raft adopted the snapshot its Ready contains it, and nothing to apply. Any
+	// If raft adopted the snapshot, its Ready contains the snapshot and nothing to apply. Any
 	// other Ready waits for the next Advance.
 	ready := n.raft.Ready()
 	if raft.IsEmptySnap(ready.Snapshot) {
@@ -141,7 +141,7 @@ func (n *Node) snapshot(at entry.Position, members Members) {
 }
 
 // adopt resets the Node to a snapshot that raft has adopted. The owner writes the checkpoint, and
-// later writes are queued until it has.
+// later writes are queued until the checkpoint is durable.
 func (n *Node) adopt(s *raftpb.Snapshot) {
 	m := s.GetMetadata()
 	at := entry.Position{Term: m.GetTerm(), Index: m.GetIndex()}

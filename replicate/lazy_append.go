@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Lazy appends. A commit needs a majority of the copies, so with three copies one
-// mirror is not waited for: it is lazy. With Config.LazyAppends the leader collects
+// Lazy appends. A commit needs a majority of the copies, so with three copies it need not wait
+// for one mirror. That mirror is called lazy. With Config.LazyAppends the leader collects
 // small appends to lazy mirrors and sends several as one. When publishes come one at a
 // time this saves a third of all fsyncs and wake-ups. Meanwhile the entries are on the
 // disks of a majority, as any confirmed entry is.
@@ -100,8 +100,8 @@ func (n *Node) AppendsDelayed() bool {
 
 // SendDelayed sends the entries that are delayed for lazy mirrors. The owner calls it some
 // milliseconds after AppendsDelayed became true. If several entries are delayed and the other
-// mirrors have not committed them by now, commits may need the lazy mirrors after all:
-// none is lazy for the next suspendSlowTicks.
+// mirrors have not committed them by now, commits may need the lazy mirrors after all.
+// In that case no mirror is lazy for the next suspendSlowTicks.
 func (n *Node) SendDelayed() {
 	if n.err != nil {
 		return

@@ -95,7 +95,7 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 	}
 }
 
-func TestATransferWaitsForNoDelayedAppend(t *testing.T) {
+func TestATransferDoesNotWaitForADelayedAppend(t *testing.T) {
 	s, leader := lazyGroup(t)
 	s.put("held")
 	s.exchange(nil)

@@ -66,7 +66,7 @@ func (m *member) apply(term, index uint64, payload []byte) error {
 	return nil
 }
 
-// complete passes the waiting completions on.
+// complete passes the pending completions to the Node.
 func (m *member) complete() {
 	completions := m.completions
 	m.completions = nil
@@ -97,7 +97,7 @@ func (m *member) install(c checkpoint) (adopted bool, err error) {
 	return adopted, err
 }
 
-// advance advances until there is nothing left to do at once.
+// advance calls Advance until it reports no more immediate work.
 func (m *member) advance() error {
 	for {
 		if more, err := m.node.Advance(m.apply); err != nil || !more {

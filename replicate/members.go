@@ -77,7 +77,7 @@ func ParseMembers(b []byte) (m Members, rest []byte, err error) {
 	return m, r.Rest(), r.Err(ErrMembers)
 }
 
-// clone makes an independent copy: raft and the owner modify theirs.
+// clone makes an independent copy, because raft and the owner both modify their copies.
 func (m Members) clone() Members {
 	m.Voters, m.Learners = slices.Clone(m.Voters), slices.Clone(m.Learners)
 	m.VotersOutgoing, m.LearnersNext = slices.Clone(m.VotersOutgoing), slices.Clone(m.LearnersNext)

@@ -21,7 +21,7 @@ var (
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
 	// installed, or when an Advance is due.
 	ErrInstalling = errors.New("replicate: another checkpoint is being installed")
-	// ErrFailed is returned by a Node that has failed, for ever; it wraps the reason.
+	// ErrFailed is returned by a Node that has failed. The failure is permanent; the error wraps its reason.
 	ErrFailed = errors.New("replicate: the group has failed on this broker")
 	// ErrState is returned by New when log, hard state and checkpoint contradict one
 	// another: this member has lost something that it promised to keep.
@@ -45,7 +45,7 @@ type Node struct {
 
 	// loggedState is the newest hard state that the log was given. Its Commit lags.
 	loggedState HardState
-	// role, leader and hardState are raft's as of its last Ready.
+	// role, leader and hardState are the values from raft's last Ready.
 	role      Role
 	leader    uint64
 	hardState HardState
@@ -76,8 +76,8 @@ type Node struct {
 	lastTickCommit uint64 // the commit index at the last tick
 	sizes          sizes
 
-	// installing is the write that replaces the log by a checkpoint, 0 for none.
-	// queuedWrites are the writes after it, which the log is given once it is durable.
+	// installing is the number of the write that replaces the log with a checkpoint, or 0.
+	// queuedWrites holds later writes, which go to the log once that write is durable.
 	// readies were taken from raft and are not handled yet.
 	installing   uint64
 	queuedWrites []logWrite
@@ -88,8 +88,8 @@ type Node struct {
 	contacts map[uint64]contact
 	// snapshots maps a mirror to the index of the snapshot being sent to it.
 	snapshots map[uint64]uint64
-	// fence is the term below which leaders are refused, fenceWrite the write that
-	// makes it durable, fenceDurable the highest fence that was seen to be durable.
+	// fence is the term below which leaders are refused. fenceWrite is the write that makes it
+	// durable. fenceDurable is the highest fence that is known to be durable.
 	fence, fenceWrite, fenceDurable uint64
 	// noElectionTimeout stops ticks from starting elections.
 	noElectionTimeout bool
@@ -103,7 +103,7 @@ type Node struct {
 	readConfirmed, readAsked uint64
 	// transferred is whether TransferLeader was called in this leadership.
 	transferred bool
-	// Reused to avoid allocations: mirrors by Idle, matches and collect by Match.
+	// These are reused to avoid allocations: Idle uses mirrors, and Match uses matches and collect.
 	mirrors []Mirror
 	matches []uint64
 	collect func(uint64, raft.ProgressType, tracker.Progress)
@@ -175,7 +175,7 @@ func initialState(stored HardState, applied entry.Position, known *terms) (HardS
 
 // Propose appends payload to the group's log as one entry, and returns its index. It
 // copies the payload once. apply gets the entry when it is committed; ConfirmedIndex says
-// when it is safe. If this member loses its leadership before, another entry may get
+// when it is safe. If this member loses its leadership before then, another entry may get
 // that index.
 //
 // Errors: ErrNotLeader, ErrBusy, ErrFailed.
@@ -298,8 +298,8 @@ type Status struct {
 	Term   uint64
 	// Commit is the index up to which entries are committed.
 	Commit uint64
-	// Applied is the last entry that was applied, Last the last that was handed to the
-	// log.
+	// Applied is the last entry that was applied. Last is the last entry that was handed to
+	// the log.
 	Applied, Last entry.Position
 	// Floor is the index up to which entries are no longer kept.
 	Floor uint64
@@ -328,7 +328,7 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// fail ends the Node. The first reason is kept.
+// fail stops the Node permanently. The first reason is kept.
 func (n *Node) fail(reason error) error {
 	if n.err == nil {
 		n.err = fmt.Errorf("%w: group %d: %w", ErrFailed, n.config.Group, reason)

@@ -99,7 +99,7 @@ func TestOversizedEntryIsApplied(t *testing.T) {
 		t.Errorf("%d entries applied, %d read, want 4 (including the large one) and 0", n, m.log.reads)
 	}
 	if _, ok := m.node.Ring().Get(3); ok {
-		t.Error("the ring holds an entry larger than itself, though it is not the newest")
+		t.Error("the ring still holds an entry that exceeds its limit and is no longer the newest")
 	}
 }
 
@@ -232,20 +232,20 @@ func TestStepRefusesInvalidMessages(t *testing.T) {
 		return appendOf(2, 1, 1, 1, Entry{Term: 1, Index: 2}, Entry{Term: 2, Index: 3})
 	}
 	for name, spoil := range map[string]func(*raftpb.Message){
-		"for another member": func(m *raftpb.Message) { m.To = new(uint64(3)) },
-		"without a sender":   func(m *raftpb.Message) { m.From = nil },
-		"from itself":        func(m *raftpb.Message) { m.From = m.To },
-		"without a term":     func(m *raftpb.Message) { m.Term = nil },
-		"a proposal":         func(m *raftpb.Message) { m.Type = raftpb.MsgProp.Enum() },
-		"a local message":    func(m *raftpb.Message) { m.Type = raftpb.MsgStorageAppendResp.Enum() },
-		"a checkpoint":       func(m *raftpb.Message) { m.Type = raftpb.MsgSnap.Enum() },
-		"a gap":              func(m *raftpb.Message) { m.Entries[1].Index = new(uint64(4)) },
-		"no entry":           func(m *raftpb.Message) { m.Entries[1] = nil },
-		"a falling term":     func(m *raftpb.Message) { m.LogTerm = new(uint64(2)) },
-		"a term too high":    func(m *raftpb.Message) { m.Term = new(uint64(1)) },
-		"an unknown kind":    func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(3).Enum() },
-		"a negative kind":    func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(-1).Enum() },
-		"the maximum index":  func(m *raftpb.Message) { m.Index, m.Entries = new(^uint64(0)), nil },
+		"for another member":               func(m *raftpb.Message) { m.To = new(uint64(3)) },
+		"without a sender":                 func(m *raftpb.Message) { m.From = nil },
+		"from the recipient itself":        func(m *raftpb.Message) { m.From = m.To },
+		"without a term":                   func(m *raftpb.Message) { m.Term = nil },
+		"a proposal":                       func(m *raftpb.Message) { m.Type = raftpb.MsgProp.Enum() },
+		"a local message":                  func(m *raftpb.Message) { m.Type = raftpb.MsgStorageAppendResp.Enum() },
+		"a checkpoint":                     func(m *raftpb.Message) { m.Type = raftpb.MsgSnap.Enum() },
+		"a gap between entries":            func(m *raftpb.Message) { m.Entries[1].Index = new(uint64(4)) },
+		"a nil entry":                      func(m *raftpb.Message) { m.Entries[1] = nil },
+		"a decreasing entry term":          func(m *raftpb.Message) { m.LogTerm = new(uint64(2)) },
+		"an entry term above the sender's": func(m *raftpb.Message) { m.Term = new(uint64(1)) },
+		"an unknown kind":                  func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(3).Enum() },
+		"a negative kind":                  func(m *raftpb.Message) { m.Entries[0].Type = raftpb.EntryType(-1).Enum() },
+		"the maximum index":                func(m *raftpb.Message) { m.Index, m.Entries = new(^uint64(0)), nil },
 	} {
 		message := good()
 		spoil(message)
@@ -305,13 +305,13 @@ func TestAVoteIsNotAnsweredOnceTheDiskBroke(t *testing.T) {
 func TestNewRefusesAConfigThatCannotWork(t *testing.T) {
 	notify, log := func(Completion) {}, &fakeLog{}
 	for name, config := range map[string]Config{
-		"no id":          {Voters: []uint64{1}, Log: log, Notify: notify},
-		"a reserved id":  {ID: 1<<64 - 1, Voters: []uint64{1}, Log: log, Notify: notify},
-		"no log":         {ID: 1, Voters: []uint64{1}, Notify: notify},
-		"no notify":      {ID: 1, Voters: []uint64{1}, Log: log},
-		"no transport":   {ID: 1, Voters: []uint64{1, 2}, Log: log, Notify: notify},
-		"no voters":      {ID: 1, Log: log, Notify: notify},
-		"a voter's id 0": {ID: 1, Voters: []uint64{1, 0}, Log: log, Notify: notify, Transport: &member{}},
+		"no id":             {Voters: []uint64{1}, Log: log, Notify: notify},
+		"a reserved id":     {ID: 1<<64 - 1, Voters: []uint64{1}, Log: log, Notify: notify},
+		"no log":            {ID: 1, Voters: []uint64{1}, Notify: notify},
+		"no notify":         {ID: 1, Voters: []uint64{1}, Log: log},
+		"no transport":      {ID: 1, Voters: []uint64{1, 2}, Log: log, Notify: notify},
+		"no voters":         {ID: 1, Log: log, Notify: notify},
+		"a voter with id 0": {ID: 1, Voters: []uint64{1, 0}, Log: log, Notify: notify, Transport: &member{}},
 	} {
 		if _, err := New(config); !errors.Is(err, ErrConfig) {
 			t.Errorf("%s: New returned %v, want ErrConfig", name, err)
@@ -339,7 +339,7 @@ func TestTheStoredCommitIndexIsAdvisory(t *testing.T) {
 		{HardState{Term: 5, Vote: 7, Commit: 12}, HardState{Term: 5, Vote: 7, Commit: 9}},
 	} {
 		if got, err := initialState(c.stored, applied, known); err != nil || got != c.want {
-			t.Errorf("%+v becomes %+v, %v; want %+v", c.stored, got, err, c.want)
+			t.Errorf("initialState(%+v) = %+v, %v; want %+v", c.stored, got, err, c.want)
 		}
 	}
 }
@@ -441,7 +441,7 @@ func TestAMalformedConfigurationChangeFailsTheGroup(t *testing.T) {
 		}
 	}
 	m := newMember(Config{ID: 1, Voters: []uint64{1}})
-	m.log.entries = []Entry{{Term: 1, Index: 1, Kind: 2, Payload: []byte{0x12, 4, 0x08, 1, 0x10, 1}}} // remove 1
+	m.log.entries = []Entry{{Term: 1, Index: 1, Kind: 2, Payload: []byte{0x12, 4, 0x08, 1, 0x10, 1}}} // removes member 1
 	if err := m.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -30,8 +30,8 @@ const (
 //
 //	QuorumLeader               on this disk, and HeardFromMajority
 //	1 < n < majority           on the disks of n voters, with an entry of this term
-//	majority, by name or as n   committed. The disks alone do not suffice: an entry of an earlier
-//	                           term is safe on a majority only once one of this term is
+//	majority, by name or as n  committed. The disks alone do not suffice: an entry of an earlier
+//	                           term is safe only once an entry of this term is on a majority too
 //	                           (Raft, section 5.4.2)
 //	n > majority, QuorumAll    committed, and on the disks of n voters, or of all
 //
@@ -92,8 +92,8 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 // SetCopies changes Config.Copies.
 func (n *Node) SetCopies(copies int) { n.config.Copies = copies }
 
-// membersUncertain reports whether a majority may not know the present members. It
-// knows them once it has committed an entry of this term that followed their last
+// membersUncertain reports whether a majority may not know the current members. A majority
+// knows them once it has committed an entry of this term that follows the last membership
 // change.
 func (n *Node) membersUncertain() bool {
 	commit := n.hardState.Commit
@@ -181,7 +181,7 @@ func (n *Node) HeardFromMajority() bool { return n.majority((*Node).isReachable)
 
 // HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a
 // majority of the voters, this one included, answered so recently that none of them can
-// have elected another leader. They look for another after package elect's
+// have elected another leader. Mirrors look for a new leader after package elect's
 // LeaderTimeout, or when their connection to this broker breaks. A leader without the
 // lease may have been deposed without knowing it.
 func (n *Node) HoldsLease() bool { return n.majority((*Node).isInLease) }
@@ -207,8 +207,8 @@ func (n *Node) majority(holds func(n *Node, id uint64) bool) bool {
 type Mirror struct {
 	ID      uint64
 	Learner bool
-	// Match is the index up to which the member's disk holds the leader's log, Next the
-	// index of the entry that it is sent next.
+	// Match is the index up to which the member's disk holds the leader's log. Next is the
+	// index of the next entry to send to it.
 	Match, Next uint64
 	// Heard is whether it answered within an election timeout.
 	Heard bool

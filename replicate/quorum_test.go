@@ -11,7 +11,7 @@ func TestALeaderHoldsItsLeaseWhileAMajorityAnswers(t *testing.T) {
 			t.Errorf("%s: HoldsLease() = %t, want %t", what, got, want)
 		}
 	}
-	expect("elected", true)
+	expect("just after the election", true)
 	leader.node.PeerDown(2)
 	expect("one mirror is down", true)
 	leader.node.PeerDown(3)

@@ -8,7 +8,7 @@ import (
 
 // ReadIndex asks the voters to confirm that this member leads (Ongaro, Consensus:
 // Bridging Theory and Practice, 6.4). ReadConfirmed returns the number once a majority
-// has answered. Numbers ascend. It costs one heartbeat to each member and its answer, no
+// has answered. Numbers ascend. It costs one heartbeat and one response per member, but no
 // entry and no write; later heartbeats repeat a request that was lost. It does nothing
 // on a member that does not lead.
 //

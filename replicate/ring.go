@@ -50,7 +50,7 @@ func newRing(budget *Budget, grown func()) *Ring {
 // Get returns the payload of the entry at index, false if the ring does not hold it.
 // The caller may keep the payload and must not change it.
 //
-// REQUIRES: the entry at index was applied; others may still be replaced.
+// REQUIRES: the entry at index was applied; unapplied entries may still be replaced.
 func (r *Ring) Get(index uint64) ([]byte, bool) {
 	if e := r.entry(index); e != nil {
 		return e.Data, true
@@ -70,8 +70,8 @@ func (r *Ring) entry(index uint64) *raftpb.Entry {
 	return e
 }
 
-// put adds the entry that follows the last, or replaces all entries from its index on.
-// After a gap, which only the start of a log can have, e is the only entry left.
+// put appends e after the last entry, or replaces all entries from e's index on.
+// If e follows a gap, which only happens at the start of a log, it becomes the only entry.
 func (r *Ring) put(e *raftpb.Entry) {
 	index, before := e.GetIndex(), r.bytes.Load()
 	switch {

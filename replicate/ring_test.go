@@ -23,7 +23,7 @@ func TestTheRingIsBoundedAndDropsTheOldest(t *testing.T) {
 	}
 	for i := range uint64(1001) {
 		if _, ok := ring.Get(i); ok != (i > 990) {
-			t.Errorf("entry %d held: %v, want only entries above 990", i, ok)
+			t.Errorf("Get(%d) returned ok = %v, want true only for entries above 990", i, ok)
 		}
 	}
 }
@@ -72,13 +72,13 @@ func TestRingMatchesSliceModel(t *testing.T) {
 			bytes += int64(len(e.Payload)) + entryOverhead
 		}
 		if ring.Bytes() != bytes {
-			t.Fatalf("seed %d: %d bytes, want %d", seed, ring.Bytes(), bytes)
+			t.Fatalf("seed %d: the ring holds %d bytes, want %d", seed, ring.Bytes(), bytes)
 		}
 		for index := next - min(next, 140); index < next+3; index++ {
 			payload, ok := ring.Get(index)
 			held := len(twin) > 0 && index >= twin[0].Index && index <= twin[len(twin)-1].Index
 			if ok != held || held && len(payload) != len(twin[index-twin[0].Index].Payload) {
-				t.Fatalf("seed %d: entry %d held: %v, want %v", seed, index, ok, held)
+				t.Fatalf("seed %d: Get(%d) returned ok = %v, want %v and the model's payload size", seed, index, ok, held)
 			}
 		}
 	}

@@ -15,7 +15,7 @@ import (
 //
 //	group voters=(1,2,3)          makes the members, with empty logs
 //	campaign|tick|advance|complete|crash|restart|status|log id=1
-//	propose id=1 [lines]          one entry a line
+//	propose id=1 [lines]          proposes one entry per line
 //	sync id=1 [n=2]               the n oldest writes are durable, all by default
 //	crash id=1 [keep=1]           keep is how many pending writes survive
 //	fail id=1                     the disk breaks
@@ -192,7 +192,7 @@ func list(d *datadriven.TestData, key string) (ids []uint64) {
 	return ids
 }
 
-// exchange lets some members, all by default, flush everything among them.
+// exchange flushes the given members (all by default) and delivers their messages until none is left.
 func (s *script) exchange(among []uint64) {
 	for moved := true; moved; {
 		moved = false

@@ -293,7 +293,7 @@ func (s *simulation) restart(m *simMember) {
 	s.restarts++
 	m.feeder.asked = nil
 	if err := m.start(); err != nil {
-		s.fatalf("member %d starts: %v", m.config.ID, err)
+		s.fatalf("restarting member %d: %v", m.config.ID, err)
 	}
 	m.node.DisableElectionTimeout(s.plan.held)
 }
@@ -331,7 +331,7 @@ func (s *simulation) heal() {
 	asked := uint64(0) // the term in which the last entry was proposed
 	for round := 0; ; round++ {
 		if round > 3000 {
-			s.fatalf("no agreement after %d rounds: %d entries were committed", round, len(s.committed))
+			s.fatalf("the members did not converge after %d rounds; %d entries were committed", round, len(s.committed))
 		}
 		for _, m := range s.members {
 			m.node.Tick()

@@ -14,7 +14,7 @@ type plan struct {
 	quorums []Quorum
 	// held disables the election timeout, so that only rounds start elections.
 	held bool
-	// needed is how many positions a round waits for; a majority at least.
+	// needed is how many positions a round waits for. A round always waits for at least a majority.
 	needed int
 	// impatient lets a round campaign as soon as it has a majority, ignoring needed.
 	impatient bool
@@ -162,7 +162,7 @@ func (s *simulation) reaches(a, b *simMember) bool {
 }
 
 // round simulates a round of package elect in one step. A member takes part if m reaches it and it
-// suspects its leader. These members fence the leader off, and the best one campaigns.
+// suspects its leader. These members fence the leader off, and the one with the best log campaigns.
 func (s *simulation) round(m *simMember) {
 	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
 		return

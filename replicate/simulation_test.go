@@ -8,10 +8,10 @@ import (
 )
 
 var (
-	simSeed  = flag.Uint64("sim.seed", 0, "play only this seed")
-	simRuns  = flag.Int("sim.runs", 12, "seeds to play")
+	simSeed  = flag.Uint64("sim.seed", 0, "run only this seed")
+	simRuns  = flag.Int("sim.runs", 12, "number of seeds to run")
 	simTrace = flag.Bool("sim.trace", false, "print what happens")
-	simSteps = flag.Int("sim.steps", 8000, "steps of a run, for each member")
+	simSteps = flag.Int("sim.steps", 8000, "number of steps in a run, per member")
 )
 
 // anyQuorum returns a plan whose proposals use every kind of quorum.

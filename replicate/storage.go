@@ -102,7 +102,7 @@ func take(entry func(uint64) *raftpb.Entry, lo, hi, maxSize uint64) (entries []*
 }
 
 // toRaft converts entries that the log returned from index lo on, after checking that
-// they are the expected ones. If a checkpoint was made during the read it takes over
+// they are the expected ones. If a checkpoint was made during the read, toRaft adopts
 // the new floor.
 func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, error) {
 	if err != nil {
@@ -121,7 +121,7 @@ func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, e
 	entries := make([]*raftpb.Entry, 0, len(read))
 	for _, e := range read {
 		if e.Index != lo+uint64(len(entries)) || e.Term != s.terms.at(e.Index) {
-			return nil, fmt.Errorf("the log returned entry %d/%d where %d/%d belongs",
+			return nil, fmt.Errorf("the log returned entry %d/%d instead of %d/%d",
 				e.Term, e.Index, s.terms.at(lo+uint64(len(entries))), lo+uint64(len(entries)))
 		}
 		entries = append(entries, fromLog(e))
@@ -129,8 +129,8 @@ func (s *storage) toRaft(lo uint64, read []Entry, err error) ([]*raftpb.Entry, e
 	return entries, nil
 }
 
-// Snapshot implements raft.Storage. There never is one: install.go says how a mirror
-// gets a snapshot.
+// Snapshot implements raft.Storage. It never has a snapshot to return: install.go explains
+// how a mirror gets one.
 func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }

@@ -12,7 +12,7 @@ import (
 // has one run per leader, so this takes a few words instead of eight bytes per entry. Terms never
 // decrease along a log.
 type terms struct {
-	// runs[i] is the first entry of a run, which ends before the next one's, or at
+	// runs[i] is the first entry of a run. A run ends just before the next run, or at
 	// last. Invariant: never empty; Index and Term both ascend; runs[0].Index is the
 	// floor.
 	runs []entry.Position

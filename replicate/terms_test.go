@@ -40,7 +40,7 @@ func TestTermsMatchTableModel(t *testing.T) {
 		term := func(index uint64) (uint64, error) { return table[index-floor], nil }
 		read, err := readTerms(known.floor(), known.end(), term)
 		if err != nil || !slices.Equal(read.runs, known.runs) || read.last != known.last {
-			t.Fatalf("seed %d: read %+v, %v; want %+v", seed, read, err, known)
+			t.Fatalf("seed %d: readTerms = %+v, %v; want %+v", seed, read, err, known)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func checkTerms(t *testing.T, seed uint64, known *terms, floor uint64, table []u
 	t.Helper()
 	last := floor + uint64(len(table)) - 1
 	if known.floor() != (entry.Position{Term: table[0], Index: floor}) || known.end() != (entry.Position{Term: table[len(table)-1], Index: last}) {
-		t.Fatalf("seed %d: the terms are %+v; want %d…%d", seed, known, floor, last)
+		t.Fatalf("seed %d: the terms are %+v; want them to cover indexes %d…%d", seed, known, floor, last)
 	}
 	if !slices.IsSortedFunc(known.runs, entry.Position.Compare) || len(slices.CompactFunc(slices.Clone(known.runs), func(a, b entry.Position) bool { return a.Term == b.Term })) != len(known.runs) {
 		t.Fatalf("seed %d: the runs are %v, want them sorted, with distinct terms", seed, known.runs)

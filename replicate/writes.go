@@ -23,7 +23,7 @@ type write struct {
 	bytes   uint64
 	// responses are sent or stepped once this write and all before it are durable.
 	responses []*raftpb.Message
-	// done is set when it became durable before an earlier write did.
+	// done is set if this write became durable before an earlier write.
 	done bool
 }
 
@@ -51,7 +51,7 @@ func (q *writeQueue) push(entries []Entry, responses []*raftpb.Message) (number 
 	return w.number
 }
 
-// attachToNewest adds responses to the newest write; false if the queue is empty.
+// attachToNewest adds responses to the newest write. It returns false if the queue is empty.
 func (q *writeQueue) attachToNewest(responses []*raftpb.Message) bool {
 	if q.len() == 0 {
 		return false

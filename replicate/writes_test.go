@@ -45,7 +45,7 @@ func TestResponsesLeaveTheWriteQueueInOrder(t *testing.T) {
 			}
 		}
 		if q.len() != len(numbers) || q.len() == 0 && (got != put || q.entries != 0) {
-			t.Fatalf("seed %d: %d writes wait, want %d; %d responses of %d, %d entries", seed, q.len(), len(numbers), got, put, q.entries)
+			t.Fatalf("seed %d: %d writes are queued, want %d; %d of %d responses were released and %d entries are counted, want all and 0 if the queue is empty", seed, q.len(), len(numbers), got, put, q.entries)
 		}
 	}
 	if cap(q.queue) > 1<<16 {
